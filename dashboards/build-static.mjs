@@ -11,11 +11,12 @@ import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { connect } from '../clients/javascript/src/index.js';
 
 const source = path => fileURLToPath(new URL(path, import.meta.url));
 const PACKAGE = source('../clients/javascript/src');
 
-/** Runs `task` with a `fetch` for a temporary server. */
+/** Runs `task` with a `fetch` for a temporary server, and a client of it. */
 async function withServer(binary, task) {
   // The caller's configuration could add authentication, or a store that would persist the examples.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('WEIR_')));
@@ -31,33 +32,36 @@ async function withServer(binary, task) {
       const response = await fetch(origin + path, request);
       if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
       return response;
-    });
+    }, connect(origin));
   } finally {
     server.kill('SIGKILL');
   }
 }
 
-/** Returns `{ A, b, layout }` for the files of an example. */
-async function prepareExample(apiFetch, files) {
-  const body = new FormData();
-  for (const [name, file] of Object.entries(files)) body.append(name, file);
-  const { session_id } = await (await apiFetch('/api/v1/sessions?live=true', { method: 'POST', body })).json();
-  const read = async path => (await apiFetch(`/api/v1/sessions/${session_id}/${path}`)).json();
-  await read('solution?settled=1&indices=0');
-  const { matrix: { rows, data }, vector } = await read('system'), { session_id: _, ...layout } = await read('picture');
-  const A = { size: rows, rowPointers: data.row_pointers, colIndices: data.col_indices, values: data.values };
-  return { A, b: vector, layout };
+/** Returns `{ A, b, layout }` or `{ network, layout }` for the files of an example. */
+async function prepareExample(apiFetch, server, { json, ...files }) {
+  const form = new FormData();
+  for (const [name, file] of Object.entries(files)) form.append(name, file);
+  const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
+  const created = await (await apiFetch('/api/v1/sessions?live=true', { ...request, method: 'POST' })).json();
+  const system = await server.open(created.session_id);
+  await system.read();
+  const { session_id, ...layout } = await (await apiFetch(`/api/v1/sessions/${system.id}/picture`)).json();
+  const network = await system.readNetwork();
+  return network.edges ? { network, layout } : { ...await system.readSystem(), layout };
 }
+
+const toJson = value => JSON.stringify(value, (_, field) => ArrayBuffer.isView(field) ? [...field] : field);
 
 async function build(directory, binary = process.env.WEIR ?? 'weir') {
   if (!directory || directory.startsWith('-')) throw new Error('usage: node dashboards/build-static.mjs OUT_DIR [WEIR]');
   if (!existsSync(join(PACKAGE, 'weir.wasm'))) throw new Error('weir.wasm is missing; run clients/javascript/scripts/build-wasm');
-  await withServer(binary, async apiFetch => {
+  await withServer(binary, async (apiFetch, server) => {
     // The page's own script defines the examples.
     const examples = new Function('apiFetch', `${readFileSync(source('start/examples.js'))}; return examples;`)(apiFetch);
     mkdirSync(join(directory, 'examples'), { recursive: true });
     for (const [name, { loadFiles }] of Object.entries(examples)) {
-      writeFileSync(join(directory, 'examples', `${name}.json`), JSON.stringify(await prepareExample(apiFetch, await loadFiles())));
+      writeFileSync(join(directory, 'examples', `${name}.json`), toJson(await prepareExample(apiFetch, server, await loadFiles())));
     }
   });
   cpSync(source('start'), join(directory, 'start'), { recursive: true });

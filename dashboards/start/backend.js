@@ -59,15 +59,16 @@ const wasmBackend = {
   async create(example) {
     const response = await fetch(`examples/${example}.json`);
     if (!response.ok) throw new Error(`cannot load ${response.url}: HTTP status ${response.status}`);
-    const { A, b, layout } = await response.json(), system = await (await client).live(A, b);
+    const { A, b, network, layout } = await response.json(), weir = await client;
+    const system = await (network ? weir.network(network) : weir.live(A, b));
     this.sessions.get(example)?.system.close();
-    this.sessions.set(example, { system, layout });
+    this.sessions.set(example, { system, layout, edges: network?.edges.length });
     return example;
   },
 
   async status(id) {
-    const { system } = this.sessions.get(id) ?? {};
-    return system && { session_id: id, internal_id: id, live: true, unknowns: system.size };
+    const { system, edges } = this.sessions.get(id) ?? {};
+    return system && { session_id: id, internal_id: id, live: true, unknowns: system.size, network: { edges } };
   },
 
   async open(id) { return this.sessions.get(id).system; },

@@ -1,5 +1,5 @@
 'use strict';
-// Interactive editing: dragging a node updates b, and clicking an edge updates A.
+// Interactive editing: dragging a node updates b, and clicking an edge updates A, or the edge if the system is a network.
 
 /** Maximum number of buttons for the edges of the selected node. */
 const MAX_EDGE_BUTTONS = 12;
@@ -8,8 +8,8 @@ const MOUSE_RADIUS_PX = 14, TOUCH_RADIUS_PX = 26;
 
 class Editor {
   /**
-   * `onEdit` is called with `{ index, delta }` after an update of b, `{ entries }` after an update of A, `{}` after an
-   * undo, and `{ error }` after a failure.
+   * `onEdit` is called with `{ index, delta }` after an update of b, `{ entries }` after an update of A,
+   * `{ edge, name, weight }` after an update of an edge, `{}` after an undo, and `{ error }` after a failure.
    */
   constructor(picture, onEdit) {
     Object.assign(this, { picture, onEdit });
@@ -56,7 +56,8 @@ class Editor {
       if (this.session && this.hitTest(canvasPoint(event.touches[0]), TOUCH_RADIUS_PX).node !== undefined) event.preventDefault();
     }, { passive: false });
     $('node').addEventListener('input', () => {
-      const node = picture.positions && picture.nodeOf(Number($('node').value));
+      const labeled = picture.network?.labels?.indexOf($('node').value) ?? -1;
+      const node = labeled >= 0 ? labeled : picture.positions && picture.nodeOf(Number($('node').value));
       if ($('node').value === '' || !picture.positions?.[node]) return;
       picture.selected = node;
       this.render();
@@ -71,7 +72,7 @@ class Editor {
       session: null,
       /** Total added to b, by index. */
       rhsDeltas: new Map(),
-      /** Original couplings of the disconnected edges, by edge. */
+      /** Original couplings or weights of the disconnected edges, by edge. */
       disconnected: new Map(),
       /** Measured Δb / Δx, by index. */
       stiffness: new Map(),
@@ -97,10 +98,10 @@ class Editor {
   /** Returns the edits in a form that can be stored as JSON. */
   savedEdits() { return { rhsDeltas: [...this.rhsDeltas], disconnected: [...this.disconnected] }; }
 
-  /** Finds the node and edge near a canvas point. Edges are ignored while the editor is read-only. */
+  /** Finds the node and edge near a canvas point. A read-only editor ignores edges, unless they have flows to show. */
   hitTest(point, radius) {
     const hit = this.picture.values ? this.picture.hitTest(point, radius) : {};
-    return this.session ? hit : { node: hit.node };
+    return this.session || this.picture.network ? hit : { node: hit.node };
   }
 
   hover(hit, [left, top] = []) {
@@ -109,19 +110,25 @@ class Editor {
     picture.canvas.style.cursor = !picture.hovered ? '' : isEdge ? 'pointer' : 'ns-resize';
     $('tooltip').hidden = !picture.hovered;
     if (picture.hovered) {
-      $('tooltip').value = isEdge
-        ? `${this.edgeAction(edge)} ${picture.edges[edge].map(end => picture.indexOf(end)).join('–')}`
-        : `${picture.indexOf(node)}: ${formatNumber(picture.values[node])}`;
-      $('tooltip').style.translate = `${left + 14}px ${top - 34}px`;
+      $('tooltip').value = isEdge ? this.describeEdge(edge) : `${picture.nameOf(node)}: ${formatNumber(picture.values[node])}`;
+      const maxLeft = picture.canvas.clientWidth - $('tooltip').offsetWidth;
+      $('tooltip').style.translate = `${Math.max(0, Math.min(left + 14, maxLeft))}px ${top - 34}px`;
     }
     picture.requestPaint();
+  }
+
+  describeEdge(edge) {
+    const { picture } = this, { network } = picture, action = this.session ? `${this.edgeAction(edge)} ` : '';
+    if (!network) return `${action}${picture.edges[edge].map(end => picture.indexOf(end)).join('–')}`;
+    return `${action}${network.describeEdge(edge)}: ${network.describeFlow(edge, picture.shownFlow(edge))}`;
   }
 
   edgeAction(edge) { return this.picture.isDisconnected(edge) ? 'Reconnect' : 'Disconnect'; }
 
   select(node) {
     this.picture.selected = node;
-    $('node').value = this.picture.indexOf(node);
+    $('node').value = this.picture.nameOf(node);
+    $('node').inputMode = this.picture.network?.labels ? 'text' : 'numeric';
     this.render();
   }
 
@@ -145,15 +152,17 @@ class Editor {
   }
 
   createEdgeButton(edge, node) {
-    const { picture } = this, neighbor = picture.indexOf(picture.edges[edge].find(end => end !== node));
-    const label = `${this.edgeAction(edge)} the line to node ${neighbor}`;
+    const { picture } = this, other = picture.edges[edge].find(end => end !== node);
+    const neighbor = other === undefined ? 'ground' : picture.nameOf(other);
+    const line = picture.network ? `${picture.network.edges[edge].name} to` : 'the line to node';
+    const label = `${this.edgeAction(edge)} ${line} ${neighbor}`;
     const className = picture.isDisconnected(edge) ? 'edge disconnected' : 'edge';
     const onclick = async () => {
       await this.toggleEdge(edge);
       $('edges').querySelector(`[data-edge="${edge}"]`)?.focus();
     };
     const attributes = { type: 'button', className, 'aria-label': label, title: label, 'data-edge': edge, onclick };
-    return createElement('button', attributes, `${neighbor}`);
+    return createElement('button', attributes, neighbor);
   }
 
   /** Adjusts a node's entry of b until its entry of x reaches `value`, using the secant method. */
@@ -185,13 +194,28 @@ class Editor {
     this.render();
   }
 
-  /** Disconnects or reconnects an edge. The diagonal absorbs the off-diagonal entries, which preserves the row sums. */
+  /** Disconnects an edge, or reconnects one that this page has disconnected. */
   async toggleEdge(edge) {
-    const { picture, disconnected } = this;
-    if (!this.session || !picture.couplings) return;
-    const ends = picture.edges[edge], reconnect = disconnected.has(edge);
-    if (!reconnect && picture.isDisconnected(edge)) return;
-    const original = reconnect ? disconnected.get(edge) : picture.couplings[edge];
+    const { picture, disconnected } = this, reconnect = disconnected.has(edge);
+    if (!this.session || !picture.couplings || !reconnect && picture.isDisconnected(edge)) return;
+    const original = disconnected.get(edge) ?? picture.network?.edges[edge].weight ?? picture.couplings[edge];
+    const edit = await (picture.network ? this.setWeight(edge, reconnect ? original : 0) : this.setCouplings(edge, original, reconnect));
+    if (!edit) return;
+    reconnect ? disconnected.delete(edge) : disconnected.set(edge, original);
+    this.stiffness.clear();
+    this.onEdit(edit);
+    this.render();
+  }
+
+  async setWeight(edge, weight) {
+    if (!await this.sendUpdate('setEdge', edge, { weight })) return;
+    const { name } = Object.assign(this.picture.network.edges[edge], { weight });
+    return { edge, name, weight };
+  }
+
+  /** Removes or restores the `original` off-diagonal entries. The diagonal absorbs them, which preserves the row sums. */
+  async setCouplings(edge, original, reconnect) {
+    const { picture } = this, ends = picture.edges[edge];
     const couplings = reconnect ? original : [0, 0];
     const diagonal = ends.map((end, i) => {
       const sum = picture.diagonal[end] + (reconnect ? -original[i] : original[i]);
@@ -206,10 +230,7 @@ class Editor {
     if (!await this.sendUpdate('set', { row: column(0), col: column(1) }, column(2))) return;
     picture.couplings[edge] = couplings;
     ends.forEach((end, i) => { picture.diagonal[end] = diagonal[i]; });
-    reconnect ? disconnected.delete(edge) : disconnected.set(edge, original);
-    this.stiffness.clear();
-    this.onEdit({ entries });
-    this.render();
+    return { entries };
   }
 
   /** Sends an update and returns whether it was applied to the system that is still being edited. */
@@ -237,7 +258,8 @@ class Editor {
 
   /** Labels each edited node with the total added to its entry of b. */
   updateLabels() {
-    const { picture } = this, label = delta => `${delta > 0 ? '+' : '−'}${formatNumber(Math.abs(delta), 2)}`;
+    const { picture } = this;
+    const label = delta => `${delta > 0 ? '+' : '−'}${picture.network?.formatFlow(delta) ?? formatNumber(Math.abs(delta), 2)}`;
     const visible = [...this.rhsDeltas].filter(([index, delta]) => Math.abs(delta) > 1e-9 && picture.nodeOf(index) !== undefined);
     picture.labels = new Map(visible.map(([index, delta]) => [picture.nodeOf(index), label(delta)]));
   }

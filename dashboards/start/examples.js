@@ -2,10 +2,7 @@
 // Example systems. Each is uploaded as files, in the same way as a user's own system.
 
 /** Returns a loader for an example that is bundled with the server. */
-const bundledExample = name => async () => {
-  const download = async file => (await apiFetch(`/examples/${file}.mtx`)).blob();
-  return { matrix: await download(name), vector: await download(`${name}_b`) };
-};
+const bundledExample = name => async () => ({ json: await (await apiFetch(`/examples/${name}.json`)).blob() });
 
 /** Generates the steady-state heat equation (five-point stencil) on a square with a cold boundary and two heat sources. */
 async function generatePlate() {
@@ -25,12 +22,15 @@ async function generatePlate() {
 const examples = {
   ieee118: {
     caption: 'The IEEE 118-bus system, part of the US power grid in 1962. Height shows the voltage angle, so power flows '
-      + 'downhill. Drag a node up to inject power. Click a line to disconnect it.',
+      + 'downhill. The ground is the slack bus. The limits are made up, as the data have none. Drag a node up to inject '
+      + 'power. Click a line to disconnect it.',
+    unit: 'MW',
     loadFiles: bundledExample('ieee118'),
   },
   europe: {
     caption: 'A model of the European high-voltage grid (Josz et al. 2016, CC BY 4.0). Height shows the voltage angle, so '
       + 'power flows downhill. Drag a node up to inject power. Click a line to disconnect it.',
+    unit: 'MW',
     loadFiles: bundledExample('case9241pegase'),
   },
   plate: {

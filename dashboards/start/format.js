@@ -21,6 +21,8 @@ function formatBound(number) {
   return formatNumber(digit * 10 ** exponent, 1);
 }
 
+const formatPercent = fraction => `${formatCount(Math.round(100 * fraction))} %`;
+
 const formatDuration = ms => ms < 1000 ? `${formatNumber(ms, 2)} ms` : `${formatNumber(ms / 1000, 2)} s`;
 
 const formatTime = timestamp => new Date(timestamp).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });

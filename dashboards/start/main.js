@@ -2,6 +2,7 @@
 // Entry point: routes the URL to a session, connects the session to the views, and shows its status.
 
 const picture = new Picture($('picture')), chart = new Chart($('chart')), snippets = new Snippets();
+const screening = new Screening(picture);
 const editor = new Editor(picture, edit => {
   if (!editor.session) return;
   if (edit.error) {
@@ -9,7 +10,9 @@ const editor = new Editor(picture, edit => {
     if (!isPermitted('change')) editor.disable();
     return showError('Update failed.', toSentence(edit.error.message));
   }
-  if (edit.index !== undefined || edit.entries) snippets.show(session.name, edit);
+  if (Object.keys(edit).length) snippets.show(session.name, edit);
+  screening.showLive();
+  drawSolution();
   owned.editedVersion = session.settledVersion;
   saveOwnedSession();
 });
@@ -91,6 +94,7 @@ function showEnd(detail, headline = 'Session ended.') {
   session?.end();
   sessionInfo = null;
   editor.reset();
+  screening.reset();
   picture.clear();
   setSessionStatus(headline, toSentence(detail), 'error');
   $('live').classList.add('ended');
@@ -120,6 +124,8 @@ function showState(state) {
     reportErrors(async () => frameHandlers.system_replaced({ system_version: version, unknowns: size }));
   }
   showProgress(state);
+  screening.markVersion(version);
+  reportErrors(refreshEdges);
   drawSolution();
   renderStats();
 }
@@ -142,6 +148,7 @@ const frameHandlers = {
       saveOwnedSession();
     }
     if (system_version <= layoutVersions.shown) return updateEditor();
+    screening.reset();
     if (unknowns !== picture.unknowns) picture.clear();
     if (session.follow === 'all') session.select(unknowns);
     return refreshLayout(system_version);
@@ -169,7 +176,36 @@ const frameHandlers = {
 function drawSolution() {
   if (!session.hasSolution || session.x.length !== picture.unknowns) return;
   picture.setSolution(session.x);
+  picture.flows = session.state.error ? null : picture.network?.flowsAt(session.x);
   editor.render();
+}
+
+/** Returns the edges of a session as a `Network`, if it has any and `layout` has a node for each unknown. */
+async function loadNetwork(current, layout) {
+  if (!layout.couplings || !(await backend.status(current.id))?.network?.edges) return null;
+  const foreignVersions = layout.system_version - current.sentUpdates;
+  const definition = await (await current.open()).readNetwork().catch(error => { throw toPageError(error); });
+  return definition.edges ? Object.assign(new Network(definition, examples[owned?.example]?.unit), { foreignVersions }) : null;
+}
+
+/** Reloads the edges while other clients update the system, because the flows depend on their weights. */
+async function refreshEdges() {
+  const { network } = picture, current = session, foreignVersions = () => current.state.version - current.sentUpdates;
+  if (!network || network.isLoading) return;
+  network.isLoading = true;
+  try {
+    while (picture.network === network && foreignVersions() > network.foreignVersions) {
+      network.foreignVersions = foreignVersions();
+      const { edges } = await (await current.open()).readNetwork().catch(error => { throw toPageError(error); });
+      // A replacement gets a new layout and network.
+      if (picture.network !== network || edges?.length !== network.edges.length) return;
+      network.edges = edges;
+      drawSolution();
+      await new Promise(resolve => setTimeout(resolve, Math.max(2000, pollDelayMs())));
+    }
+  } finally {
+    network.isLoading = false;
+  }
 }
 
 /** Loads layouts, one at a time, until the picture shows the system at `version` or later. */
@@ -180,9 +216,9 @@ async function refreshLayout(version) {
   versions.isLoading = true;
   try {
     while (session === current && versions.shown < versions.required) {
-      const layout = await backend.layout(current.id);
+      const layout = await backend.layout(current.id), network = layout && await loadNetwork(current, layout);
       if (session !== current || $('live').classList.contains('ended')) return;
-      if (layout) showLayout(layout);
+      if (layout) showLayout(layout, network);
       if (versions.shown < versions.required) await new Promise(resolve => setTimeout(resolve, Math.max(500, pollDelayMs())));
     }
   } catch (error) {
@@ -192,10 +228,11 @@ async function refreshLayout(version) {
   }
 }
 
-function showLayout(layout) {
+function showLayout(layout, network) {
   const selected = picture.unknowns === layout.unknowns ? picture.selected : null;
   layoutVersions.shown = layout.system_version;
-  picture.setStructure(layout);
+  picture.setStructure(layout, network);
+  screening.reset(network && session);
   session.select(layout.unknowns, picture.indices);
   const node = picture.positions[selected] ? selected : picture.positions.length + (picture.columns ?? 0) >> 1;
   if (node !== selected) snippets.show(session.name, { index: picture.indexOf(node), delta: 0.5 });
@@ -226,6 +263,7 @@ function clearSession(name) {
   layoutVersions = { shown: -1, required: -1 };
   recentUpdates.length = 0;
   editor.reset();
+  screening.reset();
   picture.clear();
   $('live').classList.remove('ended');
   $('reopen').hidden = $('enable-editing').hidden = true;

@@ -10,6 +10,12 @@ const TILT = 0.62;
 
 const MARGIN_PX = 22;
 
+/** A graph with more edges is drawn with thin lines. */
+const LARGE_EDGE_COUNT = 3000;
+
+/** The length of an edge to the ground, and the distance between parallel edges. */
+const GROUND_EDGE_PX = 20, PARALLEL_GAP_PX = 5;
+
 class Picture {
   constructor(canvas) {
     this.canvas = canvas;
@@ -26,6 +32,8 @@ class Picture {
     this.shadow = null;
     const style = getComputedStyle(document.documentElement);
     this.themeColor = name => style.getPropertyValue(name).trim();
+    this.loadingColors = this.themeColor('--loading-scale').split(/\s+/);
+    this.renderLegend();
     const stops = this.themeColor('--color-scale').split(/\s+/).map(stop => stop.match(/\w\w/g).map(hex => parseInt(hex, 16)));
     this.palette = Array.from({ length: 32 }, (_, i) => {
       const position = i / 32 * (stops.length - 1), low = Math.floor(position), fraction = position - low;
@@ -36,18 +44,23 @@ class Picture {
   clear() {
     // `values` is the solution at each node. `heights` is what is drawn; it is animated toward `values`.
     Object.assign(this, { positions: null, unknowns: null, values: null, heights: null, range: null, selected: null, hovered: null });
+    // For a network, `flows` has the flow on each edge, unless the system is unsolvable. `outage` is drawn in its place.
+    Object.assign(this, { network: null, flows: null, outage: null });
+    this.renderLegend();
     this.labels.clear();
     this.requestPaint();
   }
 
-  /** Sets the nodes and edges from the response of `GET /api/v1/sessions/{id}/picture`. */
-  setStructure(structure) {
+  /** Sets the nodes and edges from the response of `GET /api/v1/sessions/{id}/picture`. A `network` has its own edges. */
+  setStructure(structure, network) {
     this.clear();
     const { unknowns, kind } = structure;
     this.kind = kind;
     this.unknowns = unknowns;
     this.columns = undefined;
-    this.edges = structure.edges;
+    this.network = network;
+    this.edges = network?.ends ?? structure.edges;
+    this.renderLegend();
     this.couplings = structure.couplings;
     this.diagonal = structure.diagonal;
     this.indices = structure.indices;
@@ -65,10 +78,24 @@ class Picture {
     }
     this.nodeByIndex = this.indices && new Map(this.indices.map((index, node) => [index, node]));
     this.incidentEdges = this.positions.map(() => []);
-    this.edges.forEach((ends, edge) => ends.forEach(node => this.incidentEdges[node].push(edge)));
+    this.edges.forEach((ends, edge) => new Set(ends).forEach(node => this.incidentEdges[node].push(edge)));
     this.layOut();
   }
 
+  renderLegend() {
+    $('legend').hidden = !this.network?.hasLimits;
+    if ($('legend').hidden) return;
+    const item = (color, text) => createElement('li', {}, createElement('span', { style: `background: ${color}` }), text);
+    const percents = LOADING_CLASSES.map(loading => 100 * loading), { unit } = this.network;
+    const range = (from, to) => to ? `${from}–${to} %` : `over ${from} %`;
+    $('legend').replaceChildren(
+      createElement('li', {}, 'Flow in % of the limit:'),
+      ...percents.map((from, i) => item(this.loadingColors[i], range(from, percents[i + 1]))),
+      item(this.themeColor('--no-limit'), 'no limit or undetermined'),
+      ...this.edges?.length > LARGE_EDGE_COUNT || !unit ? [] : [createElement('li', {}, `Width: flow in ${unit}`)]);
+  }
+
+  nameOf(node) { return this.network?.nodeName(node) ?? String(this.indexOf(node)); }
   indexOf(node) { return this.indices ? this.indices[node] : node; }
   nodeOf(index) { return this.nodeByIndex ? this.nodeByIndex.get(index) : index; }
 
@@ -117,7 +144,20 @@ class Picture {
 
   paletteIndex(value) { return Math.max(0, Math.min(31, Math.floor(32 * this.normalize(value)))); }
   colorOf(value) { return this.palette[this.paletteIndex(value)]; }
-  isDisconnected(edge) { return this.couplings?.[edge].every(value => value === 0); }
+  nodeColor(node) { return this.network?.hasLimits ? this.themeColor('--muted') : this.colorOf(this.heights[node]); }
+  isDisconnected(edge) { return this.network ? !this.network.edges[edge].weight : this.couplings?.[edge].every(value => value === 0); }
+  shownFlow(edge) { return (this.outage?.flows ?? this.flows)?.[edge] ?? NaN; }
+
+  /** Returns the canvas coordinates of an edge's ends. Parallel edges lie side by side, and those to the ground fan out. */
+  segmentOf(edge) {
+    const [i, j] = this.edges[edge], from = this.project(Math.min(i, j)), to = this.project(Math.max(i, j));
+    const rank = this.network?.parallelRanks[edge] ?? 0, side = (rank % 2 ? 1 : -1) * Math.ceil(rank / 2);
+    const gap = this.edges.length > LARGE_EDGE_COUNT ? 1 : PARALLEL_GAP_PX;
+    if (i === j) return [from, [from[0] + 2 * gap * side, from[1] + GROUND_EDGE_PX]];
+    if (!side) return [from, to];
+    const dx = to[0] - from[0], dy = to[1] - from[1], shift = side * gap / (Math.hypot(dx, dy) || 1);
+    return [from, to].map(([left, top]) => [left - shift * dy, top + shift * dx]);
+  }
 
   /** Finds the nearest node and edge within `radius` of a canvas point. `isEdge` is true if the edge is the better hit. */
   hitTest([left, top], radius) {
@@ -126,8 +166,8 @@ class Picture {
       const point = this.project(candidate), distance = Math.hypot(point[0] - left, point[1] - top);
       if (distance < nodeDistance) [node, nodeDistance] = [candidate, distance];
     });
-    if (this.couplings) this.edges.forEach(([i, j], candidate) => {
-      const [from, to] = [this.project(i), this.project(j)], dx = to[0] - from[0], dy = to[1] - from[1];
+    if (this.couplings) this.edges.forEach((_, candidate) => {
+      const [from, to] = this.segmentOf(candidate), dx = to[0] - from[0], dy = to[1] - from[1];
       const fraction = ((left - from[0]) * dx + (top - from[1]) * dy) / (dx ** 2 + dy ** 2 || 1);
       if (fraction < 0 || fraction > 1) return;
       const distance = Math.hypot(from[0] + fraction * dx - left, from[1] + fraction * dy - top);
@@ -164,6 +204,7 @@ class Picture {
     if (this.kind === 'grid') this.paintSurface();
     this.paintEdges();
     this.paintNodes();
+    if (this.outage) this.paintOutage();
     if (isAnimating) this.requestPaint();
   }
 
@@ -214,32 +255,67 @@ class Picture {
     flush();
   }
 
-  /** Paints the edges, with color showing the height and width showing the flow. Disconnected edges are dashed. */
+  /**
+   * Paints the edges, with width showing the flow. Color shows the loading if there are limits, and otherwise the
+   * height. Disconnected edges are dashed.
+   */
   paintEdges() {
-    const { edges, heights, couplings, points } = this, isLarge = edges.length > 3000;
-    const segmentsByStyle = new Map(), disconnected = [];
-    const flows = !isLarge && couplings && this.kind === 'graph'
-      && edges.map(([i, j], edge) => Math.abs(couplings[edge][0] * (heights[i] - heights[j])));
+    const { edges, heights, couplings, network } = this, isLarge = edges.length > LARGE_EDGE_COUNT;
+    const strokes = new Map(), disconnected = [], noLimitColor = this.themeColor('--no-limit');
+    const flows = !isLarge && couplings && this.kind === 'graph' && edges.map(([i, j], edge) =>
+      Math.abs(network ? this.shownFlow(edge) || 0 : couplings[edge][0] * (heights[i] - heights[j])));
     const fullWidthFlow = flows && flows.toSorted((a, b) => a - b)[Math.floor(0.97 * flows.length)] || 1;
     edges.forEach(([i, j], edge) => {
-      const segment = [points[i], points[j]];
-      if (this.isDisconnected(edge)) return disconnected.push(segment);
-      const width = flows ? Math.round(1 + 5 * Math.sqrt(Math.min(1, flows[edge] / fullWidthFlow))) : isLarge ? 0.9 : 1.6;
-      const style = `${width} ${this.paletteIndex((heights[i] + heights[j]) / 2)}`;
-      segmentsByStyle.has(style) ? segmentsByStyle.get(style).push(segment) : segmentsByStyle.set(style, [segment]);
-    });
-    if (this.kind !== 'grid') {
-      for (const [style, segments] of segmentsByStyle) {
-        const [width, paletteIndex] = style.split(' ').map(Number);
-        this.strokeSegments(this.palette[paletteIndex], width, segments);
+      if (this.isDisconnected(edge) || edge === this.outage?.edge) return disconnected.push(this.segmentOf(edge));
+      if (this.kind === 'grid' && !network?.hasLimits) return;
+      let width = flows ? Math.round(1 + 5 * Math.sqrt(Math.min(1, flows[edge] / fullWidthFlow))) : isLarge ? 0.9 : 1.6;
+      let color = this.colorOf((heights[i] + heights[j]) / 2), level = 0;
+      if (network?.hasLimits) {
+        const loading = network.loadingOf(edge, this.shownFlow(edge));
+        level = Number.isNaN(loading) ? -1 : Math.max(0, LOADING_CLASSES.findLastIndex(lowest => loading > lowest));
+        [color, width] = [this.loadingColors[level] ?? noLimitColor, Math.max(width, 1.3 * level)];
       }
+      const style = `${width} ${color}`;
+      if (!strokes.has(style)) strokes.set(style, { level, color, width, segments: [] });
+      strokes.get(style).segments.push(this.segmentOf(edge));
+    });
+    // The most loaded lines are on top.
+    for (const { color, width, segments } of [...strokes.values()].sort((a, b) => a.level - b.level)) {
+      this.strokeSegments(color, width, segments);
     }
     this.context.setLineDash([2, 6]);
     this.strokeSegments(this.themeColor('--text'), 1.5, disconnected);
     this.context.setLineDash([]);
-    if (this.hovered?.isEdge) {
-      this.strokeSegments(this.themeColor('--text'), 3, [edges[this.hovered.edge].map(node => points[node])]);
+    if (this.hovered?.isEdge) this.strokeSegments(this.themeColor('--text'), 3, [this.segmentOf(this.hovered.edge)]);
+  }
+
+  /** Circles the line that has failed and the one that it overloads most, which can be too short to see. */
+  paintOutage() {
+    const { context, network, outage: { edge, worst } } = this;
+    const mark = (marked, text, color) => {
+      const [from, to] = this.segmentOf(marked);
+      return { label: `${network.edges[marked].name} ${text}`, color, left: (from[0] + to[0]) / 2, top: (from[1] + to[1]) / 2 };
+    };
+    const marks = [mark(edge, 'out', this.themeColor('--text'))];
+    if (worst !== undefined) marks.push(mark(worst, 'overloaded', this.loadingColors.at(-1)));
+    // The upper circle is labeled above and the lower one below, so that neither label covers the other circle.
+    for (const [i, { label, color, left, top }] of marks.sort((a, b) => a.top - b.top).entries()) {
+      Object.assign(context, { strokeStyle: color, lineWidth: 2 });
+      context.beginPath();
+      context.arc(left, top, 14, 0, 2 * Math.PI);
+      context.stroke();
+      this.paintLabel(label, left, top + (i ? 29 : -20));
     }
+  }
+
+  paintLabel(text, left, top) {
+    const { context } = this, font = '600 12px system-ui, sans-serif';
+    const [strokeStyle, fillStyle] = ['--background', '--text'].map(this.themeColor);
+    Object.assign(context, { font, textAlign: 'center', lineWidth: 4, strokeStyle, fillStyle });
+    const halfWidth = context.measureText(text).width / 2;
+    const center = Math.max(halfWidth, Math.min(left, this.canvas.clientWidth - halfWidth));
+    context.strokeText(text, center, top);
+    context.fillText(text, center, top);
   }
 
   paintNodes() {
@@ -247,7 +323,7 @@ class Picture {
     const paintDot = (node, radius, outline) => {
       context.beginPath();
       context.arc(...points[node], radius, 0, 2 * Math.PI);
-      context.fillStyle = this.colorOf(this.heights[node]);
+      context.fillStyle = this.nodeColor(node);
       context.fill();
       context.strokeStyle = outline;
       context.lineWidth = 1.5;
@@ -257,15 +333,8 @@ class Picture {
     else if (!this.edges.length) points.forEach((_, node) => paintDot(node, 1, this.colorOf(this.heights[node])));
     if (this.hovered && !this.hovered.isEdge) paintDot(this.hovered.node, 7, foreground);
     if (this.selected !== null) paintDot(this.selected, 8, foreground);
-    context.font = '600 12px system-ui, sans-serif';
-    context.textAlign = 'center';
-    context.lineWidth = 4;
-    context.strokeStyle = background;
-    context.fillStyle = foreground;
-    for (const [node, label] of this.labels) {
-      const [left, top] = points[node];
-      context.strokeText(label, left, top - 13);
-      context.fillText(label, left, top - 13);
-    }
+    // The labels of an outage would overlap these.
+    if (this.outage) return;
+    for (const [node, label] of this.labels) this.paintLabel(label, points[node][0], points[node][1] - 13);
   }
 }

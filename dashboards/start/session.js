@@ -29,6 +29,8 @@ class Session {
       x: new Float64Array(unknowns),
       hasSolution: false,
       settledVersion: -1,
+      /** The number of updates that this page has sent. */
+      sentUpdates: 0,
       /** Updates that await a solution that is newer than their `version`. */
       pendingUpdates: new Set(),
     });
@@ -41,6 +43,12 @@ class Session {
     if (String(follow) === String(this.follow ?? 'nothing')) return;
     Object.assign(this, { follow, hasSolution: false, hasEnded: false });
     this.connect();
+  }
+
+  /** Returns the live system of the package. */
+  async open() {
+    const system = this.system ?? await backend.open(this.id);
+    return this.system ??= system;
   }
 
   /** Follows the states of the system until `close`. */
@@ -58,8 +66,7 @@ class Session {
       this.isConnected = !error;
     };
     try {
-      this.system ??= await backend.open(this.id);
-      for await (const state of this.system.states({ indices, signal, onFrame, onConnection })) {
+      for await (const state of (await this.open()).states({ indices, signal, onFrame, onConnection })) {
         if (!signal.aborted) this.handleState(state, indices);
       }
       if (!signal.aborted) this.end();
@@ -113,11 +120,15 @@ class Session {
     }
   }
 
-  /** Calls `add` or `set` of the system, and waits until the result is solved or found to be unsolvable. */
+  /** Calls `add`, `set` or `setEdge` of the system, and waits until the result is solved or found to be unsolvable. */
   async update(change, index, value) {
     if (!this.isConnected || !this.state) throw new Error('not connected to the session');
     const { version } = this.state;
-    await this.system[change](index, value).catch(error => { throw toPageError(error); });
+    this.sentUpdates++;
+    await this.system[change](index, value).catch(error => {
+      this.sentUpdates--;
+      throw toPageError(error);
+    });
     if (this.subscription.signal.aborted || this.settledVersion > version) return;
     await new Promise(resolve => this.pendingUpdates.add({ version, resolve }));
   }

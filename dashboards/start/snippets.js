@@ -6,12 +6,14 @@ const formatEntries = entries => [0, 1, 2].map(i => `[${entries.map(entry => ent
 
 /** Without a server, there is no `origin`, and the code solves locally. */
 const snippetTemplates = {
-  python: ({ origin, name, index, delta, entries }) => {
+  python: ({ origin, name, index, delta, entries, edge, weight }) => {
     const [rows, cols, values] = formatEntries(entries ?? []), usesKey = origin && access.key;
+    const change = entries ? `set((${rows}, ${cols}), ${values})` : `add(${index}, ${delta})`;
+    const create = picture.network ? 'network(from_, to, weight, injection)' : 'live(A, b)';
     return [
       usesKey ? 'import os, weir' : 'import weir',
-      `system = weir.${origin ? `connect("${origin}"${usesKey ? ', os.environ["WEIR_KEY"]' : ''}).open("${name}")` : 'live(A, b)'}`,
-      isPermitted('change') && (entries ? `system.set((${rows}, ${cols}), ${values})` : `system.add(${index}, ${delta})`),
+      `system = weir.${origin ? `connect("${origin}"${usesKey ? ', os.environ["WEIR_KEY"]' : ''}).open("${name}")` : create}`,
+      isPermitted('change') && `system.${edge ? `set_edge(${edge}, weight=${weight})` : change}`,
       `print(system.x[${index}], system.error_bound)`,
     ];
   },
@@ -22,12 +24,14 @@ const snippetTemplates = {
       isPermitted('read') && `curl '${url}/solution?settled=1&indices=${index}'${authorization}`,
     ];
   },
-  javascript: ({ origin, name, index, delta, entries }) => {
+  javascript: ({ origin, name, index, delta, entries, edge, weight }) => {
     const [rows, cols, values] = formatEntries(entries ?? []), options = access.key ? ', { key: process.env.WEIR_KEY }' : '';
+    const change = entries ? `set({ row: ${rows}, col: ${cols} }, ${values})` : `add(${index}, ${delta})`;
+    const [create, input] = picture.network ? ['network', 'definition'] : ['live', 'A, b'];
     return [
-      `import { ${origin ? 'connect' : 'live'} } from 'weir-solver';`,
-      `const system = await ${origin ? `connect('${origin}'${options}).open('${name}')` : 'live(A, b)'};`,
-      isPermitted('change') && `await system.${entries ? `set({ row: ${rows}, col: ${cols} }, ${values})` : `add(${index}, ${delta})`};`,
+      `import { ${origin ? 'connect' : create} } from 'weir-solver';`,
+      `const system = await ${origin ? `connect('${origin}'${options}).open('${name}')` : `${create}(${input})`};`,
+      isPermitted('change') && `await system.${edge ? `setEdge(${edge}, { weight: ${weight} })` : change};`,
       isPermitted('read') && `console.log((await system.read()).x[${index}]);`,
     ];
   },
@@ -58,13 +62,16 @@ class Snippets {
     return selected;
   }
 
-  /** Shows code for the session `name` that adds `delta` to `b[index]`, or sets `entries` of A, each `[row, col, value]`. */
-  show(name, { index, delta, entries }) {
-    const update = entries
-      ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
+  /** Shows code for the session `name` that repeats an edit, as the editor reports it. */
+  show(name, { index, delta, entries, edge, name: edgeName, weight }) {
+    // Another client may have named the edge, so only a name that needs no quoting goes into code.
+    const edgeId = /^[\w.-]+$/.test(edgeName) ? edgeName : edge;
+    const update = edge !== undefined ? { edge_updates: [{ edge: edgeId, weight }] }
+      : entries ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
       : { delta_costs: { indices: [index], values: [delta] } };
+    index ??= entries?.[0][0] ?? picture.edges[edge][0];
     const origin = backend.url, url = `${origin}/api/v1/sessions/${name}`;
-    this.edit = { name, origin, url, index: index ?? entries[0][0], delta, entries, body: JSON.stringify(update) };
+    this.edit = { name, origin, url, index, delta, entries, edge: JSON.stringify(edgeId), weight, body: JSON.stringify(update) };
     this.render();
   }
 

@@ -2,14 +2,17 @@
 """Generates the power grid systems in this directory: DC power flow B' θ = P without the slack bus.
 
     pip install pandapower==3.5.6 numpy==2.4.6 scipy==1.17.1
-    python3 make_grids.py                   # writes NAME.mtx and NAME_b.mtx, and prints their properties
+    python3 make_grids.py                   # writes NAME.mtx, NAME_b.mtx and NAME.json, and prints their properties
     python3 make_grids.py others DIRECTORY  # two more grids, which may not be redistributed
 
 B' is the per-unit bus susceptance matrix of pandapower's DC power flow. P is the power injections,
 minus the phase shifter and shunt terms, plus the contribution of the slack bus's fixed angle. The
 solution θ is the bus voltage angles in radians. Each system is solved with SciPy and checked against
 the angles that pandapower computes.
+
+NAME.json is the same grid as a network in MW, whose flows are checked against pandapower's.
 """
+import json
 import os
 import sys
 
@@ -19,6 +22,7 @@ import pandapower.networks as networks
 import scipy
 import scipy.sparse as sparse
 import scipy.sparse.linalg as linalg
+from pandapower.pypower.idx_brch import BR_X, F_BUS, PF, RATE_A, SHIFT, T_BUS, TAP
 from pandapower.pypower.idx_bus import GS, VA
 from pandapower.pypower.makeSbus import makeSbus
 
@@ -33,6 +37,9 @@ GRIDS = {
     "case9241pegase": "case9241pegase",
 }
 NON_REDISTRIBUTABLE_GRIDS = {"case3120sp": "case3120sp", "gbnetwork": "GBnetwork"}
+NETWORKS = ["ieee118", "case9241pegase"]
+# The limits in MW that a grid without ratings gets, and their least ratio to the base flow.
+LIMIT_CLASSES, LIMIT_MARGIN = np.array([100, 175, 250, 400, 600]), 1.25
 
 
 def build_system(case):
@@ -50,6 +57,65 @@ def build_system(case):
     matrix = susceptance[non_slack][:, non_slack].tocsr()
     matrix.sort_indices()
     return matrix, rhs, angles[non_slack]
+
+
+def branch_limits(net, branch):
+    """Returns the limit of each branch in MW, or None if it has no rating."""
+    if np.allclose(branch[:, RATE_A], 9900):
+        # MATPOWER's placeholder for "unlimited".
+        return LIMIT_CLASSES[np.searchsorted(LIMIT_CLASSES, LIMIT_MARGIN * np.abs(branch[:, PF]))].tolist()
+    # pandapower's placeholders.
+    is_unrated = np.concatenate([net.line.max_i_ka == 99999, np.isclose(net.trafo.sn_mva, 99.999, rtol=1e-9)])
+    return [None if unrated else round(rating) for rating, unrated in zip(branch[:, RATE_A], is_unrated)]
+
+
+def build_network(case):
+    """Returns a request that creates the grid as a network, and pandapower's flows. The slack bus is the ground."""
+    net = getattr(networks, case)()
+    pandapower.rundcpp(net)
+    internal = net._ppc["internal"]
+    bus, branch, base_mva, (slack,) = internal["bus"], internal["branch"].real, internal["baseMVA"], internal["ref"]
+    weight = base_mva / (branch[:, BR_X] * np.where(branch[:, TAP], branch[:, TAP], 1))
+    injected = base_mva * np.real(makeSbus(base_mva, bus, internal["gen"])) - bus[:, GS]
+
+    def rounded(values):
+        return [json.loads(f"{value + 0.0:.10g}") for value in values]
+
+    def unknowns(column):
+        return [None if end == slack else int(end - (end > slack)) for end in branch[:, column]]
+
+    edges = {
+        "name": [f"L{k + 1}" for k in range(len(net.line))] + [f"T{k + 1}" for k in range(len(net.trafo))],
+        "from": unknowns(F_BUS),
+        "to": unknowns(T_BUS),
+        "weight": rounded(weight),
+        "offset": rounded(-weight * np.deg2rad(branch[:, SHIFT])),
+        "limit": branch_limits(net, branch),
+    }
+    labels = [f"bus{name}" for name in np.delete(net.bus.name.to_numpy(), slack)]
+    return {"labels": labels, "vector": rounded(np.delete(injected, slack)), "edges": edges}, branch[:, PF]
+
+
+def network_flows(request):
+    """Solves the network of a request with SciPy, and returns the flow in each edge."""
+    edges, order = request["edges"], len(request["vector"])
+    at_from, at_to = ([order if end is None else end for end in edges[side]] for side in ("from", "to"))
+    identity = sparse.eye_array(order + 1, order, format="csr")
+    incidence = identity[at_from] - identity[at_to]
+    weighted, offset = sparse.diags_array(np.array(edges["weight"], float)) @ incidence, np.array(edges["offset"])
+    return weighted @ linalg.spsolve((incidence.T @ weighted).tocsc(), request["vector"] - incidence.T @ offset) + offset
+
+
+def write_network(directory, name, case):
+    request, expected = build_network(case)
+    with open(os.path.join(directory, f"{name}.json"), "w") as out:
+        out.write(json.dumps(request, separators=(",", ":")) + "\n")
+    flows, limits = network_flows(request), np.array(request["edges"]["limit"], float)
+    print(
+        f"{name}.json: edges={flows.size} with limits={np.isfinite(limits).sum()}"
+        f" overloaded={(np.abs(flows) > limits).sum()}"
+        f" largest difference from pandapower's flows={np.abs(flows - expected).max():.1e} MW"
+    )
 
 
 def count_negative_eigenvalues(matrix):
@@ -101,6 +167,8 @@ def main():
             f" largest difference from pandapower's angles={np.abs(x - angles).max():.1e} rad",
             flush=True,
         )
+        if name in NETWORKS:
+            write_network(directory, name, case)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,7 @@ mod sparsity_plot;
 mod status;
 mod text;
 mod verify_certificate;
+mod what_if;
 mod workflow;
 
 use std::fmt::Display;
@@ -67,6 +68,7 @@ enum Command {
     Keygen(keygen::KeygenArguments),
     VerifyCertificate(verify_certificate::VerifyArguments),
     Solve(Box<solve::SolveArguments>),
+    WhatIf(what_if::WhatIfArguments),
     Simulate(simulate::SimulateArguments),
     Replay(replay::ReplayArguments),
     Report(report::ReportArguments),
@@ -94,6 +96,7 @@ pub fn main() -> ExitCode {
         Command::Keygen(arguments) => keygen::run(&arguments),
         Command::VerifyCertificate(arguments) => verify_certificate::run(&arguments),
         Command::Solve(arguments) => solve::run(&arguments),
+        Command::WhatIf(arguments) => what_if::run(&arguments),
         Command::Simulate(arguments) => simulate::run(&arguments),
         Command::Replay(arguments) => replay::run(&arguments),
         Command::Report(arguments) => report::run(&arguments),

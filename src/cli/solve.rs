@@ -2,9 +2,9 @@
 
 mod driver;
 mod entries;
-mod input;
+pub(super) mod input;
 mod output;
-mod progress;
+pub(super) mod progress;
 mod report;
 
 use std::path::{Path, PathBuf};

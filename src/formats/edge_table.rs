@@ -1,4 +1,4 @@
-//! Reads a resistor network from a CSV table of edges and builds its nodal system.
+//! Reads a network, such as one of resistors, from a CSV table of edges.
 //!
 //! The unknowns are the node potentials. Each equation is Kirchhoff's current law: the current that
 //! leaves a node through its resistors equals the current injected into it.
@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
 use csv::{ReaderBuilder, StringRecord, Trim};
-use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError};
+use weir_solver::{Edge, Id, Limits, Network, NetworkDefinition};
 
 /// Accepted header names for the column with an edge's first node. All header names are matched
 /// case-insensitively.
@@ -17,6 +17,8 @@ const FROM_COLUMNS: [&str; 2] = ["from", "from_bus"];
 const TO_COLUMNS: [&str; 2] = ["to", "to_bus"];
 const RESISTANCE_COLUMNS: [&str; 5] = ["ohm", "ohms", "resistance", "x", "reactance"];
 const CONDUCTANCE_COLUMNS: [&str; 3] = ["siemens", "conductance", "weight"];
+/// The optional columns with numbers. An empty cell stands for no offset or no limit.
+const NUMBER_COLUMNS: [&str; 4] = ["offset", "min", "max", "limit"];
 
 /// An error from reading an edge table or building its system. Line numbers are 1-based.
 #[derive(Debug, thiserror::Error)]
@@ -42,11 +44,8 @@ pub enum EdgeTableError {
          edge and leave at least one node ungrounded"
     )]
     AllGrounded,
-    #[error(
-        "the conductances or the injected currents at a node add up to more than 1.8e308, the \
-         largest supported number; correct the extreme values or use other units"
-    )]
-    InvalidSystem(Vec<SystemError>),
+    #[error(transparent)]
+    InvalidNetwork(#[from] weir_solver::Error),
 }
 
 fn describe_csv_error(error: &csv::Error) -> String {
@@ -73,8 +72,8 @@ fn format_suggestion(suggestion: Option<&str>) -> String {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct EdgeTable {
     pub nodes: Vec<String>,
-    /// The two node indices and the conductance of each edge, in siemens.
-    edges: Vec<(u32, u32, f64)>,
+    /// The indices into `nodes` of the ends of each edge, and the edge without its ends.
+    edges: Vec<([u32; 2], Edge)>,
 }
 
 /// A node name and the current injected into that node, in amperes.
@@ -90,22 +89,6 @@ pub fn parse_injection(text: &str) -> Result<Injection, &'static str> {
         Some((node.trim().to_owned(), current))
     });
     parsed.ok_or("a single NODE=AMPERES pair, such as battery=1")
-}
-
-/// The arrays of a [`NodalSystem`], before they are validated and assembled.
-#[derive(Debug)]
-pub struct NodalArrays {
-    pub matrix: MatrixArrays,
-    pub rhs: Vec<f64>,
-    pub unknowns: Vec<Option<u32>>,
-}
-
-/// The nodal system of a network. Its unknowns are the potentials of the ungrounded nodes.
-#[derive(Debug)]
-pub struct NodalSystem {
-    pub system: LinearSystem,
-    /// The index of each node's unknown, or `None` if the node is grounded.
-    pub unknowns: Vec<Option<u32>>,
 }
 
 impl EdgeTable {
@@ -154,104 +137,59 @@ impl EdgeTable {
                 node_indices.insert(name.to_owned(), index);
                 index
             });
-            let conductance = columns.conductance(&record, line)?;
-            table.edges.push((ends[0], ends[1], conductance));
+            table.edges.push((ends, columns.edge(&record, line, table.edges.len())?));
         }
         Ok(table)
     }
 
-    /// Builds the nodal system, with the potentials of `grounds` fixed at 0 and `injections` as the
-    /// right-hand side. Without a ground, the potentials are determined only up to a constant.
-    /// O(edges).
+    /// Builds the network, with the potentials of `grounds` fixed at 0. The other nodes are its
+    /// unknowns, in the order of `nodes`, and their names are its labels. An edge without a `name`
+    /// is named by its row, counted from 0. Edges whose ends are the same node or both grounded do
+    /// not affect the potentials, and are left out. O(edges).
     ///
     /// # Errors
     /// Fails if a node name is unknown, current is injected into a grounded node, every node is
-    /// grounded, or the assembled system is invalid.
-    pub fn to_system(
+    /// grounded, or the network is invalid, for example because two edges have the same name.
+    pub fn to_network(
         &self,
         grounds: &[String],
         injections: &[Injection],
-    ) -> Result<NodalSystem, EdgeTableError> {
-        let NodalArrays { matrix, rhs, unknowns } = self.to_arrays(grounds, injections)?;
-        let system = LinearSystem::assemble(rhs.len(), rhs.len(), matrix, rhs)
-            .map_err(EdgeTableError::InvalidSystem)?;
-        Ok(NodalSystem { system, unknowns })
-    }
-
-    /// Like [`to_system`](Self::to_system), but leaves the assembly to the caller.
-    ///
-    /// # Errors
-    /// Fails if a node name is unknown, current is injected into a grounded node, or every node is
-    /// grounded.
-    pub fn to_arrays(
-        &self,
-        grounds: &[String],
-        injections: &[Injection],
-    ) -> Result<NodalArrays, EdgeTableError> {
+    ) -> Result<Network, EdgeTableError> {
         let mut is_grounded = vec![false; self.nodes.len()];
         for name in grounds {
             is_grounded[self.node_index(name)?] = true;
         }
-        let mut order = 0;
-        let unknowns = is_grounded.iter().map(|&is_grounded| {
+        let mut labels = vec![];
+        let unknowns = self.nodes.iter().zip(is_grounded).map(|(node, is_grounded)| {
             (!is_grounded).then(|| {
-                order += 1;
-                order - 1
+                labels.push(node.clone());
+                labels.len() - 1
             })
         });
-        let unknowns: Vec<Option<u32>> = unknowns.collect();
-        if order == 0 {
+        let unknowns: Vec<Option<usize>> = unknowns.collect();
+        if labels.is_empty() {
             return Err(EdgeTableError::AllGrounded);
         }
-        let mut rhs = vec![0.0; order as usize];
+        let mut injection = vec![0.0; labels.len()];
         for (name, current) in injections {
             let Some(unknown) = unknowns[self.node_index(name)?] else {
                 return Err(EdgeTableError::InjectionAtGround { name: name.clone() });
             };
-            rhs[unknown as usize] += current;
+            injection[unknown] += current;
         }
-        let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
-        let mut add = |row: Option<u32>, col: Option<u32>, value| {
-            if let (Some(row), Some(col)) = (row, col) {
-                row_indices.push(row);
-                col_indices.push(col);
-                values.push(value);
-            }
-        };
-        for &(from, to, conductance) in self.edges.iter().filter(|(from, to, _)| from != to) {
-            let (from, to) = (unknowns[from as usize], unknowns[to as usize]);
-            add(from, from, conductance);
-            add(to, to, conductance);
-            add(from, to, -conductance);
-            add(to, from, -conductance);
-        }
-        let matrix = MatrixArrays::Coordinates { row_indices, col_indices, values };
-        Ok(NodalArrays { matrix, rhs, unknowns })
-    }
-
-    /// Returns the current imbalance at each ungrounded node for the potentials `x`: injected
-    /// current minus outflow. `unknowns` is [`NodalSystem::unknowns`]; `injections` and `x` have
-    /// one element per unknown.
-    ///
-    /// Currents are computed from potential differences. This preserves a small conductance next to
-    /// a large one, which the diagonal of the matrix loses to rounding.
-    pub fn residual(&self, unknowns: &[Option<u32>], injections: &[f64], x: &[f64]) -> Vec<f64> {
-        let mut residual = injections.to_vec();
-        let potential = |unknown: Option<u32>| unknown.map_or(0.0, |unknown| x[unknown as usize]);
-        for &(from, to, conductance) in &self.edges {
-            let ends = [from, to].map(|node| unknowns[node as usize]);
-            let current = conductance * (potential(ends[0]) - potential(ends[1]));
-            for (end, outflow) in ends.into_iter().zip([current, -current]) {
-                end.into_iter().for_each(|unknown| residual[unknown as usize] -= outflow);
-            }
-        }
-        residual
+        let edges = self.edges.iter().filter_map(|(ends, edge)| {
+            let [from, to] = ends.map(|node| unknowns[node as usize].map(Id::Index));
+            (from != to).then(|| Edge { from, to, ..edge.clone() })
+        });
+        let (order, labels, edges) = (labels.len(), Some(labels), Some(edges.collect()));
+        Ok(Network::new(NetworkDefinition { order, labels, edges, injection, outputs: vec![] })?)
     }
 
     /// Returns whether the conductances differ by a factor of more than 1e5, so that their sums
     /// lose significant digits.
     pub fn is_badly_scaled(&self) -> bool {
-        let conductances = self.edges.iter().map(|edge| edge.2).filter(|&value| value > 0.0);
+        let conductances =
+            self.edges.iter().map(|(_, edge)| edge.weight).filter(|&value| value > 0.0);
         let (smallest, largest) = conductances
             .fold((f64::INFINITY, 0.0_f64), |(low, high), value| (low.min(value), high.max(value)));
         largest > 1e5 * smallest
@@ -267,12 +205,15 @@ impl EdgeTable {
     }
 }
 
-/// The positions of the required columns in a CSV table of resistors: the two end nodes, and the
-/// resistance or conductance.
+/// The positions of the columns in a CSV table of edges.
 struct Columns {
     ends: [usize; 2],
+    /// The resistance or conductance.
     value: usize,
     is_resistance: bool,
+    name: Option<usize>,
+    /// In the order of `NUMBER_COLUMNS`.
+    numbers: [Option<usize>; 4],
 }
 
 impl Columns {
@@ -285,14 +226,43 @@ impl Columns {
         let (resistance, conductance) =
             (find_column(&RESISTANCE_COLUMNS), find_column(&CONDUCTANCE_COLUMNS));
         match (find_column(&FROM_COLUMNS), find_column(&TO_COLUMNS), resistance.or(conductance)) {
-            (Some(from), Some(to), Some(value)) => {
-                Ok(Self { ends: [from, to], value, is_resistance: resistance.is_some() })
-            }
+            (Some(from), Some(to), Some(value)) => Ok(Self {
+                ends: [from, to],
+                value,
+                is_resistance: resistance.is_some(),
+                name: find_column(&["name"]),
+                numbers: NUMBER_COLUMNS.map(|name| find_column(&[name])),
+            }),
             _ => {
                 let found: String = names.iter().collect::<Vec<_>>().join(",");
                 Err(EdgeTableError::MissingColumns { found: found.chars().take(80).collect() })
             }
         }
+    }
+
+    /// Reads the edge in `row` of the table, except for its ends.
+    fn edge(&self, record: &StringRecord, line: u64, row: usize) -> Result<Edge, EdgeTableError> {
+        let cell = |column: Option<usize>| record.get(column?).filter(|text| !text.is_empty());
+        let invalid = |expected, found: &str| EdgeTableError::InvalidValue {
+            line,
+            expected,
+            found: found.to_owned(),
+        };
+        let [offset, min, max, limit] = self.numbers.map(|column| {
+            let Some(text) = cell(column) else { return Ok(None) };
+            let value = text.replace(',', ".").parse().ok().filter(|it: &f64| it.is_finite());
+            value.map(Some).ok_or_else(|| invalid("a finite number or an empty cell", text))
+        });
+        let limits = match (min?, max?, limit?) {
+            (min, max, None) => Limits { min, max },
+            (None, None, Some(limit)) => Limits::symmetric(limit),
+            (.., Some(limit)) => {
+                return Err(invalid("no `limit` together with `min` or `max`", &limit.to_string()));
+            }
+        };
+        let name = cell(self.name).map_or_else(|| row.to_string(), str::to_owned);
+        let (weight, offset) = (self.conductance(record, line)?, offset?.unwrap_or_default());
+        Ok(Edge { name, from: None, to: None, weight, offset, limits })
     }
 
     fn conductance(&self, record: &StringRecord, line: u64) -> Result<f64, EdgeTableError> {
@@ -319,7 +289,7 @@ mod tests {
         let injections: Vec<Injection> =
             injections.iter().map(|&(name, amount)| (name.to_owned(), amount)).collect();
         let system = EdgeTable::read(table.as_bytes())
-            .and_then(|table| table.to_system(&grounds, &injections));
+            .and_then(|table| table.to_network(&grounds, &injections));
         system.unwrap_err().to_string()
     }
 
@@ -332,6 +302,9 @@ mod tests {
             ("from,to,ohm\nbattery,b,1\n", &["batery"], &[], "did you mean `battery`"),
             ("from,to,ohm\na,b,1\n", &["a"], &[("a", 1.0)], "is grounded"),
             ("from,to,ohm\na,b,1\n", &["a", "b"], &[], "every node"),
+            ("from,to,ohm,max\na,b,1,high\n", &[], &[], "line 2: expected a finite number"),
+            ("from,to,ohm,max,limit\na,b,1,2,2\n", &[], &[], "line 2: expected no `limit`"),
+            ("from,to,ohm,name\na,b,1,L\nb,c,1,L\n", &[], &[], "`L`"),
             ("from,to,ohm\na,b\n", &[], &[], "line 2: expected 3 fields"),
             ("from,to,ohm\na,,1\n", &[], &[], "line 2: expected the names of two nodes"),
             ("from,to,ohm\n#1,0,2\n", &["#1", "0"], &[], "every node"),

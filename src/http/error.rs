@@ -18,6 +18,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::FeedError;
 use crate::runtime::storage::StorageError;
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
+use crate::session::query::NetworkQueryError;
 use crate::session::solve::ReplacementError;
 
 /// `Retry-After` for requests that are rejected because the server is overloaded or temporarily
@@ -147,6 +148,10 @@ impl From<NodeError> for HttpProblem {
                 Problem::owner_unreachable(detail, &owner.to_string())
             }
             NodeError::Unavailable(unavailable) => unavailable.into(),
+            NodeError::Network(NetworkQueryError::Selection(error)) => Problem::from(&*error),
+            NodeError::Network(NetworkQueryError::Solver { kind, .. }) => {
+                Problem::new(kind, detail)
+            }
             NodeError::RelayFailed => Problem::new(ProblemKind::Internal, detail),
             NodeError::RestoreFailed { .. } => Problem::new(ProblemKind::UnknownSession, detail),
             NodeError::Forbidden(permission) => Problem::forbidden(permission),

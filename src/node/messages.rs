@@ -17,7 +17,7 @@ use crate::policy::admission::{FreeCapacity, MemoryAllowance, Overload};
 use crate::policy::names::{Binding, NameChange, NameKey};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::policy::scheduling::Lane;
-use crate::policy::stored_bytes::checkpoint_bytes;
+use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes};
 use crate::protocol::record::Checkpoint;
 use crate::protocol::status::{NodeStatus, SessionStatus};
 use crate::protocol::stream_options::StreamOptions;
@@ -57,7 +57,8 @@ impl OpenSession {
             .checkpoint
             .as_ref()
             .map_or(0, |it| it.accepted.memory_bytes() + it.reports.memory_bytes());
-        checkpoint_bytes(self.solver.order(), self.solver.nonzeros()).max(history)
+        let system = checkpoint_bytes(self.solver.order(), self.solver.nonzeros());
+        (system + network_bytes(self.solver.network())).max(history)
     }
 }
 

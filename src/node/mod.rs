@@ -26,6 +26,7 @@ mod solver_worker;
 mod store_health;
 mod uploads;
 mod verifier;
+mod watch;
 mod work_queue;
 
 use std::sync::Arc;
@@ -221,6 +222,7 @@ struct NodeInner {
     max_streams: usize,
     /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
     picture_permit: Semaphore,
+    output_readers: watch::SharedReaders,
     agents: Agents,
     quotas: SharedQuotas,
     uploads: Uploads,
@@ -422,6 +424,7 @@ impl Node {
             stream_permits: Arc::new(Semaphore::new(max_streams.min(Semaphore::MAX_PERMITS))),
             max_streams: max_streams.min(Semaphore::MAX_PERMITS),
             picture_permit: Semaphore::new(1),
+            output_readers: watch::SharedReaders::default(),
             agents: Agents::new(config.agents.clone()),
             quotas: config.quotas.clone(),
             uploads: Uploads::default(),
@@ -1038,6 +1041,8 @@ fn session_factory(
             entries: address.clone().recipient(),
             probes: address.clone().recipient(),
             system: address.clone().recipient(),
+            outputs: address.clone().recipient(),
+            labels: address.clone().recipient(),
             certificate: address.clone().recipient(),
             residuals: detector.clone().recipient(),
             clear_residuals: detector.clone().recipient(),

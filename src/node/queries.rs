@@ -6,6 +6,8 @@ mod local;
 
 use std::time::Duration;
 
+use weir_solver::{Id, OutputSelection};
+
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::Node;
 use crate::policy::residuals::ResidualHistory;
@@ -16,8 +18,9 @@ use crate::session::messages::{
     Challenge, QueryError, ReadResult, SessionError, SolutionError, SolutionState, UpdateVerdicts,
     Verification,
 };
-use crate::session::query::{EntriesQuery, EntriesResult, SessionPicture};
+use crate::session::query::{EntriesQuery, EntriesResult, OutputsResult, SessionPicture};
 use crate::session::solve::SourcedUpdate;
+use crate::session::unknown_labels::ResolvedLabels;
 use crate::swarm::message::{Query, Response};
 use crate::swarm::node_error::NodeError;
 
@@ -176,6 +179,43 @@ impl Node {
     /// Fails if the session does not exist, no longer has its system, or is in a long setup.
     pub async fn system(&self, session: SessionId) -> Result<SystemSnapshot, NodeError> {
         Ok(*response!(self, session, Query::System => System))
+    }
+
+    /// Returns the values of a session's outputs for its current `x`, after all updates accepted so
+    /// far.
+    ///
+    /// # Errors
+    /// Fails if the session does not exist or no longer has its system, or if a name is unknown.
+    pub async fn outputs(
+        &self,
+        session: SessionId,
+        selection: OutputSelection,
+    ) -> Result<OutputsResult, NodeError> {
+        Ok(response!(self, session, Query::Outputs(selection) => Outputs))
+    }
+
+    /// Looks up the indices and labels of `ids`, or of all unknowns, without waiting for the solver.
+    ///
+    /// # Errors
+    /// Fails if the session does not exist or a label is unknown.
+    pub async fn labels(
+        &self,
+        session: SessionId,
+        ids: Option<Vec<Id>>,
+    ) -> Result<ResolvedLabels, NodeError> {
+        Ok(response!(self, session, Query::Labels(ids) => Labels))
+    }
+
+    /// Returns the indices of unknowns. Asks the session only if `ids` has a label.
+    ///
+    /// # Errors
+    /// Fails like [`labels`](Self::labels).
+    pub async fn indices(&self, session: SessionId, ids: &[Id]) -> Result<Vec<u32>, NodeError> {
+        let index = |id: &Id| if let Id::Index(index) = id { Some(*index as u32) } else { None };
+        match ids.iter().map(index).collect() {
+            Some(indices) => Ok(indices),
+            None => Ok(Box::pin(self.labels(session, Some(ids.to_vec()))).await?.indices),
+        }
     }
 
     /// Stops a session if it is running, and deletes it.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{Edit, LinearSystem};
-use weir_solver::{Change, Update};
+use weir_solver::{Change, Network, Update};
 
 use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
 
@@ -131,8 +131,21 @@ impl Content for Update {
             hasher.update(&(position.col as u64).to_le_bytes());
             hash_values(&mut hasher, *change, *old_value);
         }
+        if let Some(edits) = self.network_edits() {
+            hasher.update(b"N").update(&encode(edits));
+        }
         short_digest(&hasher)
     }
+}
+
+impl Content for (&LinearSystem, Option<&Network>) {
+    fn digest(&self) -> u64 {
+        short_digest(blake3::Hasher::new().update(&encode(&(self.0.digest(), self.1))))
+    }
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("writing to a Vec cannot fail")
 }
 
 impl Content for LinearSystem {

@@ -31,11 +31,14 @@ pub enum Invariant {
     StreamsContinue,
     RequestsTakeOneHop,
     FalseReportsAreMasked,
+    OutputsAreCorrect,
+    WhatIfsAreCorrect,
+    WatchesAreCurrent,
     ExpectationsAreMet,
 }
 
 impl Invariant {
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 28] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
@@ -60,6 +63,9 @@ impl Invariant {
         Self::StreamsContinue,
         Self::RequestsTakeOneHop,
         Self::FalseReportsAreMasked,
+        Self::OutputsAreCorrect,
+        Self::WhatIfsAreCorrect,
+        Self::WatchesAreCurrent,
         Self::ExpectationsAreMet,
     ];
 
@@ -91,6 +97,9 @@ impl Invariant {
             Self::StreamsContinue => "streams-continue",
             Self::RequestsTakeOneHop => "requests-take-one-hop",
             Self::FalseReportsAreMasked => "false-reports-are-masked",
+            Self::OutputsAreCorrect => "outputs-are-correct",
+            Self::WhatIfsAreCorrect => "what-ifs-are-correct",
+            Self::WatchesAreCurrent => "watches-are-current",
             Self::ExpectationsAreMet => "expectations-are-met",
         }
     }
@@ -178,6 +187,18 @@ impl Invariant {
             Self::FalseReportsAreMasked => {
                 "A minority of agents cannot move an aggregated cost outside the range of the \
                  honest reports."
+            }
+            Self::OutputsAreCorrect => {
+                "Outputs are within their error bounds for the version that they name, which \
+                 includes every update that was acknowledged before the read."
+            }
+            Self::WhatIfsAreCorrect => {
+                "What-if cases and sensitivities match a solve from scratch of the version that \
+                 they name."
+            }
+            Self::WatchesAreCurrent => {
+                "A watch reports only true values and states, and reports the current ones soon \
+                 after updates and faults stop."
             }
             Self::ExpectationsAreMet => {
                 "Everything that a scenario expects happens on time, and nothing unexpected \

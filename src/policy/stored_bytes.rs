@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use weir_solver::{Network, Update};
+
 use crate::policy::access::Tenant;
 use crate::policy::tenant_quota::{QuotaError, QuotaKind, SharedQuotas};
 
@@ -86,6 +88,18 @@ impl Drop for StoredBytes {
 /// Estimates the size of a checkpoint's `A`, `b` and `x`.
 pub fn checkpoint_bytes(unknowns: usize, nonzeros: usize) -> u64 {
     12 * nonzeros as u64 + 20 * unknowns as u64
+}
+
+/// Estimates what a network adds to a checkpoint.
+pub fn network_bytes(network: Option<&Network>) -> u64 {
+    network.map_or(0, Network::memory_bytes)
+}
+
+/// Returns the encoded size of the names, edges and outputs in an update. O(edits).
+pub fn network_edit_bytes(update: &Update) -> usize {
+    let size =
+        |edits| postcard::serialize_with_flavor(edits, postcard::ser_flavors::Size::default());
+    update.network_edits().map_or(0, |edits| size(edits).expect("counting cannot fail"))
 }
 
 #[cfg(test)]

@@ -24,12 +24,34 @@ pub struct AccuracyFields {
     /// Present if the matrix is singular. Describes the parts of the system where the solution is
     /// not unique or does not exist. At most 100 parts are listed, inconsistent ones first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub undetermined: Vec<Undetermined>,
+    pub undetermined: Vec<UndeterminedGroup>,
     /// Number of singular parts of the system that are left out of the `undetermined` list because
     /// it is full. Absent if there are none.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(range(min = 1))]
     pub undetermined_omitted: usize,
+}
+
+/// A group of unknowns that a singular `A` does not determine: one direction of its null space.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Undetermined")]
+pub struct UndeterminedGroup {
+    #[serde(flatten)]
+    pub group: Undetermined,
+    /// The labels of `unknowns`, if the system has labels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Vec<String>>,
+}
+
+impl UndeterminedGroup {
+    /// Describes the group in one sentence, with labels if there are any.
+    pub fn describe(&self) -> String {
+        self.group.describe(|unknown| {
+            let position = self.group.unknowns.binary_search(&unknown).ok();
+            let label = position.and_then(|position| self.labels.as_ref()?.get(position));
+            label.map_or_else(|| format!("x[{unknown}]"), |label| format!("x[{label}]"))
+        })
+    }
 }
 
 impl From<Accuracy> for AccuracyFields {
@@ -41,6 +63,10 @@ impl From<Accuracy> for AccuracyFields {
             undetermined,
             undetermined_omitted,
         } = accuracy;
+        let undetermined = undetermined
+            .into_iter()
+            .map(|group| UndeterminedGroup { group, labels: None })
+            .collect();
         Self { error_bound, accuracy_warning, rounding_limited, undetermined, undetermined_omitted }
     }
 }

@@ -12,7 +12,8 @@ pub(super) mod report;
 mod response;
 pub(super) mod update;
 
-pub(super) use edits::{report_missing, skip_unknown_field};
+pub use edits::Edits;
+pub(super) use edits::{read_edits, read_optional_number, report_missing, skip_unknown_field};
 pub use lines::{Line, LineBuffer};
 pub use receipt::{CurrentValues, Receipt};
 pub use report::signed_bytes;

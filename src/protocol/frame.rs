@@ -23,6 +23,7 @@ use crate::protocol::problem::{ProblemKind, ProblemType};
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::verification::VerificationResult;
 use crate::protocol::warning::Warning;
+use crate::protocol::watch::WatchedOutputs;
 
 /// One numbered message that a solver session streams to its subscribers, such as a progress
 /// update, the solution or an error.
@@ -90,6 +91,7 @@ pub enum FrameBody {
     /// The current `x`, sent to a subscriber that joins late or has missed frames. It has the
     /// `sequence` that precedes the latest `iteration_update`, which follows it.
     Snapshot(Solution),
+    Outputs(WatchedOutputs),
     /// A reconnecting subscriber missed frames that are no longer buffered. Those that the session
     /// retains, such as setups, method changes and errors, are sent before this frame, which has
     /// the `sequence` of the last missed frame.
@@ -135,6 +137,7 @@ impl FrameBody {
             Self::VerificationResult(_) => "verification_result",
             Self::Solution(_) => "solution",
             Self::Snapshot(_) => "snapshot",
+            Self::Outputs(_) => "outputs",
             Self::Gap(_) => "gap",
             Self::Restored(_) => "restored",
             Self::Durability(_) => "durability",

@@ -95,6 +95,7 @@ impl FrameEncoder {
             | FrameBody::Correction(_)
             | FrameBody::ConvergenceSignal(_)
             | FrameBody::VerificationResult(_)
+            | FrameBody::Outputs(_)
             | FrameBody::Gap(_)
             | FrameBody::Restored(_)
             | FrameBody::Durability(_)

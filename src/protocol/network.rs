@@ -1,12 +1,12 @@
 //! Parsing of a resistor network that is uploaded as an edge table, with the nodes to ground and
 //! the currents to inject.
 
-use weir_formats::edge_table::{EdgeTable, EdgeTableError, NodalArrays, parse_injection};
+use weir_formats::edge_table::{EdgeTable, EdgeTableError, parse_injection};
 
-use crate::protocol::matrix::MatrixPointers;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::protocol::solve::SolveRequest;
+use crate::protocol::system_fields::SystemParts;
 use crate::protocol::warning::Warning;
 
 /// Maximum length of a `ground` or `inject` part, which bounds the search for a similar node name.
@@ -29,11 +29,14 @@ pub struct NetworkParts {
 
 impl SolveRequest {
     /// Builds the nodal system of a network. Its unknowns are the potentials of the ungrounded
-    /// nodes, in order of first appearance in the table.
+    /// nodes, in order of first appearance in the table, and their labels are the node names.
     ///
     /// # Errors
     /// Returns a problem that names the invalid part.
-    pub fn from_network(parts: &NetworkParts, options: RequestOptions) -> Result<Self, Problem> {
+    pub fn from_network(
+        parts: &NetworkParts,
+        mut options: RequestOptions,
+    ) -> Result<Self, Problem> {
         let grounds = parse_parts("ground", &parts.ground, |node| Ok(node.trim().to_owned()))?;
         let injections = parse_parts("inject", &parts.inject, parse_injection)?;
         if injections.is_empty() {
@@ -44,28 +47,17 @@ impl SolveRequest {
         let table = EdgeTable::read(&parts.edges[..]).map_err(|error| {
             part_problem(ProblemKind::MalformedBody, "edges", &error.to_string())
         })?;
-        let NodalArrays { matrix, rhs, unknowns } =
-            table.to_arrays(&grounds, &injections).map_err(|error| {
-                let part = match &error {
-                    EdgeTableError::UnknownNode { name, .. } if grounds.contains(name) => "ground",
-                    EdgeTableError::AllGrounded => "ground",
-                    _ => "inject",
-                };
-                part_problem(ProblemKind::InvalidSystem, part, &error.to_string())
-            })?;
-        let RequestOptions { solve, stream, mut warnings } = options;
-        warnings.extend(table_warnings(&table, &unknowns));
-        Ok(Self {
-            rows: rhs.len(),
-            cols: rhs.len(),
-            arrays: matrix,
-            vector: rhs,
-            initial_guess: None,
-            options: solve,
-            stream,
-            warnings,
-            pointers: MatrixPointers::for_files(),
-        })
+        let network = table.to_network(&grounds, &injections).map_err(|error| {
+            let part = match &error {
+                EdgeTableError::UnknownNode { name, .. } if grounds.contains(name) => "ground",
+                EdgeTableError::AllGrounded => "ground",
+                EdgeTableError::InvalidNetwork(_) => "edges",
+                _ => "inject",
+            };
+            part_problem(ProblemKind::InvalidSystem, part, &error.to_string())
+        })?;
+        options.warnings.extend(table_warnings(&table, network.labels().unwrap_or_default()));
+        Ok(Self::from_parts(SystemParts::from_edges(network), options))
     }
 }
 
@@ -86,11 +78,10 @@ fn parse_parts<T>(
 }
 
 /// Returns warnings that say which nodes `x` refers to, and whether its accuracy is limited.
-fn table_warnings(table: &EdgeTable, unknowns: &[Option<u32>]) -> impl Iterator<Item = Warning> {
-    let mut nodes = table.nodes.iter().zip(unknowns).filter(|(_, unknown)| unknown.is_some());
-    let listed = nodes.by_ref().take(MAX_LISTED_NODES);
-    let listed = Vec::from_iter(listed.map(|(node, _)| format!("{node:.40}"))).join(", ");
-    let rest = if nodes.next().is_some() { ", …" } else { "" };
+fn table_warnings(table: &EdgeTable, labels: &[String]) -> impl Iterator<Item = Warning> + use<> {
+    let listed = labels.iter().take(MAX_LISTED_NODES);
+    let listed = Vec::from_iter(listed.map(|node| format!("{node:.40}"))).join(", ");
+    let rest = if labels.len() > MAX_LISTED_NODES { ", …" } else { "" };
     let order = format!(
         "the unknowns are the potentials of the ungrounded nodes, in order of first appearance: \
          {listed}{rest}"

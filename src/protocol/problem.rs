@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
-use weir_solver::Error;
 use weir_solver::advanced::{Diagnosis, MethodError};
+use weir_solver::{Error, NetworkError, NetworkField};
 
 use crate::policy::access::Permission;
 use crate::policy::tenant_quota::{QuotaError, QuotaKind};
@@ -174,6 +174,17 @@ impl Problem {
         Self { errors, errors_omitted: field_errors.omitted(), ..Self::new(kind, detail) }
     }
 
+    /// Returns the problem for `error` in the value at `pointer`: `unknown-name` if a name is
+    /// unknown, and otherwise `kind`.
+    pub fn from_network_error(kind: ProblemKind, pointer: String, error: &NetworkError) -> Self {
+        let kind = if error.is_unknown_name { ProblemKind::UnknownName } else { kind };
+        let NetworkError { expected, found, closest, .. } = error.clone();
+        let mut errors = FieldErrors::default();
+        errors.push(FieldError { pointer, expected, found });
+        let hint = closest.map(|closest| format!("did you mean `{closest}`?"));
+        Self { hint, ..Self::from_field_errors(kind, &errors) }
+    }
+
     /// Encodes the problem as `application/problem+json`.
     pub fn to_json(&self) -> Vec<u8> {
         to_vec(self)
@@ -195,6 +206,36 @@ impl From<SyntaxError> for Problem {
             current: None,
         });
         problem
+    }
+}
+
+/// Locates the error in a solve request. For an update or a query, whose caller knows the location
+/// better, the problem has no `errors`.
+impl From<&NetworkError> for Problem {
+    fn from(error: &NetworkError) -> Self {
+        let index = error.index;
+        let pointer = match error.field {
+            NetworkField::Labels => format!("/labels/{index}"),
+            NetworkField::Injection => format!("/vector/{index}"),
+            NetworkField::Outputs => format!("/outputs/{index}"),
+            // The edges are given as columns, so no pointer selects one of them.
+            NetworkField::Edges => {
+                let problem =
+                    Self::from_network_error(ProblemKind::InvalidSystem, "/edges".into(), error);
+                return Self { detail: error.to_string(), ..problem };
+            }
+            NetworkField::Rhs
+            | NetworkField::Entries
+            | NetworkField::EdgeEdits
+            | NetworkField::NewOutputs
+            | NetworkField::LimitEdits
+            | NetworkField::Selection => {
+                let problem =
+                    Self::from_network_error(ProblemKind::InvalidRequest, String::new(), error);
+                return Self { detail: error.to_string(), errors: vec![], ..problem };
+            }
+        };
+        Self::from_network_error(ProblemKind::InvalidSystem, pointer, error)
     }
 }
 

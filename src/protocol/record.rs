@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::PartialXLimit;
-use weir_solver::{Change, CsrMatrix, Options, Solver, Update};
+use weir_solver::{Change, CsrMatrix, Network, NetworkEdits, Options, Solver, Update};
 
 use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
@@ -54,6 +54,7 @@ pub struct Checkpoint {
     pub matrix: CsrMatrix,
     /// The right-hand side `b`, of length n.
     pub rhs: Vec<f64>,
+    pub network: Option<Network>,
     /// The current iterate, of length n. It may not have converged.
     pub x: Vec<f64>,
     pub version: SystemVersion,
@@ -68,6 +69,9 @@ pub struct Checkpoint {
 pub struct UpdateRecord {
     /// The edits that were applied to the system.
     pub delta: Update,
+    /// The plain edits of `A` and `b` that `delta` amounted to, if they differ from it. They are for
+    /// the validators, and are not persisted.
+    pub translated: Option<Update>,
     /// The agent's report from which `delta` was derived, if any.
     pub report: Option<Box<CostReport>>,
     pub source: Option<UpdateSource>,
@@ -98,7 +102,7 @@ pub enum RecordError {
 
 /// Version of the record format. Increment it whenever the layout of a record changes. Records of
 /// other versions are rejected.
-const FORMAT_VERSION: u8 = 5;
+const FORMAT_VERSION: u8 = 6;
 const KIND_SESSION: u8 = b's';
 const KIND_UPDATES: u8 = b'u';
 const KIND_CLOSE: u8 = b'c';
@@ -120,6 +124,7 @@ struct EncodedSession<'a> {
     indices: Cow<'a, [u32]>,
     values: Cow<'a, [f64]>,
     rhs: Cow<'a, [f64]>,
+    network: Option<Cow<'a, Network>>,
     x: Cow<'a, [f64]>,
     sequences: Vec<(Cow<'a, str>, u64, AppliedUpdate)>,
     watermarks: Vec<(Cow<'a, str>, Watermark)>,
@@ -176,6 +181,7 @@ struct EncodedUpdate<'a> {
     source: Option<UpdateSource>,
     rhs: Vec<EncodedEdit<u64>>,
     entries: Vec<EncodedEdit<(u64, u64)>>,
+    network_edits: Option<Cow<'a, NetworkEdits>>,
     report: Option<Cow<'a, CostReport>>,
 }
 
@@ -198,6 +204,7 @@ impl Checkpoint {
         Self {
             matrix: solver.matrix(),
             rhs: solver.rhs().to_vec(),
+            network: solver.network().cloned(),
             x: solver.x(),
             version: SystemVersion(solver.version()),
             accepted: IdempotencyTable::default(),
@@ -221,7 +228,7 @@ impl SessionRecord {
             epochs,
             checkpoint,
         } = self;
-        let Checkpoint { matrix, rhs, x, version, accepted, reports } = checkpoint;
+        let Checkpoint { matrix, rhs, network, x, version, accepted, reports } = checkpoint;
         let pointers = matrix.indptr().into_raw_storage().into();
         let sequences =
             accepted.sequences().map(|(node, sequence, applied)| (node.into(), sequence, applied));
@@ -242,6 +249,7 @@ impl SessionRecord {
             indices: matrix.indices().into(),
             values: matrix.data().into(),
             rhs: rhs.into(),
+            network: network.as_ref().map(Cow::Borrowed),
             x: x.into(),
             sequences,
             watermarks,
@@ -281,6 +289,7 @@ impl SessionRecord {
         let checkpoint = Checkpoint {
             matrix,
             rhs: encoded.rhs.into_owned(),
+            network: encoded.network.map(Cow::into_owned),
             x,
             version: SystemVersion(encoded.version),
             accepted: IdempotencyTable::from_parts(sequences, watermarks, encoded.ids.into_owned()),
@@ -308,7 +317,7 @@ pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
         (matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data(), solver.rhs());
     let (follow, include_solution, flush_interval) = Default::default();
     let stream = StreamOptions { follow, include_solution, flush_interval, ..stream.clone() };
-    let request = (system, options, EncodedStreamOptions::encode(&stream));
+    let request = (system, solver.network(), options, EncodedStreamOptions::encode(&stream));
     let digest =
         blake3::hash(&postcard::to_stdvec(&request).expect("writing to a Vec cannot fail"));
     u128::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte]))
@@ -542,7 +551,7 @@ impl EncodedStreamOptions {
 
 impl<'a> EncodedUpdate<'a> {
     fn encode(update: &'a UpdateRecord) -> Self {
-        let UpdateRecord { delta, report, source, version } = update;
+        let UpdateRecord { delta, translated: _, report, source, version } = update;
         let rhs = delta.rhs().iter().map(|edit| EncodedEdit {
             position: edit.position.row as u64,
             change: EncodedChange::encode(edit.change),
@@ -558,6 +567,7 @@ impl<'a> EncodedUpdate<'a> {
             source: source.clone(),
             rhs: rhs.collect(),
             entries: entries.collect(),
+            network_edits: delta.network_edits().map(Cow::Borrowed),
             report: report.as_deref().map(Cow::Borrowed),
         }
     }
@@ -577,7 +587,8 @@ impl<'a> EncodedUpdate<'a> {
         }
         let version = SystemVersion(self.version);
         let report = self.report.map(|report| Box::new(report.into_owned()));
-        Ok(UpdateRecord { delta, report, source: self.source, version })
+        let delta = delta.with_network_edits(self.network_edits.map(Cow::into_owned));
+        Ok(UpdateRecord { delta, translated: None, report, source: self.source, version })
     }
 }
 
@@ -635,6 +646,7 @@ mod tests {
             epochs: EpochHistory::default(),
             checkpoint: Checkpoint {
                 x: rhs.iter().map(|value| value / 3.0).collect(),
+                network: None,
                 matrix,
                 rhs,
                 version: SystemVersion(17),
@@ -652,8 +664,10 @@ mod tests {
         let key = UpdateKey::Id("x".into());
         let source = UpdateSource { node: "é".to_owned(), key, sent_at: Some(i64::MAX) };
         let version = SystemVersion(18);
-        let keyed = UpdateRecord { delta, report: None, source: Some(source), version };
+        let keyed =
+            UpdateRecord { delta, translated: None, report: None, source: Some(source), version };
         let empty = UpdateRecord {
+            translated: None,
             report: None,
             delta: Update::default(),
             source: None,

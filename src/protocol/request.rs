@@ -6,16 +6,20 @@
 //! its reader accepts.
 
 mod costs;
+mod network;
 mod queries;
 mod socket;
 mod solve;
 #[cfg(test)]
 mod tests;
+mod what_if;
 
 pub use costs::{
     CostReport, CostRequest, CostUpdate, JoinRequest, MatrixUpdate, RhsUpdate, SparseMatrix,
     SparseVector,
 };
+pub use network::{EdgeUpdate, Edges, Id, Name, Output, OutputsRequest};
 pub use queries::{BlockSolveRequest, EntriesRequest, EntriesUpload, VerifyRequest};
 pub use socket::SocketRequest;
 pub use solve::{Follow, Matrix, Options, SolveRequest, System, SystemUpload, Vector};
+pub use what_if::{SensitivitiesRequest, WhatIfRequest};

@@ -21,6 +21,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::missing_field;
 use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
+use crate::protocol::watch::{Watch, WatchFields};
 
 /// Maximum length of `request_id`, in bytes.
 pub(super) const MAX_REQUEST_ID_BYTES: usize = 128;
@@ -190,6 +191,8 @@ pub struct SessionRequest {
     pub from_sequence: Option<FrameSequence>,
     /// For `subscribe`: the part of `x` to send.
     pub follow: Follow,
+    /// For `subscribe`: the outputs to report.
+    pub watch: Option<Watch>,
     pub warnings: Vec<Warning>,
 }
 
@@ -209,6 +212,8 @@ impl SessionRequest {
                 "from_sequence",
                 "follow",
                 "include_solution",
+                "outputs",
+                "dead_band",
             ],
             _ => &["type", "request_id", "session_id"],
         };
@@ -226,12 +231,14 @@ impl SessionRequest {
         if !fields.session_seen {
             reader.errors.push(missing_field("", "session_id", SessionName::EXPECTED));
         }
+        let watch = fields.watch.finish(&mut reader.errors);
         let Fields { session, from_sequence, follow, include_solution, warnings, .. } = fields;
         match session {
             Some(session) if reader.errors.is_empty() => Ok(Self {
                 session,
                 from_sequence,
                 follow: Follow::from_options(follow, include_solution.unwrap_or(true)),
+                watch,
                 warnings,
             }),
             _ => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors)),
@@ -246,6 +253,7 @@ struct Fields {
     from_sequence: Option<FrameSequence>,
     follow: Option<Follow>,
     include_solution: Option<bool>,
+    watch: WatchFields,
     warnings: Vec<Warning>,
 }
 
@@ -261,7 +269,9 @@ impl Fields {
             }
             "include_solution" if !reader.null()? => self.include_solution = reader.boolean()?,
             "follow" if !reader.null()? => self.follow = Follow::read(reader)?,
-            "from_sequence" | "follow" | "include_solution" => {}
+            "outputs" if !reader.null()? => self.watch.read_outputs(reader)?,
+            "dead_band" if !reader.null()? => self.watch.read_dead_band(reader)?,
+            "from_sequence" | "follow" | "include_solution" | "outputs" | "dead_band" => {}
             _ => reader.skip()?,
         }
         Ok(())

@@ -44,6 +44,9 @@ pub struct SolutionResponse<'a> {
     /// The indices of the entries in `x`, if only some entries were requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub indices: Option<Vec<u32>>,
+    /// The labels of the entries in `x`, if the system has labels.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Vec<String>>,
     /// The solution vector, or its entries at `indices`. Absent during a long setup, and if the
     /// session ended without a solution.
     #[serde(skip_serializing_if = "Option::is_none")]

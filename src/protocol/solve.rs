@@ -1,23 +1,27 @@
 //! Parsing of solve requests and assembly of their linear systems. Both are pure, but can take
 //! hundreds of milliseconds for large systems, so run them on a background thread.
 
-use weir_solver::Options;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError, matrix_errors};
+use weir_solver::{Network, Options};
 
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
 use crate::protocol::options::{RequestOptions, locate_option_error};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 use crate::protocol::stream_options::StreamOptions;
+use crate::protocol::system_fields::{SystemFields, SystemParts};
 use crate::protocol::warning::Warning;
 
 /// The known fields of a solve request, including those that are accepted but ignored.
-pub(super) const FIELDS: [&str; 10] = [
+pub(super) const FIELDS: [&str; 13] = [
     "type",
     "session_id",
     "persistent",
     "matrix",
+    "edges",
     "vector",
+    "labels",
+    "outputs",
     "method",
     "options",
     "initial_guess",
@@ -40,6 +44,8 @@ pub struct SolveRequest {
     pub cols: usize,
     pub arrays: MatrixArrays,
     pub vector: Vec<f64>,
+    /// The labels, edges and outputs. With edges, `arrays` and `vector` were built from them.
+    pub network: Option<Network>,
     pub initial_guess: Option<Vec<f64>>,
     pub options: Options,
     pub stream: StreamOptions,
@@ -51,6 +57,7 @@ pub struct SolveRequest {
 #[derive(Debug)]
 pub struct PreparedSolve {
     pub system: LinearSystem,
+    pub network: Option<Network>,
     pub initial_guess: Option<Vec<f64>>,
     pub options: Options,
     pub stream: StreamOptions,
@@ -81,34 +88,33 @@ impl SolveRequest {
         })?;
         reader.finish()?;
         if is_object {
-            fields.check_required(&mut reader);
+            fields.system.check_required(&mut reader);
         }
         let errors = &mut reader.errors;
         let option_errors = fields.options.solve.errors();
         option_errors
             .into_iter()
             .for_each(|error| errors.push(locate_option_error("/options/", error)));
-        let Fields { matrix: Some(matrix), vector, .. } = fields else {
-            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, errors));
-        };
-        let vector = vector.unwrap_or_default();
-        if !errors.is_empty() {
-            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, errors));
-        }
-        let MatrixRequest { rows, cols, arrays, pointers } = matrix;
-        let RequestOptions { solve, stream, warnings } = fields.options;
-        let initial_guess = fields.initial_guess;
-        Ok(Self {
+        let request = Self::from_parts(fields.system.finish(&reader)?, fields.options);
+        Ok(Self { initial_guess: fields.initial_guess, ..request })
+    }
+
+    pub(super) fn from_parts(parts: SystemParts, options: RequestOptions) -> Self {
+        let SystemParts { matrix: MatrixRequest { rows, cols, arrays, pointers }, vector, network } =
+            parts;
+        let RequestOptions { solve: options, stream, warnings } = options;
+        Self {
             rows,
             cols,
             arrays,
             vector,
-            initial_guess,
-            options: solve,
+            network,
+            initial_guess: None,
+            options,
             stream,
             warnings,
             pointers,
-        })
+        }
     }
 
     /// Parses a JSON matrix by itself. `b` is all ones.
@@ -116,19 +122,19 @@ impl SolveRequest {
     /// # Errors
     /// See [`from_json`](Self::from_json).
     pub fn from_matrix_json(text: &str) -> Result<Self, Problem> {
-        let (mut reader, RequestOptions { solve: options, stream, mut warnings }) =
+        let (mut reader, mut options) =
             (JsonReader::new(text, "/matrix"), RequestOptions::default());
-        let matrix = read_matrix(&mut reader, &mut warnings)?.filter(|_| reader.errors.is_empty());
-        let MatrixRequest { rows, cols, arrays, pointers } = matrix.ok_or_else(|| {
+        let matrix = read_matrix(&mut reader, &mut options.warnings)?;
+        let matrix = matrix.filter(|_| reader.errors.is_empty()).ok_or_else(|| {
             Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors)
         })?;
         // A short text can declare any number of rows, so validate the matrix before allocating `b`.
-        let errors = matrix_errors(rows, cols, &arrays);
+        let errors = matrix_errors(matrix.rows, matrix.cols, &matrix.arrays);
         if !errors.is_empty() {
-            return Err(invalid_system(&pointers, errors));
+            return Err(invalid_system(&matrix.pointers, errors));
         }
-        let (vector, initial_guess) = (vec![1.0; rows], None);
-        Ok(Self { rows, cols, arrays, vector, initial_guess, options, stream, warnings, pointers })
+        let vector = vec![1.0; matrix.rows];
+        Ok(Self::from_parts(SystemParts { matrix, vector, network: None }, options))
     }
 
     /// Validates the arrays and assembles the linear system. O(nnz).
@@ -136,11 +142,21 @@ impl SolveRequest {
     /// # Errors
     /// Returns a problem that lists the errors in the system.
     pub fn assemble(self) -> Result<PreparedSolve, Problem> {
-        let Self { rows, cols, arrays, vector, initial_guess, options, stream, warnings, pointers } =
-            self;
+        let Self {
+            rows,
+            cols,
+            arrays,
+            vector,
+            network,
+            initial_guess,
+            options,
+            stream,
+            warnings,
+            pointers,
+        } = self;
         let system = LinearSystem::assemble(rows, cols, arrays, vector)
             .map_err(|errors| invalid_system(&pointers, errors))?;
-        Ok(PreparedSolve { system, initial_guess, options, stream, warnings })
+        Ok(PreparedSolve { system, network, initial_guess, options, stream, warnings })
     }
 }
 
@@ -159,10 +175,6 @@ fn read_choice(
     Ok(choice)
 }
 
-/// The description of a valid right-hand side, shown as `expected` in errors about a request's
-/// `vector` field.
-pub(super) const VECTOR_EXPECTED: &str = "the right-hand side as an array of numbers";
-
 /// Returns the error for the missing field `name` of the object at `parent`.
 pub(super) fn missing_field(parent: &str, name: &str, expected: &str) -> FieldError {
     let (expected, found) = (expected.to_owned(), "nothing".to_owned());
@@ -178,25 +190,15 @@ pub fn invalid_system(pointers: &MatrixPointers, errors: Vec<SystemError>) -> Pr
 
 #[derive(Default)]
 struct Fields {
-    matrix: Option<MatrixRequest>,
-    vector: Option<Vec<f64>>,
+    system: SystemFields,
     initial_guess: Option<Vec<f64>>,
     options: RequestOptions,
-    matrix_seen: bool,
-    vector_seen: bool,
 }
 
 impl Fields {
     fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         match name {
-            "matrix" => {
-                self.matrix_seen = true;
-                self.matrix = read_matrix(reader, &mut self.options.warnings)?;
-            }
-            "vector" => {
-                self.vector_seen = true;
-                self.vector = reader.numbers()?;
-            }
+            _ if self.system.read(reader, name, &mut self.options.warnings)? => {}
             "initial_guess" if reader.null()? => {}
             "initial_guess" => self.initial_guess = reader.numbers()?,
             "system_version" if reader.null()? => {}
@@ -249,17 +251,5 @@ impl Fields {
             }
         }
         Ok(())
-    }
-
-    fn check_required(&self, reader: &mut JsonReader<'_>) {
-        let fields = [
-            ("matrix", self.matrix_seen, "a matrix"),
-            ("vector", self.vector_seen, VECTOR_EXPECTED),
-        ];
-        for (name, seen, expected) in fields {
-            if !seen {
-                reader.errors.push(missing_field("", name, expected));
-            }
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::{MethodName, PreconditionerName};
+use weir_solver::{MethodName, Network, PreconditionerName};
 
 use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use crate::policy::access::Tenant;
@@ -70,6 +70,9 @@ pub struct SessionStatus {
     pub elapsed_ms: f64,
     pub unknowns: usize,
     pub nonzeros: usize,
+    /// Absent if the system has no labels, edges or outputs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<NetworkStatus>,
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
     pub iteration: u64,
@@ -91,6 +94,23 @@ pub struct SessionStatus {
     pub flops: u64,
     pub subscribers: usize,
     pub memory_usage_mb: f64,
+}
+
+/// What a session has besides `A` and `b`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NetworkStatus {
+    /// Whether the unknowns have labels.
+    pub labels: bool,
+    pub edges: usize,
+    /// Number of outputs that are not edges.
+    pub outputs: usize,
+}
+
+impl From<&Network> for NetworkStatus {
+    fn from(network: &Network) -> Self {
+        let (labels, edges) = (network.labels().is_some(), network.edge_count());
+        Self { labels, edges, outputs: network.output_count() - edges }
+    }
 }
 
 /// The convergence history of a session: the iteration count and residual norm of its most recent

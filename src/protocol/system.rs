@@ -1,22 +1,28 @@
 //! A session's whole system on the wire: the copy that a client reads, the JSON body that replaces
 //! it, and their encoding on links between nodes.
 
+mod network;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_formats::numpy;
-use weir_solver::CsrMatrix;
+
 use weir_solver::advanced::{LinearSystem, Rows};
+use weir_solver::{CsrMatrix, Network};
 
 use crate::ids::SystemVersion;
-use crate::protocol::costs::{report_missing, skip_unknown_field};
-use crate::protocol::json::{JsonReader, write_f64, write_u64};
-use crate::protocol::matrix::{MatrixRequest, read_matrix};
+use crate::protocol::costs::skip_unknown_field;
+use crate::protocol::json::{JsonReader, to_vec, write_f64, write_u64};
+use crate::protocol::matrix::MatrixRequest;
 use crate::protocol::options::RequestOptions;
-use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
-use crate::protocol::solve::{PreparedSolve, VECTOR_EXPECTED, invalid_system};
+use crate::protocol::problem::{Problem, decode_utf8};
+use crate::protocol::solve::{PreparedSolve, invalid_system};
+use crate::protocol::system_fields::{SystemFields, SystemParts};
 use crate::protocol::warning::Warning;
+use network::NetworkResponse;
 
-pub(super) const FIELDS: [&str; 3] = ["matrix", "vector", "system_version"];
+pub(super) const FIELDS: [&str; 6] =
+    ["matrix", "edges", "vector", "labels", "outputs", "system_version"];
 
 /// Number of array items per chunk of JSON text, which is then at most 200 KiB long.
 const ITEMS_PER_CHUNK: usize = 8_192;
@@ -28,6 +34,8 @@ pub struct SystemSnapshot {
     #[serde(with = "matrix_arrays")]
     pub matrix: CsrMatrix,
     pub rhs: Vec<f64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<Network>,
 }
 
 /// A session's `A` and `b` at one version, in the form of a solve request.
@@ -35,9 +43,13 @@ pub struct SystemSnapshot {
 #[derive(JsonSchema)]
 pub struct SystemResponse {
     pub system_version: SystemVersion,
-    pub matrix: CsrMatrixResponse,
-    /// The right-hand side `b`.
+    /// Absent if the system is built from `edges`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub matrix: Option<CsrMatrixResponse>,
+    /// The right-hand side `b`; with `edges`, the injection at each node.
     pub vector: Vec<f64>,
+    #[serde(flatten)]
+    pub network: NetworkResponse,
 }
 
 #[derive(JsonSchema)]
@@ -67,20 +79,29 @@ impl SystemSnapshot {
     pub fn json_chunks(&self) -> impl Iterator<Item = Vec<u8>> {
         let (rows, n) = (Rows::from_matrix(&self.matrix), self.rhs.len());
         let (version, nnz) = (self.system_version.0, self.matrix.nnz());
-        let head = format!(
-            r#"{{"system_version":{version},"matrix":{{"rows":{n},"cols":{n},"nnz":{nnz},"#
-        );
+        let head = format!(r#"{{"system_version":{version}"#);
+        let dimensions = format!(r#","matrix":{{"rows":{n},"cols":{n},"nnz":{nnz},"#);
+        let injection = self.network.as_ref().and_then(Network::injection);
+        let network = self.network.iter().filter_map(|network| {
+            let object = to_vec(&NetworkResponse::from(network));
+            let fields = &object[1..object.len() - 1];
+            (!fields.is_empty()).then(|| [b",", fields].concat())
+        });
         let text = |text: &str| std::iter::once(text.as_bytes().to_vec());
         let write_index = |out: &mut Vec<u8>, index: u32| write_u64(out, index.into());
-        std::iter::once(head.into_bytes())
+        let matrix = std::iter::once(dimensions.into_bytes())
             .chain(text(r#""format":"csr","data":{"row_pointers":["#))
             .chain(item_chunks(rows.pointers, write_index))
             .chain(text(r#"],"col_indices":["#))
             .chain(item_chunks(rows.indices, write_index))
             .chain(text(r#"],"values":["#))
             .chain(item_chunks(rows.values, write_f64))
-            .chain(text(r#"]}},"vector":["#))
-            .chain(item_chunks(&self.rhs, write_f64))
+            .chain(text("]}}"));
+        std::iter::once(head.into_bytes())
+            .chain(injection.is_none().then_some(matrix).into_iter().flatten())
+            .chain(network)
+            .chain(text(r#","vector":["#))
+            .chain(item_chunks(injection.unwrap_or(&self.rhs), write_f64))
             .chain(text("]}"))
     }
 
@@ -112,6 +133,7 @@ fn item_chunks<T: Copy>(items: &[T], write: fn(&mut Vec<u8>, T)) -> impl Iterato
 #[derive(Debug)]
 pub struct ReplacementRequest {
     pub system: LinearSystem,
+    pub network: Option<Network>,
     pub warnings: Vec<Warning>,
 }
 
@@ -122,12 +144,10 @@ impl ReplacementRequest {
     /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
         let mut reader = JsonReader::new(decode_utf8(body)?, "");
-        let (mut matrix, mut vector, mut warnings) = (None, None, vec![]);
-        let (mut matrix_seen, mut vector_seen) = (false, false);
+        let (mut fields, mut warnings) = (SystemFields::default(), vec![]);
         let is_object = reader.object("an object with `matrix` and `vector`", |reader, name| {
             match name {
-                "matrix" => (matrix_seen, matrix) = (true, read_matrix(reader, &mut warnings)?),
-                "vector" => (vector_seen, vector) = (true, reader.numbers()?),
+                _ if fields.read(reader, name, &mut warnings)? => {}
                 "system_version" if reader.null()? => {}
                 "system_version" => _ = reader.integer(0..=u64::MAX)?,
                 "method" | "options" | "initial_guess" => {
@@ -140,22 +160,19 @@ impl ReplacementRequest {
         })?;
         reader.finish()?;
         if is_object {
-            let required =
-                [("matrix", !matrix_seen, "a matrix"), ("vector", !vector_seen, VECTOR_EXPECTED)];
-            report_missing(&mut reader, &required);
+            fields.check_required(&mut reader);
         }
-        let Some((matrix, vector)) = matrix.zip(vector).filter(|_| reader.errors.is_empty()) else {
-            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
-        };
+        let SystemParts { matrix, vector, network } = fields.finish(&reader)?;
         let MatrixRequest { rows, cols, arrays, pointers } = matrix;
         let system = LinearSystem::assemble(rows, cols, arrays, vector)
             .map_err(|errors| invalid_system(&pointers, errors))?;
-        Ok(Self { system, warnings })
+        Ok(Self { system, network, warnings })
     }
 
     /// Takes the system of a file upload, with a warning if the upload also sets options.
     pub fn from_upload(upload: PreparedSolve) -> Self {
-        let PreparedSolve { system, initial_guess, options, stream, mut warnings } = upload;
+        let PreparedSolve { system, network, initial_guess, options, stream, mut warnings } =
+            upload;
         if initial_guess.is_some() {
             warnings.push(ignored_options("initial_guess"));
         }
@@ -163,7 +180,7 @@ impl ReplacementRequest {
         if options != defaults.solve || stream != defaults.stream {
             warnings.push(ignored_options("options"));
         }
-        Self { system, warnings }
+        Self { system, network, warnings }
     }
 }
 

@@ -52,6 +52,7 @@ impl SolveRequest {
             cols,
             arrays,
             vector,
+            network: None,
             initial_guess: None,
             options: solve,
             stream,

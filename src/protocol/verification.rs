@@ -1,10 +1,10 @@
 //! Verification requests, which select a session and the rows to check, and their results.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_solver::Id;
 use weir_solver::advanced::Claim;
 
 use crate::ids::{ProbeId, SessionName, SystemVersion};
@@ -16,6 +16,7 @@ use crate::protocol::certification::{
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, finite};
 use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::options::read_session;
+use crate::protocol::outputs::read_id;
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 use crate::protocol::solve::missing_field;
 use crate::protocol::timestamp::Timestamp;
@@ -36,7 +37,7 @@ pub(super) const FIELDS: [&str; 8] = [
 ];
 
 /// A parsed request to check a session's solution against sampled, given or all rows of `A x = b`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct VerifyRequest {
     pub session: SessionName,
     pub selection: RowSelection,
@@ -48,13 +49,13 @@ pub struct VerifyRequest {
 
 /// Which rows of `A x = b` a verification checks the solution against: random samples, given rows,
 /// or all of them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum RowSelection {
     /// Verifies the solution with this number of probes, each a random sample of the system's rows.
     /// `None` stands for the server's default.
     Probes(Option<usize>),
-    /// Verifies the solution against these row indices, which are distinct and in ascending order.
-    Rows(Vec<u32>),
+    /// Verifies the solution against the rows with these indices or labels.
+    Rows(Vec<Id>),
     All,
 }
 
@@ -62,7 +63,7 @@ pub enum RowSelection {
 struct Fields {
     session: Option<SessionName>,
     probes: Option<u64>,
-    rows: Option<Vec<u32>>,
+    rows: Option<Vec<Id>>,
     exhaustive: bool,
     certificate: bool,
     nonce: Option<String>,
@@ -99,10 +100,7 @@ impl VerifyRequest {
         }
         let selection = match (rows, exhaustive) {
             (_, true) => RowSelection::All,
-            (Some(rows), false) => {
-                let distinct: BTreeSet<u32> = rows.into_iter().collect();
-                RowSelection::Rows(distinct.into_iter().collect())
-            }
+            (Some(rows), false) => RowSelection::Rows(rows),
             (None, false) => RowSelection::Probes(probes.map(|probes| probes as usize)),
         };
         Ok(Self { session, selection, certificate, warnings })
@@ -181,7 +179,7 @@ fn read_nonce(reader: &mut JsonReader<'_>) -> Result<Option<String>, SyntaxError
     Ok(Some(nonce.into()))
 }
 
-fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, SyntaxError> {
+fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<Id>>, SyntaxError> {
     let (mut rows, mut count) = (vec![], 0);
     let is_array = reader.array("an array of zero-based row indices", |reader, _| {
         count += 1;
@@ -189,9 +187,7 @@ fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<u32>>, SyntaxErro
         if count > MAX_ROWS {
             return reader.skip();
         }
-        if let Some(row) = reader.integer(0..=u64::from(u32::MAX))? {
-            rows.push(row as u32);
-        }
+        rows.extend(read_id(reader)?);
         Ok(())
     })?;
     if is_array && !(1..=MAX_ROWS).contains(&count) {
@@ -346,7 +342,10 @@ mod tests {
         let selection = |fields| read(fields).unwrap().selection;
         assert_eq!(selection(""), RowSelection::Probes(None));
         assert_eq!(selection(r#", "probe_count": 100"#), RowSelection::Probes(Some(100)));
-        assert_eq!(selection(r#", "rows": [7, 2, 7]"#), RowSelection::Rows(vec![2, 7]));
+        assert_eq!(
+            selection(r#", "rows": [7, "a"]"#),
+            RowSelection::Rows(vec![7.into(), "a".into()])
+        );
         assert_eq!(selection(r#", "exhaustive": true, "rows": null"#), RowSelection::All);
         let unknown = read(r#", "probe_cuont": 3"#).unwrap();
         assert_eq!(unknown.warnings[0].pointer, "/probe_cuont");

@@ -85,10 +85,16 @@ pub enum SeededBug {
     FullStoreRejectsRenewals,
     /// A node that had no peers at its last renewal acts as if its store were not shared.
     ContinuesAlone,
+    /// Outputs are labeled with the system version before the one that they belong to.
+    MislabelsOutputs,
+    /// A copy of a session's system is labeled with the system version before its own.
+    MislabelsSystem,
+    /// A watch reads the outputs only after solved states.
+    WatchIgnoresErrors,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 36] = [
         Self::AcknowledgesTooEarly,
         Self::SkipsDeduplication,
         Self::ResumesOneTooLate,
@@ -122,5 +128,8 @@ impl SeededBug {
         Self::FullStoreRejectsDeletions,
         Self::FullStoreRejectsRenewals,
         Self::ContinuesAlone,
+        Self::MislabelsOutputs,
+        Self::MislabelsSystem,
+        Self::WatchIgnoresErrors,
     ];
 }

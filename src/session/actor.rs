@@ -24,16 +24,19 @@ use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::labels;
 use crate::session::messages::{
     ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested,
-    FromCoordinator, GetSessionStatus, Observe, Outdated, OverQuota, Persist, PersistDone,
-    ProbeRows, QuantumDone, QueryEntries, QueryError, QuerySystem, ReadSolution,
-    RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionError, SessionIdleChanged,
-    SessionMemoryChanged, SessionSeed, SetupDone, SolutionError, StaleSince, StopSession,
-    Subscribe, SubscriberGone, ToCoordinator, Verify,
+    FromCoordinator, GetLabels, GetSessionStatus, Observe, Outdated, OverQuota, Persist,
+    PersistDone, ProbeRows, QuantumDone, QueryEntries, QueryError, QueryOutputs, QuerySystem,
+    ReadSolution, RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionError,
+    SessionIdleChanged, SessionMemoryChanged, SessionSeed, SetupDone, SolutionError, StaleSince,
+    StopSession, Subscribe, SubscriberGone, ToCoordinator, Verify,
 };
-use crate::session::query::{EntriesResult, ProbeResult, Query, QueryResult};
+use crate::session::query::{
+    EntriesResult, NetworkQueryError, OutputsResult, ProbeResult, Query, QueryResult,
+};
 use crate::session::seeded_bugs::SeededBugs;
 use crate::session::state::{SessionContext, State};
 use crate::session::timer::run_later;
+use crate::session::unknown_labels::UnknownLabels;
 use crate::session::update_log::MAX_PENDING_EDITS;
 use crate::session::watchdog::SubscriberWatchdog;
 use crate::stream::publisher::Publisher;
@@ -308,7 +311,7 @@ impl Handler<QueryEntries> for Session {
     fn handle(&mut self, request: QueryEntries, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
             QueryResult::Entries(entries) => Some(entries),
-            QueryResult::Probes(_) | QueryResult::System(_) => None,
+            QueryResult::Probes(_) | QueryResult::Outputs(_) | QueryResult::System(_) => None,
         };
         self.query(Query::Entries(request.0), extract, ctx)
     }
@@ -320,7 +323,7 @@ impl Handler<ProbeRows> for Session {
     fn handle(&mut self, request: ProbeRows, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
             QueryResult::Probes(probes) => Some(probes),
-            QueryResult::Entries(_) | QueryResult::System(_) => None,
+            QueryResult::Entries(_) | QueryResult::Outputs(_) | QueryResult::System(_) => None,
         };
         self.query(Query::Probes(request.0), extract, ctx)
     }
@@ -331,10 +334,30 @@ impl Handler<QuerySystem> for Session {
 
     fn handle(&mut self, _: QuerySystem, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
-            QueryResult::System(system) => Some(system),
-            QueryResult::Entries(_) | QueryResult::Probes(_) => None,
+            QueryResult::System(system) => Some(*system),
+            QueryResult::Entries(_) | QueryResult::Probes(_) | QueryResult::Outputs(_) => None,
         };
         self.query(Query::System, extract, ctx)
+    }
+}
+
+impl Handler<QueryOutputs> for Session {
+    type Result = Cancellable<Result<Result<OutputsResult, NetworkQueryError>, QueryError>>;
+
+    fn handle(&mut self, request: QueryOutputs, ctx: &mut Self::Context) -> Self::Result {
+        let extract = |result| match result {
+            QueryResult::Outputs(outputs) => Some(outputs),
+            QueryResult::Entries(_) | QueryResult::Probes(_) | QueryResult::System(_) => None,
+        };
+        self.query(Query::Outputs(request.0), extract, ctx)
+    }
+}
+
+impl Handler<GetLabels> for Session {
+    type Result = Result<UnknownLabels, QueryError>;
+
+    fn handle(&mut self, _: GetLabels, _: &mut Self::Context) -> Self::Result {
+        self.state.labels()
     }
 }
 

@@ -74,6 +74,7 @@ impl UpdateVerdict {
                 Some(error) => format!("rejected: {error}"),
                 None => "rejected".to_owned(),
             },
+            Self::Network(error) => format!("rejected: {error}"),
             Self::KeyConflict { system_version } => {
                 format!("rejected: idempotency key already used by version {}", system_version.0)
             }
@@ -110,6 +111,7 @@ pub(super) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
             (Role::Verifier, new("ProbeRows").detail(variant_name(rows)))
         }
         Input::Query { query: Query::Entries(_), .. } => (Role::Node, new("QueryEntries")),
+        Input::Query { query: Query::Outputs(_), .. } => (Role::Node, new("QueryOutputs")),
         Input::Query { query: Query::System, .. } => (Role::Node, new("QuerySystem")),
         Input::Feed(feed) => (Role::Node, new("ApplyFeed").detail(updates(feed.steps.len()))),
         Input::Read { .. } => (Role::Node, new("ReadSolution")),
@@ -189,6 +191,7 @@ pub(super) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
             (Role::Verifier, new("ProbeResult").detail(probes.outcome().as_str()))
         }
         Effect::ReplyToQuery(_, Ok(QueryResult::Entries(_))) => (Role::Node, new("Entries")),
+        Effect::ReplyToQuery(_, Ok(QueryResult::Outputs(_))) => (Role::Node, new("Outputs")),
         Effect::ReplyToQuery(_, Ok(QueryResult::System(_))) => (Role::Node, new("System")),
         Effect::ReplyToQuery(_, Err(error)) => (Role::Node, Label::error(error)),
         Effect::Subscribe { .. }

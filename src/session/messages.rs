@@ -11,7 +11,7 @@ use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
 use weir_solver::advanced::{Replica, SetupJob};
-use weir_solver::{Accuracy, CancelToken, Solver, Update};
+use weir_solver::{Accuracy, CancelToken, OutputSelection, Solver, Update};
 
 use crate::ids::{
     FeedPosition, FrameSequence, ProbeId, SessionId, SessionName, SubscriptionId, SystemVersion,
@@ -27,6 +27,7 @@ use crate::policy::reports::Reports;
 use crate::policy::residuals::{Observation, ResidualHistory};
 use crate::policy::stored_bytes::StoredBytes;
 use crate::policy::tenant_quota::QuotaError;
+use crate::protocol::accuracy::AccuracyFields;
 use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::follow::Follow;
@@ -42,10 +43,13 @@ use crate::runtime::feed_log::FeedId;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::{Origin, Scope, SpanIds};
 use crate::runtime::storage::{NodeAddress, StorageError};
-use crate::session::query::{EntriesQuery, EntriesResult, ProbeResult, RowSample};
+use crate::session::query::{
+    EntriesQuery, EntriesResult, NetworkQueryError, OutputsResult, ProbeResult, RowSample,
+};
 use crate::session::solve::{
     FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, UpdateVerdict, WorkerFailure,
 };
+use crate::session::unknown_labels::UnknownLabels;
 use crate::stream::frame_channel::FrameSender;
 
 // ---- opening and finding sessions -------------------------------------------------------------
@@ -134,6 +138,8 @@ pub struct SessionHandle {
     pub entries: Recipient<QueryEntries>,
     pub probes: Recipient<ProbeRows>,
     pub system: Recipient<QuerySystem>,
+    pub outputs: Recipient<QueryOutputs>,
+    pub labels: Recipient<GetLabels>,
     pub certificate: Recipient<RequestCertificate>,
     pub residuals: Recipient<GetResiduals>,
     pub clear_residuals: Recipient<ClearResiduals>,
@@ -237,7 +243,21 @@ pub struct SolutionState {
     pub converged: bool,
     /// The accuracy of `x`; `None` while the initial solve from scratch is still running.
     pub accuracy: Option<Accuracy>,
+    /// The labels of each undetermined group in `accuracy`. Empty if the system has no labels.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undetermined_labels: Vec<Vec<String>>,
     pub x: Arc<Vec<f64>>,
+}
+
+impl SolutionState {
+    /// Returns the accuracy in its wire form, with the labels of undetermined groups.
+    pub fn accuracy_fields(&self) -> Option<AccuracyFields> {
+        let mut fields = AccuracyFields::from(self.accuracy.clone()?);
+        for (group, labels) in fields.undetermined.iter_mut().zip(&self.undetermined_labels) {
+            group.labels = Some(labels.clone());
+        }
+        Some(fields)
+    }
 }
 
 /// Why a session's solution cannot be read: none is available, too many readers are waiting, or the
@@ -347,6 +367,17 @@ pub struct ProbeRows(pub RowSample);
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<SystemSnapshot, QueryError>")]
 pub struct QuerySystem;
+
+/// Node → Session: evaluates outputs. Runs in the first quantum after all earlier updates have been
+/// applied.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<Result<OutputsResult, NetworkQueryError>, QueryError>")]
+pub struct QueryOutputs(pub OutputSelection);
+
+/// Node → Session: requests the labels of the unknowns. The reply is immediate.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "Result<UnknownLabels, QueryError>")]
+pub struct GetLabels;
 
 /// Node → Verifier: verifies a session's state on random or specified rows, and escalates to all
 /// rows if that sample looks suspicious.

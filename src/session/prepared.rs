@@ -3,7 +3,7 @@
 
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Diagnosis, LinearSystem, Mode, SolverExt};
-use weir_solver::{Error, MethodName, Options, Solver};
+use weir_solver::{Error, MethodName, Network, Options, Solver};
 
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::PreparedSolve;
@@ -34,6 +34,17 @@ impl PreparedSession {
         let mode = if stream.live { Mode::Live } else { Mode::Once };
         let solver = Solver::with_analysis(system, analysis, initial_guess, options, mode)?;
         Ok(Self { solver: Box::new(solver), stream, warnings: vec![] })
+    }
+
+    /// Attaches the system's labels, edges and outputs, if it has any.
+    ///
+    /// # Errors
+    /// Fails if the network does not belong to the system.
+    pub fn with_network(mut self, network: Option<Network>) -> Result<Self, Error> {
+        if let Some(network) = network {
+            self.solver.set_network(network)?;
+        }
+        Ok(self)
     }
 
     /// Builds the solver for a restored live session, starting from `x`.
@@ -68,16 +79,22 @@ impl TryFrom<PreparedSolve> for PreparedSession {
     type Error = Problem;
 
     fn try_from(request: PreparedSolve) -> Result<Self, Problem> {
-        let PreparedSolve { system, initial_guess, options, stream, warnings } = request;
+        let PreparedSolve { system, network, initial_guess, options, stream, warnings } = request;
         stream.check(system.order())?;
         let analysis = Analysis::new(&system);
         let prepared = Self::new(system, analysis, initial_guess, options, stream);
         let prepared = prepared.map_err(|error| match error.diagnosis() {
-            Diagnosis::Rejected(reason) => reason.clone().into(),
+            Diagnosis::Rejected(reason) => {
+                let problem = Problem::from(reason.clone());
+                let labeled = network.as_ref().map(|network| network.relabel(&problem.detail));
+                Problem { detail: labeled.unwrap_or(problem.detail), ..problem }
+            }
             _ => Problem::new(ProblemKind::InvalidSystem, error.to_string()).with_hint(
                 "to solve the system once, turn off `live` (`real_time` in MCP) and the swarm",
             ),
         })?;
+        let prepared =
+            prepared.with_network(network).expect("the network was parsed with the system");
         Ok(Self { warnings, ..prepared })
     }
 }

@@ -6,12 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use weir_solver::advanced::Claim;
 use weir_solver::advanced::entries::EntryResult;
+use weir_solver::{NetworkError, OutputSelection, OutputValue};
 
 use crate::ids::SystemVersion;
 use crate::layout::picture::Picture;
 use crate::policy::verification::Verdict;
 use crate::protocol::entries::EntriesOptions;
 use crate::protocol::json::is_default;
+use crate::protocol::problem::ProblemKind;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::measurement::VerificationOutcome;
 
@@ -20,6 +22,7 @@ use crate::runtime::measurement::VerificationOutcome;
 pub enum Query {
     Entries(EntriesQuery),
     Probes(RowSample),
+    Outputs(OutputSelection),
     /// Requests a copy of the session's current `A` and `b`.
     System,
 }
@@ -32,7 +35,9 @@ impl Query {
             Self::Probes(RowSample::Rows(rows)) => {
                 rows.iter().all(|row| (*row as usize) < unknowns)
             }
-            Self::Probes(RowSample::Random { .. } | RowSample::All) | Self::System => true,
+            Self::Probes(RowSample::Random { .. } | RowSample::All)
+            | Self::Outputs(_)
+            | Self::System => true,
         }
     }
 }
@@ -65,7 +70,27 @@ pub enum RowSample {
 pub enum QueryResult {
     Entries(EntriesResult),
     Probes(ProbeResult),
-    System(SystemSnapshot),
+    Outputs(Result<OutputsResult, NetworkQueryError>),
+    System(Box<SystemSnapshot>),
+}
+
+/// The values of outputs, all for one system version.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct OutputsResult {
+    pub system_version: SystemVersion,
+    /// Whether `x` meets its tolerance at that version.
+    pub converged: bool,
+    pub values: Vec<OutputValue>,
+}
+
+/// Why a session could not look up labels or evaluate outputs.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
+pub enum NetworkQueryError {
+    #[error("{0}")]
+    Selection(Box<NetworkError>),
+    /// The solver failed, for example because a factorization does not fit in memory.
+    #[error("{detail}")]
+    Solver { kind: ProblemKind, detail: String },
 }
 
 /// Selected entries of a live session's solution, all for one system version.

@@ -73,20 +73,20 @@ pub fn restore(
         checkpoint,
         ..
     } = record;
-    let Checkpoint { matrix, rhs, x, version, mut accepted, mut reports } = checkpoint;
+    let Checkpoint { matrix, rhs, mut network, x, version, mut accepted, mut reports } = checkpoint;
     let system = LinearSystem::new(matrix, rhs).map_err(|errors| {
         RecoveryError::System(errors.first().map_or_else(String::new, ToString::to_string))
     })?;
     let system = match updates.is_empty() {
         true => system,
-        false => replay(system, updates.iter().map(|entry| &entry.delta))
+        false => replay(system, &mut network, updates.iter().map(|entry| &entry.delta))
             .map_err(|error| RecoveryError::System(error.to_string()))?,
     };
     // Updates carry no time, so the restore stands in for the latest one.
     let last_activity = if updates.is_empty() { last_activity } else { now };
     let durable_version = updates.last().map_or(version, |entry| entry.version);
     epochs.begin(stored.epoch, durable_version);
-    for UpdateRecord { source, version, delta, report } in updates {
+    for UpdateRecord { source, version, delta, report, .. } in updates {
         if let Some(report) = report {
             reports.record(&report, version);
         }
@@ -97,12 +97,14 @@ pub fn restore(
     let checkpoint = Box::new(Checkpoint {
         matrix: system.matrix().clone(),
         rhs: system.rhs().to_vec(),
+        network: network.clone(),
         x: x.clone(),
         version: SystemVersion(durability::epoch_start(stored.epoch)),
         accepted: accepted.clone(),
         reports: reports.clone(),
     });
-    let prepared = PreparedSession::for_restore(system, x, options, stream);
+    let prepared = PreparedSession::for_restore(system, x, options, stream)
+        .and_then(|prepared| prepared.with_network(network));
     let mut prepared = prepared.map_err(|error| RecoveryError::Solver(error.to_string()))?;
     if stored.is_truncated {
         let detail =

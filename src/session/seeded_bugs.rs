@@ -100,8 +100,14 @@ impl SeededBugs {
 }
 
 /// As a deliberate bug for the simulator to detect, hides the faulty rows that a verification
-/// found, or invents one.
+/// found, invents one, or gives a result the wrong version.
 fn corrupt_query_result(result: &mut QueryResult, bug: SeededBug) {
+    let mislabeled = match (&mut *result, bug) {
+        (QueryResult::Outputs(Ok(it)), SeededBug::MislabelsOutputs) => Some(&mut it.system_version),
+        (QueryResult::System(it), SeededBug::MislabelsSystem) => Some(&mut it.system_version),
+        _ => None,
+    };
+    mislabeled.into_iter().for_each(|version| version.0 = version.0.saturating_sub(1));
     let QueryResult::Probes(ProbeResult { verdict, system_version, .. }) = result else { return };
     match bug {
         SeededBug::IgnoresCorruption => verdict.faults = RowFaults::default(),

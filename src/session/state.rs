@@ -577,7 +577,10 @@ impl State {
     /// coordinator's replica.
     fn auxiliary_bytes(&self) -> u64 {
         let replica_bytes = self.coordinator_bytes(self.summary.unknowns, self.summary.nonzeros);
-        self.setup.bytes() + self.log.memory_bytes() + replica_bytes
+        self.setup.bytes()
+            + self.log.memory_bytes()
+            + replica_bytes
+            + self.summary.labels.memory_bytes()
     }
 
     /// Reports memory usage to the directory, before an allocation and after a release. Small

@@ -26,7 +26,7 @@ use weir_solver::Options;
 use crate::ids::FrameSequence;
 use crate::policy::durability::{self, Durability, Persistence, StoreActivity};
 use crate::policy::scheduling::QueueLength;
-use crate::policy::stored_bytes::checkpoint_bytes;
+use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes, network_edit_bytes};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
@@ -413,8 +413,10 @@ impl UpdateLog {
         effects: &mut Vec<Effect>,
     ) {
         let store = &mut self.store;
-        let Checkpoint { matrix, rhs, reports, .. } = &record.checkpoint;
-        store.checkpoint_bytes = checkpoint_bytes(rhs.len(), matrix.nnz()) + reports.memory_bytes();
+        let Checkpoint { matrix, rhs, network, reports, .. } = &record.checkpoint;
+        store.checkpoint_bytes = checkpoint_bytes(rhs.len(), matrix.nnz())
+            + network_bytes(network.as_ref())
+            + reports.memory_bytes();
         (store.logged_bytes, store.wants_checkpoint) = (0, false);
         // A checkpoint that is queued behind another, as replacements can be, counts as edits. This
         // defers the replies if the store falls behind.
@@ -446,6 +448,8 @@ impl UpdateLog {
         }
         let edits: usize = updates.iter().map(|update| update.delta.len().max(1)).sum();
         store.logged_bytes += (EDIT_BYTES * (edits + updates.len() + cursors.len())) as u64;
+        store.logged_bytes +=
+            updates.iter().map(|update| network_edit_bytes(&update.delta) as u64).sum::<u64>();
         let reports = updates.iter().filter_map(|update| update.report.as_ref());
         store.logged_bytes +=
             reports.map(|it| (REPORT_BYTES + EDIT_BYTES * it.costs.len()) as u64).sum::<u64>();

@@ -53,6 +53,11 @@ pub fn describe(frame: &Frame) -> String {
             Some(detail) => detail.clone(),
             None => "durable".to_owned(),
         },
+        FrameBody::Outputs(watched) => {
+            let outputs = watched.outputs.iter();
+            let states = outputs.map(|it| format!(" {} {}", it.name, it.state.as_str()));
+            format!("version {}:{}", frame.system_version.0, String::from_iter(states))
+        }
         FrameBody::Correction(correction) => describe_correction(correction),
         FrameBody::ConvergenceSignal(signal) => format!(
             "residual {:.2e} threshold {:.2e} converged {}{}",

@@ -210,6 +210,9 @@ impl Minimizer {
                     break;
                 }
             }
+            if self.scenario.sessions[index].is_network() {
+                continue;
+            }
             self.attempt(|scenario| {
                 let costs =
                     scenario.sessions[index].costs.as_mut().expect("the session has `costs`");

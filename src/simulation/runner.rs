@@ -32,12 +32,14 @@ use crate::runtime::timeline::Timeline;
 use crate::session::prepared::PreparedSession;
 use crate::simulation::client::Client;
 use crate::simulation::details::Detail;
+use crate::simulation::edge_table::EdgeTable;
 use crate::simulation::faults::FaultKind;
 use crate::simulation::findings::{CheckFailure, Findings, SharedFindings, Violation};
 use crate::simulation::injector::PlannedInjector;
 use crate::simulation::leak_check::check_for_leaks;
 use crate::simulation::machine::{FaultStats, Machine, MachineParts};
 use crate::simulation::network::Network;
+use crate::simulation::network_client::NetworkClient;
 use crate::simulation::pool::MachinePool;
 use crate::simulation::scenario::Scenario;
 use crate::simulation::scenario_error::ScenarioError;
@@ -193,6 +195,7 @@ fn first_difference(trace: &str, rerun: &str) -> Option<CheckFailure> {
 struct SessionTemplate {
     plan: SessionPlan,
     system: LinearSystem,
+    table: Option<EdgeTable>,
     analysis: Analysis,
     options: Options,
     stream: StreamOptions,
@@ -202,7 +205,11 @@ impl SessionTemplate {
     fn prepare(&self) -> Result<PreparedSession, weir_solver::Error> {
         let Self { system, analysis, options, stream, .. } = self;
         let (system, analysis, options) = (system.clone(), analysis.clone(), options.clone());
-        PreparedSession::new(system, analysis, None, options, stream.clone())
+        let mut prepared = PreparedSession::new(system, analysis, None, options, stream.clone())?;
+        if let Some(table) = &self.table {
+            prepared.solver.set_network(table.network())?;
+        }
+        Ok(prepared)
     }
 }
 
@@ -213,15 +220,17 @@ fn build_templates(scenario: &Scenario, seed: u64) -> Result<Vec<SessionTemplate
         let session = || plan.name.clone();
         // Each session has its own RNG stream, so its system is independent of the other sessions.
         let mut rng = entropy.stream(&format!("system/{}", plan.name));
+        let seed = rng.random();
         let system = plan
             .system
-            .build(rng.random())
+            .build(seed)
             .map_err(|error| RunError::System { session: session(), error })?;
         let analysis = Analysis::new(&system);
         let options = plan.solve_options()?;
         let mut stream = plan.stream_options();
         stream.swarm_enabled = scenario.validators && stream.live;
-        let template = SessionTemplate { plan: plan.clone(), system, analysis, options, stream };
+        let (plan, table) = (plan.clone(), plan.system.edge_table(seed));
+        let template = SessionTemplate { plan, system, table, analysis, options, stream };
         template.prepare().map_err(|error| RunError::Rejected { session: session(), error })?;
         templates.push(template);
     }
@@ -276,6 +285,7 @@ impl Simulation {
         let machines = MachinePool::new(label, machines, plan.node, clock.clone());
         let (trace, findings) = (self.trace.clone(), findings.clone());
         let auditor = self.validators.as_ref().map(|it| it.auditor.clone());
+        let network = template.table.clone().zip(plan.costs);
         let prepare =
             move || template.prepare().expect("`build_templates` has prepared this session");
         if !plan.script.is_empty() {
@@ -295,6 +305,22 @@ impl Simulation {
             return Box::pin(script.run());
         }
         let entropy = Entropy::seeded(self.seed, NodeId::default());
+        if let Some((table, costs)) = network {
+            let rng = entropy.stream(&format!("costs/{}", plan.name));
+            let client = NetworkClient {
+                label: label.to_owned(),
+                name: plan.name,
+                opens_at: plan.client.opens_at.0,
+                prepare: Box::new(prepare),
+                costs,
+                table,
+                clock,
+                trace,
+                machines,
+                findings,
+            };
+            return Box::pin(client.run(rng));
+        }
         let client = Client {
             label: label.to_owned(),
             rng: entropy.stream(&format!("link/{}", plan.name)),

@@ -377,6 +377,7 @@ impl Scenario {
                 return Err(ScenarioError::Interval { field, found: found.to_string() });
             }
         }
+        let is_sync = self.node.store.is_some_and(|it| it.durability == DurabilityPlan::Sync);
         let mut names = BTreeSet::new();
         for session in self.sessions.iter().flat_map(SessionPlan::per_user) {
             if !names.insert(session.name.clone()) {
@@ -384,6 +385,7 @@ impl Scenario {
             }
             session.solve_options()?;
             session.validate_costs()?;
+            session.validate_network(is_sync && !self.validators)?;
             session.validate_agents()?;
             session.validate_client()?;
         }

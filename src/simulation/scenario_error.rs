@@ -26,6 +26,8 @@ pub enum ScenarioError {
     Costs { session: String, field: &'static str, expected: &'static str, found: String },
     #[error("session `{session}`: `agents` requires {requirement}")]
     Agents { session: String, requirement: &'static str },
+    #[error("session `{session}`: a `network` requires {requirement}")]
+    Network { session: String, requirement: &'static str },
     #[error("session `{session}`: {requirement}")]
     Script { session: String, requirement: &'static str },
     #[error("`node.{field}` must be at least 1 ms, found {found}")]

@@ -290,6 +290,36 @@ impl SessionPlan {
         })
     }
 
+    pub(super) fn is_network(&self) -> bool {
+        matches!(self.system, SystemPlan::Network { .. })
+    }
+
+    /// Checks that a network's session has only the settings that its client follows.
+    /// `is_supported` is whether the scenario has synchronous durability and no validators.
+    pub(super) fn validate_network(&self, is_supported: bool) -> Result<(), ScenarioError> {
+        let SystemPlan::Network { buses } = self.system else { return Ok(()) };
+        let is_plain = |it: CostsPlan| {
+            let counts = [it.costs, it.entries, it.hot_rows];
+            let periods = [it.stale_every, it.unkeyed_every, it.replace_every];
+            (counts, periods, it.decades, it.randomized) == Default::default()
+        };
+        let client = ClientPlan { opens_at: self.client.opens_at, ..ClientPlan::default() };
+        let requirement = match () {
+            () if !(6..=60).contains(&buses) => "6 to 60 `buses`",
+            () if !self.costs.is_some_and(is_plain) => {
+                "`costs` with only `starts_at`, `every`, `updates`, `burst` and `magnitude`"
+            }
+            () if self.client != client || !self.memory_faults.is_empty() => {
+                "a session without `client` and `memory_faults`"
+            }
+            () if !is_supported => {
+                "`node.store.durability: sync`, and a scenario without `validators`"
+            }
+            () => return Ok(()),
+        };
+        Err(ScenarioError::Network { session: self.name.clone(), requirement })
+    }
+
     pub(super) fn validate_costs(&self) -> Result<(), ScenarioError> {
         let Some(costs) = self.costs else { return Ok(()) };
         let invalid = |field, expected, found: String| {
@@ -373,7 +403,7 @@ impl SessionPlan {
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             live: self.costs.is_some() || self.agents.is_some() || is_opened,
             name: SessionName::new(&self.name).filter(|_| is_opened),
-            persistent: self.persistent && is_opened,
+            persistent: self.persistent && is_opened || self.is_network(),
             feeds: feed.into_iter().filter(|_| is_opened).map(cursor).collect(),
             cost_aggregation: self
                 .agents

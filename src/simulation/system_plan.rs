@@ -8,6 +8,7 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
 use crate::runtime::system_files::{FileError, read_system};
+use crate::simulation::edge_table::EdgeTable;
 
 /// A generated test system, or a system read from a file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -39,6 +40,11 @@ pub enum SystemPlan {
     Cycle {
         unknowns: usize,
     },
+    /// A network of 6 to 60 buses with offsets, limits and bridges. Its client sends `costs` as
+    /// storms of `burst` outages and other changes, and checks watches and queries.
+    Network {
+        buses: usize,
+    },
     /// `A` from a Matrix Market file `NAME.mtx`, and `b` from `NAME_b.mtx` in the same directory.
     /// Without that file, `b` is the right-hand side embedded in the matrix file, or else all ones.
     File {
@@ -57,6 +63,12 @@ pub enum SystemError {
 }
 
 impl SystemPlan {
+    /// Returns the edges of the system that [`build`](Self::build) generates, if it is a network.
+    pub(super) fn edge_table(&self, seed: u64) -> Option<EdgeTable> {
+        let Self::Network { buses } = *self else { return None };
+        Some(EdgeTable::generate(buses, seed))
+    }
+
     /// Generates the system with random values from `seed`, or reads it from its file.
     pub fn build(&self, seed: u64) -> Result<LinearSystem, SystemError> {
         let system = match *self {
@@ -76,6 +88,10 @@ impl SystemPlan {
             Self::ResistorGrid { side } => gallery::resistor_grid(side, seed),
             Self::PageRank { scale, links } => gallery::page_rank(scale, links, seed),
             Self::Cycle { unknowns } => gallery::cycle(unknowns),
+            Self::Network { buses } => {
+                let network = EdgeTable::generate(buses, seed).network();
+                return Ok(network.system().expect("the network has edges"));
+            }
         };
         Ok(system?)
     }

@@ -5,7 +5,9 @@ use std::fmt;
 use crate::cold::AlternativeMethod;
 use crate::hint;
 use crate::live::report::{LiveStartError, StrategyError};
+
 use crate::sparse::system::SystemError;
+use crate::types::network::{NetworkError, NetworkField};
 use crate::types::options::MethodName;
 use crate::types::outcome::{MethodError, StopReason};
 use crate::types::undetermined::Undetermined;
@@ -22,6 +24,8 @@ struct Details {
     diagnosis: Diagnosis,
     hint: Option<String>,
     undetermined: Vec<Undetermined>,
+    /// The diagnosis with labels in place of indices.
+    labeled: Option<String>,
 }
 
 /// The category of a solver [`Error`], such as invalid input, an unsuitable method, a singular
@@ -30,7 +34,8 @@ struct Details {
 pub enum ErrorKind {
     /// `A` or `b` has invalid dimensions, indices or values.
     InvalidSystem,
-    /// An option is out of range, or the initial guess is malformed.
+    /// An option is out of range, the initial guess is malformed, or a query selects an output or
+    /// unknown that does not exist.
     InvalidOptions,
     /// An edit of an entry of `A` or `b` is invalid, so the whole update that contains it was
     /// rejected.
@@ -137,6 +142,9 @@ pub enum Diagnosis {
     /// Never empty.
     #[error("invalid update: {}", join_errors(.0))]
     Update(Vec<UpdateError>),
+    /// A definition, update or query is invalid for the labels, edges or outputs of the system.
+    #[error(transparent)]
+    Network(NetworkError),
     /// The initial solve stopped without converging.
     #[error(transparent)]
     Stopped(StopReason),
@@ -168,6 +176,18 @@ impl Error {
                 | MethodError::GuessNotFinite { .. },
             ) => ErrorKind::InvalidOptions,
             Diagnosis::Update(_) => ErrorKind::InvalidUpdate,
+            Diagnosis::Network(error) => match error.field {
+                NetworkField::Labels
+                | NetworkField::Edges
+                | NetworkField::Injection
+                | NetworkField::Outputs => ErrorKind::InvalidSystem,
+                NetworkField::Rhs
+                | NetworkField::Entries
+                | NetworkField::EdgeEdits
+                | NetworkField::NewOutputs
+                | NetworkField::LimitEdits => ErrorKind::InvalidUpdate,
+                NetworkField::Selection => ErrorKind::InvalidOptions,
+            },
             Diagnosis::Stopped(reason) | Diagnosis::Stuck(StrategyError::Method(reason)) => {
                 ErrorKind::from_stop_reason(reason)
             }
@@ -196,7 +216,7 @@ impl Error {
     }
 
     fn new(diagnosis: Diagnosis, hint: Option<String>) -> Self {
-        Self(Box::new(Details { diagnosis, hint, undetermined: vec![] }))
+        Self(Box::new(Details { diagnosis, hint, undetermined: vec![], labeled: None }))
     }
 
     pub(crate) fn from_stop_reason(reason: &StopReason, alternative: AlternativeMethod) -> Self {
@@ -211,6 +231,17 @@ impl Error {
         self.0.undetermined = parts.to_vec();
         self
     }
+
+    pub(crate) fn reworded(mut self, message: String, hint: Option<String>) -> Self {
+        (self.0.labeled, self.0.hint) = (Some(message), hint);
+        self
+    }
+}
+
+impl From<NetworkError> for Error {
+    fn from(error: NetworkError) -> Self {
+        Diagnosis::Network(error).into()
+    }
 }
 
 /// Attaches the hint that can be derived from the diagnosis alone, without trying other methods.
@@ -223,7 +254,10 @@ impl From<Diagnosis> for Error {
             }
             Diagnosis::Stopped(reason) => hint::for_stop_reason(reason, AlternativeMethod::None),
             Diagnosis::Stuck(stop) => Some(hint::for_strategy_error(stop, MethodName::Hybrid)),
-            Diagnosis::System(_) | Diagnosis::Update(_) | Diagnosis::Cancelled => None,
+            Diagnosis::System(_)
+            | Diagnosis::Update(_)
+            | Diagnosis::Network(_)
+            | Diagnosis::Cancelled => None,
         };
         Self::new(diagnosis, hint)
     }
@@ -231,7 +265,10 @@ impl From<Diagnosis> for Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.diagnosis())?;
+        match &self.0.labeled {
+            Some(message) => f.write_str(message)?,
+            None => write!(f, "{}", self.diagnosis())?,
+        }
         if let (Diagnosis::Stopped(reason), None) = (self.diagnosis(), self.hint())
             && let Some(advice) = hint::general_advice(reason)
         {

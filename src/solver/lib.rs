@@ -25,6 +25,8 @@
 //! |---|---|
 //! | solve once | [`solve`] |
 //! | keep a system solved | [`Solver`], [`Update`] |
+//! | define a system by named edges, and read flows | [`Network`], [`Solver::outputs`] |
+//! | screen outages, or rank what influences an output | [`WhatIf`] |
 //! | solve for many right-hand sides, or with `Aᵀ` | [`Factorization`], [`Solver::solve_block`] |
 //! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
@@ -82,14 +84,17 @@ mod factorization;
 mod hint;
 mod live;
 mod method;
+mod network;
 mod phase;
 mod preconditioner;
+mod queries;
 mod replacement;
 mod solver;
 mod sparse;
 #[cfg(test)]
 mod tests;
 mod types;
+mod what_if;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
@@ -102,6 +107,9 @@ extern crate self as weir_solver;
 
 pub use error::{Error, ErrorKind};
 pub use factorization::{BlockSolution, Factorization};
+pub use network::Network;
+pub use network::islands::Island;
+pub use network::outputs::{LimitState, OutputSelection, OutputValue};
 pub use solver::{Solution, Solver, Status, solve};
 pub use sparse::input::Matrix;
 pub use sparse::system::CsrMatrix;
@@ -109,7 +117,13 @@ pub use sparse::system::CsrMatrix;
 pub use sprs;
 pub use types::accuracy::{Accuracy, BoundKind, ErrorBound};
 pub use types::cancel::CancelToken;
+pub use types::network::{
+    Edge, Id, Limits, NetworkDefinition, NetworkEdits, NetworkError, NetworkField, Output,
+};
 pub use types::options::{MethodName, Options, ParseNameError, PreconditionerName, Sweep};
 pub use types::orientation::Orientation;
 pub use types::undetermined::{Freedom, Undetermined};
 pub use types::update::{Change, Update};
+pub use what_if::WhatIf;
+pub use what_if::report::{CaseMethod, CaseResult, Report};
+pub use what_if::sensitivities::{EntrySensitivity, Sensitivities, Sensitivity};

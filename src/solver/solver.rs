@@ -1,23 +1,27 @@
 //! The high-level API: [`solve`] and [`Solver`].
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::analysis::Analysis;
 use crate::error::{Diagnosis, Error};
 use crate::factorization::{BlockSolution, Factorization};
 use crate::live::solve::StepReport;
+use crate::network::{Network, check_length, matrix_edit_error};
 use crate::phase::{Mode, Phase, Phases};
 use crate::replacement::Replacement;
 use crate::sparse::input::Matrix;
 use crate::sparse::system::{CsrMatrix, LinearSystem, rhs_errors};
 use crate::types::accuracy::{Accuracy, ErrorBound};
 use crate::types::cancel::CancelToken;
+use crate::types::network::NetworkField;
 use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::Outcome;
 use crate::types::timer::{Clock, StepTimer, Timer};
 use crate::types::update::Update;
+use crate::what_if::Inverse;
 
 /// Solves `A x = b` once.
 ///
@@ -101,10 +105,13 @@ pub enum Status {
 /// strategy ran.
 pub struct Solver {
     pub(crate) phases: Phases,
-    cancel: CancelToken,
+    pub(crate) cancel: CancelToken,
     clock: Option<Clock>,
     /// The factorization for block solves, with the version of the matrix that it belongs to.
     pub(crate) factorization: Option<(u64, Factorization)>,
+    pub(crate) network: Option<Network>,
+    /// The factorization of the latest what-if snapshot.
+    pub(crate) inverse: Option<Arc<Inverse>>,
 }
 
 impl Solver {
@@ -159,7 +166,12 @@ impl Solver {
         mode: Mode,
     ) -> Result<Self, Error> {
         let phases = Phases::new(system, analysis, guess, options, mode)?;
-        Ok(Self { phases, cancel: CancelToken::new(), clock: None, factorization: None })
+        Ok(Self::from_phases(phases))
+    }
+
+    fn from_phases(phases: Phases) -> Self {
+        let cancel = CancelToken::new();
+        Self { phases, cancel, clock: None, factorization: None, network: None, inverse: None }
     }
 
     /// Returns a live solver for another `system`, as the next version. It starts from `x`, padded
@@ -181,12 +193,7 @@ impl Solver {
 
     #[cfg(test)]
     pub(crate) fn from_cold(cold: crate::cold::ColdSolve) -> Self {
-        Self {
-            phases: Phases::from_cold(cold, Mode::Live),
-            cancel: CancelToken::new(),
-            clock: None,
-            factorization: None,
-        }
+        Self::from_phases(Phases::from_cold(cold, Mode::Live))
     }
 
     /// Applies all edits of `update` atomically, and returns the new [`version`](Self::version).
@@ -196,15 +203,16 @@ impl Solver {
     /// first solution and after a failed solve. Takes O(1) per edit. The first call also takes
     /// O(nnz), and resets an unfinished initial solve to its best iterate.
     ///
+    /// If edges define the system, edits of `b` change the injection, and edits of `A` are
+    /// rejected. An edit then takes time proportional to the degrees of its nodes.
+    ///
     /// # Errors
     /// Returns [`ErrorKind::InvalidUpdate`](crate::ErrorKind::InvalidUpdate) for an index out of
     /// range, a value that is not finite or exceeds 1e30, a failed compare-and-set, or too many new
     /// entries (`A` may grow to 4 nnz + 64 n entries, within the memory limit). The system is then
     /// unchanged.
     pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
-        let live = self.phases.go_live()?;
-        live.apply(update).map_err(Diagnosis::Update)?;
-        Ok(live.state().version())
+        self.apply_and_translate(update).map(|(version, _)| version)
     }
 
     /// Replaces `A`, `b` or both atomically, and returns the new [`version`](Self::version).
@@ -212,6 +220,9 @@ impl Solver {
     /// It compares them with the current system, in O(nnz + n). A few changes are applied as an
     /// [`Update`], and many are written in bulk, which suits time steps and Newton iterations. If
     /// n or much of the sparsity pattern changes, the solver starts again from the current `x`.
+    ///
+    /// If edges define the system, `b` is the injection and `a` is rejected. With labels or
+    /// outputs, n cannot change.
     ///
     /// # Errors
     /// Fails if `a` or `b` is invalid, their sizes differ, or a value exceeds 1e30. The system is
@@ -232,11 +243,23 @@ impl Solver {
     ) -> Result<usize, Error> {
         let a = a.map(Matrix::into_csr).transpose().map_err(Diagnosis::System)?;
         let order = a.as_ref().map_or(self.order(), CsrMatrix::rows);
+        if let Some(network) = self.network() {
+            if network.has_edges() && a.is_some() {
+                return Err(matrix_edit_error().into());
+            }
+            check_length(NetworkField::Labels, network.order(), order)?;
+        }
         if b.is_some() || order != self.order() {
             let errors = rhs_errors(order, b.unwrap_or(self.rhs()));
             if !errors.is_empty() {
                 return Err(Diagnosis::System(errors).into());
             }
+        }
+        if let Some(injection) = self.network().and_then(Network::injection) {
+            let changed =
+                b.unwrap_or_default().iter().enumerate().filter(|it| *it.1 != injection[it.0]);
+            let update = changed.fold(Update::new(), |update, (row, &it)| update.set_rhs(row, it));
+            return self.apply(&update).map(|_| update.len());
         }
         let mut count = a.as_ref().map_or(0, CsrMatrix::nnz) + order;
         if order == self.order() {
@@ -351,7 +374,8 @@ impl Solver {
             (None, false) => Err(self
                 .phases
                 .error()
-                .expect("an unsettled solver with no work left has an error")),
+                .expect("an unsettled solver with no work left has an error")
+                .with_labels(self.network())),
         }
     }
 

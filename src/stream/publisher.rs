@@ -289,6 +289,7 @@ fn is_retained(body: &FrameBody) -> bool {
         | FrameBody::End(_) => true,
         FrameBody::Solution(_)
         | FrameBody::Snapshot(_)
+        | FrameBody::Outputs(_)
         | FrameBody::Gap(_)
         | FrameBody::IterationUpdate(_)
         | FrameBody::CostsAccepted(_)

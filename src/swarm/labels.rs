@@ -54,6 +54,8 @@ impl Labeled for Response {
             | Self::Entries(_)
             | Self::Picture(_)
             | Self::System(_)
+            | Self::Outputs(_)
+            | Self::Labels(_)
             | Self::Deleted
             | Self::Sessions(_)
             | Self::FreeCapacity(_)

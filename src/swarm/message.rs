@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use weir_solver::{Id, OutputSelection};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::access::{Caller, Permission};
@@ -26,15 +27,16 @@ use crate::protocol::system::SystemSnapshot;
 use crate::protocol::warning::Warning;
 use crate::runtime::origin::Origin;
 use crate::session::messages::{Challenge, ReadResult, UpdateVerdicts, Verification};
-use crate::session::query::{EntriesQuery, EntriesResult, SessionPicture};
+use crate::session::query::{EntriesQuery, EntriesResult, OutputsResult, SessionPicture};
 use crate::session::solve::SourcedUpdate;
+use crate::session::unknown_labels::ResolvedLabels;
 use crate::swarm::chunk::{MAX_CHUNK_BYTES, MessageError};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 use crate::telemetry::LatencyCounts;
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 /// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
 /// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;
@@ -143,6 +145,9 @@ pub enum Query {
     Certificate(CertificateRequest),
     Picture,
     System,
+    Outputs(OutputSelection),
+    /// Looks up these unknowns, or all of them.
+    Labels(Option<Vec<Id>>),
     Delete,
 }
 
@@ -160,6 +165,8 @@ pub enum Response {
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
     System(Box<SystemSnapshot>),
+    Outputs(OutputsResult),
+    Labels(ResolvedLabels),
     Deleted,
     /// Confirms that the responding node has this session.
     Session(SessionId),
@@ -208,6 +215,8 @@ impl Operation {
             Self::Query(_, Query::Certificate(_)) => "certificate",
             Self::Query(_, Query::Picture) => "picture",
             Self::Query(_, Query::System) => "system",
+            Self::Query(_, Query::Outputs(_)) => "outputs",
+            Self::Query(_, Query::Labels(_)) => "labels",
             Self::Query(_, Query::Delete) => "delete",
             Self::Subscribe(_) => "subscribe",
             Self::Open { .. } => "open",
@@ -251,6 +260,8 @@ impl Query {
             | Self::Verify(_)
             | Self::Certificate(_)
             | Self::Picture
+            | Self::Outputs(_)
+            | Self::Labels(_)
             | Self::System => Permission::Read,
         }
     }
@@ -265,13 +276,20 @@ impl Query {
             | Self::Entries(_)
             | Self::Verify(_)
             | Self::Picture
+            | Self::Outputs(_)
             | Self::System => true,
-            Self::Read { .. } | Self::Certificate(_) | Self::Update(_) | Self::Delete => false,
+            Self::Read { .. }
+            | Self::Labels(_)
+            | Self::Certificate(_)
+            | Self::Update(_)
+            | Self::Delete => false,
         }
     }
 
     fn protocol_version(&self) -> u32 {
         match self {
+            Self::Outputs(_) | Self::Labels(_) => 4,
+            Self::Update(updates) if updates.iter().any(SourcedUpdate::uses_network) => 4,
             Self::System => 3,
             Self::Update(updates) if updates.iter().any(SourcedUpdate::is_replacement) => 3,
             Self::CatchUp => 2,
@@ -299,9 +317,13 @@ impl Query {
             Self::Read { indices, .. } => {
                 indices.as_ref().is_some_and(|it| it.len() <= MAX_SHORT_ITEMS)
             }
-            Self::Residuals | Self::Entries(_) | Self::Verify(_) | Self::Picture | Self::System => {
-                false
-            }
+            Self::Labels(ids) => ids.as_ref().is_some_and(|it| it.len() <= MAX_SHORT_ITEMS),
+            Self::Residuals
+            | Self::Entries(_)
+            | Self::Verify(_)
+            | Self::Outputs(_)
+            | Self::Picture
+            | Self::System => false,
         }
     }
 }

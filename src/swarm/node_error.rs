@@ -10,6 +10,7 @@ use crate::policy::names::NameError;
 use crate::runtime::feed_log::FeedError;
 use crate::runtime::storage::{NodeAddress, StorageError};
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
+use crate::session::query::NetworkQueryError;
 
 /// The reason why a node could not carry out a request from a client or another node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
@@ -43,6 +44,8 @@ pub enum NodeError {
     /// The session itself rejected the request.
     #[error(transparent)]
     Unavailable(#[from] QueryError),
+    #[error(transparent)]
+    Network(#[from] NetworkQueryError),
     /// A request forwarded to another node failed because the response exceeds the message size
     /// limit, or because the two nodes disagree about what is a valid request or response.
     #[error(
@@ -117,6 +120,7 @@ impl From<NodeError> for SessionError {
             NodeError::Unreachable { owner } => Self::Unreachable(owner),
             NodeError::Unavailable(QueryError::Session(inner)) => inner,
             NodeError::Unavailable(_)
+            | NodeError::Network(_)
             | NodeError::RelayFailed
             | NodeError::SolutionUnavailable(_)
             | NodeError::Stopped => Self::Stopped,

@@ -292,11 +292,11 @@ mod tests {
     use crate::session::solve::SourcedUpdate;
     use crate::swarm::message::{Operation, Query};
 
-    /// A fake network whose peers announce protocol version 2 and then discard all input.
+    /// A fake network whose peers announce protocol version 3 and then discard all input.
     #[derive(Debug)]
-    struct Version2Links;
+    struct Version3Links;
 
-    impl Links for Version2Links {
+    impl Links for Version3Links {
         fn connect(
             &self,
             _: SocketAddr,
@@ -304,7 +304,7 @@ mod tests {
         ) -> LocalBoxFuture<'static, std::io::Result<Box<dyn ByteStream>>> {
             let (local, mut remote) = tokio::io::duplex(64);
             actix_rt::spawn(async move {
-                remote.write_u64(2 << 32).await?;
+                remote.write_u64(3 << 32).await?;
                 tokio::io::copy(&mut remote, &mut tokio::io::sink()).await
             });
             Box::pin(async { Ok(Box::new(local) as _) })
@@ -316,18 +316,18 @@ mod tests {
         let context = LinkContext::new(environment(Clock::system()), Duration::from_secs(60));
         let peers = Peers::new(
             context.into(),
-            Arc::new(Version2Links),
+            Arc::new(Version3Links),
             Spawner(TaskHost.start()),
             Box::new(|_| true),
         );
         let address = NodeAddress { socket: ([127, 0, 0, 1], 1).into(), is_encrypted: false };
-        // Version 2 would ignore the unknown field and acknowledge an empty update.
-        let system = weir_solver::gallery::poisson_2d(2, 0).unwrap();
-        let replacement = Query::Update(vec![SourcedUpdate::from_system(system, None)]);
+        // Version 3 would ignore the unknown field and acknowledge an empty update.
+        let update = weir_solver::Update::new().set_edge("L1", 0.0);
+        let update = Query::Update(vec![SourcedUpdate::new(update, None)]);
         for (operation, error) in [
             (
-                Operation::Query(SessionId::from_bits(1), replacement),
-                Some(LinkError::VersionMismatch(2)),
+                Operation::Query(SessionId::from_bits(1), update),
+                Some(LinkError::VersionMismatch(3)),
             ),
             (Operation::Identify, None),
         ] {

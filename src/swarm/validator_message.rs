@@ -75,7 +75,7 @@ pub enum DeclineReason {
 }
 
 /// Encodes updates without field names, which would make up four fifths of the traffic in a cost
-/// storm.
+/// storm. Validators receive only plain edits of `A` and `b`.
 mod packed {
     use serde::{Deserialize, Deserializer, Serializer, de, ser};
     use serde_bytes::ByteBuf;
@@ -83,13 +83,16 @@ mod packed {
     use super::Update;
 
     pub fn serialize<S: Serializer>(updates: &[Update], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&postcard::to_stdvec(updates).map_err(ser::Error::custom)?)
+        let edits = Vec::from_iter(updates.iter().map(|update| (update.rhs(), update.entries())));
+        serializer.serialize_bytes(&postcard::to_stdvec(&edits).map_err(ser::Error::custom)?)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Vec<Update>, D::Error> {
-        postcard::from_bytes(&ByteBuf::deserialize(deserializer)?).map_err(de::Error::custom)
+        let edits: Vec<_> = postcard::from_bytes(&ByteBuf::deserialize(deserializer)?)
+            .map_err(de::Error::custom)?;
+        Ok(edits.into_iter().map(|(rhs, entries)| Update::from_edits(rhs, entries)).collect())
     }
 }
 

@@ -52,7 +52,7 @@ await withPage(async page => {
   const [pixel, expected_color] = await page.evaluate(node => {
     const [left, top] = picture.project(node), scale = devicePixelRatio;
     const { data } = picture.context.getImageData(left * scale, top * scale, 1, 1);
-    return [`rgb(${[...data].slice(0, 3)})`, picture.colorOf(picture.heights[node])];
+    return [`rgb(${[...data].slice(0, 3)})`, `rgb(${picture.nodeColor(node).match(/\w\w/g).map(hex => parseInt(hex, 16))})`];
   }, node);
   const drag = {
     mismatch: afterDrag.mismatch,
@@ -81,10 +81,10 @@ await withPage(async page => {
   await undo();
   const afterUndo = await compareWithServer();
 
-  // Clicking an edge zeroes its entries in the matrix.
+  // Clicking a line sets its weight to 0.
   const [edge, midpoint] = await page.evaluate(() => {
-    const midpoints = picture.edges.map(ends => {
-      const [from, to] = ends.map(node => picture.project(node));
+    const midpoints = picture.edges.map((_, edge) => {
+      const [from, to] = picture.segmentOf(edge);
       return [(from[0] + to[0]) / 2, (from[1] + to[1]) / 2];
     });
     const edge = midpoints.findIndex((midpoint, edge) => {
@@ -93,12 +93,8 @@ await withPage(async page => {
     });
     return [edge, midpoints[edge]];
   });
-  const ends = await page.evaluate(edge => picture.edges[edge], edge);
-  const fetchCouplings = async () => {
-    const { edges, couplings } = await fetchFromSession('picture');
-    return couplings[edges.findIndex(edge => edge.join() === ends.join())] ?? [0, 0];
-  };
-  const couplings_before = await fetchCouplings();
+  const fetchWeight = async () => (await fetchFromSession('system')).edges.weight[edge];
+  const weight_before = await fetchWeight();
   const clickPoint = await toPagePoint(midpoint);
   await page.mouse.click(clickPoint.x, clickPoint.y);
   await page.waitForFunction(edge => editor.disconnected.has(edge), edge);
@@ -106,8 +102,8 @@ await withPage(async page => {
   const click = {
     mismatch: afterClick.mismatch,
     moved: maxDifference(afterClick.x, afterUndo.x),
-    couplings_before,
-    couplings_after: await fetchCouplings(),
+    weight_before,
+    weight_after: await fetchWeight(),
   };
 
   // Both kinds of edit work with the keyboard alone.

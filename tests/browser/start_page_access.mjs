@@ -59,7 +59,7 @@ await withPage(async page => {
   await page.focus('#value-slider');
   const updates = await page.evaluate(async () => {
     const node = picture.selected, before = session.x[node];
-    for (let i = 0; i < 300; i++) await session.update('add', node, 0.001);
+    for (let i = 0; i < 300; i++) await session.update('add', node, 0.1);
     return { moved: session.x[node] - before, requests: performance.getEntriesByType('resource').length };
   });
   const id = await page.evaluate(() => session.id);

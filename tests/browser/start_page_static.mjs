@@ -1,5 +1,5 @@
-// Serves the static build of the start page from a subdirectory. On the 9,241-bus grid, drags a load, disconnects a bus
-// and undoes both. With a second argument, it saves screenshots under that prefix.
+// Serves the static build of the start page from a subdirectory. Screens the 118-bus grid. On the 9,241-bus grid, drags
+// a load, disconnects a bus and undoes both. With a second argument, it saves screenshots under that prefix.
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -24,16 +24,18 @@ await withPage(async page => {
   page.on('console', message => message.type() === 'error' && errors.push(message.text()));
   const waitForStatus = pattern => page.waitForFunction(pattern => pattern.test($('status').textContent), pattern);
   const waitForPicture = () => page.waitForFunction(() => picture.values && !editor.isMoving && !picture.pendingPaint);
-  /** Checks the drawn heights against the current A and b, and compares them and b with those of the first call. */
+  /** Checks the drawn heights against the current network, and compares them and the injections with those of the first call. */
   const measure = async () => {
     await waitForPicture();
     return page.evaluate(async () => {
-      const { A, b } = await session.system.readSystem(), x = picture.heights;
+      const { edges, injection: b } = await session.system.readNetwork(), x = picture.heights;
       window.initial ??= { x: x.slice(), b };
-      const residual = b.map((value, row) => {
-        for (let k = A.rowPointers[row]; k < A.rowPointers[row + 1]; k++) value -= A.values[k] * x[A.colIndices[k]];
-        return value;
-      });
+      const residual = b.slice();
+      for (const { from, to, weight, offset } of edges.filter(edge => edge.weight)) {
+        const flow = weight * ((x[from] ?? 0) - (x[to] ?? 0)) + offset;
+        if (from !== null) residual[from] -= flow;
+        if (to !== null) residual[to] += flow;
+      }
       return {
         relative_residual: Math.hypot(...residual) / Math.hypot(...b),
         moved: Math.max(...x.map((value, i) => Math.abs(value - initial.x[i]))),
@@ -48,6 +50,11 @@ await withPage(async page => {
     await page.waitForFunction(example => session?.id === example && picture.values && editor.session, example);
     await waitForStatus(/^Solved/);
     unknowns.push(await page.evaluate(() => picture.values.length));
+    if (example === 'ieee118') {
+      await page.click('#screen');
+      await page.click('#outages button');
+      await page.click('#back');
+    }
   }
   const links = await page.locator('nav a:visible').allTextContents();
   const visible = await page.evaluate(() =>
@@ -80,7 +87,7 @@ await withPage(async page => {
 
   // Without its only line, a bus with a load makes the system singular.
   const leaf = await page.evaluate(() => picture.incidentEdges.findIndex((edges, node) =>
-    edges.length === 1 && initial.b[node] && picture.diagonal[node] === -picture.couplings[edges[0]][0]));
+    edges.length === 1 && initial.b[node] && !picture.network.edges[edges[0]].offset));
   await page.fill('#node', String(leaf));
   await page.click('.edge');
   await waitForStatus(/^Solve failed\. Singular/);

@@ -100,7 +100,7 @@ pub fn upload(bytes: &[u8]) -> bool {
 pub fn verify(bytes: &[u8]) -> bool {
     match VerifyRequest::from_json(bytes) {
         Ok(VerifyRequest { selection: RowSelection::Rows(rows), .. }) => {
-            assert!((1..=MAX_ROWS).contains(&rows.len()) && rows.is_sorted_by(|a, b| a < b));
+            assert!((1..=MAX_ROWS).contains(&rows.len()));
             true
         }
         Ok(VerifyRequest { selection: RowSelection::Probes(probes), .. }) => {

@@ -163,6 +163,7 @@ fn node_actors_do_not_import_each_other() {
                 "queries",
                 "relay",
                 "uploads",
+                "watch",
             ]
             .contains(&module.as_str())
         };

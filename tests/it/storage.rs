@@ -329,6 +329,7 @@ fn record(session: SessionId, version: u64) -> Vec<u8> {
     let mut changes = Update::default();
     (0..40).for_each(|row| changes.edit_rhs(row, Change::Add(version as f64), None));
     let update = UpdateRecord {
+        translated: None,
         delta: changes,
         report: None,
         source: None,

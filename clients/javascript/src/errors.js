@@ -25,7 +25,7 @@ export class SessionEnded extends ServerError { name = 'SessionEnded'; }
 
 /** The codes that both the local solver and a server report. */
 const SOLVER_CODES = [
-  [InvalidSystem, ['invalid-system', 'invalid-costs', 'unknown-index']],
+  [InvalidSystem, ['invalid-system', 'invalid-costs', 'unknown-index', 'unknown-name']],
   [InvalidOption, ['invalid-request']],
   [SolveError, [
     'singular', 'max-iterations', 'breakdown', 'indefinite', 'diverged', 'stagnated', 'precision-limit',

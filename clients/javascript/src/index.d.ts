@@ -18,8 +18,12 @@ export interface CsrMatrix {
   colIndices: Uint32Array;
 }
 
-/** Entries of `b` by their indices, or entries of `A` by their rows and columns. */
-export type Index = number | Numbers | { row: number; col: number } | { row: Numbers; col: Numbers };
+/** An index, or the label of an unknown, or the name of an edge or output. */
+export type Id = number | string;
+export type Ids = Numbers | readonly Id[];
+
+/** Entries of `b`, or entries of `A` by their rows and columns. */
+export type Index = Id | Ids | { row: Id; col: Id } | { row: Ids; col: Ids };
 
 export type Method = 'hybrid' | 'direct' | 'cg' | 'bicgstab' | 'gmres' | 'gauss_seidel' | 'jacobi';
 export type BoundKind = 'proven' | 'estimated' | 'none';
@@ -110,6 +114,127 @@ export interface FollowOptions extends Abortable {
   indices?: Numbers;
 }
 
+// ---- Networks ----
+
+/** Either `limit`, which stands for `min: -limit` and `max: limit`, or any of the other two. */
+export interface Limits {
+  min?: number | null;
+  max?: number | null;
+  limit?: number | null;
+}
+
+/** Carries the flow `weight · (x[from] − x[to]) + offset`, which is an output. An end of `null` is the ground. */
+export interface Edge extends Limits {
+  /** Default: its position, as a string. */
+  name?: string;
+  from: Id | null;
+  to: Id | null;
+  /** 0 takes the edge out of service, including its offset. */
+  weight: number;
+  offset?: number;
+}
+
+/** The quantity `Σ values[k] · x[indices[k]] + offset`. */
+export interface Output extends Limits {
+  name: string;
+  indices: Ids;
+  values: Numbers;
+  offset?: number;
+}
+
+export interface Annotations {
+  /** A distinct name for each unknown, which can stand for its index in updates and queries. */
+  labels?: readonly string[];
+  outputs?: readonly Output[];
+}
+
+export interface Network extends Annotations {
+  edges: readonly Edge[];
+  /** What flows into each node from outside. Updates of `b` change it. */
+  injection: Numbers;
+}
+
+export interface EdgeChange {
+  weight?: number;
+  offset?: number;
+}
+
+export interface OutputValue {
+  name: string;
+  /** `null` if it depends on an island whose injections do not balance. */
+  value: number | null;
+  /** Upper bound on the absolute error of `value`, or `Infinity`. */
+  errorBound: number;
+  errorBoundKind: BoundKind;
+  /** `uncertain` if a limit is within `errorBound` of `value`, and `undetermined` if there is no value. */
+  state: 'within' | 'violated' | 'uncertain' | 'undetermined';
+  min?: number;
+  max?: number;
+  /** `value` divided by the limit on its side of 0. */
+  loading?: number;
+  /** In a what-if result, the value without the case. */
+  base?: number;
+}
+
+export interface Outputs {
+  version: number;
+  outputs: OutputValue[];
+}
+
+/**
+ * Updates that are evaluated but not applied. Each list holds the arguments of calls of the method of its name. `add`
+ * precedes `set`.
+ */
+export interface Case {
+  name?: string;
+  setEdge?: [edge: Id, change: EdgeChange][];
+  set?: [index: Index, value: number | Numbers][];
+  add?: [index: Index, value: number | Numbers][];
+}
+
+export interface WhatIfOptions extends Abortable {
+  /** The `values` of each result. Default: `limits`, the 20 worst violations that are new or worse, the worst first. */
+  report?: 'limits' | { outputs: Ids | 'all' } | { entries: Ids } | { largestMoves: number };
+}
+
+/** Unknowns that have no connection to the ground. */
+export interface Island {
+  /** The first 100 of `count` unknowns. */
+  unknowns: Id[];
+  count: number;
+  /** The sum of their injections. */
+  imbalance: number;
+  balanced: boolean;
+}
+
+export interface CaseResult {
+  index: number;
+  /** The name of the case, or of the edge that is out of service. */
+  name?: string;
+  /** The version of the system from which all cases start. */
+  version: number;
+  values: OutputValue[];
+  /** For the report `limits`, the number of violations that are new or worse. */
+  violations: number;
+  /** The first 20 of `islandCount` islands. */
+  islands: Island[];
+  islandCount: number;
+  /** Set if this case is invalid or has no solution. The fields above are then empty. */
+  error?: WeirError;
+}
+
+/** The derivatives of an output that are largest in magnitude. */
+export interface Sensitivities {
+  version: number;
+  output: OutputValue;
+  /** With respect to entries of `b`. */
+  rhs: { unknown: Id; derivative: number }[];
+  /** With respect to `t`, when an edge's weight and offset are scaled by `1 + t`. */
+  edges: { edge: string; derivative: number }[];
+  /** With respect to entries of `A`, if the system has no edges. */
+  entries: { row: Id; col: Id; derivative: number }[];
+}
+
 /**
  * A system whose solution is updated incrementally.
  *
@@ -124,6 +249,8 @@ export interface Live {
   add(index: Index, value: number | Numbers): Promise<void>;
   /** Sets entries of `b` or `A`. A single value applies to every entry. */
   set(index: Index, value: number | Numbers): Promise<void>;
+  /** Changes the weight or the offset of an edge. */
+  setEdge(edge: Id, change: EdgeChange): Promise<void>;
   /** Replaces the system with one of any size and sparsity pattern. */
   replace(A: Matrix, b: Numbers): Promise<void>;
   /**
@@ -132,8 +259,26 @@ export interface Live {
    * @throws {SolveError} if the current system has none.
    */
   read(options?: Abortable): Promise<Solution>;
-  /** Returns copies of the current `A` and `b`. */
+  /** Returns copies of the current `A` and `b`. For a system that is defined by edges, call `readNetwork`. */
   readSystem(options?: Abortable): Promise<{ A: CsrMatrix; b: Float64Array }>;
+  /** Returns the current labels, edges, injection and outputs, as far as the system has them. Unknowns are indices. */
+  readNetwork(options?: Abortable): Promise<Partial<Network>>;
+  /** Returns the named outputs, or all: first the edges. They include all earlier updates of this object. */
+  outputs(options?: Abortable & { names?: readonly string[] }): Promise<Outputs>;
+  /**
+   * Yields the result of each case in order, without changing the system. `each_edge` is the outage of each edge in
+   * service. The query starts with the iteration, and leaving the loop cancels it.
+   * @throws {ServerError} if the response ends before its last case.
+   */
+  whatIf(cases: 'each_edge' | readonly Case[], options?: WhatIfOptions): AsyncGenerator<CaseResult, void, undefined>;
+  /** Returns what moves an output most: the `largest` derivatives of each kind, by default 10. */
+  sensitivities(output: Id, options?: Abortable & { largest?: number }): Promise<Sensitivities>;
+  /**
+   * Yields all outputs that are not within their limits: now, and whenever an output changes its state. One stays
+   * `violated` until it is inside its limits by `deadBand`. With `names`, yields those outputs whenever the system has
+   * been solved. A slow consumer gets the newest, and so can miss a brief violation.
+   */
+  watch(options?: Abortable & ({ deadBand?: number } | { names: readonly string[] })): AsyncGenerator<Outputs, void, undefined>;
   /** Yields the current state and then each new one, until `close`. A slow consumer gets the newest. */
   states(options?: FollowOptions): AsyncGenerator<State, void, undefined>;
   /** Frees the system after its earlier updates have been applied, and ends its `states`. */
@@ -151,7 +296,13 @@ export function solve(A: Matrix, b: Numbers, options?: SolveOptions): Promise<So
  * free its memory.
  * @throws {InvalidSystem | InvalidOption}
  */
-export function live(A: Matrix, b: Numbers, options?: LiveOptions): Promise<Live>;
+export function live(A: Matrix, b: Numbers, options?: LiveOptions & Annotations): Promise<Live>;
+
+/**
+ * Like {@link live}, for a system that is defined by edges. Its `A` changes only through `setEdge`.
+ * @throws {InvalidSystem | InvalidOption}
+ */
+export function network(definition: Network, options?: LiveOptions): Promise<Live>;
 
 /** The `data` of a matrix in the HTTP API. The names of its arrays decide the layout. */
 export interface MatrixData {
@@ -198,7 +349,9 @@ export interface Server {
       * running. One without is deleted by `close`. Repeating the call that created a named session
    * opens it, with all its updates.
    */
-  live(A: Matrix, b: Numbers, options?: LiveOptions & { name?: string }): Promise<RemoteLive>;
+  live(A: Matrix, b: Numbers, options?: LiveOptions & Annotations & { name?: string }): Promise<RemoteLive>;
+  /** Like {@link network}, on this server. `name` is as for `live`. */
+  network(definition: Network, options?: LiveOptions & { name?: string }): Promise<RemoteLive>;
   /**
    * Opens an existing session by its name or internal ID. `close` leaves it running.
    * @throws {SessionNotFound}

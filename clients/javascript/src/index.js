@@ -4,5 +4,5 @@ export {
   AuthenticationError, Closed, InvalidOption, InvalidSystem, PermissionDenied, ServerBusy, ServerError,
   SessionEnded, SessionExists, SessionNotFound, SolveError, UpdateLost, WeirError,
 } from './errors.js';
-export { SublinearSolver, live, solve } from './local.js';
+export { SublinearSolver, live, network, solve } from './local.js';
 export { connect } from './remote.js';

@@ -16,17 +16,20 @@ const SOLVE_OPTIONS = ['method', 'preconditioner', 'tolerance', 'max_iterations'
 export const toSnakeCase = name => name.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`);
 
 const isList = value => typeof value === 'object' && isIndex(value?.length);
-const isIndex = value => Number.isInteger(value) && value >= 0 && value < 2 ** 32;
+export const isIndex = value => Number.isInteger(value) && value >= 0 && value < 2 ** 32;
+/** A lone surrogate has no UTF-8 encoding. */
+export const isName = value => typeof value === 'string' && !/\p{Surrogate}/u.test(value);
+export const isId = value => isIndex(value) || isName(value);
 const MAX_EDITS = 2 ** 20;
 
-function describe(value) {
+export function describe(value) {
   if (typeof value === 'string') return JSON.stringify(value);
   if (typeof value === 'bigint') return `the BigInt ${value}n`;
   if (typeof value === 'object' && value) return `an object with ${Object.keys(value).slice(0, 6).join(', ') || 'no fields'}`;
   return typeof value === 'function' ? 'a function' : String(value);
 }
 
-function invalid(code, name, expected, found) {
+export function invalid(code, name, expected, found) {
   return errorFor(code, `${name}: expected ${expected}, found ${found}`);
 }
 
@@ -40,8 +43,10 @@ function copy(Type, isValid, expected, list, name, code) {
   return copied;
 }
 
-const floats = (...rest) => copy(Float64Array, Number.isFinite, 'a finite number', ...rest);
+export const floats = (...rest) => copy(Float64Array, Number.isFinite, 'a finite number', ...rest);
 const indices = (...rest) => copy(Uint32Array, isIndex, 'a non-negative integer', ...rest);
+const hasLabels = list => Array.isArray(list) && list.some(it => typeof it === 'string');
+const ids = (list, ...rest) => hasLabels(list) ? copy(Array, isId, 'an index or a label', list, ...rest) : indices(list, ...rest);
 
 /** Returns `{ size, layout, first, second, values, b }`, where `first` and `second` are the arrays of `LAYOUTS[layout]`. */
 export function toSystem(A, b) {
@@ -70,15 +75,18 @@ function fromDense(rows) {
   return A;
 }
 
-/** Returns `{ change, rows, cols, values }` for `change` of `add` or `set`. Edits of `b` have no `cols`. */
+/**
+ * Returns `{ change, rows, cols, values }` for `change` of `add` or `set`. Edits of `b` have no `cols`. A list with
+ * labels is a plain array.
+ */
 export function toEdits(change, index, value, ...excess) {
   const code = 'invalid-costs', listed = it => isList(it) ? it : [it];
   if (excess.length) throw invalid(code, change, 'an index and a value, such as ({ row, col }, 1)', 'more arguments');
   const count = listed(index?.row ?? index).length;
   if (count > MAX_EDITS) throw invalid(code, 'index', `at most ${MAX_EDITS} entries; use \`replace\` for more`, count);
   const isEntry = typeof index === 'object' && index !== null && !isList(index);
-  const rows = indices(listed(isEntry ? index.row : index), isEntry ? 'index.row' : 'index', code);
-  const cols = isEntry ? indices(listed(index.col), 'index.col', code) : undefined;
+  const rows = ids(listed(isEntry ? index.row : index), isEntry ? 'index.row' : 'index', code);
+  const cols = isEntry ? ids(listed(index.col), 'index.col', code) : undefined;
   const values = floats(isList(value) ? value : Array(rows.length).fill(value), 'value', code);
   for (const [name, { length }] of [['index.col', cols ?? rows], ['value', values]]) {
     if (length !== rows.length) throw invalid(code, name, `length ${rows.length}`, `length ${length}`);
@@ -100,9 +108,9 @@ export function toOptions(given, moreNames = []) {
       throw invalid(code, 'options', `one of x0, signal, ${names.join(', ')}`, `the unknown option ${name}`);
     }
     if (value === undefined) continue;
-    const isName = ['method', 'preconditioner', 'name'].includes(name);
-    const isValid = isName ? typeof value === 'string' && /^[ -~]*$/.test(value) : Number.isFinite(value);
-    if (!isValid) throw invalid(code, name, isName ? 'a name' : 'a finite number', describe(value));
+    const isText = ['method', 'preconditioner', 'name'].includes(name);
+    const isValid = isText ? typeof value === 'string' && /^[ -~]*$/.test(value) : Number.isFinite(value);
+    if (!isValid) throw invalid(code, name, isText ? 'a name' : 'a finite number', describe(value));
     options[toSnakeCase(name)] = value;
   }
     if (signal !== undefined && !signal?.throwIfAborted) throw invalid(code, 'signal', 'an AbortSignal', describe(signal));

@@ -3,6 +3,10 @@
 import { InvalidSystem, SolveError, closedError, errorFor } from './errors.js';
 import { toEdits, toFollowed, toOptions, toSystem } from './input.js';
 import { latest } from './latest.js';
+import {
+  decodeCase, decodeNetwork, decodeOutputs, decodeSensitivities, hasEdgesError, takeNetwork, toEdgeEdit, toEdgeSystem,
+  toOutputQuery, toSensitivityQuery, toWatch, toWhatIf,
+} from './network.js';
 import { abortable } from './signals.js';
 import { instance, toError } from './wasm.js';
 
@@ -13,6 +17,9 @@ const SLICE_MS = 8;
 const MEMORY_BYTES = 3 * 2 ** 30;
 /** Memory that a system needs per entry and per row before it is solved, including temporary copies. */
 const [ENTRY_BYTES, ROW_BYTES] = [64, 128];
+
+/** An edge has up to four entries of `A`, and its own data take as much as eight more. */
+const ENTRIES_PER_EDGE = 12;
 
 let lastYield = 0;
 
@@ -42,13 +49,17 @@ function toLocalSystem(A, b) {
 }
 
 /** Sends a request that has a system, after checking that there is room for it. */
-function sendSystem(module, request, { size, layout, first, second, values, b }, ...more) {
-  const bytes = neededBytes(values.length, size), freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
+function sendSystem(module, request, { size, layout, first, second, values, b, network }, ...more) {
+  const entries = layout ? values.length : ENTRIES_PER_EDGE * network.edges.length;
+  const bytes = neededBytes(entries, size), freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
   checkMemory(bytes, freeBytes);
   // A live system can hold two factors for a moment.
   const free_bytes = Math.max(1, Math.floor((freeBytes - bytes) / 2));
-  return module.call({ ...request, size, layout, free_bytes }, [first, second, values, b, ...more]);
+  return module.call({ ...request, size, layout, network, free_bytes }, [...layout ? [first, second, values] : [], b, ...more]);
 }
+
+/** Converts the typed arrays of an edit to arrays, for JSON. */
+const toPlainEdit = edit => edit.rows ? { ...edit, rows: [...edit.rows], cols: edit.cols && [...edit.cols], values: [...edit.values] } : edit;
 
 /** Frees the systems that were never closed. */
 const abandoned = new FinalizationRegistry(({ module, id }) => module.hasFailed || module.call({ type: 'close', id }));
@@ -59,12 +70,14 @@ class LocalLive {
   /** Resolves when all calls so far have finished. */
   #tail = Promise.resolve();
   #size;
+  #hasEdges;
   #isClosed = false;
   /** Callbacks for the next update, or for `close`. */
   #waiting = new Set();
 
   constructor(system, { options, x0 }, isLive) {
     this.#size = system.size;
+    this.#hasEdges = !system.layout;
     this.#opened = instance().then(module => {
       const { id } = sendSystem(module, { type: 'open', options, is_live: isLive }, system, ...x0 ? [x0] : []);
       abandoned.register(this, { module, id }, this);
@@ -74,16 +87,16 @@ class LocalLive {
     this.#opened.catch(() => {});
   }
 
-  static async open(A, b, given, isLive) {
+  static async open(system, given, isLive) {
     const options = toOptions(given, isLive ? ['update_tolerance'] : []);
     options.signal?.throwIfAborted();
-    const system = new LocalLive(toLocalSystem(A, b), options, isLive);
-    await system.#opened;
-    return system;
+    const opened = new LocalLive(system, options, isLive);
+    await opened.#opened;
+    return opened;
   }
 
   static async solve(A, b, options) {
-    const system = await LocalLive.open(A, b, options, false);
+    const system = await LocalLive.open(toLocalSystem(A, b), options, false);
     try {
       return await system.#inOrder(opened => system.#settle(opened, options?.signal));
     } finally {
@@ -96,6 +109,10 @@ class LocalLive {
   add(...edit) { return this.#edit('add', ...edit); }
 
   set(...edit) { return this.#edit('set', ...edit); }
+
+  async setEdge(edge, change) {
+    await this.#update({ type: 'edit', edits: [toEdgeEdit(edge, change)] });
+  }
 
   async replace(A, b) {
     const system = toLocalSystem(A, b);
@@ -112,9 +129,71 @@ class LocalLive {
   }
 
   async readSystem({ signal } = {}) {
+    if (this.#hasEdges) throw hasEdgesError();
     const { arrays } = await abortable(this.#inOrder(opened => this.#call(opened, { type: 'system' })), signal);
     const [rowPointers, colIndices, values, b] = arrays;
     return { A: { size: b.length, values, rowPointers, colIndices }, b };
+  }
+
+  async readNetwork({ signal } = {}) {
+    const { arrays: [injection], ...network } = await this.#query({ type: 'network' }, signal);
+    return decodeNetwork({ ...network, injection });
+  }
+
+  async outputs(options) {
+    const { names, signal } = toOutputQuery(options);
+    return decodeOutputs(await abortable(this.#inOrder(async opened => {
+      // The outputs of an unsolvable system can still be determined outside of its islands.
+      await this.#run(opened, signal);
+      return this.#call(opened, { type: 'outputs', names });
+    }), signal));
+  }
+
+  async sensitivities(...given) {
+    const { signal, ...query } = toSensitivityQuery(...given);
+    return decodeSensitivities(await this.#query({ type: 'sensitivities', ...query }, signal));
+  }
+
+  async *whatIf(...given) {
+    const { cases, report, signal } = toWhatIf(...given);
+    signal?.throwIfAborted();
+    // Not abortable, so that a query that has started is always ended.
+    const { query, version } = await this.#query({
+      type: 'start_query',
+      cases: cases === 'each_edge' ? null : cases.map(({ name, edits }) => ({ name, edits: edits.map(toPlainEdit) })),
+      report: report.outputs === 'all' ? { outputs: null } : report,
+    });
+    try {
+      for (let index = 0, batch; (batch = await this.#query({ type: 'continue_query', query }, signal)).cases.length;) {
+        for (const { error, ...result } of batch.cases) {
+          signal?.throwIfAborted();
+          if (this.#isClosed) throw closedError();
+          yield decodeCase({ ...result, index: index++ }, version, error && toError(error));
+        }
+      }
+    } finally {
+      // Closing the system has ended its queries.
+      this.#query({ type: 'end_query', query }).catch(() => {});
+    }
+  }
+
+  async *watch(options) {
+    const { names, deadBand = 0, signal } = toWatch(options);
+    let previous, violated = [];
+    for await (const { converged, error } of this.states({ indices: [], signal })) {
+      if (!converged && !error) continue;
+      const request = names ? { type: 'outputs', names } : { type: 'alerts', violated, dead_band: deadBand };
+      const reply = await this.#inOrder(async opened => {
+        await this.#run(opened, signal);
+        return this.#call(opened, request);
+      }).catch(failure => { if (!this.#isClosed) throw failure; });
+      if (!reply) return;
+      const result = decodeOutputs(reply);
+      const key = names ? result.version : JSON.stringify(result.outputs.map(({ name, state }) => [name, state]));
+      violated = result.outputs.filter(({ state }) => state === 'violated').map(({ name }) => name);
+      if (key !== previous) yield result;
+      previous = key;
+    }
   }
 
   async *states({ indices, signal } = {}) {
@@ -155,22 +234,36 @@ class LocalLive {
     this.#waiting.forEach(wake => wake());
   }
 
+  #query(request, signal) {
+    return abortable(this.#inOrder(opened => this.#call(opened, request)), signal);
+  }
+
   async #edit(...edit) {
-    const { change, rows, cols, values } = toEdits(...edit);
-    await this.#inOrder(opened => {
-      this.#call(opened, { type: 'update', change }, [values, rows, ...cols ? [cols] : []]);
+    const edits = toEdits(...edit), { change, rows, cols, values } = edits;
+    if (Array.isArray(rows) || Array.isArray(cols)) await this.#update({ type: 'edit', edits: [toPlainEdit(edits)] });
+    else await this.#update({ type: 'update', change }, [values, rows, ...cols ? [cols] : []]);
+  }
+
+  #update(request, arrays) {
+    return this.#inOrder(opened => {
+      this.#call(opened, request, arrays);
       this.#notify();
     });
   }
 
-  async #settle(opened, signal) {
+  /** Runs the solver until the system is settled, or returns the error that has stopped it. */
+  async #run(opened, signal) {
     for (;;) {
       signal?.throwIfAborted();
       const { is_settled, error } = this.#call(opened, { type: 'run', milliseconds: SLICE_MS, until: 'settled' });
-      if (error) throw toError(error);
-      if (is_settled) break;
+      if (error || is_settled) return error;
       await nextTask();
     }
+  }
+
+  async #settle(opened, signal) {
+    const error = await this.#run(opened, signal);
+    if (error) throw toError(error);
     const { arrays: [x], accuracyWarning, errorBound, ...rest } = this.#call(opened, { type: 'solution' });
     return { x, errorBound: errorBound ?? Infinity, ...rest, ...accuracyWarning && { accuracyWarning } };
   }
@@ -204,7 +297,12 @@ class LocalLive {
 
 export const solve = (A, b, options) => LocalLive.solve(A, b, options);
 
-export const live = (A, b, options) => LocalLive.open(A, b, options, true);
+export async function live(A, b, given) {
+  const { network, options } = takeNetwork(given);
+  return LocalLive.open({ ...toLocalSystem(A, b), network }, options, true);
+}
+
+export const network = async (definition, options) => LocalLive.open(toEdgeSystem(definition), options, true);
 
 export class SublinearSolver extends LocalLive {
   constructor(data, rows, cols, vector, options) {

@@ -2,6 +2,7 @@
 
 import { PermissionDenied, SessionNotFound } from './errors.js';
 import { toOptions, toSystem } from './input.js';
+import { takeNetwork, toEdgeSystem } from './network.js';
 import { encodeSystem, randomId } from './remote/encoding.js';
 import { Http } from './remote/http.js';
 import { RemoteLive } from './remote/live.js';
@@ -30,11 +31,20 @@ class Server {
   }
 
   async live(A, b, given) {
+    const { network, options } = takeNetwork(given);
+    return this.#live({ ...toSystem(A, b), network }, options);
+  }
+
+  async network(definition, options) {
+    return this.#live(toEdgeSystem(definition), options);
+  }
+
+  async #live(system, given) {
     const { options: { name, ...options }, x0, signal } = toOptions(given, ['update_tolerance', 'name']);
     const persistent = name !== undefined;
     // A name makes the request idempotent, so every session gets one.
     Object.assign(options, { live: true, persistent, session_id: name ?? randomId() });
-    const body = { ...encodeSystem(toSystem(A, b), x0), options };
+    const body = { ...encodeSystem(system, x0), options };
     try {
       const session = await this.#create(body, signal);
       return new RemoteLive(session, persistent ? undefined : () => this.delete(session.id));

@@ -48,6 +48,8 @@ export interface components {
             delta_matrix?: components["schemas"]["SparseMatrix"] | null;
             /** @description New values for entries of `A`, which need not be stored yet. A value of 0 removes the entry. */
             matrix_updates?: components["schemas"]["MatrixUpdate"][] | null;
+            /** @description New weights and offsets, for a system that is built from edges. Such a system takes no edits of `A`, and its edits of `b` change the injections. */
+            edge_updates?: components["schemas"]["EdgeUpdate"][] | null;
             /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
             sequence?: number | null;
@@ -55,36 +57,44 @@ export interface components {
             update_id?: string | null;
             propagation_depth?: number | null;
             computation_confidence?: number | null;
-        } | unknown | unknown | unknown | unknown;
+        } | unknown | unknown | unknown | unknown | unknown;
         /** @description The name by which clients address a session: the `session_id` that its creator chose, or its internal ID. */
         SessionName: string;
         /** @description Name of a feed (a shared log of updates that sessions follow), unique within its tenant. */
         FeedName: string;
-        /** @description Indices into `b`, and one value for each. */
+        /** @description Indices or labels of entries of `b`, and one value for each. */
         SparseVector: {
-            indices: number[];
+            indices: components["schemas"]["Id"][];
             values: number[];
         };
+        /** @description A zero-based index, or a label or name. */
+        Id: number | string;
         /** @description Sets one entry of `b`. */
         RhsUpdate: {
-            index: number;
+            index: components["schemas"]["Id"];
             /** @description The value that the client expects this entry of `b` to have now. The update is rejected if it differs. */
             old_value?: number | null;
             new_value: number;
         };
         /** @description Positions in `A`, and one value for each. */
         SparseMatrix: {
-            rows: number[];
-            cols: number[];
+            rows: components["schemas"]["Id"][];
+            cols: components["schemas"]["Id"][];
             values: number[];
         };
         /** @description Sets one entry of `A`. */
         MatrixUpdate: {
-            row: number;
-            col: number;
+            row: components["schemas"]["Id"];
+            col: components["schemas"]["Id"];
             /** @description The value that the client expects this entry of `A` to have now. The update is rejected if it differs. */
             old_value?: number | null;
             new_value: number;
+        };
+        /** @description Sets the weight of an edge, its offset, or both. Weight 0 takes the edge out of service. */
+        EdgeUpdate: {
+            edge: components["schemas"]["Id"];
+            weight?: number | null;
+            offset?: number | null;
         };
         /** @description An agent's current values for entries of `b`. The session merges the values of all agents. */
         CostReport: {
@@ -96,7 +106,7 @@ export interface components {
             /** @description The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix epoch. A report that is older than the agent's latest is rejected. */
             timestamp?: (string | number) | null;
             /** @description Distinct entries of `b`, and the agent's values for them. */
-            local_costs?: components["schemas"]["SparseVector"] | null;
+            local_costs?: components["schemas"]["IndexedValues"] | null;
             /** @description Whether to withdraw all values that the agent has reported earlier. */
             withdraw?: boolean | null;
             /** @description The weight of this agent's report when several agents' values for an entry of `b` are merged; 1 by default. */
@@ -106,6 +116,11 @@ export interface components {
             /** @description Ed25519 signature of the report, in hexadecimal. Required if the server has a fixed list of agents. */
             signature?: string | null;
         } | unknown | unknown;
+        /** @description Indices into `b`, and one value for each. */
+        IndexedValues: {
+            indices: number[];
+            values: number[];
+        };
         /**
          * @description An iterative or direct method, or `hybrid`, which chooses one from an analysis of the matrix.
          *
@@ -131,7 +146,7 @@ export interface components {
             vector?: string;
             /** @description The `x` to start from, in the same formats as `vector`. The default is zero. */
             initial_guess?: string;
-            /** @description A CSV table of resistors with the columns `from`, `to` and `ohm`. The unknowns are the potentials of the ungrounded nodes, in order of first appearance. */
+            /** @description A CSV table of resistors with the columns `from`, `to` and `ohm`, and optionally `name`, `offset`, `min`, `max` and `limit`. The unknowns are the potentials of the ungrounded nodes, in order of first appearance, and are labeled with their names. */
             edges?: string;
             /** @description The nodes of `edges` that are at potential 0, one per part. */
             ground?: string[];
@@ -287,14 +302,20 @@ export interface components {
             session_id?: components["schemas"]["SessionName"] | null;
             /** @description The same as the option `persistent`. */
             persistent?: boolean | null;
-            matrix: components["schemas"]["Matrix"];
+            matrix?: components["schemas"]["Matrix"];
+            /** @description Instead of `matrix`: the edges of a network. `vector` is then the injection at each node. */
+            edges?: components["schemas"]["Edges"] | null;
             vector: components["schemas"]["Vector"];
+            /** @description A distinct label for each unknown, which requests can use instead of its index. */
+            labels?: string[] | null;
+            /** @description Named linear functions of `x`, in addition to the flows on `edges`. */
+            outputs?: components["schemas"]["Output"][] | null;
             method?: components["schemas"]["MethodName"] | null;
             options?: components["schemas"]["Options"] | null;
             initial_guess?: components["schemas"]["Vector"] | null;
             /** @description Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a valid request. */
             system_version?: number | null;
-        };
+        } | unknown | unknown;
         /**
          * @description The square matrix `A`: arrays in CSR, CSC or coordinate form, or dense rows.
          * @example {
@@ -355,6 +376,32 @@ export interface components {
         Vector: number[];
         /** @description A dense matrix, as an array of rows of equal length. */
         DenseRows: number[][];
+        /** @description The edges of a network, with one element per edge in each array. An edge carries the flow `weight · (x[from] − x[to]) + offset`. In `from` and `to`, `null` is ground. */
+        Edges: {
+            /** @description By default "0", "1" and so on. */
+            name?: string[] | null;
+            from: (components["schemas"]["Id"] | null)[];
+            to: (components["schemas"]["Id"] | null)[];
+            /** @description 0 takes an edge out of service, including its offset. */
+            weight: number[];
+            offset?: number[] | null;
+            min?: (number | null)[] | null;
+            max?: (number | null)[] | null;
+            /** @description Short for `min` = −`limit` and `max` = `limit`. */
+            limit?: (number | null)[] | null;
+        };
+        /** @description The quantity `Σ values[k] · x[indices[k]] + offset`. */
+        Output: {
+            /** @description The label of an unknown, or the name of an edge or output. */
+            name: string;
+            indices: components["schemas"]["Id"][];
+            values: number[];
+            offset?: number | null;
+            min?: number | null;
+            max?: number | null;
+            /** @description Short for `min` = −`limit` and `max` = `limit`. */
+            limit?: number | null;
+        };
         /** @description A JSON message from a WebSocket client, such as a request to solve, subscribe, update or verify, with an optional ID to match its response. */
         SocketRequest: components["schemas"]["SolveRequestMessage"] | components["schemas"]["SubscribeMessage"] | components["schemas"]["UnsubscribeMessage"] | components["schemas"]["CostUpdateMessage"] | components["schemas"]["CostReportMessage"] | components["schemas"]["VerifyMessage"] | components["schemas"]["CancelMessage"] | components["schemas"]["AuthorizeMessage"] | components["schemas"]["PingMessage"];
         /**
@@ -371,7 +418,7 @@ export interface components {
              * @default 10
              */
             probe_count?: number | null;
-            rows?: number[] | null;
+            rows?: components["schemas"]["Id"][] | null;
             /** @default false */
             exhaustive?: boolean | null;
             /**
@@ -436,8 +483,52 @@ export interface components {
         System: {
             /** @description Has no effect. Accepted so that the response of `GET` is a valid request. */
             system_version?: number | null;
-            matrix: components["schemas"]["Matrix"];
+            matrix?: components["schemas"]["Matrix"];
+            /** @description Instead of `matrix`: the edges of a network. `vector` is then the injection at each node. */
+            edges?: components["schemas"]["Edges"] | null;
             vector: components["schemas"]["Vector"];
+            /** @description A distinct label for each unknown, which requests can use instead of its index. */
+            labels?: string[] | null;
+            /** @description Named linear functions of `x`, in addition to the flows on `edges`. */
+            outputs?: components["schemas"]["Output"][] | null;
+        } | unknown | unknown;
+        /**
+         * @description New outputs or limits for a live session. They are applied atomically.
+         * @example {
+         *       "outputs": [
+         *         {
+         *           "name": "spread",
+         *           "indices": [
+         *             0,
+         *             1
+         *           ],
+         *           "values": [
+         *             1,
+         *             -1
+         *           ]
+         *         }
+         *       ],
+         *       "limits": [
+         *         {
+         *           "output": "spread",
+         *           "limit": 2
+         *         }
+         *       ]
+         *     }
+         */
+        OutputsRequest: {
+            /** @description Replaces all outputs that are not edges. */
+            outputs?: components["schemas"]["Output"][] | null;
+            /** @description Applied after `outputs`. */
+            limits?: components["schemas"]["LimitUpdate"][] | null;
+        } | unknown | unknown;
+        /** @description Replaces both limits of an edge or output. A limit that is not given is removed. */
+        LimitUpdate: {
+            output: components["schemas"]["Id"];
+            min?: number | null;
+            max?: number | null;
+            /** @description Short for `min` = −`limit` and `max` = `limit`. */
+            limit?: number | null;
         };
         /**
          * @description Right-hand sides to solve for with a session's matrix.
@@ -459,6 +550,66 @@ export interface components {
         BlockSolveRequest: {
             /** @description The right-hand sides. Each has one entry per unknown. */
             vectors: number[][];
+        };
+        /**
+         * @description Changes to evaluate without applying them, and what to report for each.
+         * @example {
+         *       "cases": [
+         *         {
+         *           "name": "more load",
+         *           "delta_costs": {
+         *             "indices": [
+         *               1
+         *             ],
+         *             "values": [
+         *               -0.2
+         *             ]
+         *           }
+         *         }
+         *       ],
+         *       "report": {
+         *         "entries": [
+         *           0,
+         *           1
+         *         ]
+         *       }
+         *     }
+         */
+        WhatIfRequest: {
+            cases: "each_edge" | components["schemas"]["WhatIfCase"][];
+            /** @default limits */
+            report?: ("limits" | {
+                outputs: "all" | components["schemas"]["Id"][];
+            } | {
+                entries: components["schemas"]["Id"][];
+            } | {
+                largest_moves: number;
+            }) | null;
+        };
+        /** @description An update that is evaluated but not applied. */
+        WhatIfCase: {
+            /** @description Repeated in the result. */
+            name?: string | null;
+            edge_updates?: components["schemas"]["EdgeUpdate"][] | null;
+            delta_costs?: components["schemas"]["SparseVector"] | null;
+            rhs_updates?: components["schemas"]["RhsUpdate"][] | null;
+            delta_matrix?: components["schemas"]["SparseMatrix"] | null;
+            matrix_updates?: components["schemas"]["MatrixUpdate"][] | null;
+        };
+        /**
+         * @description A request for the derivatives of an edge's flow or of an output.
+         * @example {
+         *       "output": "spread",
+         *       "largest": 5
+         *     }
+         */
+        SensitivitiesRequest: {
+            output: components["schemas"]["Id"];
+            /**
+             * @description The length of each list of derivatives.
+             * @default 10
+             */
+            largest?: number | null;
         };
         /**
          * @description A request to register an agent by name and public key, so that it may sign its reports of entries of `b`.
@@ -511,8 +662,8 @@ export interface components {
             session_id?: components["schemas"]["SessionName"] | null;
             matrix?: components["schemas"]["Matrix"];
             vector?: components["schemas"]["Vector"];
-            /** @description Zero-based indices of the entries of the solution `x` to compute. */
-            entries?: number[];
+            /** @description Zero-based indices of the entries of the solution `x` to compute, or labels of a session. */
+            entries?: components["schemas"]["Id"][];
             /**
              * @description The target error bound for each requested entry of `x`, either relative to the entry or absolute. A plain number is relative.
              * @default 0.001
@@ -548,8 +699,8 @@ export interface components {
         } | unknown | unknown;
         /** @description Which individual entries of the solution `x` to compute, how accurately, and within which work, time and memory limits. */
         EntriesOptions: {
-            /** @description Zero-based indices of the entries of the solution `x` to compute. */
-            entries?: number[];
+            /** @description Zero-based indices of the entries of the solution `x` to compute, or labels of a session. */
+            entries?: components["schemas"]["Id"][];
             /**
              * @description The target error bound for each requested entry of `x`, either relative to the entry or absolute. A plain number is relative.
              * @default 0.001
@@ -648,14 +799,20 @@ export interface components {
             session_id?: components["schemas"]["SessionName"] | null;
             /** @description The same as the option `persistent`. */
             persistent?: boolean | null;
-            matrix: components["schemas"]["Matrix"];
+            matrix?: components["schemas"]["Matrix"];
+            /** @description Instead of `matrix`: the edges of a network. `vector` is then the injection at each node. */
+            edges?: components["schemas"]["Edges"] | null;
             vector: components["schemas"]["Vector"];
+            /** @description A distinct label for each unknown, which requests can use instead of its index. */
+            labels?: string[] | null;
+            /** @description Named linear functions of `x`, in addition to the flows on `edges`. */
+            outputs?: components["schemas"]["Output"][] | null;
             method?: components["schemas"]["MethodName"] | null;
             options?: components["schemas"]["Options"] | null;
             initial_guess?: components["schemas"]["Vector"] | null;
             /** @description Has no effect. Accepted so that the response of `GET /api/v1/sessions/{id}/system` is a valid request. */
             system_version?: number | null;
-        };
+        } | unknown | unknown;
         SubscribeMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
             request_id?: (string | number) | null;
@@ -673,6 +830,13 @@ export interface components {
             follow?: (string | number[]) | null;
             /** @default true */
             include_solution?: boolean | null;
+            /** @description Adds `outputs` frames: `limits` for each change of an output's state, or a list of outputs for their values after each solved state. */
+            outputs?: ("limits" | components["schemas"]["Id"][]) | null;
+            /**
+             * @description With `outputs`: how far a violated output must be inside its limits to count as within them.
+             * @default 0
+             */
+            dead_band?: number | null;
         };
         UnsubscribeMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
@@ -736,6 +900,8 @@ export interface components {
             delta_matrix?: components["schemas"]["SparseMatrix"] | null;
             /** @description New values for entries of `A`, which need not be stored yet. A value of 0 removes the entry. */
             matrix_updates?: components["schemas"]["MatrixUpdate"][] | null;
+            /** @description New weights and offsets, for a system that is built from edges. Such a system takes no edits of `A`, and its edits of `b` change the injections. */
+            edge_updates?: components["schemas"]["EdgeUpdate"][] | null;
             /** @description The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so that a retried update is applied only once. */
             source_node?: string | null;
             sequence?: number | null;
@@ -743,7 +909,7 @@ export interface components {
             update_id?: string | null;
             propagation_depth?: number | null;
             computation_confidence?: number | null;
-        } | unknown | unknown | unknown | unknown;
+        } | unknown | unknown | unknown | unknown | unknown;
         /** @description An agent's current values for entries of `b`. The session merges the values of all agents. */
         CostReportMessage: {
             /** @description A client-chosen ID that is echoed in the response. */
@@ -761,7 +927,7 @@ export interface components {
             /** @description The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix epoch. A report that is older than the agent's latest is rejected. */
             timestamp?: (string | number) | null;
             /** @description Distinct entries of `b`, and the agent's values for them. */
-            local_costs?: components["schemas"]["SparseVector"] | null;
+            local_costs?: components["schemas"]["IndexedValues"] | null;
             /** @description Whether to withdraw all values that the agent has reported earlier. */
             withdraw?: boolean | null;
             /** @description The weight of this agent's report when several agents' values for an entry of `b` are merged; 1 by default. */
@@ -795,7 +961,7 @@ export interface components {
              * @default 10
              */
             probe_count?: number | null;
-            rows?: number[] | null;
+            rows?: components["schemas"]["Id"][] | null;
             /** @default false */
             exhaustive?: boolean | null;
             /**
@@ -897,7 +1063,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/too-many-persistent-sessions" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/too-many-persistent-sessions" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -1020,6 +1186,8 @@ export interface components {
             undetermined_omitted?: number;
             /** @description The indices of the entries in `x`, if only some entries were requested. */
             indices?: number[];
+            /** @description The labels of the entries in `x`, if the system has labels. */
+            labels?: string[];
             /** @description The solution vector, or its entries at `indices`. Absent during a long setup, and if the session ended without a solution. */
             x?: number[];
         };
@@ -1073,6 +1241,8 @@ export interface components {
              * @description The amount by which `b[row]` exceeds the value that the other rows imply. 0 if a solution exists.
              */
             excess: number;
+            /** @description The labels of `unknowns`, if the system has labels. */
+            labels?: string[];
         };
         /**
          * @description How a group of unknowns can vary without changing `A x` for a singular `A`: by a common constant, arbitrarily, or along one null vector.
@@ -1080,7 +1250,7 @@ export interface components {
          */
         Freedom: "constant" | "arbitrary" | "vector";
         /** @description One numbered message that a solver session streams to its subscribers, such as a progress update, the solution or an error. */
-        Frame: components["schemas"]["SessionOpenedFrame"] | components["schemas"]["PreparedFrame"] | components["schemas"]["IterationUpdateFrame"] | components["schemas"]["CostsAcceptedFrame"] | components["schemas"]["SystemReplacedFrame"] | components["schemas"]["MethodChangedFrame"] | components["schemas"]["CorrectionFrame"] | components["schemas"]["ConvergenceSignalFrame"] | components["schemas"]["VerificationResultFrame"] | components["schemas"]["SolutionFrame"] | components["schemas"]["SnapshotFrame"] | components["schemas"]["GapFrame"] | components["schemas"]["RestoredFrame"] | components["schemas"]["DurabilityFrame"] | components["schemas"]["HeartbeatFrame"] | components["schemas"]["ErrorFrame"] | components["schemas"]["EndFrame"];
+        Frame: components["schemas"]["SessionOpenedFrame"] | components["schemas"]["PreparedFrame"] | components["schemas"]["IterationUpdateFrame"] | components["schemas"]["CostsAcceptedFrame"] | components["schemas"]["SystemReplacedFrame"] | components["schemas"]["MethodChangedFrame"] | components["schemas"]["CorrectionFrame"] | components["schemas"]["ConvergenceSignalFrame"] | components["schemas"]["VerificationResultFrame"] | components["schemas"]["SolutionFrame"] | components["schemas"]["SnapshotFrame"] | components["schemas"]["OutputsFrame"] | components["schemas"]["GapFrame"] | components["schemas"]["RestoredFrame"] | components["schemas"]["DurabilityFrame"] | components["schemas"]["HeartbeatFrame"] | components["schemas"]["ErrorFrame"] | components["schemas"]["EndFrame"];
         /**
          * Format: int64
          * @description Sequence number of a frame in its session's stream. It starts at 1, and jumps to a new epoch's range when the session is restored.
@@ -1517,13 +1687,48 @@ export interface components {
              */
             rows: number | null;
         };
+        /** @description The value of an output, such as the flow on an edge, with its error bound and limits. */
+        OutputValue: {
+            name: string;
+            /**
+             * Format: double
+             * @description `null` if the output depends on an island whose injections do not balance.
+             */
+            value: number | null;
+            /**
+             * Format: double
+             * @description Bound on the absolute error of `value`; `null` if there is none.
+             */
+            error_bound: number | null;
+            bound_kind: components["schemas"]["BoundKind"];
+            state: components["schemas"]["LimitState"];
+            /** Format: double */
+            min?: number;
+            /** Format: double */
+            max?: number;
+            /**
+             * Format: double
+             * @description `value` divided by the limit on its side of 0.
+             */
+            loading?: number;
+            /**
+             * Format: double
+             * @description In a what-if case: the value without the case.
+             */
+            base?: number;
+        };
+        /**
+         * @description Where an output lies relative to its limits, given its error bound.
+         * @enum {string}
+         */
+        LimitState: "within" | "violated" | "uncertain" | "undetermined";
         /** @description An error reported within a stream, as an RFC 9457 problem. */
         StreamError: {
             /**
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/too-many-persistent-sessions" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/too-many-persistent-sessions" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -1589,6 +1794,8 @@ export interface components {
             unknowns: number;
             /** Format: int64 */
             nonzeros: number;
+            /** @description Absent if the system has no labels, edges or outputs. */
+            network?: components["schemas"]["NetworkStatus"];
             method: components["schemas"]["MethodName"];
             preconditioner: components["schemas"]["PreconditionerName"];
             /** Format: int64 */
@@ -1634,6 +1841,18 @@ export interface components {
         };
         /** @enum {string} */
         SessionDurability: "durable" | "pending" | "not_durable";
+        /** @description What a session has besides `A` and `b`. */
+        NetworkStatus: {
+            /** @description Whether the unknowns have labels. */
+            labels: boolean;
+            /** Format: int64 */
+            edges: number;
+            /**
+             * Format: int64
+             * @description Number of outputs that are not edges.
+             */
+            outputs: number;
+        };
         /** @description Whether a solve's residual norm has recently been falling, flat or rising, and by what factor per progress update. */
         ResidualTrend: {
             /** @description Whether the residual norm is `falling`, `flat` or `rising`. */
@@ -1844,7 +2063,8 @@ export interface components {
         /** @description A session's `A` and `b` at one version, in the form of a solve request. */
         SystemResponse: {
             system_version: components["schemas"]["SystemVersion"];
-            matrix: {
+            /** @description Absent if the system is built from `edges`. */
+            matrix?: {
                 /** Format: int64 */
                 rows: number;
                 /** Format: int64 */
@@ -1863,8 +2083,41 @@ export interface components {
                     values: number[];
                 };
             };
-            /** @description The right-hand side `b`. */
+            /** @description The right-hand side `b`; with `edges`, the injection at each node. */
             vector: number[];
+            /** @description The label of each unknown. */
+            labels?: string[];
+            /** @description Present instead of `matrix` if the system is built from edges. */
+            edges?: {
+                name: string[];
+                from: (number | null)[];
+                to: (number | null)[];
+                weight: number[];
+                offset: number[];
+                min: (number | null)[];
+                max: (number | null)[];
+            };
+            /** @description The outputs that are not edges. */
+            outputs?: {
+                name: string;
+                indices: number[];
+                values: number[];
+                /** Format: double */
+                offset: number;
+                /** Format: double */
+                min?: number;
+                /** Format: double */
+                max?: number;
+            }[];
+        };
+        /** @description The values of a session's outputs at one version. */
+        OutputsResponse: {
+            session_id: components["schemas"]["SessionName"];
+            system_version: components["schemas"]["SystemVersion"];
+            /** @description Whether `x` meets the tolerance at `system_version`. The error bounds hold in either case. */
+            converged: boolean;
+            /** @description In the order of `names`; without it, the edges and then the other outputs. */
+            outputs: components["schemas"]["OutputValue"][];
         };
         /** @description The solutions for several right-hand sides, all for one version of a session's `A`. */
         BlockSolveResponse: {
@@ -1885,6 +2138,89 @@ export interface components {
             residual_norm: number;
             error_bound: components["schemas"]["ErrorBound"];
             x: number[];
+        };
+        /** @description One line of a what-if response: the start, one line per case in order, and the end. A response without its end is incomplete. */
+        WhatIfLine: components["schemas"]["WhatIfStartedLine"] | components["schemas"]["CaseLine"] | components["schemas"]["CaseErrorLine"] | components["schemas"]["WhatIfEndedLine"];
+        /** @description A part of the network that has no path to ground. */
+        Island: {
+            /** @description At most 100 of its unknowns. */
+            unknowns: (number | string)[];
+            /**
+             * Format: int64
+             * @description The number of its unknowns.
+             */
+            count: number;
+            /**
+             * Format: double
+             * @description The sum of its injections.
+             */
+            imbalance: number;
+            /** @description Whether that sum is 0. Otherwise the values that depend on the island are `null`. */
+            balanced: boolean;
+        };
+        /**
+         * @description How a case was solved.
+         * @enum {string}
+         */
+        CaseMethod: "compensation" | "refinement" | "from_scratch";
+        /** @description The result of one case. Fields that would be empty or 0 are omitted. */
+        CaseLine: {
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "case";
+            /**
+             * Format: int64
+             * @description The position of the case in the request.
+             */
+            index: number;
+            name?: string;
+            /** @description The values that `report` selects. For `limits`, the 20 worst new or worse violations. */
+            values?: components["schemas"]["OutputValue"][];
+            /**
+             * Format: int64
+             * @description For `limits`, the number of violations that are new or worse.
+             */
+            violations?: number;
+            /** @description At most 20 of the parts that have no path to ground. */
+            islands?: components["schemas"]["Island"][];
+            /** Format: int64 */
+            island_count?: number;
+            /** @description Omitted for `compensation`, the usual method. */
+            method?: components["schemas"]["CaseMethod"];
+        };
+        /** @description The derivatives of one output. Each list has those of the largest magnitude, largest first. */
+        SensitivitiesResponse: {
+            session_id: components["schemas"]["SessionName"];
+            system_version: components["schemas"]["SystemVersion"];
+            output: components["schemas"]["OutputValue"];
+            rhs: components["schemas"]["RhsSensitivity"][];
+            edges: components["schemas"]["EdgeSensitivity"][];
+            /** @description Empty for a system that is built from edges. */
+            entries: components["schemas"]["EntrySensitivity"][];
+        };
+        /** @description The derivative with respect to one entry of `b`, or to one injection. */
+        RhsSensitivity: {
+            /** @description The label of an unknown, or its index if the system has no labels. */
+            unknown: number | string;
+            /** Format: double */
+            derivative: number;
+        };
+        /** @description The derivative with respect to `t`, if the weight and offset of an edge are scaled by `1 + t`. */
+        EdgeSensitivity: {
+            edge: string;
+            /** Format: double */
+            derivative: number;
+        };
+        /** @description The derivative with respect to one stored entry of `A`. */
+        EntrySensitivity: {
+            /** @description The label of an unknown, or its index if the system has no labels. */
+            row: number | string;
+            /** @description The label of an unknown, or its index if the system has no labels. */
+            col: number | string;
+            /** Format: double */
+            derivative: number;
         };
         /** @description A 2D layout of a session's unknowns, for visualizing `x`. Nodes are identified by their zero-based index in `positions`. */
         PictureResponse: {
@@ -2952,6 +3288,24 @@ export interface components {
             /** @description The solution vector, or its entries at `indices`. */
             x: number[];
         };
+        /** @description The outputs that a subscriber watches. The frame repeats the previous `sequence`, and its `system_version` is that of the values, which may differ from that of the frames around it. */
+        OutputsFrame: {
+            /** @description The session that published the frame: its name, or its internal ID if it has none. */
+            session_id: components["schemas"]["SessionName"];
+            /** @description Sequence number of the frame. It increases by one per frame that the session publishes, and jumps ahead when the session is restored. A slow subscriber misses the numbers of conflated frames, and frames sent to only one subscriber repeat the previous number. */
+            sequence: components["schemas"]["FrameSequence"];
+            /** @description Time at which the frame was created. */
+            timestamp: components["schemas"]["Timestamp"];
+            /** @description Version of the system that the frame describes. Each accepted update increments it. */
+            system_version: components["schemas"]["SystemVersion"];
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "outputs";
+            /** @description With `outputs=limits`, those whose state has changed, or in a subscription's first such frame those that are not `within`. Otherwise, all that the subscriber has listed. */
+            outputs: components["schemas"]["OutputValue"][];
+        };
         /** @description A reconnecting subscriber missed frames that are no longer buffered. Those that the session retains, such as setups, method changes and errors, are sent before this frame, which has the `sequence` of the last missed frame. */
         GapFrame: {
             /** @description The session that published the frame: its name, or its internal ID if it has none. */
@@ -3320,6 +3674,59 @@ export interface components {
             validators?: components["schemas"]["ValidatorReport"][];
             certificate?: components["schemas"]["Certificate"];
         };
+        /** @description The state from which all cases start. */
+        WhatIfStartedLine: {
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "what_if_started";
+            session_id: components["schemas"]["SessionName"];
+            system_version: components["schemas"]["SystemVersion"];
+            /**
+             * Format: int64
+             * @description The number of cases that follow.
+             */
+            cases: number;
+            /** @description Whether each case is solved iteratively, because no factorization fit in memory. */
+            iterative: boolean;
+            /**
+             * Format: int64
+             * @description The number of outputs that violate a limit without any case.
+             */
+            base_violations: number;
+        };
+        /** @description A case that is invalid or has no solution. */
+        CaseErrorLine: {
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "case_error";
+            /**
+             * Format: int64
+             * @description The position of the case in the request.
+             */
+            index: number;
+            name?: string;
+            problem: components["schemas"]["Problem"];
+        };
+        /** @description The numbers of cases by outcome. */
+        WhatIfEndedLine: {
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "what_if_ended";
+            /** Format: int64 */
+            cases: number;
+            /** Format: int64 */
+            with_violations: number;
+            /** Format: int64 */
+            with_islands: number;
+            /** Format: int64 */
+            failed: number;
+        };
     };
     responses: never;
     parameters: never;
@@ -3332,10 +3739,13 @@ export type CostUpdate = components['schemas']['CostUpdate'];
 export type SessionName = components['schemas']['SessionName'];
 export type FeedName = components['schemas']['FeedName'];
 export type SparseVector = components['schemas']['SparseVector'];
+export type Id = components['schemas']['Id'];
 export type RhsUpdate = components['schemas']['RhsUpdate'];
 export type SparseMatrix = components['schemas']['SparseMatrix'];
 export type MatrixUpdate = components['schemas']['MatrixUpdate'];
+export type EdgeUpdate = components['schemas']['EdgeUpdate'];
 export type CostReport = components['schemas']['CostReport'];
+export type IndexedValues = components['schemas']['IndexedValues'];
 export type MethodName = components['schemas']['MethodName'];
 export type PreconditionerName = components['schemas']['PreconditionerName'];
 export type Sweep = components['schemas']['Sweep'];
@@ -3347,10 +3757,17 @@ export type MatrixObject = components['schemas']['MatrixObject'];
 export type MatrixArrays = components['schemas']['MatrixArrays'];
 export type Vector = components['schemas']['Vector'];
 export type DenseRows = components['schemas']['DenseRows'];
+export type Edges = components['schemas']['Edges'];
+export type Output = components['schemas']['Output'];
 export type SocketRequest = components['schemas']['SocketRequest'];
 export type VerifyRequest = components['schemas']['VerifyRequest'];
 export type System = components['schemas']['System'];
+export type OutputsRequest = components['schemas']['OutputsRequest'];
+export type LimitUpdate = components['schemas']['LimitUpdate'];
 export type BlockSolveRequest = components['schemas']['BlockSolveRequest'];
+export type WhatIfRequest = components['schemas']['WhatIfRequest'];
+export type WhatIfCase = components['schemas']['WhatIfCase'];
+export type SensitivitiesRequest = components['schemas']['SensitivitiesRequest'];
 export type JoinRequest = components['schemas']['JoinRequest'];
 export type EntriesRequest = components['schemas']['EntriesRequest'];
 export type EntriesOptions = components['schemas']['EntriesOptions'];
@@ -3414,12 +3831,15 @@ export type ConvergenceCriteria = components['schemas']['ConvergenceCriteria'];
 export type ConvergenceState = components['schemas']['ConvergenceState'];
 export type RowFaults = components['schemas']['RowFaults'];
 export type Detection = components['schemas']['Detection'];
+export type OutputValue = components['schemas']['OutputValue'];
+export type LimitState = components['schemas']['LimitState'];
 export type StreamError = components['schemas']['StreamError'];
 export type FrameEvent = components['schemas']['FrameEvent'];
 export type SessionStatus = components['schemas']['SessionStatus'];
 export type SessionState = components['schemas']['SessionState'];
 export type FeedCursor = components['schemas']['FeedCursor'];
 export type SessionDurability = components['schemas']['SessionDurability'];
+export type NetworkStatus = components['schemas']['NetworkStatus'];
 export type ResidualTrend = components['schemas']['ResidualTrend'];
 export type TrendDirection = components['schemas']['TrendDirection'];
 export type SolveResponse = components['schemas']['SolveResponse'];
@@ -3433,8 +3853,17 @@ export type ValidatorSignature = components['schemas']['ValidatorSignature'];
 export type MessageKind = components['schemas']['MessageKind'];
 export type ResidualHistoryResponse = components['schemas']['ResidualHistoryResponse'];
 export type SystemResponse = components['schemas']['SystemResponse'];
+export type OutputsResponse = components['schemas']['OutputsResponse'];
 export type BlockSolveResponse = components['schemas']['BlockSolveResponse'];
 export type ColumnSolution = components['schemas']['ColumnSolution'];
+export type WhatIfLine = components['schemas']['WhatIfLine'];
+export type Island = components['schemas']['Island'];
+export type CaseMethod = components['schemas']['CaseMethod'];
+export type CaseLine = components['schemas']['CaseLine'];
+export type SensitivitiesResponse = components['schemas']['SensitivitiesResponse'];
+export type RhsSensitivity = components['schemas']['RhsSensitivity'];
+export type EdgeSensitivity = components['schemas']['EdgeSensitivity'];
+export type EntrySensitivity = components['schemas']['EntrySensitivity'];
 export type PictureResponse = components['schemas']['PictureResponse'];
 export type PictureKind = components['schemas']['PictureKind'];
 export type SessionLink = components['schemas']['SessionLink'];
@@ -3487,6 +3916,7 @@ export type ConvergenceSignalFrame = components['schemas']['ConvergenceSignalFra
 export type VerificationResultFrame = components['schemas']['VerificationResultFrame'];
 export type SolutionFrame = components['schemas']['SolutionFrame'];
 export type SnapshotFrame = components['schemas']['SnapshotFrame'];
+export type OutputsFrame = components['schemas']['OutputsFrame'];
 export type GapFrame = components['schemas']['GapFrame'];
 export type RestoredFrame = components['schemas']['RestoredFrame'];
 export type DurabilityFrame = components['schemas']['DurabilityFrame'];
@@ -3501,5 +3931,8 @@ export type PongResponse = components['schemas']['PongResponse'];
 export type ErrorResponse = components['schemas']['ErrorResponse'];
 export type CostAcknowledgementResponse = components['schemas']['CostAcknowledgementResponse'];
 export type VerificationResultResponse = components['schemas']['VerificationResultResponse'];
+export type WhatIfStartedLine = components['schemas']['WhatIfStartedLine'];
+export type CaseErrorLine = components['schemas']['CaseErrorLine'];
+export type WhatIfEndedLine = components['schemas']['WhatIfEndedLine'];
 export type $defs = Record<string, never>;
 export type operations = Record<string, never>;

@@ -13,6 +13,27 @@ after(() => server.stop());
 
 const A = [[4, -1], [-1, 3]], b = [3, 2];
 
+/** 3 units flow from north to south through two lines, and on to the ground with the 1 unit from the spur. */
+const GRID = {
+  labels: ['north', 'south', 'spur'],
+  injection: [3, 0, 1],
+  edges: [
+    { name: 'L1', from: 'north', to: 'south', weight: 2, limit: 2.5 },
+    { name: 'L2, old', from: 0, to: 1, weight: 1, limit: 1.5 },
+    { name: 'S', from: 'spur', to: 'south', weight: 1, offset: 0.5, limit: 5 },
+    { name: 'G', from: 'south', to: null, weight: 4 },
+  ],
+  outputs: [{ name: 'spread', indices: ['north', 'south'], values: [1, -1] }],
+};
+
+const valuesOf = outputs => outputs.map(({ value }) => value ?? NaN);
+
+async function collect(iterable) {
+  const items = [];
+  for await (const item of iterable) items.push(item);
+  return items;
+}
+
 function assertClose(found, expected) {
   assert.equal(found.length, expected.length);
   expected.forEach((value, i) => assert.ok(Math.abs(found[i] - value) < 1e-7, `${found} is not ${expected}`));
@@ -37,6 +58,78 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   const testLive = (title, system, run) => test(`${name}: ${title}`, async () => {
     const live = await backend.live(...system);
     await run(live).finally(() => live.close());
+  });
+
+  const testGrid = (title, run) => test(`${name}: ${title}`, async () => {
+    const grid = await backend.network(GRID);
+    await run(grid).finally(() => grid.close());
+  });
+
+  testGrid('a network has flows, and takes updates by name', async grid => {
+    assertClose(valuesOf((await grid.outputs()).outputs), [2, 1, 1, 4, 1]);
+    grid.setEdge('L1', { weight: 0 });
+    grid.add(['north', 2], [1, 0]);
+    const { version, outputs: [line] } = await grid.outputs({ names: ['L2, old'] });
+    assertClose([version, line.value, line.loading], [2, 4, 4 / 1.5]);
+    assert.ok(line.state === 'violated' && Math.abs(line.value - 4) <= line.errorBound);
+    const { edges, injection } = await grid.readNetwork();
+    assert.deepEqual([edges[0], [...injection]], [{ name: 'L1', from: 0, to: 1, weight: 0, offset: 0, min: -2.5, max: 2.5 }, [4, 0, 1]]);
+    await grid.setEdge('S', { weight: 0 });
+    assertClose(valuesOf((await grid.outputs({ names: ['G'] })).outputs), [4]);
+  });
+
+  testGrid('invalid input to a network is rejected', async grid => {
+    await rejects(grid.setEdge('L9', { weight: 0 }), weir.InvalidSystem, 'unknown-name');
+    await rejects(grid.add('nort', 1), weir.InvalidSystem, 'unknown-name');
+    await rejects(grid.outputs({ names: ['L9'] }), weir.InvalidSystem, 'unknown-name');
+    await rejects(grid.setEdge('L1', { weight: NaN }), weir.InvalidSystem, 'invalid-costs');
+    await rejects(grid.set({ row: 0, col: 0 }, 1), weir.InvalidSystem, 'invalid-costs');
+    await rejects(grid.readSystem(), weir.InvalidOption, 'invalid-request');
+    await rejects(grid.whatIf('each_edge', { report: 'all' }).next(), weir.InvalidOption, 'invalid-request');
+    for (const change of [{ to: undefined }, { max: 1 }, { rating: 1 }, { name: '\ud800' }]) {
+      await rejects(backend.network({ ...GRID, edges: [{ ...GRID.edges[0], ...change }] }), weir.InvalidSystem, 'invalid-system');
+    }
+    assert.equal((await grid.read()).version, 0);
+  });
+
+  testGrid('screening finds overloads and islands, and changes nothing', async grid => {
+    const results = await collect(grid.whatIf('each_edge'));
+    assert.deepEqual(results.map(it => it.name), ['L1', 'L2, old', 'S', 'G']);
+    assert.deepEqual(results.slice(0, 3).map(it => it.values.map(({ name }) => name)), [['L2, old'], ['L1'], []]);
+    assertClose([results[0].values[0].value, results[0].values[0].base], [3, 1]);
+    assert.deepEqual(results[2].islands, [{ unknowns: ['spur'], count: 1, imbalance: 1, balanced: false }]);
+    assert.equal((await grid.read()).version, 0);
+  });
+
+  testGrid('an invalid case is reported in its place, and a query can be aborted', async grid => {
+    const storm = { name: 'storm', setEdge: [['L1', { weight: 1 }]], add: [['north', 1], ['spur', 9]], set: [['spur', 2]] };
+    const [invalid, valid] = await collect(grid.whatIf([{ add: [['west', 1]] }, storm], { report: { outputs: 'all' } }));
+    assert.deepEqual([invalid.error.code, valid.index, valid.name], ['unknown-name', 1, 'storm']);
+    assertClose(valuesOf(valid.values), [2, 2, 2, 6, 2]);
+    const controller = new AbortController(), results = grid.whatIf('each_edge', { signal: controller.signal });
+    await results.next();
+    controller.abort();
+    await assert.rejects(results.next(), { name: 'AbortError' });
+  });
+
+  testLive('a matrix with labels has outputs and sensitivities', [A, b, { labels: ['u', 'v'], outputs: [{ name: 'y', indices: ['u'], values: [11] }] }], async live => {
+    const { output, rhs } = await live.sensitivities('y', { largest: 1 });
+    assert.deepEqual(rhs.map(it => it.unknown), ['u']);
+    assertClose([output.value, rhs[0].derivative], [11, 3]);
+  });
+
+  testGrid('a watch reports violations, with a dead band', async grid => {
+    const alerts = grid.watch({ deadBand: 0.2 }), flows = grid.watch({ names: ['G'] });
+    const violated = async () => (await alerts.next()).value.outputs.map(({ name }) => name);
+    assert.deepEqual(await violated(), []);
+    await grid.set('north', 4.2);
+    assert.deepEqual(await violated(), ['L1']);
+    const cleared = alerts.next();
+    await grid.set('north', 3.6);
+    assertClose(valuesOf((await next(flows, it => it.version === 2)).outputs), [4.6]);
+    await grid.set('north', 3);
+    assert.deepEqual((await cleared).value, { version: 3, outputs: [] });
+    await Promise.all([alerts.return(), flows.return()]);
   });
 
   test(`${name}: every matrix layout gives the solution with a true bound`, async () => {
@@ -184,6 +277,16 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     await rejects(live.read(), weir.Closed, 'closed');
   });
 }
+
+test('a what-if response without its final line is an error', async () => {
+  const truncating = async (url, request) => {
+    const response = await fetch(url, request);
+    return url.includes('/what-if') ? new Response((await response.text()).replace(/.*\n$/, '')) : response;
+  };
+  const grid = await weir.connect(server.url, { key: KEY, fetch: truncating }).network(GRID);
+  await rejects(collect(grid.whatIf('each_edge')), weir.ServerError, 'incomplete-response');
+  await grid.close();
+});
 
 test('connect rejects invalid arguments', () => {
   for (const options of [KEY, { apiKey: KEY }, { key: 'a b' }, { retryTimeoutMs: NaN }]) {

@@ -17,6 +17,10 @@ function ok(value, message = 'expected a true value') {
 
 const equal = (found, expected) => ok(Object.is(found, expected), `expected ${expected}, found ${found}`);
 
+/** Returns JSON that does not depend on the order of fields. */
+const toJson = value => JSON.stringify(value, (_, field) =>
+  field?.constructor === Object ? Object.fromEntries(Object.keys(field).sort().map(key => [key, field[key]])) : field);
+
 function checkError(error, expected) {
   if (typeof expected === 'function') return ok(expected(error));
   Object.entries(expected).forEach(([name, value]) => value instanceof RegExp ? ok(value.test(error[name])) : equal(error[name], value));
@@ -25,7 +29,7 @@ function checkError(error, expected) {
 export default {
   ok,
   equal,
-  deepEqual: (found, expected) => equal(JSON.stringify(found), JSON.stringify(expected)),
+  deepEqual: (found, expected) => equal(toJson(found), toJson(expected)),
   rejects: (promise, expected) => promise.then(() => ok(false, 'expected a rejection'), error => checkError(error, expected)),
   throws(run, expected) {
     try {

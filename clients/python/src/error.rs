@@ -3,11 +3,14 @@
 use std::any::Any;
 
 use pyo3::prelude::*;
+use weir_solver::advanced::Diagnosis;
 use weir_solver::{Error, ErrorKind};
 
 /// Returns the exception for a solver error, with its code as `reason` and its `hint`.
 pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
+    let is_unknown_name = matches!(error.diagnosis(), Diagnosis::Network(it) if it.is_unknown_name);
     let (class, reason) = match error.kind() {
+        _ if is_unknown_name => ("UnknownName", "unknown_name"),
         // The reasons of invalid input are those that the server reports.
         ErrorKind::InvalidSystem => ("InvalidSystem", "invalid_system"),
         ErrorKind::InvalidUpdate => ("InvalidSystem", "invalid_costs"),

@@ -15,7 +15,8 @@ pub struct Factorization(weir_solver::Factorization);
 impl Factorization {
     #[new]
     fn new(a: &Bound<'_, PyAny>, options: &Bound<'_, PyDict>) -> PyResult<Self> {
-        let (matrix, options) = (arrays::matrix(a)?, options::from_dict(options, a)?);
+        let matrix = arrays::matrix(a)?;
+        let options = options::from_dict(options, a.getattr("data")?.len()?)?;
         call::run(a.py(), |cancel| weir_solver::Factorization::new(matrix, &options, cancel))
             .map(Self)
     }

@@ -9,10 +9,13 @@ mod error;
 mod factorization;
 mod interrupt;
 mod memory;
+mod network;
 mod options;
+mod outputs;
 mod solver;
 mod status;
 mod threads;
+mod what_if;
 
 use pyo3::prelude::*;
 
@@ -28,7 +31,10 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(panic, module)?)?;
     module.add_class::<factorization::Factorization>()?;
     module.add_class::<interrupt::Cancellation>()?;
+    module.add_class::<outputs::Watch>()?;
     module.add_class::<solver::Solver>()?;
     module.add_class::<status::Status>()?;
+    module.add_class::<what_if::CaseResults>()?;
+    module.add_class::<what_if::WhatIf>()?;
     Ok(())
 }

@@ -9,9 +9,9 @@ use weir_solver::Options;
 
 use crate::{error, memory};
 
-/// Returns the options for solving with the SciPy matrix `a`. The solver checks their ranges.
-pub fn from_dict(given: &Bound<'_, PyDict>, a: &Bound<'_, PyAny>) -> PyResult<Options> {
-    let free_bytes = memory::limit(a.getattr("data")?.len()?).unwrap_or(u64::MAX);
+/// Returns the options for a matrix with `entries` stored entries. The solver checks their ranges.
+pub fn from_dict(given: &Bound<'_, PyDict>, entries: usize) -> PyResult<Options> {
+    let free_bytes = memory::limit(entries).unwrap_or(u64::MAX);
     let default = Options::default();
     Ok(Options {
         method: name(given, "method")?.unwrap_or(default.method),

@@ -1,5 +1,6 @@
-//! The solver behind `weir.solve` and `weir.live`.
+//! The solver behind `weir.solve`, `weir.live` and `weir.network`.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use numpy::{PyArray1, PyReadonlyArray1};
@@ -8,12 +9,17 @@ use pyo3::types::{PyDict, PyTuple};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
-use weir_solver::{CancelToken, Error, Freedom, Orientation, Undetermined};
+use weir_solver::{
+    CancelToken, Error, Freedom, Network, Orientation, OutputSelection, Undetermined,
+};
 
 use crate::edits::{Editor, Edits};
 use crate::factorization::largest_relative_error;
+use crate::network::{Definition, Document, PyId, ids};
+use crate::outputs::{Value, Watch};
 use crate::status::Status;
-use crate::{arrays, call, entries, error, options};
+use crate::what_if::WhatIf;
+use crate::{arrays, call, entries, error, options, outputs};
 
 type Vector<'py> = Bound<'py, PyArray1<f64>>;
 type Indices<'py> = Bound<'py, PyArray1<i64>>;
@@ -44,16 +50,66 @@ impl Solver {
     ) -> PyResult<Self> {
         let (matrix, b) = (arrays::matrix(a)?, arrays::vector(&b)?);
         let x0 = x0.as_ref().map(arrays::vector).transpose()?;
-        let options = options::from_dict(options, a)?;
+        let options = options::from_dict(options, a.getattr("data")?.len()?)?;
         let mode = if is_live { Mode::Live } else { Mode::Once };
-        let mut solver = call::run(a.py(), |_| {
+        let solver = call::run(a.py(), |_| {
             let system = matrix.into_system(b).map_err(Diagnosis::System)?;
             let analysis = Analysis::new(&system);
             weir_solver::Solver::with_analysis(system, analysis, x0, options, mode)
         })?;
-        let start = now();
-        solver.set_clock(move || start.elapsed());
-        Ok(Self { solver, editor: Editor::default(), is_poisoned: false })
+        Ok(Self::wrap(solver))
+    }
+
+    #[staticmethod]
+    fn from_edges(
+        definition: Definition,
+        injection: PyReadonlyArray1<'_, f64>,
+        options: &Bound<'_, PyDict>,
+    ) -> PyResult<Self> {
+        let (py, injection) = (injection.py(), arrays::vector(&injection)?);
+        let options = options::from_dict(options, injection.len() + 2 * definition.edge_count())?;
+        let solver = call::run(py, |_| {
+            let network = Network::new(definition.complete(injection.len(), injection))?;
+            weir_solver::Solver::from_network(network, options)
+        })?;
+        Ok(Self::wrap(solver))
+    }
+
+    /// Gives the system labels and outputs.
+    fn set_network(&mut self, py: Python<'_>, definition: Definition) -> PyResult<()> {
+        self.run(py, |this, _| {
+            let network = Network::new(definition.complete(this.solver.order(), vec![]))?;
+            this.solver.set_network(network)
+        })
+    }
+
+    #[getter]
+    fn has_network(&mut self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.checked(py)?.network().is_some())
+    }
+
+    fn labels(&mut self, py: Python<'_>) -> PyResult<Option<Vec<String>>> {
+        Ok(self.checked(py)?.network().and_then(Network::labels).map(<[String]>::to_vec))
+    }
+
+    /// Applies edits of edges, outputs or limits.
+    fn edit(&mut self, py: Python<'_>, document: Document) -> PyResult<()> {
+        self.run(py, |this, _| this.solver.apply(&document.into()).map(drop))
+    }
+
+    /// Solves as far as possible, and returns the listed outputs or all of them.
+    fn outputs(&mut self, py: Python<'_>, listed: Option<Vec<PyId>>) -> PyResult<Vec<Value>> {
+        let selection = listed.map(ids).map_or(OutputSelection::All, OutputSelection::Listed);
+        let values = self.run(py, |this, _| outputs::read(&mut this.solver, &selection))?;
+        Ok(values.into_iter().map(Value::from).collect())
+    }
+
+    fn observe(&mut self, py: Python<'_>, watch: &mut Watch) -> PyResult<Option<Vec<Value>>> {
+        self.run(py, |this, _| watch.observe(&mut this.solver))
+    }
+
+    fn what_if(&mut self, py: Python<'_>) -> PyResult<WhatIf> {
+        self.run(py, |this, _| Ok(WhatIf(Arc::new(this.solver.what_if()?))))
     }
 
     #[getter]
@@ -227,6 +283,12 @@ impl Solver {
 }
 
 impl Solver {
+    fn wrap(mut solver: weir_solver::Solver) -> Self {
+        let start = now();
+        solver.set_clock(move || start.elapsed());
+        Self { solver, editor: Editor::default(), is_poisoned: false }
+    }
+
     /// Runs `work` as [`call::run`] does, with the token of this call set in the solver.
     fn run<T: Send>(
         &mut self,

@@ -93,9 +93,10 @@ def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
         for invalid in (3, -4, [0, 3], (0, 3), (3, 0), (0, 1, 2)):
             with pytest.raises(IndexError):
                 system.add(invalid, 1)
-        for invalid in (0.5, "bus7"):
-            with pytest.raises(TypeError, match=f"integer index.*{invalid}"):
-                system.set(invalid, 1)
+        with pytest.raises(TypeError, match="integer index.*0.5"):
+            system.set(0.5, 1)
+        with pytest.raises(weir.UnknownName):
+            system.set("bus7", 1)
         with pytest.raises(IndexError, match="mask"):
             system.set([True, False], 1)
         for index, value in [(0, np.nan), (0, 1j), ([0, 1], [1, 2, 3]), ((0, 0), np.inf), (0, "a")]:

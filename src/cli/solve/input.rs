@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use weir_formats::edge_table::{self, EdgeTable, Injection};
 use weir_solver::advanced::LinearSystem;
-use weir_solver::{Options, Undetermined, solve};
+use weir_solver::{Edge, Id, Options, Undetermined, solve};
 
 use crate::cli::solve::report::Potential;
 use crate::cli::solve::{InputError, SolveArguments};
@@ -16,10 +16,10 @@ use crate::runtime::system_files::{RhsSource, read_system};
 pub struct NetworkArguments {
     /// Node of the resistor network to ground at potential 0. May be repeated
     #[arg(long, value_name = "NODE")]
-    ground: Vec<String>,
+    pub ground: Vec<String>,
     /// Current to inject into a node, in amperes. May be repeated
     #[arg(long, value_name = "NODE=AMPERES", value_parser = parse_injection)]
-    inject: Vec<Injection>,
+    pub inject: Vec<Injection>,
 }
 
 fn parse_injection(text: &str) -> Result<Injection, String> {
@@ -34,11 +34,11 @@ pub struct Input {
     pub network: Option<Network>,
 }
 
-/// A resistor network with the mapping from its nodes to unknowns. Grounded nodes have no unknown.
+/// A resistor network and its table, which also has the grounded nodes.
 pub struct Network {
     table: EdgeTable,
+    network: weir_solver::Network,
     system: LinearSystem,
-    unknowns: Vec<Option<u32>>,
 }
 
 /// Maximum number of iterative refinement steps. A step is expected to gain at least five digits.
@@ -67,18 +67,18 @@ impl SolveArguments {
         }
         let table_error = |source| InputError::Network { path: self.matrix.clone(), source };
         let table = EdgeTable::open(&self.matrix).map_err(table_error)?;
-        let assembled = table.to_system(ground, inject).map_err(table_error)?;
-        let network =
-            Network { table, system: assembled.system.clone(), unknowns: assembled.unknowns };
+        let network = table.to_network(ground, inject).map_err(table_error)?;
+        let system = network.system().expect("a table has edges");
+        let network = Network { table, network, system: system.clone() };
         let rhs = RhsSource::Injections(inject.len());
-        Ok(Input { system: assembled.system, rhs, network: Some(network) })
+        Ok(Input { system, rhs, network: Some(network) })
     }
 }
 
 impl Network {
     /// Describes an undetermined component by its node names. Returns the description and a hint.
     pub fn describe_undetermined(&self, undetermined: &Undetermined) -> (String, String) {
-        let name = |unknown: u32| self.node_name(unknown).to_owned();
+        let name = |unknown: u32| self.labels()[unknown as usize].clone();
         let node = name(undetermined.col);
         let is_plain = node.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
         let node = if is_plain { node } else { format!("'{node}'") };
@@ -86,9 +86,24 @@ impl Network {
         (undetermined.describe(name), hint)
     }
 
-    fn node_name(&self, unknown: u32) -> &str {
-        let mut nodes = self.unknowns.iter().zip(&self.table.nodes);
-        nodes.find(|(other, _)| **other == Some(unknown)).map_or("", |(_, node)| node)
+    fn labels(&self) -> &[String] {
+        self.network.labels().expect("a table names its nodes")
+    }
+
+    /// Returns the injected current minus the outflow at each unknown. Computing currents from
+    /// potential differences preserves a small conductance next to a large one.
+    fn residual(&self, x: &[f64]) -> Vec<f64> {
+        let mut residual = self.system.rhs().to_vec();
+        for Edge { from, to, weight, .. } in self.network.definition().edges.into_iter().flatten() {
+            let index = |end: Option<Id>| self.network.unknown(&end?).ok();
+            let ends = [index(from), index(to)];
+            let [from, to] = ends.map(|end| end.map_or(0.0, |unknown| x[unknown]));
+            let current = weight * (from - to);
+            for (end, outflow) in ends.into_iter().zip([current, -current]) {
+                end.into_iter().for_each(|unknown| residual[unknown] -= outflow);
+            }
+        }
+        residual
     }
 
     /// Applies iterative refinement to the potentials `x` if the resistances are badly scaled.
@@ -104,7 +119,7 @@ impl Network {
             {
                 break;
             }
-            let residual = self.table.residual(&self.unknowns, self.system.rhs(), x);
+            let residual = self.residual(x);
             let correction = solve(self.system.matrix(), residual, Options::default()).ok()?.x;
             x.iter_mut().zip(&correction).for_each(|(x, correction)| *x += correction);
             last = Some(max_norm(&correction));
@@ -114,10 +129,13 @@ impl Network {
 
     /// Returns the potential of each node, which is 0 for grounded nodes.
     pub fn potentials(self, x: &[f64]) -> Vec<Potential> {
-        let unknowns = self.unknowns.into_iter();
-        let potentials = unknowns.map(|unknown| unknown.map_or(0.0, |unknown| x[unknown as usize]));
-        let nodes = self.table.nodes.into_iter().zip(potentials);
-        nodes.map(|(node, potential)| Potential { node, potential }).collect()
+        // The labels are the ungrounded nodes, in the same order.
+        let mut unknowns = self.labels().iter().zip(x).peekable();
+        let potentials = self.table.nodes.iter().map(|node| {
+            let potential = unknowns.next_if(|(label, _)| *label == node).map_or(0.0, |it| *it.1);
+            Potential { node: node.clone(), potential }
+        });
+        potentials.collect()
     }
 }
 

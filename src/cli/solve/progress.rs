@@ -110,7 +110,7 @@ impl Observer for ProgressDisplay {
     }
 }
 
-fn style() -> ProgressStyle {
+pub fn style() -> ProgressStyle {
     ProgressStyle::with_template("{elapsed:>4} [{bar:24.cyan/dim}] {percent:>3} % {wide_msg}")
         .expect("the template is valid")
         .progress_chars("━╸─")

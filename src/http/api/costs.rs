@@ -33,7 +33,7 @@ use crate::http::request::body::{BodyEncoding, BodyKind, content_format};
 use crate::http::request::form::check_inflated_size;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::parse_session_name;
-use crate::http::request::raw::max_json_items;
+use crate::http::request::raw::{estimate_string_bytes, max_json_items};
 use crate::ids::{SessionName, SystemVersion};
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
@@ -125,6 +125,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
         )
         .typed_content::<CostStreamLine>(200, "application/x-ndjson")
         .problems(&[InvalidQuery, UnknownSession, InvalidCosts, StaleCosts, IdempotencyConflict])
+        .problems(&[UnknownName])
         .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
         .problems(&[
             InsufficientMemory,
@@ -192,7 +193,8 @@ async fn handle_updates(
     negotiate(&request, &["application/json"])?;
     let decode = move |body: &[u8]| read_body(body, session);
     let decoder = &access.decoder;
-    let estimate_bytes = |text: &[u8]| BYTES_PER_ITEM * max_json_items(text);
+    let estimate_bytes =
+        |text: &[u8]| BYTES_PER_ITEM * max_json_items(text) + estimate_string_bytes(text);
     let received =
         decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await;
     let received = received.inspect_err(|problem| count_unreadable(&access, problem))?;

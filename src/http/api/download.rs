@@ -47,11 +47,30 @@ impl Download {
     }
 
     pub async fn send(self, chunks: impl Iterator<Item = Vec<u8>>) {
-        for chunk in chunks.map(|chunk| Some(chunk.into())).chain([None]) {
-            let sent = self.clock.timeout(self.idle_timeout, self.chunks.send(chunk)).await;
-            if !matches!(sent, Some(Ok(()))) {
+        for chunk in chunks {
+            if self.send_chunk(chunk).await.is_none() {
                 return;
             }
         }
+        self.finish().await;
+    }
+
+    /// Sends one chunk. Returns `None` if the client has disconnected or stalled.
+    pub async fn send_chunk(&self, chunk: Vec<u8>) -> Option<()> {
+        self.write(Some(chunk.into())).await
+    }
+
+    /// Ends the body. Returns `None` if the client has disconnected or stalled.
+    pub async fn finish(&self) -> Option<()> {
+        self.write(None).await
+    }
+
+    /// Resolves when the body has been dropped, as after a disconnection.
+    pub async fn closed(&self) {
+        self.chunks.closed().await;
+    }
+
+    async fn write(&self, chunk: Option<Bytes>) -> Option<()> {
+        self.clock.timeout(self.idle_timeout, self.chunks.send(chunk)).await?.ok()
     }
 }

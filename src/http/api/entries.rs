@@ -5,9 +5,10 @@ use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
-use weir_solver::CancelToken;
+
 use weir_solver::advanced::Diagnosis;
 use weir_solver::advanced::entries::EntrySolveError;
+use weir_solver::{CancelToken, Id};
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::cancel::CancelOnDrop;
@@ -50,7 +51,14 @@ pub const GET_ENTRIES: Endpoint = Endpoint {
             .typed_body::<EntriesUpload>("multipart/form-data")
             .body_example("multipart/form-data", parts)
             .json::<EntriesResponse>(200, "The requested entries")
-            .problems(&[UnknownSession, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+            .problems(&[
+                UnknownSession,
+                UnknownName,
+                NotLive,
+                SessionEnded,
+                TooManyUpdates,
+                TooManySessions,
+            ])
             .problems(&[
                 InsufficientMemory,
                 InvalidSystem,
@@ -100,10 +108,13 @@ async fn query_session(
     access: &Access,
     query: SessionEntriesRequest,
 ) -> Result<Vec<u8>, HttpProblem> {
-    let SessionEntriesRequest { session, selection } = query;
+    let SessionEntriesRequest { session, mut selection } = query;
     let internal_id = access.node.resolve(Permission::Read, session).await?;
     let options = selection.options;
-    let query = EntriesQuery { entries: selection.entries.clone(), options };
+    let indices = access.node.indices(internal_id, &selection.entries).await?;
+    let entries = Vec::from_iter(indices.into_iter().map(|index| index as usize));
+    selection.entries = entries.iter().copied().map(Id::Index).collect();
+    let query = EntriesQuery { entries, options };
     let state = match access.node.entries(internal_id, query).await {
         Ok(state) => state,
         Err(QueryError::OutOfRange { unknowns }) => {

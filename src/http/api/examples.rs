@@ -1,5 +1,5 @@
-//! `GET /examples/{file}`: real-world example systems as Matrix Market files, for the start page
-//! and any other client.
+//! `GET /examples/{file}`: real-world power grids as networks, for the start page and any other
+//! client.
 
 use actix_web::HttpResponse;
 use actix_web::http::Method;
@@ -10,14 +10,12 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::SolveRequest;
 
-/// The example power grid systems that the server offers for download: the name and Matrix Market
-/// text of each matrix and right-hand side file.
-const FILES: [(&str, &str); 4] = [
-    ("ieee118.mtx", include_str!("../../../scenarios/systems/ieee118.mtx")),
-    ("ieee118_b.mtx", include_str!("../../../scenarios/systems/ieee118_b.mtx")),
-    ("case9241pegase.mtx", include_str!("../../../scenarios/systems/case9241pegase.mtx")),
-    ("case9241pegase_b.mtx", include_str!("../../../scenarios/systems/case9241pegase_b.mtx")),
+/// The name and text of each file, which is the body of a request that creates a session.
+const FILES: [(&str, &str); 2] = [
+    ("ieee118.json", include_str!("../../../scenarios/systems/ieee118.json")),
+    ("case9241pegase.json", include_str!("../../../scenarios/systems/case9241pegase.json")),
 ];
 
 pub const GET_EXAMPLE: Endpoint = Endpoint {
@@ -26,10 +24,12 @@ pub const GET_EXAMPLE: Endpoint = Endpoint {
     access: AccessRule::PUBLIC,
     handler: |route| route.to(example),
     operation: |operation| {
+        let schema = operation.components.request::<SolveRequest>();
         operation
             .named("getExample", Tag::Server, "Download an example system")
             .description(&format!("Available files: {}.", file_names().join(", ")))
-            .text(200, "text/plain", "A Matrix Market file")
+            .response(200, "A request that creates the grid as a network, in MW")
+            .content(200, "application/json", schema)
             .problems(&[ProblemKind::NotFound])
     },
 };
@@ -41,7 +41,7 @@ async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
             .with_hint(format!("use one of: {}", file_names().join(", ")))
     })?;
     Ok(HttpResponse::Ok()
-        .content_type("text/plain; charset=utf-8")
+        .content_type("application/json")
         .insert_header(("cache-control", "no-cache"))
         .body(text))
 }

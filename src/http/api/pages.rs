@@ -42,17 +42,19 @@ macro_rules! asset {
     };
 }
 
-const ASSETS: [(&str, &str); 17] = [
+const ASSETS: [(&str, &str); 19] = [
     asset!("start/style.css"),
     asset!("start/dom.js"),
     asset!("start/format.js"),
     asset!("start/access.js"),
     asset!("start/examples.js"),
     asset!("start/backend.js"),
+    asset!("start/network.js"),
     asset!("start/picture.js"),
     asset!("start/chart.js"),
     asset!("start/session.js"),
     asset!("start/editor.js"),
+    asset!("start/screening.js"),
     asset!("start/snippets.js"),
     asset!("start/upload.js"),
     asset!("start/session_list.js"),
@@ -76,11 +78,13 @@ const CLIENT_MODULES: &[(&str, &str)] = &[
     module!("input.js"),
     module!("latest.js"),
     module!("local.js"),
+    module!("network.js"),
     module!("remote.js"),
     module!("remote/encoding.js"),
     module!("remote/http.js"),
     module!("remote/live.js"),
     module!("remote/problems.js"),
+    module!("remote/queries.js"),
     module!("remote/replica.js"),
     module!("remote/session.js"),
     module!("signals.js"),

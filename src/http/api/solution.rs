@@ -13,14 +13,14 @@ use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use futures_util::stream;
 use serde::Serialize;
 use serde_json::json;
-use weir_solver::Accuracy;
+use weir_solver::{Accuracy, Id};
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{DEFAULT_WAIT, parse_at_least, parse_wait};
+use crate::http::request::params::{DEFAULT_WAIT, WaitParams, decode_name, split_names};
 use crate::http::request::params::{parse_session_name, query_pairs};
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
@@ -42,14 +42,8 @@ const MAX_INDICES: usize = 10_000;
 /// which system version must be solved, and how long to wait for it.
 #[derive(Debug, Default)]
 struct SolutionParams {
-    indices: Option<Vec<u32>>,
-    /// Maximum time to wait for a settled solution.
-    wait: Option<Duration>,
-    /// A system version that the session must have reached and not lost. Unless `settled` is set,
-    /// the request waits until this version is solved.
-    at_least: Option<SystemVersion>,
-    /// Whether to wait until the system version that is current when the request arrives is solved.
-    settled: bool,
+    ids: Option<Vec<Id>>,
+    wait: WaitParams,
 }
 
 pub const GET_SOLUTION: Endpoint = Endpoint {
@@ -64,10 +58,12 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
             DEFAULT_WAIT.as_millis()
         );
         let index = json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX });
+        let index = json!({ "anyOf": [index, { "type": "string" }] });
+        let labels = "Like `indices`, but every item is a label, even if it is a number.";
         let indices = json!({
             "in": "query", "name": "indices", "style": "form", "explode": false,
             "description": format!("Return only these entries: up to {MAX_INDICES} comma-separated, zero-based \
-                 indices."),
+                 indices or labels."),
             "schema": { "type": "array", "items": index, "minItems": 1 },
         });
         let binary = json!({
@@ -88,6 +84,7 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
             .at_least("Wait until this version or a later one is solved.")
             .wait_ms(&wait)
             .parameter(indices)
+            .query("labels", labels, json!({ "type": "string" }))
             .json::<SolutionResponse>(200, "The solution")
             .content(200, "application/octet-stream", binary)
             .header(
@@ -97,7 +94,7 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
                 json!({ "type": "boolean" }),
             )
             .header(200, "weir-system-version", "The version of the system.", version)
-            .problems(&[InvalidQuery, UnknownSession, UnknownIndex, SolutionNotReady])
+            .problems(&[InvalidQuery, UnknownSession, UnknownIndex, UnknownName, SolutionNotReady])
             .problems(&[NotAcceptable, SessionEnded, TooManySessions, InsufficientMemory])
     },
 };
@@ -109,20 +106,24 @@ async fn solution(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
     let name = parse_session_name(&path)?;
-    let SolutionParams { indices, wait, at_least, settled } = parse_query(&request)?;
-    let (node, selected) = (access.node.at_least(at_least), indices.as_deref());
+    let SolutionParams { ids, wait } = parse_query(&request)?;
     let read = async {
         let session = access.authorize_session(name).await?;
-        Ok(match (wait, at_least) {
-            (None, _) => with_settled_flag(node.read(session, None, selected).await?, None),
-            (Some(wait), Some(version)) if !settled => {
-                let result = node.read_solved(session, version, wait, selected).await?;
-                with_settled_flag(result, at_least)
-            }
-            (Some(wait), _) => read_current(&access, session, at_least, wait, selected).await?,
-        })
+        let indices = match &ids {
+            Some(ids) => Some(access.node.indices(session, ids).await?),
+            None => None,
+        };
+        let read = wait_for_solution(&access, session, &wait, indices.as_deref()).await?;
+        Ok((session, indices, read))
     };
-    let (result, is_settled) = access.charge_if_unknown(name, pin!(read)).await?;
+    let (session, indices, (result, is_settled)) =
+        access.charge_if_unknown(name, pin!(read)).await?;
+    let has_names = ids.iter().flatten().any(|id| matches!(id, Id::Name(_)));
+    let has_labels = result.status.network.is_some_and(|network| network.labels);
+    let labels = match has_names || has_labels && format == "application/json" {
+        true => Box::pin(read_labels(&access, session, ids, &indices, &result.status)).await?,
+        false => None,
+    };
     access.revalidate().await?;
     check_not_expired(&result.status)?;
     let x = result.state.as_ref().map(|state| Arc::clone(&state.x));
@@ -131,7 +132,44 @@ async fn solution(
     if format == "application/octet-stream" {
         return Ok(binary_response(response, x));
     }
-    Ok(json_with_x(response, &document(&result, is_settled, indices), x))
+    let document = SolutionResponse { labels, ..document(&result, is_settled, indices) };
+    Ok(json_with_x(response, &document, x))
+}
+
+/// Reads the entries at `indices`, or all of `x`, after waiting as `params` say. Returns the result
+/// and whether it is settled.
+pub async fn wait_for_solution(
+    access: &Access,
+    session: SessionId,
+    params: &WaitParams,
+    indices: Option<&[u32]>,
+) -> Result<(ReadResult, bool), NodeError> {
+    let (node, at_least) = (access.node.at_least(params.at_least), params.at_least);
+    Ok(match (params.timeout(), at_least) {
+        (None, _) => with_settled_flag(node.read(session, None, indices).await?, None),
+        (Some(wait), Some(version)) if !params.settled => {
+            with_settled_flag(node.read_solved(session, version, wait, indices).await?, at_least)
+        }
+        (Some(wait), _) => read_current(access, session, at_least, wait, indices).await?,
+    })
+}
+
+/// Returns the labels of the entries that were read with `status`. Fails if a replacement has
+/// changed the meaning of `indices` during the request.
+async fn read_labels(
+    access: &Access,
+    session: SessionId,
+    ids: Option<Vec<Id>>,
+    indices: &Option<Vec<u32>>,
+    status: &SessionStatus,
+) -> Result<Option<Vec<String>>, HttpProblem> {
+    let found = access.node.labels(session, ids).await?;
+    if found.since > status.system_version || indices.iter().any(|it| *it != found.indices) {
+        let detail = "the system was replaced or restored during the request; retry";
+        let problem = Problem::new(ProblemKind::SolutionNotReady, detail);
+        return Err(problem.with_retry_after(Duration::from_secs(1)).into());
+    }
+    Ok(found.labels)
 }
 
 /// Fails for a live session that has reached the end of its lifetime.
@@ -270,8 +308,9 @@ fn document(result: &ReadResult, settled: bool, indices: Option<Vec<u32>>) -> So
             residual_is_bound: state.residual_is_bound,
             converged: state.converged,
         }),
-        accuracy: state.as_ref().and_then(|state| state.accuracy.clone()).map(Into::into),
+        accuracy: state.as_ref().and_then(|state| state.accuracy_fields()),
         indices,
+        labels: None,
         x: None,
     }
 }
@@ -342,24 +381,19 @@ fn parse_query(request: &HttpRequest) -> Result<SolutionParams, Problem> {
     let mut errors = FieldErrors::default();
     let mut params = SolutionParams::default();
     for (name, value) in query_pairs(request) {
-        let mut add_error =
-            |expected: &str| errors.push(FieldError::invalid_parameter(&name, expected, &value));
-        match (name.as_str(), value.as_str()) {
-            ("indices", list) => {
-                parse_indices(list, params.indices.get_or_insert_default(), &mut errors);
+        match name.as_str() {
+            "indices" => parse_indices(&value, params.ids.get_or_insert_default(), &mut errors),
+            "labels" => {
+                params.ids.get_or_insert_default().extend(split_names(&value).map(Id::Name))
             }
-            ("settled", "1" | "true") => params.settled = true,
-            ("settled", "0" | "false") => {}
-            ("settled", _) => add_error("`1` or `0`"),
-            ("at_least", version) => params.at_least = parse_at_least(version, &mut errors),
-            ("wait_ms", wait) => params.wait = parse_wait(wait, &mut errors),
+            "settled" | "at_least" | "wait_ms" => params.wait.read(&name, &value, &mut errors),
             _ => {
-                let expected = "`indices`, `settled`, `at_least` or `wait_ms`";
+                let expected = "`indices`, `labels`, `settled`, `at_least` or `wait_ms`";
                 errors.push(FieldError::unknown_parameter(&name, expected));
             }
         }
     }
-    if params.indices.as_ref().is_some_and(|indices| indices.len() > MAX_INDICES) {
+    if params.ids.as_ref().is_some_and(|indices| indices.len() > MAX_INDICES) {
         errors.push(FieldError {
             pointer: "?indices".into(),
             expected: format!(
@@ -368,22 +402,22 @@ fn parse_query(request: &HttpRequest) -> Result<SolutionParams, Problem> {
             found: "more".into(),
         });
     }
-    if params.settled || params.at_least.is_some() {
-        params.wait.get_or_insert(DEFAULT_WAIT);
-    }
+
     match errors.is_empty() {
         true => Ok(params),
         false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
     }
 }
 
-fn parse_indices(list: &str, indices: &mut Vec<u32>, errors: &mut FieldErrors) {
+fn parse_indices(list: &str, indices: &mut Vec<Id>, errors: &mut FieldErrors) {
     for token in list.split(',') {
-        match token.trim().parse() {
-            Ok(index) => indices.push(index),
+        let is_number = token.trim().chars().all(|c| c.is_ascii_digit() || "+-.".contains(c));
+        match token.trim().parse::<u32>() {
+            Ok(index) => indices.push(Id::Index(index as usize)),
+            Err(_) if !is_number => indices.push(Id::Name(decode_name(token))),
             Err(_) => errors.push(FieldError::invalid_parameter(
                 &format!("indices/{}", indices.len()),
-                "comma-separated, zero-based indices",
+                "comma-separated, zero-based indices or labels",
                 token,
             )),
         }

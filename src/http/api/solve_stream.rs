@@ -54,7 +54,7 @@ pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
         .query_fields::<Options>(|_| true)
         .typed_body::<SolveRequest>("application/json")
         .body_example("application/json", SolveRequest::example())
-        .problems(&[InvalidQuery, InvalidSystem, UnsuitableMethod, TooManySessions])
+        .problems(&[InvalidQuery, InvalidSystem, UnknownName, UnsuitableMethod, TooManySessions])
         .problems(&[InsufficientMemory, TooManyFeeds, SessionExists, TooManyPersistentSessions])
 }
 

@@ -14,7 +14,7 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
 use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::stream_format;
-use crate::http::request::params::{at_least_param, parse_session_name, query_pairs};
+use crate::http::request::params::{at_least_param, parse_session_name, query_pairs, split_names};
 use crate::http::request::raw::estimate_json_bytes;
 use crate::ids::{FrameSequence, SessionId, SessionName};
 use crate::node::NodeError;
@@ -28,6 +28,7 @@ use crate::protocol::request::{self, Options};
 use crate::protocol::sse::{self, FrameEvent};
 use crate::protocol::status::SessionState;
 use crate::protocol::stream_format::StreamFormat;
+use crate::protocol::watch::{Watch, WatchFields};
 use crate::session::messages::OpenError;
 use crate::stream::frame_channel::ClientSocket;
 
@@ -79,9 +80,22 @@ fn describe_subscription(operation: Operation<'_>) -> Operation<'_> {
         .reads_your_writes()
         .query("from_sequence", "The sequence number of the first frame to send.", sequence)
         .query_fields::<Options>(|name| SUBSCRIBER_OPTIONS.contains(&name))
+        .query(
+            "outputs",
+            "Adds `outputs` frames: `limits` for each change of an output's state, or \
+             comma-separated names for their values after each solved state.",
+            json!({ "type": "string", "minLength": 1 }),
+        )
+        .query(
+            "dead_band",
+            "With `outputs`: how far a violated output must be inside its limits to count as \
+             within them.",
+            json!({ "type": "number", "minimum": 0, "default": 0 }),
+        )
         .response(204, "The session has ended, and no frame was missed")
         .problems(&[InvalidQuery, InvalidRequest, UnknownSession, NotAcceptable, TooManyStreams])
         .problems(&[TooManySessions, InsufficientMemory, SolutionNotReady])
+        .problems(&[UnknownName, NotLive, SessionEnded])
 }
 
 /// Documents an OpenAPI operation's 200 response as a stream of session frames, in NDJSON or
@@ -179,8 +193,8 @@ async fn open_stream(
         }
     }
     let (socket, permit) = (ClientSocket::default(), access.acquire_stream_permit()?);
-    let frames = access.node.subscribe(session, options.follow, from, &socket).await?;
-    let flush_interval = options.flush_interval;
+    let SubscribeOptions { follow, watch, flush_interval, .. } = options;
+    let frames = access.node.subscribe_with_watch(session, follow, watch, from, &socket).await?;
     let subscription = FrameSubscription { session, name, frames, format, flush_interval, permit };
     Ok(stream_response(&request, subscription, &access))
 }
@@ -188,16 +202,18 @@ async fn open_stream(
 struct SubscribeOptions {
     from: Option<FrameSequence>,
     follow: Follow,
+    watch: Option<Watch>,
     flush_interval: Option<Duration>,
 }
 
-/// Parses `from_sequence` and the options in `SUBSCRIBER_OPTIONS`. Other options are rejected,
-/// because they were set when the session was opened.
+/// Parses `from_sequence`, the watch and the options in `SUBSCRIBER_OPTIONS`. Other options are
+/// rejected, because they were set when the session was opened.
 fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem> {
     let mut pairs = query_pairs(request);
     let mut errors = FieldErrors::default();
     let mut from = None;
-    pairs.retain(|(name, _)| name != "at_least");
+    let watch = WatchFields::from_query(&pairs, |names| split_names(names).collect(), &mut errors);
+    pairs.retain(|(name, _)| name != "at_least" && !WatchFields::NAMES.contains(&name.as_str()));
     for (name, value) in pairs.extract_if(.., |(name, _)| name == "from_sequence") {
         from = value.parse().ok().map(FrameSequence);
         if from.is_none() {
@@ -208,7 +224,8 @@ fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem>
         if !SUBSCRIBER_OPTIONS.contains(&name.as_str()) {
             errors.push(FieldError::unknown_parameter(
                 name,
-                "`from_sequence`, `at_least`, `follow`, `include_solution` or `flush_interval_ms`",
+                "`from_sequence`, `at_least`, `follow`, `include_solution`, `flush_interval_ms`, \
+                 `outputs` or `dead_band`",
             ));
         }
     }
@@ -217,7 +234,8 @@ fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem>
     }
     let stream =
         RequestOptions::from_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?.stream;
-    Ok(SubscribeOptions { from, follow: stream.follow(), flush_interval: stream.flush_interval })
+    let (follow, flush_interval) = (stream.follow(), stream.flush_interval);
+    Ok(SubscribeOptions { from, follow, watch, flush_interval })
 }
 
 /// Returns the sequence number in `Last-Event-ID`, if the header refers to `session`.

@@ -23,7 +23,7 @@ use crate::http::request::params::{
     DEFAULT_WAIT, KeyParams, at_least_param, parse_at_least, parse_session_name, parse_wait,
     query_pairs,
 };
-use crate::ids::{SystemVersion, UpdateSource};
+use crate::ids::{SessionName, SystemVersion, UpdateSource};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::protocol::costs::{CostAcknowledgement, CostOutcome, Receipt, write_acknowledgement};
@@ -31,6 +31,7 @@ use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::System;
 use crate::protocol::system::{ReplacementRequest, SystemResponse};
+use crate::protocol::warning::Warning;
 use crate::session::messages::UpdateVerdicts;
 use crate::session::solve::SourcedUpdate;
 
@@ -56,7 +57,8 @@ pub const GET_SYSTEM: Endpoint = Endpoint {
         operation
             .named("getSystem", Tag::Sessions, "Get the system")
             .description(
-                "Returns `A` and `b` of the current version. The body can be sent unchanged to \
+                "Returns `A` and `b` of the current version. The JSON body also has the labels, \
+                 edges and outputs. It can be sent unchanged to \
                  create a session or to replace a system.",
             )
             .reads_your_writes()
@@ -92,7 +94,13 @@ pub const REPLACE_SYSTEM: Endpoint = Endpoint {
             .typed_body::<System>("application/json")
             .body_example("application/json", System::example())
             .json::<CostAcknowledgement>(200, "The acknowledgement")
-            .problems(&[UnknownSession, InvalidSystem, UnsuitableMethod, IdempotencyConflict])
+            .problems(&[
+                UnknownSession,
+                InvalidSystem,
+                UnknownName,
+                UnsuitableMethod,
+                IdempotencyConflict,
+            ])
             .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
             .problems(&[InsufficientMemory, OutcomeUnknown])
     },
@@ -123,13 +131,17 @@ async fn get_system(
         .insert_header(("vary", "Accept"))
         .insert_header(("weir-system-version", snapshot.system_version.0.to_string()));
     let (download, body) = Download::new(&access, slot);
-    if format != NPZ {
+    if format != NPZ && snapshot.network.is_none() {
         actix_rt::spawn(async move { download.send(snapshot.json_chunks()).await });
         return Ok(response.streaming(body));
     }
-    let archive = web::block(move || snapshot.to_npz()).await.map_err(|_| NodeError::Stopped)?;
-    let size = archive.len() as u64;
-    actix_rt::spawn(async move { download.send_bytes(&archive).await });
+    let encode = move || match format {
+        NPZ => snapshot.to_npz(),
+        _ => Vec::from_iter(snapshot.json_chunks()).concat(),
+    };
+    let bytes = web::block(encode).await.map_err(|_| NodeError::Stopped)?;
+    let size = bytes.len() as u64;
+    actix_rt::spawn(async move { download.send_bytes(&bytes).await });
     Ok(response.body(SizedStream::new(size, body)))
 }
 
@@ -156,35 +168,68 @@ async fn replace_system(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    negotiate(&request, &["application/json"])?;
-    let session = parse_session_name(&path)?;
-    let ReplacementParams { source, at_least, wait } = parse_query(&request)?;
-    access.authorize()?;
-    if wait.is_some() {
-        access.node.require(Permission::Read)?;
+    let put = PutRequest::authorize(&request, &path, access)?;
+    let (ReplacementRequest { system, network, warnings }, memory) =
+        put.access.decoder.read_replacement(&request, payload).await?;
+    let replacement = SourcedUpdate::from_system(system, None).with_network(network);
+    put.apply(replacement, warnings, memory).await
+}
+
+/// An authorized `PUT` of a session's system or outputs, which is acknowledged like an update.
+pub struct PutRequest {
+    pub access: Access,
+    session: SessionName,
+    source: Option<UpdateSource>,
+    wait: Option<Duration>,
+}
+
+impl PutRequest {
+    /// Parses the URL and checks the caller's permissions.
+    pub fn authorize(
+        request: &HttpRequest,
+        path: &str,
+        access: Access,
+    ) -> Result<Self, HttpProblem> {
+        negotiate(request, &["application/json"])?;
+        let session = parse_session_name(path)?;
+        let ReplacementParams { source, at_least, wait } = parse_query(request)?;
+        access.authorize()?;
+        if wait.is_some() {
+            access.node.require(Permission::Read)?;
+        }
+        Ok(Self { access: access.at_least(at_least), session, source, wait })
     }
-    let access = access.at_least(at_least);
-    let (ReplacementRequest { system, warnings }, memory) =
-        access.decoder.read_replacement(&request, payload).await?;
-    access.revalidate().await?;
-    let key = source.as_ref().map(|source| source.key.clone());
-    let mut receipt = Receipt { key, warnings, ..Receipt::default() };
-    let updates = vec![SourcedUpdate::from_system(system, source)];
-    let reply = apply_with_retry(access.clone(), session, updates, BACKPRESSURE_TIMEOUT).await;
-    drop(memory);
-    let UpdateVerdicts { mut verdicts, persistence } = reply.map_err(Problem::from)?;
-    let outcome = session_outcome(&receipt, verdicts.pop(), persistence, access.current_values());
-    count_outcomes(&access, [&outcome]);
-    if let CostOutcome::Rejected(problem) = outcome {
-        return Err(HttpProblem(problem));
+
+    /// Applies `update` under the request's idempotency key. `memory`, its reservation, is held
+    /// until the session has applied or rejected it.
+    pub async fn apply(
+        self,
+        update: SourcedUpdate,
+        warnings: Vec<Warning>,
+        memory: impl Sized,
+    ) -> Result<HttpResponse, HttpProblem> {
+        let Self { access, session, source, wait } = self;
+        access.revalidate().await?;
+        let key = source.as_ref().map(|source| source.key.clone());
+        let mut receipt = Receipt { key, warnings, ..Receipt::default() };
+        let updates = vec![SourcedUpdate { source, ..update }];
+        let reply = apply_with_retry(access.clone(), session, updates, BACKPRESSURE_TIMEOUT).await;
+        drop(memory);
+        let UpdateVerdicts { mut verdicts, persistence } = reply.map_err(Problem::from)?;
+        let outcome =
+            session_outcome(&receipt, verdicts.pop(), persistence, access.current_values());
+        count_outcomes(&access, [&outcome]);
+        if let CostOutcome::Rejected(problem) = outcome {
+            return Err(HttpProblem(problem));
+        }
+        if let Some((wait, version)) = wait.zip(outcome.version()) {
+            let settled = await_settled_version(&access, session, version, wait).await;
+            receipt.settled = Some(settled >= Some(version));
+        }
+        let mut body = vec![];
+        write_acknowledgement(&mut body, None, &receipt, &outcome);
+        Ok(json_response(body))
     }
-    if let Some((wait, version)) = wait.zip(outcome.version()) {
-        let settled = await_settled_version(&access, session, version, wait).await;
-        receipt.settled = Some(settled >= Some(version));
-    }
-    let mut body = vec![];
-    write_acknowledgement(&mut body, None, &receipt, &outcome);
-    Ok(json_response(body))
 }
 
 fn parse_query(request: &HttpRequest) -> Result<ReplacementParams, Problem> {

@@ -1,6 +1,8 @@
 //! `POST /api/v1/verify`: recomputes the residual of a live session for random, selected or all
 //! rows, and optionally requests a quorum certificate.
 
+use std::collections::BTreeSet;
+
 use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
@@ -19,14 +21,14 @@ use crate::protocol::json::{FieldError, FieldErrors, to_vec};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request;
 use crate::protocol::verification::{
-    RowSelection, VerificationResult, VerifyRequest, VerifyResponse,
+    MAX_ROWS, RowSelection, VerificationResult, VerifyRequest, VerifyResponse,
 };
 use crate::session::messages::SessionError;
 use crate::session::messages::{Challenge, QueryError};
 
-/// Upper bound on the decoded size of one JSON array item (a row index), in bytes. Excludes the
-/// body itself.
-const BYTES_PER_ITEM: u64 = 8;
+/// Upper bound on the decoded size of one JSON array item (a row index or label), in bytes.
+/// Excludes the body itself.
+const BYTES_PER_ITEM: u64 = 320;
 
 pub const VERIFY: Endpoint = Endpoint {
     method: Method::POST,
@@ -44,7 +46,14 @@ pub const VERIFY: Endpoint = Endpoint {
             .reads_your_writes()
             .typed_body::<request::VerifyRequest>("application/json")
             .json::<VerifyResponse>(200, "The verification result")
-            .problems(&[UnknownSession, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
+            .problems(&[
+                UnknownSession,
+                UnknownName,
+                NotLive,
+                SessionEnded,
+                TooManyUpdates,
+                TooManySessions,
+            ])
             .problems(&[InsufficientMemory, NotCertified, SolutionNotReady])
     },
 };
@@ -59,7 +68,7 @@ async fn verify(
     let access = access.at_least(at_least_param(&request)?);
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let decode = VerifyRequest::from_json;
-    let estimate_bytes = |text: &[u8]| BYTES_PER_ITEM * max_json_items(text);
+    let estimate_bytes = |text: &[u8]| BYTES_PER_ITEM * max_json_items(text).min(MAX_ROWS as u64);
     let query =
         access.decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await?;
     access.revalidate().await?;
@@ -91,12 +100,16 @@ pub async fn run_verification(
         RowSelection::Probes(probes) => {
             Challenge::Random { probes: probes.unwrap_or(access.defaults.probe_count) }
         }
-        RowSelection::Rows(rows) => Challenge::Rows(rows.clone()),
+        RowSelection::Rows(ids) => {
+            let rows = access.node.indices(session, ids).await;
+            let rows = BTreeSet::from_iter(rows.map_err(|error| *HttpProblem::from(error).0)?);
+            Challenge::Rows(rows.into_iter().collect())
+        }
         RowSelection::All => Challenge::Exhaustive,
     };
-    let verification = match (access.node.verify(session, challenge).await, &selection) {
+    let verification = match (access.node.verify(session, challenge.clone()).await, &challenge) {
         (Ok(verification), _) => verification,
-        (Err(QueryError::OutOfRange { unknowns }), RowSelection::Rows(rows)) => {
+        (Err(QueryError::OutOfRange { unknowns }), Challenge::Rows(rows)) => {
             return Err(rows_out_of_range(rows, unknowns));
         }
         (Err(unavailable), _) => return Err(unavailable.into()),

@@ -66,7 +66,14 @@ impl FileRoot {
                 "no right-hand side was found, so b is all ones; pass `vector_file`".to_owned();
             warnings.push(Warning { pointer: String::new(), detail });
         }
-        Ok(PreparedSolve { system, initial_guess: None, options: solve, stream, warnings })
+        Ok(PreparedSolve {
+            system,
+            network: None,
+            initial_guess: None,
+            options: solve,
+            stream,
+            warnings,
+        })
     }
 
     /// Reads only a matrix, with a placeholder for `b`. This blocks.

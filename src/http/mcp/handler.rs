@@ -29,7 +29,8 @@ const INSTRUCTIONS: &str = "weir solves sparse linear systems A x = b, with an e
     every answer. Use it instead of doing linear algebra yourself. `sublinear_solver_stream` \
     solves a system and keeps it in a session. `update_session` changes entries of A or b and \
     returns the new solution, which is much faster than solving again. `solver_verification` \
-    checks a solution. Indices start at 0. Report the error bound with any number that you quote.";
+    checks a solution. `what_if` evaluates changes without applying them. Indices start at 0. \
+    Report the error bound with any number that you quote.";
 
 /// How long a client may cache the tools and templates. They change only with its permissions.
 const LIST_TTL_MS: u64 = 60_000;

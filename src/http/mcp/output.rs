@@ -6,6 +6,7 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::protocol::outputs::OutputJson;
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// Maximum size of a result in JSON, which leaves room for the envelope within 20,000 characters.
@@ -61,6 +62,19 @@ pub fn describe(problem: &Problem) -> String {
     if let Some(delay) = problem.retry_after {
         let _ = write!(text, "\nRetry in {} s.", delay.as_secs_f64().ceil());
     }
+    text
+}
+
+/// Describes an output, such as `L2 = 1.25 ± 1e-15 (was 0.5), violated, loading 125.0%`.
+pub fn describe_value(output: &OutputJson) -> String {
+    let OutputJson { name, value, error_bound, state, loading, base, .. } = output;
+    let Some(value) = value else { return format!("{name} is undetermined") };
+    let mut text = format!("{name} = {value} ± {:.0e}", error_bound.unwrap_or(f64::INFINITY));
+    text.extend(base.map(|base| format!(" (was {base})")));
+    if output.min.or(output.max).is_some() {
+        let _ = write!(text, ", {}", state.as_str());
+    }
+    text.extend(loading.map(|loading| format!(", loading {:.1}%", 100.0 * loading)));
     text
 }
 

@@ -9,31 +9,34 @@ use serde_json::{Map, Value};
 use crate::protocol::request;
 use crate::protocol::schema::{non_null, normalize, optional_fields};
 
+// An object whose fields the argument's description lists, which is shorter than a schema.
+#[derive(JsonSchema)]
+pub struct AnyObject {}
+
 pub fn input<T: JsonSchema>() -> Map<String, Value> {
     generate::<T>(SchemaSettings::draft2020_12().for_deserialize(), &[])
 }
 
-/// Gives only the names and types of two levels of fields. The rest would double the size of the
+/// Gives only the names and types of the top-level fields. The rest would double the size of the
 /// list of tools, which an agent reads in every conversation.
 pub fn output<T: JsonSchema>() -> Map<String, Value> {
     const OMITTED: [&str; 7] =
         ["description", "required", "minimum", "maximum", "maxLength", "pattern", "enum"];
     let mut schema = generate::<T>(SchemaSettings::draft2020_12().for_serialize(), &OMITTED);
     for field in fields(&mut schema) {
-        hide_variants(field);
-        for nested in fields(field) {
-            hide_variants(nested);
-            nested
-                .retain(|keyword, _| !["properties", "additionalProperties"].contains(&&**keyword));
-        }
+        hide_fields(field);
     }
     schema
 }
 
-/// Describes a tagged enum as just an object.
-fn hide_variants(schema: &mut Map<String, Value>) {
+/// Describes a struct or a tagged enum as just an object, also in an array.
+fn hide_fields(schema: &mut Map<String, Value>) {
     if schema.remove("oneOf").is_some() {
         schema.insert("type".to_owned(), "object".into());
+    }
+    schema.retain(|keyword, _| !["properties", "additionalProperties"].contains(&&**keyword));
+    if let Some(Value::Object(items)) = schema.get_mut("items") {
+        hide_fields(items);
     }
 }
 

@@ -131,9 +131,9 @@ impl Summary {
         if status.missed_feed_updates {
             notes.push("the session has missed updates of a feed, so `x` may be wrong".to_owned());
         }
-        if let Some(accuracy) = &state.accuracy {
-            notes.extend(accuracy.accuracy_warning.clone());
-            notes.extend(accuracy.undetermined.iter().take(MAX_NOTES).map(ToString::to_string));
+        if let Some(accuracy) = state.accuracy_fields() {
+            notes.extend(accuracy.accuracy_warning);
+            notes.extend(accuracy.undetermined.iter().take(MAX_NOTES).map(|it| it.describe()));
         }
         Ok(Self {
             session_id: status.session_id,

@@ -4,6 +4,7 @@
 
 mod block;
 mod entries;
+mod what_if;
 
 pub use block::BlockResponse;
 pub use entries::EntriesJob;
@@ -28,8 +29,8 @@ use crate::session::prepared::PreparedSession;
 /// this size, that is faster than a round trip to the blocking pool.
 pub const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
 
-/// Maximum number of queries in progress: requests for entries, and block solves. Most are queued,
-/// and each holds its input in memory.
+/// Maximum number of queries in progress: requests for entries, block solves, what-if queries and
+/// sensitivities. Most are queued, and each holds its input in memory.
 const MAX_PENDING_QUERIES: usize = 16;
 
 /// The memory and the slots that all requests share for reading and decoding their bodies.
@@ -40,6 +41,9 @@ pub struct DecoderPools {
     queue_slots: FairSemaphore,
     query_queue_slots: FairSemaphore,
     query_compute_slots: FairSemaphore,
+    /// The memory in KiB that what-if queries hold between their chunks. It is separate from
+    /// `memory_kib`, so that a slow reader delays no large update.
+    query_memory_kib: FairSemaphore,
     /// The memory budget for decoded data in KiB, separate from that for raw bodies. A request
     /// reserves all that it needs at once, so requests cannot deadlock.
     memory_kib: FairSemaphore,
@@ -69,6 +73,7 @@ impl DecoderPools {
             decode_slots: FairSemaphore::with_spare(max_concurrent),
             queue_slots: pool(max_concurrent + max_queued),
             query_queue_slots: pool(MAX_PENDING_QUERIES),
+            query_memory_kib: pool(max_decoded_bytes.div_ceil(1_024)),
             // Queries get half as many slots as decoding, rounded up, so that they leave CPU time
             // for creating sessions.
             query_compute_slots: FairSemaphore::with_spare(max_concurrent.div_ceil(2)),
@@ -264,10 +269,9 @@ impl RequestDecoder {
 
     /// Takes a position in the queue of queries. Fails with 503 if the queue is full. Call this
     /// after the body has arrived, so that a stalled request holds no position.
-    fn query_queue_permit(&self) -> Result<FairPermit, Problem> {
+    pub fn query_queue_permit(&self) -> Result<FairPermit, Problem> {
         self.pools.query_queue_slots.try_acquire(&self.node.share(), 1).ok_or_else(|| {
-            let detail =
-                "too many block solves and requests for entries are in progress; retry later";
+            let detail = "too many block solves and other queries are in progress; retry later";
             Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
         })
     }

@@ -51,7 +51,8 @@ impl FairSemaphore {
         FairPermit(permits)
     }
 
-    fn size_of(&self, share: &Share) -> usize {
+    /// Returns the number of permits that `share` may hold.
+    pub fn size_of(&self, share: &Share) -> usize {
         if share.is_link { self.per_tenant.div_ceil(2) } else { self.per_tenant }
     }
 

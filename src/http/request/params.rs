@@ -58,6 +58,51 @@ pub fn parse_at_least(value: &str, errors: &mut FieldErrors) -> Option<SystemVer
     version
 }
 
+/// Parses a query parameter that is `1` or `0`, or adds to `errors` why it is invalid.
+pub fn parse_flag(name: &str, value: &str, errors: &mut FieldErrors) -> bool {
+    if !matches!(value, "1" | "true" | "0" | "false") {
+        errors.push(FieldError::invalid_parameter(name, "`1` or `0`", value));
+    }
+    matches!(value, "1" | "true")
+}
+
+/// Splits a comma-separated list of names, and percent-decodes each of them again, so that a name
+/// can contain a comma.
+pub fn split_names(list: &str) -> impl Iterator<Item = String> {
+    list.split_terminator(',').map(decode_name)
+}
+
+pub fn decode_name(name: &str) -> String {
+    percent_encoding::percent_decode_str(name).decode_utf8_lossy().into_owned()
+}
+
+/// The query parameters with which a read waits for a solution.
+#[derive(Debug, Default)]
+pub struct WaitParams {
+    wait: Option<Duration>,
+    /// A system version that the session must have reached and not lost. Unless `settled` is set,
+    /// the request waits until this version is solved.
+    pub at_least: Option<SystemVersion>,
+    /// Whether to wait until the system version that is current when the request arrives is solved.
+    pub settled: bool,
+}
+
+impl WaitParams {
+    /// Reads the parameter `settled`, `at_least` or `wait_ms`, or adds to `errors` why it is invalid.
+    pub fn read(&mut self, name: &str, value: &str, errors: &mut FieldErrors) {
+        match name {
+            "settled" => self.settled |= parse_flag(name, value, errors),
+            "at_least" => self.at_least = parse_at_least(value, errors),
+            _ => self.wait = parse_wait(value, errors),
+        }
+    }
+
+    /// Returns the maximum time to wait, or `None` if the request does not wait.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.wait.or((self.settled || self.at_least.is_some()).then_some(DEFAULT_WAIT))
+    }
+}
+
 /// The query parameters that form the idempotency key of a body that has no field for one.
 #[derive(Debug, Default)]
 pub struct KeyParams {

@@ -22,7 +22,11 @@ const BYTES_PER_MATRIX_LINE: u64 = 56;
 const BYTES_PER_VECTOR_LINE: u64 = 8;
 /// Memory per line of an edge table, apart from the text of its node names. A line adds an edge,
 /// four COO and four CSR entries, and up to two nodes, each stored in a list and in an index.
-const BYTES_PER_EDGE: u64 = 512;
+const BYTES_PER_EDGE: u64 = 1_024;
+/// Memory per JSON array item if the body may have edges, each of which takes at least three items.
+const BYTES_PER_NETWORK_ITEM: u64 = BYTES_PER_EDGE / 4;
+/// Memory per label or name apart from its text: up to three copies, and an entry in an index.
+const BYTES_PER_STRING: u64 = 192;
 
 /// The unparsed contents of a solve request.
 #[derive(Debug)]
@@ -52,7 +56,7 @@ impl RawRequest {
             Self::Network(NetworkParts { edges, .. }, _) => {
                 // A CSV record can also end with a carriage return alone.
                 let lines = 1 + count(edges, b'\n') + count(edges, b'\r');
-                BYTES_PER_EDGE * lines + 2 * edges.len() as u64
+                BYTES_PER_EDGE * lines + 4 * edges.len() as u64
             }
         }
     }
@@ -78,7 +82,17 @@ impl RawRequest {
 
 /// Returns an upper bound on the memory for the decoded arrays of a JSON text, in bytes.
 pub(crate) fn estimate_json_bytes(text: &[u8]) -> u64 {
-    BYTES_PER_ITEM * max_json_items(text)
+    // A field name can also be spelled with escapes.
+    let markers = [r#""edges""#, r#""labels""#, r#""outputs""#, r#""limits""#, r"\u"];
+    match markers.iter().any(|marker| memchr::memmem::find(text, marker.as_bytes()).is_some()) {
+        true => BYTES_PER_NETWORK_ITEM * max_json_items(text) + estimate_string_bytes(text),
+        false => BYTES_PER_ITEM * max_json_items(text),
+    }
+}
+
+/// Returns an upper bound on the memory for the labels and names in a JSON text, in bytes.
+pub(crate) fn estimate_string_bytes(text: &[u8]) -> u64 {
+    BYTES_PER_STRING * count(text, b'"') / 2 + 3 * text.len() as u64
 }
 
 /// Returns an upper bound on the number of array items in a JSON text.

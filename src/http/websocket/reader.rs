@@ -586,12 +586,14 @@ impl SocketContext {
         let access = self.access().at_least(envelope.at_least);
         let subscribed = async {
             self.check_subscription_limit()?;
-            let SessionRequest { session: name, from_sequence, follow, warnings } =
+            let SessionRequest { session: name, from_sequence, follow, watch, warnings } =
                 SessionRequest::read(MessageKind::Subscribe, text)?;
             let subscribe = async {
                 let (node, socket) = (&access.node, &self.socket);
                 let session = node.resolve(Permission::Read, name).await?;
-                let frames = node.subscribe(session, follow, from_sequence, socket).await?;
+                let frames =
+                    node.subscribe_with_watch(session, follow, watch, from_sequence, socket);
+                let frames = frames.await?;
                 Ok(((name, session), frames, warnings))
             };
             access.charge_if_unknown(name, subscribe).await

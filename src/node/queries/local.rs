@@ -22,11 +22,11 @@ use crate::runtime::storage::StorageError;
 use crate::runtime::traced_message::{Label, Role};
 use crate::session::labels::Labeled;
 use crate::session::messages::{
-    ApplyUpdates, DeleteStored, GetResiduals, GetSessionStatus, OpenError, QueryEntries,
-    QueryError, QuerySystem, ReadResult, ReadSolution, RequestCertificate, SessionError,
-    SessionHandle, SolutionError, Verify,
+    ApplyUpdates, DeleteStored, GetLabels, GetResiduals, GetSessionStatus, OpenError, QueryEntries,
+    QueryError, QueryOutputs, QuerySystem, ReadResult, ReadSolution, RequestCertificate,
+    SessionError, SessionHandle, SolutionError, Verify,
 };
-use crate::session::query::SessionPicture;
+use crate::session::query::{NetworkQueryError, SessionPicture};
 use crate::swarm::message::{Query, Reply, Response};
 use crate::swarm::node_error::NodeError;
 
@@ -94,6 +94,17 @@ impl Node {
             }
             Query::System => {
                 Response::System(Box::new(Box::pin(self.system_local(session)).await?))
+            }
+            Query::Outputs(selection) => {
+                let send = |it: &SessionHandle| it.outputs.send(QueryOutputs(selection.clone()));
+                let outputs = Box::pin(self.call_session(session, send));
+                let outputs = self.inner.environment.clock.timeout(COPY_TIMEOUT, outputs).await;
+                Response::Outputs(outputs.ok_or(QueryError::InSetup)???)
+            }
+            Query::Labels(ids) => {
+                let labels = self.call_session(session, |it| it.labels.send(GetLabels)).await?;
+                let resolved = labels.resolve(ids.as_deref());
+                Response::Labels(resolved.map_err(|it| NetworkQueryError::Selection(it.into()))?)
             }
             Query::Delete => self.delete_local(session).await.map(|()| Response::Deleted)?,
         })

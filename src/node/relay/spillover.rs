@@ -216,9 +216,10 @@ fn original_checkpoint(mut solver: Solver) -> Checkpoint {
     // Send the original guess: the owner must tell the client that it was replaced, and report
     // changes in `x` relative to it.
     let x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
+    let network = solver.network().cloned();
     let (matrix, rhs) = solver.into_parts();
     let (version, accepted, reports) = Default::default();
-    Checkpoint { matrix, rhs, x, version, accepted, reports }
+    Checkpoint { matrix, rhs, network, x, version, accepted, reports }
 }
 
 /// Decodes and prepares a session sent by a peer. The peer has already prepared the same session,
@@ -230,7 +231,10 @@ fn prepare(record: &[u8], warnings: Vec<Warning>) -> Option<NewSession> {
     let guess = Some(checkpoint.x).filter(|x| x.iter().any(|value| *value != 0.0));
     let analysis = Analysis::new(&system);
     let PreparedSession { solver, stream, .. } =
-        PreparedSession::new(system, analysis, guess, options, stream).ok()?;
+        PreparedSession::new(system, analysis, guess, options, stream)
+            .ok()?
+            .with_network(checkpoint.network)
+            .ok()?;
     Some(NewSession {
         solver,
         stream,

@@ -2,6 +2,7 @@
 //! built from it if the update is rejected.
 
 use weir_solver::advanced::{EditError, MAX_VALUE, UpdateError, UpdateField};
+use weir_solver::{NetworkError, NetworkField};
 
 use crate::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
 use crate::policy::idempotency::{MIN_ID_RETENTION, MIN_IDS, Watermark};
@@ -69,6 +70,26 @@ impl Receipt {
             ),
             _ => problem,
         }
+    }
+
+    /// Returns the problem for an update whose labels, edges or outputs do not fit the system.
+    pub fn network_problem(&self, error: &NetworkError) -> Problem {
+        let index = error.index;
+        let edit = match error.field {
+            NetworkField::Rhs if index < self.additions => format!("/delta_costs/indices/{index}"),
+            NetworkField::Rhs => format!("/rhs_updates/{}", index - self.additions),
+            NetworkField::Entries if index < self.entry_additions => "/delta_matrix".to_owned(),
+            NetworkField::Entries => format!("/matrix_updates/{}", index - self.entry_additions),
+            NetworkField::EdgeEdits => format!("/edge_updates/{index}"),
+            NetworkField::NewOutputs | NetworkField::Outputs => format!("/outputs/{index}"),
+            NetworkField::LimitEdits => format!("/limits/{index}"),
+            NetworkField::Labels
+            | NetworkField::Edges
+            | NetworkField::Injection
+            | NetworkField::Selection => String::new(),
+        };
+        let pointer = format!("{}{edit}", self.pointer);
+        Problem::from_network_error(ProblemKind::InvalidCosts, pointer, error)
     }
 
     /// Returns the problem for an idempotency key that was already used by a different update,

@@ -109,7 +109,7 @@ impl Fields {
             "session_id" => self.body_session = read_body_session(reader, self.url_session)?,
             "node_id" => self.report.agent = read_name(reader)?.unwrap_or_default(),
             "timestamp" => self.report.sent_at = read_timestamp(reader)?,
-            "local_costs" => self.costs.read_additions(reader, &mut self.warnings)?,
+            "local_costs" => self.costs.read_costs(reader, &mut self.warnings)?,
             "withdraw" => self.report.withdraws = reader.boolean()? == Some(true),
             "computation_confidence" => {
                 self.report.confidence = reader.number()?.unwrap_or_default()
@@ -124,7 +124,7 @@ impl Fields {
                 }
             }
             "feed" => reader.type_mismatch("no `feed` (a report targets a single session)")?,
-            "delta_costs" | "rhs_updates" | "delta_matrix" | "matrix_updates" => {
+            "delta_costs" | "rhs_updates" | "delta_matrix" | "matrix_updates" | "edge_updates" => {
                 reader.type_mismatch("no edits in a report (send them in a `cost_update`)")?
             }
             _ => skip_unknown_field(&mut self.warnings, reader, name, &FIELDS)?,

@@ -16,7 +16,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
 /// The JSON field names of a `cost_update` message. Any other field gets a warning.
-pub const FIELDS: [&str; 13] = [
+pub const FIELDS: [&str; 14] = [
     "type",
     "session_id",
     "feed",
@@ -25,6 +25,7 @@ pub const FIELDS: [&str; 13] = [
     "rhs_updates",
     "delta_matrix",
     "matrix_updates",
+    "edge_updates",
     "source_node",
     "sequence",
     "update_id",
@@ -39,7 +40,7 @@ const TYPE_EXPECTED: &str = "the string \"cost_update\" or \"cost_report\"";
 pub struct CostUpdate {
     pub target: Target,
     /// The edits, in order: additions and assignments to `b`, then additions and assignments to
-    /// `A`.
+    /// `A`, then changes of edges.
     pub delta: Update,
     /// An agent's reported values for entries of `b`, if the message is a `cost_report`. In that
     /// case `delta` is empty and `source` is `None`.
@@ -146,6 +147,7 @@ impl Fields {
             "rhs_updates" => self.edits.read_rhs_updates(reader, &mut self.warnings)?,
             "delta_matrix" => self.edits.read_entry_additions(reader, &mut self.warnings)?,
             "matrix_updates" => self.edits.read_matrix_updates(reader, &mut self.warnings)?,
+            "edge_updates" => self.edits.read_edge_updates(reader, &mut self.warnings)?,
             "source_node" => {
                 self.node_seen = true;
                 self.node = read_name(reader)?;
@@ -207,7 +209,7 @@ impl Fields {
         if !self.edits.is_present() {
             push_error(
                 "",
-                "`delta_costs`, `rhs_updates`, `delta_matrix` or `matrix_updates`",
+                "`delta_costs`, `rhs_updates`, `delta_matrix`, `matrix_updates` or `edge_updates`",
                 "none of them",
             );
         }

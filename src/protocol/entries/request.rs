@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::Id;
 use weir_solver::advanced::entries::{AccuracyTarget, EntryOptions};
 use weir_solver::advanced::{LinearSystem, MatrixArrays};
 
@@ -12,8 +13,10 @@ use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, Va
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::options::read_session;
+use crate::protocol::outputs::read_id;
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
-use crate::protocol::solve::{SolveRequest, VECTOR_EXPECTED, invalid_system, missing_field};
+use crate::protocol::solve::{SolveRequest, invalid_system, missing_field};
+use crate::protocol::system_fields::VECTOR_EXPECTED;
 use crate::protocol::warning::Warning;
 
 /// Maximum number of individual entries of `x` that one request may ask for. For more, a full solve
@@ -91,7 +94,7 @@ pub struct SessionEntriesRequest {
 /// for computing them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EntrySelection {
-    pub entries: Vec<usize>,
+    pub entries: Vec<Id>,
     /// JSON pointer to the request's `entries` array, used to locate out-of-range indices in error
     /// messages.
     pointer: String,
@@ -189,21 +192,26 @@ impl SystemEntriesRequest {
         let Self { rows, cols, arrays, vector, pointers, selection } = self;
         let system = LinearSystem::assemble(rows, cols, arrays, vector)
             .map_err(|errors| invalid_system(&pointers, errors))?;
-        selection.check(rows)?;
-        let EntrySelection { entries, pointer: _, options, warnings } = selection;
+        let entries = selection.check(rows)?;
+        let EntrySelection { options, warnings, .. } = selection;
         Ok(PreparedEntries { system, entries, options, warnings })
     }
 }
 
 impl EntrySelection {
-    /// Checks that every requested entry is less than `unknowns`.
+    /// Returns the requested entries, each of which must be an index less than `unknowns`.
     ///
     /// # Errors
     /// Returns a problem that lists the out-of-range entries by JSON pointer.
-    pub fn check(&self, unknowns: usize) -> Result<(), Problem> {
-        let mut errors = FieldErrors::default();
-        let out_of_range = self.entries.iter().enumerate().filter(|(_, entry)| **entry >= unknowns);
-        for (index, entry) in out_of_range {
+    pub fn check(&self, unknowns: usize) -> Result<Vec<usize>, Problem> {
+        let (mut indices, mut errors) = (vec![], FieldErrors::default());
+        for (index, entry) in self.entries.iter().enumerate() {
+            if let &Id::Index(entry) = entry
+                && entry < unknowns
+            {
+                indices.push(entry);
+                continue;
+            }
             errors.push(FieldError {
                 pointer: format!("{}/{index}", self.pointer),
                 expected: format!("an index less than {unknowns} (the number of unknowns)"),
@@ -211,7 +219,7 @@ impl EntrySelection {
             });
         }
         match errors.is_empty() {
-            true => Ok(()),
+            true => Ok(indices),
             false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)),
         }
     }
@@ -223,7 +231,7 @@ struct Fields {
     matrix: Option<MatrixRequest>,
     vector: Option<Vec<f64>>,
     /// The requested indices into `x`, and the JSON pointer to their array in the request.
-    entries: Option<(Vec<usize>, String)>,
+    entries: Option<(Vec<Id>, String)>,
     options: EntriesOptions,
     warnings: Vec<Warning>,
     seen: Vec<&'static str>,
@@ -297,9 +305,7 @@ impl Fields {
             if count > MAX_ENTRIES {
                 return reader.skip();
             }
-            if let Some(entry) = reader.integer(0..=u64::from(u32::MAX))? {
-                entries.push(entry as usize);
-            }
+            entries.extend(read_id(reader)?);
             Ok(())
         })?;
         if is_array && !(1..=MAX_ENTRIES).contains(&count) {
@@ -447,7 +453,10 @@ mod tests {
     fn options_may_be_top_level_or_nested() {
         let fields = r#""entries": [1, 0], "accuracy": 1e-5, "confidence": 0.99, "seed": 7"#;
         let top_level = read(fields).unwrap();
-        assert_eq!((top_level.entries.as_slice(), top_level.warnings.len()), (&[1, 0][..], 0));
+        assert_eq!(
+            (top_level.entries.as_slice(), top_level.warnings.len()),
+            (&[1, 0].map(Id::Index)[..], 0)
+        );
         assert_eq!(top_level.options.solver.accuracy, AccuracyTarget::Relative(1e-5));
         assert!((top_level.options.solver.failure_probability - 0.01).abs() < 1e-15);
         let nested = read(&format!(r#""options": {{{fields}}}"#)).unwrap();
@@ -473,7 +482,7 @@ mod tests {
 
     #[test]
     fn reports_all_invalid_fields() {
-        let problem = read(r#""entries": [0, -1, 1.5, "x"], "confidence": 1, "time_budget_ms": 0"#);
+        let problem = read(r#""entries": [0, -1, 1.5, ""], "confidence": 1, "time_budget_ms": 0"#);
         assert_eq!(
             pointers(&problem.unwrap_err()),
             ["/entries/1", "/entries/2", "/entries/3", "/confidence", "/time_budget_ms"]

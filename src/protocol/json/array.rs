@@ -39,6 +39,25 @@ impl<'a> JsonReader<'a> {
         Ok(count.map(|_| list))
     }
 
+    /// Reads an array with `read_item`. Returns `None` if the value is not an array.
+    pub fn items<T>(
+        &mut self,
+        mut read_item: impl FnMut(&mut Self) -> Result<T, SyntaxError>,
+    ) -> Result<Option<Vec<T>>, SyntaxError> {
+        let mut list = vec![];
+        let is_array =
+            self.array("an array", |reader, _| read_item(reader).map(|item| list.push(item)))?;
+        Ok(is_array.then_some(list))
+    }
+
+    /// Returns whether the next value is an array in which a string precedes the first `]`.
+    pub fn is_array_with_string(&mut self) -> bool {
+        self.skip_whitespace();
+        let text = self.rest().as_bytes();
+        text.first() == Some(&b'[')
+            && memchr::memchr2(b']', b'"', text).is_some_and(|found| text[found] == b'"')
+    }
+
     /// Estimates the length of the next array by counting commas. The estimate is exact for an
     /// array of numbers, and at most about half the array's size in bytes. Preallocating avoids
     /// regrowth, which leaves behind as much memory as the final vector uses.

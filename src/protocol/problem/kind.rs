@@ -18,6 +18,7 @@ pub enum ProblemKind {
     InvalidQuery,
     UnknownSession,
     UnknownIndex,
+    UnknownName,
     NotFound,
     MethodNotAllowed,
     NotAcceptable,
@@ -112,7 +113,7 @@ impl TryFrom<ProblemType> for ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 69] = [
+    pub const ALL: [Self; 70] = [
         Self::MalformedBody,
         Self::InvalidRequest,
         Self::InvalidSystem,
@@ -120,6 +121,7 @@ impl ProblemKind {
         Self::InvalidQuery,
         Self::UnknownSession,
         Self::UnknownIndex,
+        Self::UnknownName,
         Self::NotFound,
         Self::MethodNotAllowed,
         Self::NotAcceptable,
@@ -280,6 +282,14 @@ impl ProblemKind {
                 "Index out of range",
                 "The requested entry of the solution does not exist. Use zero-based indices that \
                  are less than the number of unknowns.",
+            ),
+            Self::UnknownName => (
+                "unknown-name",
+                422,
+                "Unknown name",
+                "The session has no unknown with this label, or no edge or output with this name. \
+                 The hint gives the closest match. `GET /api/v1/sessions/{id}/system` lists all \
+                 names.",
             ),
             Self::NotFound => (
                 "not-found",

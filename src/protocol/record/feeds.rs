@@ -15,6 +15,7 @@ const KIND_WITH_CURSORS: u8 = b'p';
 pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Vec<u8> {
     let update = UpdateRecord {
         delta: delta.clone(),
+        translated: None,
         report: None,
         source: source.cloned(),
         version: SystemVersion(0),

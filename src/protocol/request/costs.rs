@@ -7,6 +7,7 @@ use crate::ids::{FeedName, SessionName};
 use crate::protocol::costs::report::MAX_TIMESTAMP_MS;
 use crate::protocol::costs::{MAX_EDITS, MAX_NAME_BYTES, MAX_UPDATES};
 use crate::protocol::keys::{Hex, Signature};
+use crate::protocol::request::network::{EdgeUpdate, Id};
 
 /// A request body that modifies a live system: one update of `A` or `b`, one agent's report of
 /// values for `b`, or an array of them.
@@ -32,6 +33,7 @@ pub enum CostItem {
 #[schemars(extend("anyOf" = [
     { "required": ["delta_costs"] }, { "required": ["rhs_updates"] },
     { "required": ["delta_matrix"] }, { "required": ["matrix_updates"] },
+    { "required": ["edge_updates"] },
 ]))]
 pub struct CostUpdate {
     #[schemars(extend("enum" = ["cost_update", null]))]
@@ -55,6 +57,10 @@ pub struct CostUpdate {
     /// New values for entries of `A`, which need not be stored yet. A value of 0 removes the entry.
     #[schemars(length(max = MAX_EDITS))]
     pub matrix_updates: Option<Vec<MatrixUpdate>>,
+    /// New weights and offsets, for a system that is built from edges. Such a system takes no edits
+    /// of `A`, and its edits of `b` change the injections.
+    #[schemars(length(max = MAX_EDITS))]
+    pub edge_updates: Option<Vec<EdgeUpdate>>,
     /// The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so
     /// that a retried update is applied only once.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
@@ -90,23 +96,30 @@ pub enum Time {
 
 /// Indices into `b`, and one value for each.
 #[derive(JsonSchema)]
-pub struct SparseVector {
+pub struct IndexedValues {
     pub indices: Vec<u32>,
+    pub values: Vec<f64>,
+}
+
+/// Indices or labels of entries of `b`, and one value for each.
+#[derive(JsonSchema)]
+pub struct SparseVector {
+    pub indices: Vec<Id>,
     pub values: Vec<f64>,
 }
 
 /// Positions in `A`, and one value for each.
 #[derive(JsonSchema)]
 pub struct SparseMatrix {
-    pub rows: Vec<u32>,
-    pub cols: Vec<u32>,
+    pub rows: Vec<Id>,
+    pub cols: Vec<Id>,
     pub values: Vec<f64>,
 }
 
 /// Sets one entry of `b`.
 #[derive(JsonSchema)]
 pub struct RhsUpdate {
-    pub index: u32,
+    pub index: Id,
     /// The value that the client expects this entry of `b` to have now. The update is rejected if
     /// it differs.
     pub old_value: Option<f64>,
@@ -116,8 +129,8 @@ pub struct RhsUpdate {
 /// Sets one entry of `A`.
 #[derive(JsonSchema)]
 pub struct MatrixUpdate {
-    pub row: u32,
-    pub col: u32,
+    pub row: Id,
+    pub col: Id,
     /// The value that the client expects this entry of `A` to have now. The update is rejected if
     /// it differs.
     pub old_value: Option<f64>,
@@ -139,7 +152,7 @@ pub struct CostReport {
     #[schemars(extend("minimum" = 0, "maximum" = MAX_TIMESTAMP_MS))]
     pub timestamp: Option<Time>,
     /// Distinct entries of `b`, and the agent's values for them.
-    pub local_costs: Option<SparseVector>,
+    pub local_costs: Option<IndexedValues>,
     /// Whether to withdraw all values that the agent has reported earlier.
     pub withdraw: Option<bool>,
     /// The weight of this agent's report when several agents' values for an entry of `b` are

@@ -9,6 +9,7 @@ use crate::protocol::block::MAX_COLUMNS;
 use crate::protocol::certificate::MAX_NONCE_CHARS;
 use crate::protocol::certification::{DEFAULT_TIMEOUT, MAX_TIMEOUT};
 use crate::protocol::entries::{self, MAX_ENTRIES, MAX_TIME_BUDGET};
+use crate::protocol::request::network::Id;
 use crate::protocol::request::solve::{Matrix, Vector};
 use crate::protocol::schema::non_null;
 use crate::protocol::verification::MAX_ROWS;
@@ -66,9 +67,9 @@ pub struct EntriesUpload {
 /// time and memory limits.
 #[derive(JsonSchema)]
 pub struct EntriesOptions {
-    /// Zero-based indices of the entries of the solution `x` to compute.
+    /// Zero-based indices of the entries of the solution `x` to compute, or labels of a session.
     #[schemars(transform = non_null, length(min = 1, max = MAX_ENTRIES))]
-    pub entries: Option<Vec<u32>>,
+    pub entries: Option<Vec<Id>>,
     /// The target error bound for each requested entry of `x`, either relative to the entry or
     /// absolute. A plain number is relative.
     #[schemars(extend("default" = 1e-3))]
@@ -125,7 +126,7 @@ pub struct VerifyRequest {
     #[schemars(range(min = 1, max = MAX_PROBES), extend("default" = DEFAULT_PROBES))]
     pub probe_count: Option<u32>,
     #[schemars(length(min = 1, max = MAX_ROWS))]
-    pub rows: Option<Vec<u32>>,
+    pub rows: Option<Vec<Id>>,
     #[schemars(extend("default" = false))]
     pub exhaustive: Option<bool>,
     /// Whether to also have the validators sign a certificate for `x` the next time that it meets

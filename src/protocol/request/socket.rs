@@ -4,9 +4,11 @@ use schemars::JsonSchema;
 
 use crate::ids::SessionName;
 use crate::protocol::request::costs::{CostReport, CostUpdate};
+use crate::protocol::request::network::Id;
 use crate::protocol::request::queries::VerifyRequest;
 use crate::protocol::request::solve::{Follow, SolveRequest};
 use crate::protocol::socket::RequestId;
+use crate::protocol::watch::MAX_WATCHED_OUTPUTS;
 
 /// A JSON message from a WebSocket client, such as a request to solve, subscribe, update or verify,
 /// with an optional ID to match its response.
@@ -35,6 +37,13 @@ pub enum SocketMessage {
         follow: Option<Follow>,
         #[schemars(extend("default" = true))]
         include_solution: Option<bool>,
+        /// Adds `outputs` frames: `limits` for each change of an output's state, or a list of
+        /// outputs for their values after each solved state.
+        outputs: Option<Watched>,
+        /// With `outputs`: how far a violated output must be inside its limits to count as within
+        /// them.
+        #[schemars(range(min = 0), extend("default" = 0))]
+        dead_band: Option<f64>,
     },
     Unsubscribe {
         session_id: SessionName,
@@ -50,4 +59,11 @@ pub enum SocketMessage {
         token: String,
     },
     Ping,
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum Watched {
+    Limits(#[schemars(extend("const" = "limits"))] String),
+    Listed(#[schemars(length(min = 1, max = MAX_WATCHED_OUTPUTS))] Vec<Id>),
 }

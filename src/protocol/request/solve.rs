@@ -10,12 +10,14 @@ use crate::policy::verification::DEFAULT_INTERVAL;
 use crate::protocol::feeds::MAX_FEEDS_PER_SESSION;
 use crate::protocol::follow::MAX_FOLLOWED_ENTRIES;
 use crate::protocol::options::RequestOptions;
+use crate::protocol::request::network::{Edges, Name, Output};
 use crate::protocol::schema::non_null;
 use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET};
 
 /// A linear system `A x = b`, and how to solve it.
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
+#[schemars(extend("anyOf" = [{ "required": ["matrix"] }, { "required": ["edges"] }]))]
 pub struct SolveRequest {
     #[schemars(transform = non_null, extend("const" = "solve_request"))]
     pub r#type: Option<String>,
@@ -23,8 +25,15 @@ pub struct SolveRequest {
     pub session_id: Option<SessionName>,
     /// The same as the option `persistent`.
     pub persistent: Option<bool>,
-    pub matrix: Matrix,
+    #[schemars(transform = non_null)]
+    pub matrix: Option<Matrix>,
+    /// Instead of `matrix`: the edges of a network. `vector` is then the injection at each node.
+    pub edges: Option<Edges>,
     pub vector: Vector,
+    /// A distinct label for each unknown, which requests can use instead of its index.
+    pub labels: Option<Vec<Name>>,
+    /// Named linear functions of `x`, in addition to the flows on `edges`.
+    pub outputs: Option<Vec<Output>>,
     pub method: Option<MethodName>,
     pub options: Option<Options>,
     pub initial_guess: Option<Vector>,
@@ -44,11 +53,19 @@ impl SolveRequest {
 /// A system `A x = b` that replaces the system of a session.
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
+#[schemars(extend("anyOf" = [{ "required": ["matrix"] }, { "required": ["edges"] }]))]
 pub struct System {
     /// Has no effect. Accepted so that the response of `GET` is a valid request.
     pub system_version: Option<u64>,
-    pub matrix: Matrix,
+    #[schemars(transform = non_null)]
+    pub matrix: Option<Matrix>,
+    /// Instead of `matrix`: the edges of a network. `vector` is then the injection at each node.
+    pub edges: Option<Edges>,
     pub vector: Vector,
+    /// A distinct label for each unknown, which requests can use instead of its index.
+    pub labels: Option<Vec<Name>>,
+    /// Named linear functions of `x`, in addition to the flows on `edges`.
+    pub outputs: Option<Vec<Output>>,
 }
 
 impl System {
@@ -72,8 +89,9 @@ pub struct SystemUpload {
     /// The `x` to start from, in the same formats as `vector`. The default is zero.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
     pub initial_guess: Option<String>,
-    /// A CSV table of resistors with the columns `from`, `to` and `ohm`. The unknowns are the
-    /// potentials of the ungrounded nodes, in order of first appearance.
+    /// A CSV table of resistors with the columns `from`, `to` and `ohm`, and optionally `name`,
+    /// `offset`, `min`, `max` and `limit`. The unknowns are the potentials of the ungrounded nodes,
+    /// in order of first appearance, and are labeled with their names.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/csv"))]
     pub edges: Option<String>,
     /// The nodes of `edges` that are at potential 0, one per part.

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use super::costs::{MatrixUpdate, RhsUpdate, SparseMatrix, SparseVector};
+use super::network::LimitUpdate;
 use super::queries::EntriesOptions;
 use super::solve::{MatrixArrays, MatrixObject};
 use super::*;
@@ -13,7 +14,8 @@ use crate::protocol::problem::Problem;
 use crate::protocol::schema::Components;
 use crate::protocol::socket::{MessageKind, RequestEnvelope, SessionRequest, read_token};
 use crate::protocol::{
-    agents, block, costs, entries, matrix, options, solve, system, verification,
+    agents, block, costs, entries, matrix, options, output_fields, solve, system, system_fields,
+    verification,
 };
 
 type Reader<'a> = &'a dyn Fn(&[u8]) -> Result<(), Problem>;
@@ -65,12 +67,26 @@ fn solve_schemas_match_their_readers() {
 }
 
 #[test]
+fn network_schemas_match_their_readers() {
+    let read = |body: &[u8]| solve::SolveRequest::from_json(body).map(drop);
+    let request = json!({ "edges": { "from": [0], "to": [null], "weight": [1] }, "vector": [1] });
+    check::<Edges>(&system_fields::EDGE_FIELDS, &request, "/edges", &read);
+    let read = |body: &[u8]| output_fields::OutputsRequest::from_json(body).map(drop);
+    let request = OutputsRequest::example();
+    check::<OutputsRequest>(&output_fields::FIELDS, &request, "", &read);
+    check::<Output>(&output_fields::OUTPUT_FIELDS, &request, "/outputs/0", &read);
+    check::<LimitUpdate>(&output_fields::LIMIT_FIELDS, &request, "/limits/0", &read);
+}
+
+#[test]
 fn cost_schemas_match_their_readers() {
     let session = crate::ids::SessionId::from_random_bits(1).into();
     let read = |body: &[u8]| costs::read_body(body, Some(session)).map(drop);
     let mut update = CostUpdate::example();
     update["rhs_updates"] = json!([{ "index": 0, "new_value": 1 }]);
     update["delta_matrix"] = json!({ "rows": [0], "cols": [1], "values": [1] });
+    update["edge_updates"] = json!([{ "edge": "L1", "weight": 0 }]);
+    check::<EdgeUpdate>(&costs::edits::EDGE_FIELDS, &update, "/edge_updates/0", &read);
     check::<CostUpdate>(&costs::update::FIELDS, &update, "", &read);
     check::<SparseVector>(&costs::edits::DELTA_FIELDS, &update, "/delta_costs", &read);
     check::<SparseMatrix>(&costs::edits::DELTA_MATRIX_FIELDS, &update, "/delta_matrix", &read);
@@ -95,6 +111,22 @@ fn query_schemas_match_their_readers() {
     check::<VerifyRequest>(&verification::FIELDS, &VerifyRequest::example(), "", &read);
     let read = |body: &[u8]| block::RightHandSides::from_json(body).map(drop);
     check::<BlockSolveRequest>(&block::FIELDS, &BlockSolveRequest::example(), "", &read);
+}
+
+#[test]
+fn what_if_schemas_match_their_readers() {
+    use crate::protocol::{sensitivities, what_if};
+    let read = |body: &[u8]| what_if::WhatIfRequest::from_json(body).map(drop);
+    check::<WhatIfRequest>(&what_if::request::FIELDS, &WhatIfRequest::example(), "", &|body| {
+        // An array is a valid list of cases, whatever its items.
+        read(String::from_utf8_lossy(body).replace("[[[true]]]", "true").as_bytes())
+    });
+    let fields = Components::default().parameters::<super::what_if::WhatIfCase>();
+    let described = BTreeSet::from_iter(fields.keys().map(String::as_str));
+    assert_eq!(described, what_if::request::CASE_FIELDS.into());
+    let read = |body: &[u8]| sensitivities::SensitivitiesRequest::from_json(body).map(drop);
+    let example = SensitivitiesRequest::example();
+    check::<SensitivitiesRequest>(&sensitivities::FIELDS, &example, "", &read);
 }
 
 #[test]

@@ -1,17 +1,19 @@
 //! The input of a quantum, which is one time slice of a solve on a worker, and the verdicts on its
 //! updates.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{Correction, LinearSystem, SetupResult, UpdateError};
-use weir_solver::{CancelToken, Update};
+use weir_solver::{CancelToken, Network, NetworkError, Update};
 
 use crate::ids::{SessionId, SystemVersion, UpdateSource};
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotency::Watermark;
 use crate::policy::reports::{CostReport, ReportError};
 use crate::policy::scheduling::{Lane, QueueLength};
+use crate::policy::stored_bytes::network_edit_bytes;
 use crate::policy::tenant_quota::QuotaError;
 use crate::protocol::costs::Propagation;
 use crate::runtime::moment::Moment;
@@ -96,13 +98,31 @@ impl SourcedUpdate {
         Self { replacement, ..Self::new(Update::default(), source) }
     }
 
+    /// Gives the system of a replacement its labels, edges and outputs.
+    pub fn with_network(mut self, network: Option<Network>) -> Self {
+        if let Some(replacement) = &mut self.replacement {
+            replacement.network = network.map(Arc::new);
+        }
+        self
+    }
+
+    /// Returns whether the update or replacement has labels, edges or outputs.
+    pub fn uses_network(&self) -> bool {
+        self.update.network_edits().is_some()
+            || self.replacement.as_ref().is_some_and(|it| it.network.is_some())
+    }
+
     pub fn is_replacement(&self) -> bool {
         self.replacement.is_some()
     }
 
-    /// Returns the number of edits in the update or report.
+    /// Returns the number of edits in the update or report. Long names and outputs count as further
+    /// edits, so that a limit on edits also limits memory.
     pub fn edits(&self) -> usize {
-        self.update.len() + self.report.as_ref().map_or(0, |report| report.costs.len())
+        const EDIT_BYTES: usize = 48;
+        self.update.len()
+            + network_edit_bytes(&self.update) / EDIT_BYTES
+            + self.report.as_ref().map_or(0, |report| report.costs.len())
     }
 }
 
@@ -116,6 +136,8 @@ pub enum UpdateVerdict {
     Duplicate { system_version: SystemVersion },
     /// The update is invalid and was not applied.
     Rejected(Vec<UpdateError>),
+    /// Not applied: a label, edge or output in the update does not fit the system.
+    Network(Box<NetworkError>),
     /// Not applied: a different update with the same idempotency key produced this version.
     KeyConflict { system_version: SystemVersion },
     /// Not applied: the update's sequence number or timestamp is at or below this watermark, up to

@@ -6,18 +6,22 @@
 use rand::SeedableRng;
 use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
-use weir_solver::CancelToken;
+
 use weir_solver::advanced::entries::Deadline;
-use weir_solver::advanced::{Claim, RowProbe, SolverExt, Work};
+use weir_solver::advanced::{Claim, Diagnosis, RowProbe, SolverExt, Work};
+use weir_solver::{CancelToken, Network, OutputSelection};
 
 use crate::policy::scheduling::{self, Lane};
 use crate::policy::verification::{PROBE_ROWS, Verdict};
+use crate::protocol::problem::ProblemKind;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::query::{
-    EntriesQuery, EntriesResult, ProbeResult, Query, QueryResult, RowSample,
+    EntriesQuery, EntriesResult, NetworkQueryError, OutputsResult, ProbeResult, Query, QueryResult,
+    RowSample,
 };
 use crate::session::solve::Solve;
+use crate::session::solve::replacement::ANALYSIS_PASSES;
 
 impl Solve {
     /// Returns which workers, short or heavy, should run `queries`, from the number of matrix
@@ -25,7 +29,7 @@ impl Solve {
     pub fn query_lane(&self, queries: &[Query]) -> Lane {
         let entries = queries.iter().map(|query| match query {
             Query::Entries(request) => request.entries.len(),
-            Query::Probes(_) | Query::System => 0,
+            Query::Probes(_) | Query::Outputs(_) | Query::System => 0,
         });
         let entries: usize = entries.sum();
         let reads = queries.iter().map(|query| match query {
@@ -35,7 +39,9 @@ impl Solve {
                 probe_work(probes * PROBE_ROWS.min(self.size().0), self.size())
             }
             Query::Probes(RowSample::Rows(rows)) => probe_work(rows.len(), self.size()),
-            Query::System => self.copy_work(),
+            // The outputs of a system that is not solved may need a factorization.
+            Query::Outputs(_) if !self.solver.is_settled() => ANALYSIS_PASSES * self.copy_work(),
+            Query::Outputs(_) | Query::System => self.copy_work(),
         });
         let nonzeros = reads.sum();
         let entries_work =
@@ -56,7 +62,8 @@ impl Solve {
                 QueryResult::Entries(self.query_entries(&request, stopwatch, cancel))
             }
             Query::Probes(sample) => QueryResult::Probes(self.probe(&sample, stopwatch)),
-            Query::System => QueryResult::System(self.copy_system(stopwatch)),
+            Query::Outputs(selection) => QueryResult::Outputs(self.outputs(&selection, stopwatch)),
+            Query::System => QueryResult::System(Box::new(self.copy_system(stopwatch))),
         };
         queries.into_iter().map(run).collect()
     }
@@ -67,13 +74,33 @@ impl Solve {
     }
 
     pub(super) fn copy_work(&self) -> u64 {
-        (self.solver.order() + self.solver.nonzeros()) as u64
+        let outputs = self.solver.network().map_or(0, Network::output_count);
+        (self.solver.order() + self.solver.nonzeros() + outputs) as u64
     }
 
     fn copy_system(&self, stopwatch: &mut Stopwatch) -> SystemSnapshot {
         let (matrix, rhs) = (self.solver.matrix(), self.solver.rhs().to_vec());
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
-        SystemSnapshot { system_version: self.system_version(), matrix, rhs }
+        let network = self.solver.network().cloned();
+        SystemSnapshot { system_version: self.system_version(), matrix, rhs, network }
+    }
+
+    fn outputs(
+        &mut self,
+        selection: &OutputSelection,
+        stopwatch: &mut Stopwatch,
+    ) -> Result<OutputsResult, NetworkQueryError> {
+        let values = self.solver.outputs(selection);
+        stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 2 * self.copy_work() });
+        let values = values.map_err(|error| match error.diagnosis() {
+            Diagnosis::Network(error) => NetworkQueryError::Selection(Box::new(error.clone())),
+            _ => NetworkQueryError::Solver {
+                kind: ProblemKind::from_solver_error(&error),
+                detail: error.to_string(),
+            },
+        })?;
+        let (system_version, converged) = (self.system_version(), self.solver.is_settled());
+        Ok(OutputsResult { system_version, converged, values })
     }
 
     /// Recomputes the residuals of the sampled rows and checks the state against them.

@@ -9,23 +9,27 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{Diagnosis, LinearSystem, SolverExt, Work};
-use weir_solver::{Error, Solver};
+use weir_solver::{Error, Network, Solver};
 
 use crate::ids::{SystemVersion, UpdateSource};
 use crate::policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
 use crate::policy::idempotency::AppliedUpdate;
+use crate::policy::stored_bytes::network_bytes;
 use crate::protocol::system::system_arrays;
 use crate::runtime::moment::Moment;
 use crate::session::solve::{Solve, UpdateVerdict};
 
 /// Approximate number of passes over a system that analyzing it and building its solver take.
-const ANALYSIS_PASSES: u64 = 32;
+pub(super) const ANALYSIS_PASSES: u64 = 32;
 
 /// A system that is to replace a session's `A` and `b`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Replacement {
     #[serde(with = "system_arrays")]
     pub system: Arc<LinearSystem>,
+    /// The labels, edges and outputs of `system`. Those of the old system are discarded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<Arc<Network>>,
     /// The memory that the session can use. Set by the node that owns the session.
     #[serde(skip)]
     pub allowance: MemoryAllowance,
@@ -47,7 +51,12 @@ pub enum ReplacementError {
 
 impl Replacement {
     pub(super) fn new(system: LinearSystem) -> Self {
-        Self { system: Arc::new(system), allowance: MemoryAllowance::default(), copy_bytes: 0 }
+        Self {
+            system: Arc::new(system),
+            network: None,
+            allowance: MemoryAllowance::default(),
+            copy_bytes: 0,
+        }
     }
 
     /// Returns the predicted work of applying the replacement.
@@ -75,10 +84,11 @@ impl Solve {
         source: Option<UpdateSource>,
         now: Moment,
     ) -> Result<SystemVersion, UpdateVerdict> {
-        self.check_key(&*replacement.system, source.as_ref(), now)?;
-        self.reserve_for_system(&replacement.system)?;
+        let content = (&*replacement.system, replacement.network.as_deref());
+        self.check_key(&content, source.as_ref(), now)?;
+        self.reserve_for_system(content.0, content.1)?;
         let version = SystemVersion(self.solver.version() + 1);
-        let key = source.map(|source| (source, AppliedUpdate::new(&*replacement.system, version)));
+        let key = source.map(|source| (source, AppliedUpdate::new(&content, version)));
         self.solver = self.build_solver(replacement).map_err(|error| match error {
             ReplacementError::Memory(Overload::Quota(error)) => UpdateVerdict::OverQuota(error),
             error => UpdateVerdict::Replacement(error),
@@ -93,7 +103,7 @@ impl Solve {
     }
 
     fn build_solver(&mut self, replacement: Replacement) -> Result<Solver, ReplacementError> {
-        let Replacement { system, allowance, copy_bytes } = replacement;
+        let Replacement { system, network, allowance, copy_bytes } = replacement;
         let vector_bytes = SESSION_VECTORS * 8 * system.order() as u64;
         let other_bytes = copy_bytes + vector_bytes + self.accepted.memory_bytes();
         let spare = |bytes: u64| {
@@ -101,9 +111,12 @@ impl Solve {
         };
         // The method is selected for the memory that remains, so the limit is set twice.
         let mut options = self.requested_options.clone();
-        options.max_memory_bytes =
-            options.max_memory_bytes.min(spare(system.memory_bytes())?.max(1));
+        let system_bytes = system.memory_bytes() + network_bytes(network.as_deref());
+        options.max_memory_bytes = options.max_memory_bytes.min(spare(system_bytes)?.max(1));
         let mut solver = self.solver.successor(Arc::unwrap_or_clone(system), options)?;
+        if let Some(network) = network {
+            solver.set_network(Arc::unwrap_or_clone(network))?;
+        }
         solver.limit_memory(spare(solver.memory_bytes())?);
         solver.replan();
         Ok(solver)

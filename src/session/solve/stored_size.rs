@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Weak;
 
 use weir_solver::advanced::{LinearSystem, SolverExt};
-use weir_solver::{Change, Update};
+use weir_solver::{Change, Network, Update};
 
-use crate::policy::stored_bytes::{StoredBytes, checkpoint_bytes};
+use crate::policy::stored_bytes::{StoredBytes, checkpoint_bytes, network_bytes};
 use crate::session::solve::{Solve, UpdateVerdict};
 
 impl Solve {
@@ -17,10 +17,14 @@ impl Solve {
         self.stored = stored;
     }
 
-    /// Reserves space for the entries that `update` adds to `A`.
-    pub(super) fn reserve_for_update(&self, update: &Update) -> Result<(), UpdateVerdict> {
-        if update.entries().is_empty() || self.stored.upgrade().and_then(|it| it.limit()).is_none()
-        {
+    /// Reserves space for the entries that `update` adds to `A`, and for new outputs.
+    pub(super) fn reserve_for_update(
+        &self,
+        update: &Update,
+        output_bytes: u64,
+    ) -> Result<(), UpdateVerdict> {
+        let may_grow = !update.entries().is_empty() || output_bytes > 0;
+        if !may_grow || self.stored.upgrade().and_then(|it| it.limit()).is_none() {
             return Ok(());
         }
         let order = self.solver.order();
@@ -31,7 +35,7 @@ impl Solve {
             .map(|edit| (edit.position.row, edit.position.col))
             .filter(|&(row, col)| row.max(col) < order && self.solver.matrix_entry(row, col) == 0.0)
             .collect();
-        self.reserve(checkpoint_bytes(order, self.solver.nonzeros() + added.len()))
+        self.reserve(self.system_bytes() + checkpoint_bytes(0, added.len()) + output_bytes)
     }
 
     /// Checks that there is space for the idempotency keys and reports to grow. The last one that
@@ -43,12 +47,21 @@ impl Solve {
         }
     }
 
+    fn system_bytes(&self) -> u64 {
+        checkpoint_bytes(self.solver.order(), self.solver.nonzeros())
+            + network_bytes(self.solver.network())
+    }
+
     fn history_bytes(&self) -> u64 {
         self.accepted.memory_bytes() + self.reports.memory_bytes()
     }
 
-    pub(super) fn reserve_for_system(&self, system: &LinearSystem) -> Result<(), UpdateVerdict> {
-        self.reserve(checkpoint_bytes(system.order(), system.nonzeros()))
+    pub(super) fn reserve_for_system(
+        &self,
+        system: &LinearSystem,
+        network: Option<&Network>,
+    ) -> Result<(), UpdateVerdict> {
+        self.reserve(checkpoint_bytes(system.order(), system.nonzeros()) + network_bytes(network))
     }
 
     fn reserve(&self, bytes: u64) -> Result<(), UpdateVerdict> {
@@ -59,8 +72,7 @@ impl Solve {
     /// Records the actual size of the session, which releases any unused reservation.
     pub(super) fn record_stored_size(&self) {
         if let Some(stored) = self.stored.upgrade() {
-            let system_bytes = checkpoint_bytes(self.solver.order(), self.solver.nonzeros());
-            stored.set(system_bytes.max(self.history_bytes()));
+            stored.set(self.system_bytes().max(self.history_bytes()));
         }
     }
 }

@@ -1,8 +1,10 @@
 //! The admission of updates, agent reports and replacements: idempotency, merging, and the record
 //! for the log.
 
-use weir_solver::Update;
+use std::borrow::Cow;
+
 use weir_solver::advanced::{Diagnosis, SolverExt, UpdateStats, Work};
+use weir_solver::{NetworkEdits, Update};
 
 use crate::ids::{SystemVersion, UpdateSource};
 use crate::policy::cost_merge::CostAggregation;
@@ -76,26 +78,42 @@ impl Solve {
     ) -> Result<UpdateRecord, UpdateVerdict> {
         self.go_live();
         let SourcedUpdate { update, report, source, .. } = sourced;
+        // A merged report is valid by itself, but the offsets of edges can take it out of range.
+        let has_edges = self.solver.network().is_some_and(|network| network.has_edges());
+        let earlier_reports = (report.is_some() && has_edges).then(|| self.reports.clone());
         let update = match &report {
             Some(report) => self.merge_report(report, aggregation)?,
             None => {
                 self.check_key(&update, source.as_ref(), now)?;
-                self.reports.check_update(&update).map_err(UpdateVerdict::Report)?;
-                self.reserve_for_update(&update)?;
+                let indexed = match self.solver.network() {
+                    Some(network) => network.resolve_labels(&update),
+                    None => Ok(Cow::Borrowed(&update)),
+                };
+                let indexed = indexed.map_err(|error| UpdateVerdict::Network(Box::new(error)))?;
+                self.reports.check_update(&indexed).map_err(UpdateVerdict::Report)?;
+                let output_bytes = update.network_edits().map_or(0, NetworkEdits::output_bytes);
+                self.reserve_for_update(&indexed, output_bytes)?;
                 update
             }
         };
-        let version = self.solver.apply(&update).map_err(|error| match error.diagnosis() {
-            Diagnosis::Update(errors) if report.is_none() => {
-                UpdateVerdict::Rejected(errors.clone())
+        let (version, translated) = match self.solver.apply_and_translate(&update) {
+            Ok((version, Cow::Owned(plain))) => (SystemVersion(version), Some(plain)),
+            Ok((version, Cow::Borrowed(_))) => (SystemVersion(version), None),
+            Err(error) => {
+                if let Some(reports) = earlier_reports {
+                    self.reports = reports;
+                }
+                return Err(match error.diagnosis() {
+                    Diagnosis::Update(errors) => UpdateVerdict::Rejected(errors.clone()),
+                    Diagnosis::Network(error) => UpdateVerdict::Network(Box::new(error.clone())),
+                    _ => unreachable!("a live solver rejects only invalid updates: {error}"),
+                });
             }
-            _ => unreachable!("a live solver accepts every merged report: {error}"),
-        })?;
-        let version = SystemVersion(version);
+        };
         if let Some(source) = source.clone() {
             self.accepted.insert(source, AppliedUpdate::new(&update, version));
         }
-        Ok(UpdateRecord { delta: update, report, source, version })
+        Ok(UpdateRecord { delta: update, translated, report, source, version })
     }
 
     /// Checks that an update has not been applied before, and reserves capacity for its idempotency

@@ -128,7 +128,8 @@ impl State {
         let Some(certification) = &mut self.certification else { return };
         certification.coordinator_has_state = false;
         if !updates.is_empty() {
-            let accepted = updates.iter().map(|update| update.delta.clone()).collect();
+            let plain = updates.iter().map(|it| it.translated.as_ref().unwrap_or(&it.delta));
+            let accepted = plain.cloned().collect();
             self.effects.push(Effect::Certify(ToCoordinator::Accepted(accepted)));
         }
     }

@@ -127,6 +127,7 @@ fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
         UpdateVerdict::Rejected(errors) => {
             errors.first().map_or_else(String::new, ToString::to_string)
         }
+        UpdateVerdict::Network(error) => error.to_string(),
         UpdateVerdict::KeyConflict { .. } => {
             "a different update already used this idempotency key".to_owned()
         }

@@ -151,12 +151,12 @@ impl State {
     fn query_rejection(&self, query: &Query) -> Option<QueryError> {
         let error = match (query, &self.lifecycle) {
             (Query::Entries(_), _) => self.update_rejection(),
-            (Query::Probes(_), Lifecycle::Ended { reason, .. })
+            (Query::Probes(_) | Query::Outputs(_), Lifecycle::Ended { reason, .. })
                 if self.stream.live && reason.is_expiry() =>
             {
                 Some(SessionError::Ended)
             }
-            (Query::Probes(_) | Query::System, lifecycle) => match lifecycle {
+            (Query::Probes(_) | Query::Outputs(_) | Query::System, lifecycle) => match lifecycle {
                 Lifecycle::Local(_) | Lifecycle::OnWorker(_) | Lifecycle::Lost => None,
                 Lifecycle::Ended { .. } if self.can_verify() => None,
                 Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {

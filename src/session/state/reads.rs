@@ -14,10 +14,13 @@ use crate::protocol::frame::EndReason;
 use crate::protocol::status::{SessionState, SessionStatus};
 use crate::runtime::moment::Moment;
 use crate::session::effect::{Effect, ReadReply};
-use crate::session::messages::{ReadResult, ReadSolution, SolutionError, SolutionState};
+use crate::session::messages::{
+    QueryError, ReadResult, ReadSolution, SessionError, SolutionError, SolutionState,
+};
 use crate::session::state::State;
 use crate::session::state::lifecycle::{Lifecycle, WorkerTask};
 use crate::session::state::summary::milliseconds;
+use crate::session::unknown_labels::UnknownLabels;
 
 /// Maximum number of waiting readers per session, counted separately for reads with and without a
 /// minimum version.
@@ -66,7 +69,10 @@ impl State {
             Some(bounds) => (bounds.residual_norm, Some(Accuracy::from_bound(bounds.error_bound))),
             None => solve.residual_and_accuracy(),
         };
+        let groups = accuracy.iter().flat_map(|accuracy| &accuracy.undetermined);
+        let labels = groups.filter_map(|group| self.summary.labels.select(&group.unknowns));
         Some(SolutionState {
+            undetermined_labels: labels.collect(),
             system_version: solve.system_version(),
             iteration: solve.solver().iteration(),
             residual_norm,
@@ -200,6 +206,17 @@ impl State {
         self.readers.push(PendingRead { request, reply_to });
     }
 
+    /// Returns the labels of the unknowns.
+    ///
+    /// # Errors
+    /// Fails if the session has been evicted, because its system may since have been replaced.
+    pub fn labels(&self) -> Result<UnknownLabels, QueryError> {
+        if self.is_evicted() {
+            return Err(SessionError::Evicted.into());
+        }
+        Ok(self.summary.labels.clone())
+    }
+
     /// Returns the session's status at the time `now`.
     pub fn status_at(&mut self, now: Moment) -> SessionStatus {
         self.now = now;
@@ -247,6 +264,7 @@ impl State {
             elapsed_ms: milliseconds(self.uptime()),
             unknowns: self.summary.unknowns,
             nonzeros: self.summary.nonzeros,
+            network: self.summary.network,
             method: self.summary.method,
             preconditioner: self.summary.preconditioner,
             iteration: self.progress.iteration,

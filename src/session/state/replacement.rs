@@ -4,17 +4,20 @@
 use weir_solver::CancelToken;
 
 use crate::policy::scheduling::RunCostEstimator;
-use crate::policy::stored_bytes::checkpoint_bytes;
+use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes};
 use crate::session::messages::ToCoordinator;
 use crate::session::solve::{QuantumReport, Replacement, Solve};
 use crate::session::state::State;
 use crate::session::state::corrections::Corrections;
+use crate::session::unknown_labels::UnknownLabels;
 
 impl State {
     /// Charges `replacement` for the memory that the session will need besides its solver.
     pub(super) fn budget_replacement(&self, replacement: &mut Replacement) {
         let (unknowns, nonzeros) = (replacement.system.order(), replacement.system.nonzeros());
-        let stored = self.log.stored_options().map_or(0, |_| checkpoint_bytes(unknowns, nonzeros));
+        let bytes =
+            checkpoint_bytes(unknowns, nonzeros) + network_bytes(replacement.network.as_deref());
+        let stored = self.log.stored_options().map_or(0, |_| bytes);
         replacement.copy_bytes = stored + self.coordinator_bytes(unknowns, nonzeros);
         // Work in flight holds its memory for a while after the old system is gone.
         let in_flight = self.setup.bytes() + self.log.memory_bytes();
@@ -30,6 +33,7 @@ impl State {
         self.corrections = Corrections::default();
         self.run_costs = RunCostEstimator::default();
         self.stuck_reason = None;
+        self.summary.labels = UnknownLabels::new(solve.solver());
         self.stream.feeds.iter_mut().for_each(|cursor| cursor.gaps = 0);
         if let Some(checkpoint) = &report.checkpoint {
             self.send_replica(checkpoint, ToCoordinator::Replaced);

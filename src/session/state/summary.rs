@@ -12,16 +12,20 @@ use crate::protocol::frame::{
     IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
     StrategyStats, XPartial,
 };
+use crate::protocol::status::NetworkStatus;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 use crate::session::messages::SolutionState;
 use crate::session::solve::{LiveReport, Solve, StateReport};
+use crate::session::unknown_labels::UnknownLabels;
 
 /// Properties of a session's system and method, cached for use while a worker holds the solve.
 pub struct Summary {
     pub analysis: Arc<Analysis>,
     pub unknowns: usize,
     pub nonzeros: usize,
+    pub network: Option<NetworkStatus>,
+    pub labels: UnknownLabels,
     pub tolerance: f64,
     pub rhs_norm: f64,
     pub residual_threshold: f64,
@@ -38,6 +42,8 @@ impl Summary {
             analysis: Arc::new(solver.analysis().expect("a new solver is not live").clone()),
             unknowns: solver.order(),
             nonzeros: solver.nonzeros(),
+            network: solver.network().map(Into::into),
+            labels: UnknownLabels::new(solver),
             tolerance: solver.options().tolerance,
             rhs_norm: solver.rhs_norm(),
             residual_threshold: solver.residual_threshold(),
@@ -58,6 +64,7 @@ impl Summary {
         self.residual_threshold = solve.solver().residual_threshold();
         self.nonzeros = solve.solver().nonzeros();
         self.unknowns = solve.solver().order();
+        self.network = solve.solver().network().map(Into::into);
     }
 
     /// Returns `residual_norm / ‖b‖₂`, or `residual_norm` itself if `b = 0`.
@@ -152,7 +159,7 @@ pub fn to_solution(state: &SolutionState, stream: &StreamOptions) -> Solution {
         missed_feed_updates: stream.has_missed_feed_updates(),
         unknowns: state.x.len() as u32,
         indices: None,
-        accuracy: state.accuracy.clone().map(Into::into),
+        accuracy: state.accuracy_fields(),
         x: Arc::clone(&state.x),
     }
 }

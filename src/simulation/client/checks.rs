@@ -147,6 +147,7 @@ fn solution_state(frame: &Frame, solution: &Solution) -> SolutionState {
         residual_is_bound: solution.residual_is_bound,
         converged,
         accuracy: accuracy.map(|accuracy| Accuracy::from_bound(accuracy.error_bound)),
+        undetermined_labels: vec![],
         x,
     }
 }

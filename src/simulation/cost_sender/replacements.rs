@@ -35,7 +35,7 @@ impl CostSender {
         state: &SolutionState,
     ) -> Option<Option<CheckFailure>> {
         let read = self.machines.call(process, process.node.system(self.session)).await?.ok()?;
-        let SystemSnapshot { system_version, matrix, rhs } = read;
+        let SystemSnapshot { system_version, matrix, rhs, .. } = read;
         if system_version != state.system_version {
             return None;
         }

@@ -27,7 +27,8 @@ pub use crate::live::report::{
 };
 pub use crate::live::solve::{NextStep, StepReport, UpdateStats, WorkStats};
 pub use crate::live::state::{SetupJob, SetupResult, TrackedBounds};
-pub use crate::live::system::{LiveSystemError, ReplayError, replay};
+pub use crate::live::system::LiveSystemError;
+pub use crate::network::{ReplayError, replay};
 pub use crate::phase::Mode;
 pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::system::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};

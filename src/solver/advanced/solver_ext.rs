@@ -349,6 +349,7 @@ impl SolverExt for Solver {
     }
 
     fn release_workspace(&mut self) {
+        self.inverse = None;
         match self.phases.get_mut() {
             Phase::Cold(cold) => cold.release_workspace(),
             Phase::Live(live) => live.release_workspace(),
@@ -356,11 +357,11 @@ impl SolverExt for Solver {
     }
 
     fn error(&self) -> Option<Error> {
-        self.phases.error()
+        self.phases.error().map(|error| error.with_labels(self.network()))
     }
 
     fn error_for(&self, stop: &StrategyError) -> Error {
-        Error::from_strategy_error(stop, self.options().method)
+        Error::from_strategy_error(stop, self.options().method).with_labels(self.network())
     }
 
     fn accuracy(&mut self) -> Option<Accuracy> {
@@ -462,7 +463,9 @@ impl SolverExt for Solver {
 
     fn memory_bytes(&self) -> u64 {
         let block_solves = self.factorization.as_ref().map_or(0, |(_, it)| it.memory_bytes());
-        either!(self, phase => phase.memory_bytes()) + block_solves
+        let queries = self.inverse.as_ref().map_or(0, |it| it.memory_bytes());
+        let network = self.network().map_or(0, crate::Network::memory_bytes);
+        either!(self, phase => phase.memory_bytes()) + block_solves + queries + network
     }
 
     fn next_step_bytes(&self) -> u64 {

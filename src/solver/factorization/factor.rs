@@ -13,7 +13,7 @@ use crate::types::orientation::Orientation;
 use crate::types::outcome::StopReason;
 
 /// Number of right-hand sides that share one pass over a factor without pivoting.
-pub(super) const BLOCK_WIDTH: usize = 8;
+pub(crate) const BLOCK_WIDTH: usize = 8;
 
 /// Above this many operations per entry of `A`, the dense kernels of the direct solver factorize
 /// clearly faster. Below it they gain little, and their solves take two to eight times as long.

@@ -2,6 +2,7 @@
 
 mod factor;
 mod operator;
+mod sparse_vectors;
 
 use std::sync::OnceLock;
 
@@ -19,8 +20,10 @@ use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::{Outcome, StopReason};
 
-use factor::{BLOCK_WIDTH, Factor};
+pub(crate) use factor::BLOCK_WIDTH;
+use factor::Factor;
 use operator::Operator;
+pub(crate) use sparse_vectors::InverseScratch;
 
 /// The tolerance of the iteration that replaces a factor that does not fit in memory.
 const ITERATIVE_TOLERANCE: f64 = 1e-12;
@@ -260,7 +263,7 @@ fn substitute<const K: usize>(
 }
 
 /// Returns n rows of `K` values in `scratch`, none of which straddles two cache lines.
-fn aligned_block<const K: usize>(scratch: &mut Vec<f64>, n: usize) -> &mut [[f64; K]] {
+pub(crate) fn aligned_block<const K: usize>(scratch: &mut Vec<f64>, n: usize) -> &mut [[f64; K]] {
     scratch.resize((n + 1) * K, 0.0);
     let offset = scratch.as_ptr().align_offset(size_of::<[f64; K]>()).min(K);
     &mut scratch[offset..].as_chunks_mut().0[..n]

@@ -14,6 +14,7 @@ mod hard_systems;
 mod live_state;
 mod live_system;
 mod methods;
+mod networks;
 mod oracle;
 mod replacement;
 mod support;

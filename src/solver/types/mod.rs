@@ -5,6 +5,7 @@ pub mod cancel;
 pub mod correction;
 pub mod decimal;
 pub mod memory_fault;
+pub mod network;
 pub mod options;
 pub mod orientation;
 pub mod outcome;

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::types::network::{Coordinate, Id, Limits, NetworkEdits, Output, OutputEdit};
+
 /// Maximum number of errors reported for one update. Further errors are omitted.
 pub const MAX_ERRORS: usize = 64;
 
@@ -61,6 +63,8 @@ pub struct RhsIndex {
 pub struct Update {
     rhs: Vec<Edit<RhsIndex>>,
     entries: Vec<Edit<EntryIndex>>,
+    #[cfg_attr(feature = "serde", serde(default))]
+    network: Option<Box<NetworkEdits>>,
 }
 
 /// Which of an [`Update`]'s two lists contains an invalid edit: the edits of `b` or the edits of
@@ -182,6 +186,86 @@ impl Update {
         self.entries.push(Edit { position: EntryIndex { row, col }, change, old_value });
     }
 
+    /// Sets the weight of an edge. A weight of 0 takes it out of service.
+    #[must_use]
+    pub fn set_edge(mut self, edge: impl Into<Id>, weight: f64) -> Self {
+        self.edit_edge(edge.into(), Some(weight), None);
+        self
+    }
+
+    /// Appends an edit of the weight of an edge, of its offset, or of both.
+    pub fn edit_edge(&mut self, edge: Id, weight: Option<f64>, offset: Option<f64>) {
+        self.network.get_or_insert_default().edges.push((edge, weight, offset));
+    }
+
+    /// Works like [`edit_rhs`](Self::edit_rhs), but also accepts a label.
+    pub fn edit_rhs_at(&mut self, row: Id, change: Change, old_value: Option<f64>) {
+        let row = self.index_of(row, Coordinate::Rhs, self.rhs.len());
+        self.edit_rhs(row, change, old_value);
+    }
+
+    /// Works like [`edit_entry`](Self::edit_entry), but also accepts labels.
+    pub fn edit_entry_at(&mut self, row: Id, col: Id, change: Change, old_value: Option<f64>) {
+        let row = self.index_of(row, Coordinate::Row, self.entries.len());
+        let col = self.index_of(col, Coordinate::Col, self.entries.len());
+        self.edit_entry(row, col, change, old_value);
+    }
+
+    /// Returns the index of `id`, or records its label and returns a placeholder.
+    fn index_of(&mut self, id: Id, coordinate: Coordinate, edit: usize) -> usize {
+        match id {
+            Id::Index(index) => index,
+            Id::Name(label) => {
+                self.network.get_or_insert_default().labels.push((coordinate, edit, label));
+                usize::MAX
+            }
+        }
+    }
+
+    /// Replaces all outputs that are not edges.
+    pub fn replace_outputs(&mut self, outputs: Vec<Output>) {
+        self.network.get_or_insert_default().outputs.push(OutputEdit::Replace(outputs));
+    }
+
+    /// Replaces both limits of an edge or another output.
+    pub fn edit_limits(&mut self, output: Id, limits: Limits) {
+        self.network.get_or_insert_default().outputs.push(OutputEdit::Limits(output, limits));
+    }
+
+    /// Creates an update from the [`rhs`](Self::rhs) and [`entries`](Self::entries) of another.
+    pub fn from_edits(rhs: Vec<Edit<RhsIndex>>, entries: Vec<Edit<EntryIndex>>) -> Self {
+        Self { rhs, entries, network: None }
+    }
+
+    /// Sets the [`network_edits`](Self::network_edits), to rebuild an update from its parts.
+    #[must_use]
+    pub fn with_network_edits(self, edits: Option<NetworkEdits>) -> Self {
+        Self { network: edits.map(Box::new), ..self }
+    }
+
+    /// Returns the labels and the edits of edges, outputs and limits, if there are any. A position
+    /// that was given by label is `usize::MAX` in [`rhs`](Self::rhs) and
+    /// [`entries`](Self::entries).
+    pub fn network_edits(&self) -> Option<&NetworkEdits> {
+        self.network.as_deref()
+    }
+
+    /// Appends all edits of `later`.
+    pub fn append(&mut self, later: Self) {
+        if let Some(edits) = later.network {
+            let own = self.network.get_or_insert_default();
+            for (coordinate, edit, label) in edits.labels {
+                let first =
+                    if coordinate == Coordinate::Rhs { self.rhs.len() } else { self.entries.len() };
+                own.labels.push((coordinate, first + edit, label));
+            }
+            own.edges.extend(edits.edges);
+            own.outputs.extend(edits.outputs);
+        }
+        self.rhs.extend(later.rhs);
+        self.entries.extend(later.entries);
+    }
+
     /// Returns the edits of `b`, in order.
     pub fn rhs(&self) -> &[Edit<RhsIndex>] {
         &self.rhs
@@ -192,12 +276,13 @@ impl Update {
         &self.entries
     }
 
-    /// Returns the number of edits of `A` and `b` in this update.
+    /// Returns the number of edits.
     pub fn len(&self) -> usize {
-        self.rhs.len() + self.entries.len()
+        let network = self.network_edits().map_or(0, |it| it.edges.len() + it.outputs.len());
+        self.rhs.len() + self.entries.len() + network
     }
 
-    /// Returns whether this update has no edits of `A` or `b`.
+    /// Returns whether this update has no edits.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -208,15 +293,15 @@ impl Update {
     /// result is rejected if one of the updates would be, except where only an intermediate value
     /// overflows or exceeds 1e30.
     ///
-    /// O(m log m) for m edits. The edits of the result are sorted by position.
+    /// O(m log m) for m edits. The edits of the result are sorted by position, unless some use
+    /// labels.
     pub fn merged(updates: impl IntoIterator<Item = Self>) -> Self {
         let mut merged = Self::default();
-        for update in updates {
-            merged.rhs.extend(update.rhs);
-            merged.entries.extend(update.entries);
+        updates.into_iter().for_each(|update| merged.append(update));
+        if merged.network_edits().is_none_or(|edits| edits.labels.is_empty()) {
+            merge_edits(&mut merged.rhs);
+            merge_edits(&mut merged.entries);
         }
-        merge_edits(&mut merged.rhs);
-        merge_edits(&mut merged.entries);
         merged
     }
 

@@ -207,8 +207,8 @@ fn start_page_interactions_update_the_system_and_its_picture() {
     }
     let clicked = &observed["click"];
     assert!(number(&clicked["moved"]) > 1e-4, "{clicked}");
-    assert!(number(&clicked["couplings_before"][0]) < 0.0, "{clicked}");
-    assert_eq!(clicked["couplings_after"], json!([0, 0]));
+    assert!(number(&clicked["weight_before"]) > 0.0, "{clicked}");
+    assert_eq!(clicked["weight_after"], 0);
     let keyboard = &observed["keyboard"];
     assert!(
         number(&keyboard["moved"]) > 1e-3 && number(&keyboard["moved_by_disconnect"]) > 1e-6,
@@ -217,6 +217,22 @@ fn start_page_interactions_update_the_system_and_its_picture() {
     let touched = &observed["touch"];
     assert!(number(&touched["moved"]) > 0.05, "{touched}");
     assert_eq!(touched["scrolled"], 0, "dragging a node by touch does not scroll the page");
+}
+
+/// The script also fails unless an edit marks the results as outdated.
+#[test]
+fn start_page_screens_outages_and_shows_the_worst_without_changing_the_system() {
+    let observed = run_in_browser(&TestServer::start(), "start_page_screening.mjs");
+    assert_eq!((&observed["errors"], &observed["violations"]), (&json!([]), &json!([])));
+    let summary = observed["summary"].as_str().unwrap();
+    assert!(summary.starts_with("186 outages in "), "{summary}");
+    assert!(summary.ends_with(&format!("islands:\u{a0}{}.", observed["bridges"])), "{observed}");
+    assert!(number(&observed["missed_loading"]) < 1e-9, "the worst is first: {observed}");
+    assert!(number(&observed["flow_error"]) < 1e-6, "{observed}");
+    assert_eq!(observed["version"], 0);
+    // Before the outage is selected, while it is shown, and afterward.
+    let has_overload = [0, 1, 2].map(|step| number(&observed["overloaded_pixels"][step]) > 0.0);
+    assert_eq!(has_overload, [false, true, false], "{observed}");
 }
 
 /// The script fails unless the drawn values equal the server's after each step.

@@ -149,6 +149,12 @@ impl Response {
         body
     }
 
+    /// Reads the body to its end without validating it, which is slow for a large one.
+    pub fn discard_unchecked(mut self) -> std::io::Result<u64> {
+        self.checker = None;
+        std::io::copy(&mut self, &mut std::io::sink())
+    }
+
     pub fn text(self) -> String {
         String::from_utf8(self.bytes()).unwrap()
     }

@@ -91,7 +91,7 @@ fn invalid_queries_report_the_invalid_parameter() {
     let location = created.header("location").unwrap().to_owned();
     let cases: [(&str, u16, &str, &[&str]); 4] = [
         ("solution?indices=0,3,9", 404, "unknown-index", &["?indices/1", "?indices/2"]),
-        ("solution?indices=0,x", 400, "invalid-query", &["?indices/1"]),
+        ("solution?indices=0,-1", 400, "invalid-query", &["?indices/1"]),
         ("solution?index=0", 400, "invalid-query", &["?index"]),
         ("stream?flush_interval_ms=0", 400, "invalid-query", &["?flush_interval_ms"]),
     ];

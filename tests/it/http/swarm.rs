@@ -10,6 +10,7 @@ mod feeds;
 mod growth;
 mod memory;
 mod names;
+mod networks;
 pub mod node;
 mod outcomes;
 pub mod proxy;

@@ -225,6 +225,26 @@ fn solves_and_probes_succeed_while_a_tenant_exhausts_its_quotas_and_connections_
 }
 
 #[test]
+fn stored_bytes_include_labels_and_outputs() {
+    let settings = Settings::with_quotas("stored_bytes: 4kB");
+    let server = settings.start("");
+    let [greedy, _] = clients(server.address);
+    let session = greedy.open(IDENTITY);
+    let output = |index| json!({ "name": format!("{index:0200}"), "indices": [0], "values": [1] });
+    let put = |count| {
+        let outputs = json!({ "outputs": Vec::from_iter((0..count).map(output)) });
+        greedy.send(&format!("PUT {session}/outputs"), &outputs.to_string())
+    };
+    expect_quota(put(30), "stored_bytes", 4_000);
+    assert_eq!(put(1).status, 200);
+    let mut large: Value = serde_json::from_str(IDENTITY).unwrap();
+    large["outputs"] = (0..30).map(output).collect();
+    let large = large.to_string();
+    expect_quota(greedy.try_open(&large), "stored_bytes", 4_000);
+    expect_quota(greedy.send(&format!("PUT {session}/system"), &large), "stored_bytes", 4_000);
+}
+
+#[test]
 fn stored_bytes_limit_updates_and_replacements_and_include_evicted_sessions() {
     // There is room for two sessions and one more entry.
     let limit = 2 * IDENTITY_BYTES + 12;

@@ -78,7 +78,14 @@ fn report_of_a_seeded_bug_names_the_node_and_shows_the_minimized_run() {
 #[test]
 fn every_invariant_is_checked_in_a_shipped_scenario() {
     let mut checked = BTreeSet::new();
-    let names = ["byzantine", "skewed_clocks", "subscribers", "false_reports", "rolling_restart"];
+    let names = [
+        "byzantine",
+        "skewed_clocks",
+        "subscribers",
+        "false_reports",
+        "rolling_restart",
+        "networks",
+    ];
     for name in names {
         let text = fs::read_to_string(format!("{SCENARIOS}/{name}.yaml")).unwrap();
         checked.extend(run(&text, 1).findings.check_counts.into_keys());

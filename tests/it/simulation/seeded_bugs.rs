@@ -8,6 +8,16 @@ use weir::simulation::scenario::Scenario;
 
 use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
 
+/// Much shorter than `networks.yaml`, which the minimizer would run dozens of times.
+const NETWORK: &str = "
+name: one network
+time_limit: 60 s
+node: { store: { durability: sync, latency: 500us } }
+sessions:
+  - name: grid
+    system: { kind: network, buses: 6 }
+    costs: { starts_at: 1 ms, every: 1 ms, updates: 16, burst: 16, magnitude: 0.5 }
+";
 const LOW_MEMORY: &str = include_str!("../../../scenarios/low_memory.yaml");
 const SLOW_READERS: &str = include_str!("../../../scenarios/slow_readers.yaml");
 const NO_FAULTS: &str = include_str!("../../../scenarios/no_faults.yaml");
@@ -66,6 +76,9 @@ seeded_bugs! {
     full_store_rejects_deletions: FullStoreRejectsDeletions breaks ClientsAreServed in FULL_STORE at 1;
     full_store_rejects_renewals: FullStoreRejectsRenewals breaks ClientsAreServed in FULL_STORE at 1;
     continues_alone: ContinuesAlone breaks SessionsHaveOneOwner in LONE_NODE at 1;
+    mislabels_outputs: MislabelsOutputs breaks OutputsAreCorrect in NETWORK at 2;
+    mislabels_system: MislabelsSystem breaks WhatIfsAreCorrect in NETWORK at 1;
+    watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 4;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for

@@ -59,6 +59,26 @@ fn subscribers_are_exact_under_random_faults() {
 }
 
 #[test]
+fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
+    let (mut checked, mut states, mut evictions) = (BTreeSet::new(), BTreeSet::new(), 0);
+    for seed in 1..=sample_or_full(3, 50) {
+        let outcome = run(include_str!("../../../scenarios/networks.yaml"), seed);
+        assert_eq!(outcome.findings.violations, [], "seed {seed}");
+        checked.extend(outcome.findings.check_counts.into_keys());
+        let events = outcome.trace.events_of("small");
+        evictions += events.filter(|it| matches!(it.event, Event::SessionEvicted { .. })).count();
+        for (_, frame) in outcome.trace.frames_of("small") {
+            let FrameBody::Outputs(watched) = &frame.body else { continue };
+            states.extend(watched.outputs.iter().map(|output| output.state.as_str()));
+        }
+    }
+    use Invariant::{OutputsAreCorrect, WatchesAreCurrent, WhatIfsAreCorrect};
+    assert!(checked.is_superset(&[OutputsAreCorrect, WhatIfsAreCorrect, WatchesAreCurrent].into()));
+    assert!(states.is_superset(&["within", "violated", "undetermined"].into()), "{states:?}");
+    assert!(evictions > 0);
+}
+
+#[test]
 fn cluster_invariants_hold_while_systems_are_replaced() {
     let scenario = include_str!("../../../scenarios/replacements.yaml");
     // Under interval durability, a failover loses acknowledged replacements.

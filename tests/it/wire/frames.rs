@@ -17,12 +17,14 @@ use weir::protocol::frame::{
 };
 use weir::protocol::frame_encoder::{FrameEncoder, shared_text};
 use weir::protocol::ndjson;
+use weir::protocol::outputs::OutputJson;
 use weir::protocol::problem::ProblemKind;
 use weir::protocol::published_frames::PublishedFrames;
 use weir::protocol::stream_format::StreamFormat;
 use weir::protocol::timestamp::Timestamp;
 use weir::protocol::verification::VerificationResult;
 use weir::protocol::warning::Warning;
+use weir::protocol::watch::WatchedOutputs;
 use weir::swarm::message::{CallId, Message, Response};
 use weir_solver::advanced::Claim;
 use weir_solver::advanced::analysis::Analysis;
@@ -243,6 +245,19 @@ fn bodies() -> Vec<FrameBody> {
         FrameBody::Restored(Restored { durable_version: SystemVersion(41), epoch: 1 }),
         FrameBody::Durability(DurabilityChanged { durable: true, detail: None }),
         FrameBody::SystemReplaced(SystemReplaced { unknowns: 4, nonzeros: 10 }),
+        FrameBody::Outputs(WatchedOutputs {
+            outputs: vec![OutputJson {
+                name: "L2".to_owned(),
+                value: Some(1.0),
+                error_bound: Some(1e-12),
+                bound_kind: BoundKind::Proven,
+                state: weir_solver::LimitState::Violated,
+                min: Some(-0.8),
+                max: Some(0.8),
+                loading: Some(1.25),
+                base: None,
+            }],
+        }),
     ]
 }
 

@@ -7,13 +7,47 @@ export function randomId() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, '0')).join('');
 }
 
-export function encodeSystem({ size, layout, first, second, values, b }, x0) {
+const EDGE_FIELDS = ['name', 'from', 'to', 'weight', 'offset', 'min', 'max'];
+
+function encodeMatrix({ size, layout, first, second, values }) {
   const [firstName, secondName] = LAYOUTS[layout].map(toSnakeCase);
   const data = { [firstName]: [...first], [secondName]: [...second], values: [...values] };
-  return { matrix: { rows: size, cols: size, format: layout, data }, vector: [...b], initial_guess: x0 && [...x0] };
+  return { rows: size, cols: size, format: layout, data };
 }
 
-export function encodeEdits({ change, rows, cols, values }) {
+export function encodeSystem(system, x0) {
+  const { labels, edges, outputs } = system.network ?? {};
+  return {
+    matrix: edges ? undefined : encodeMatrix(system),
+    edges: edges && Object.fromEntries(EDGE_FIELDS.map(field => [field, edges.map(edge => edge[field] ?? null)])),
+    vector: [...system.b],
+    labels,
+    outputs,
+    initial_guess: x0 && [...x0],
+  };
+}
+
+/** Returns the network of a system, with an object for each edge, and with `min` and `max` in place of `limit`. */
+export function readNetworkFields({ labels, edges, vector, outputs }) {
+  const expand = ({ limit, ...rest }) => limit == null ? rest : { ...rest, min: -limit, max: limit };
+  const columns = Object.entries(edges ?? {});
+  const edgeAt = (_, k) => expand(Object.fromEntries(columns.map(([field, column]) => [field, column[k]])));
+  return { labels, edges: edges?.weight.map(edgeAt), injection: vector, outputs: outputs?.map(expand) };
+}
+
+/** Merges the edits of a what-if case into one update. */
+export function encodeCase({ name, edits }) {
+  const append = (earlier, later) => {
+    if (Array.isArray(later)) later.forEach(item => earlier.push(item));
+    else for (const [field, value] of Object.entries(later)) earlier[field] = earlier[field] ? append(earlier[field], value) : value;
+    return earlier;
+  };
+  return edits.map(encodeEdits).reduce(append, { name });
+}
+
+export function encodeEdits(edits) {
+  const { change, rows, cols, values } = edits;
+  if (!change) return { edge_updates: [edits] };
   if (change === 'add') {
     return cols
       ? { delta_matrix: { rows: [...rows], cols: [...cols], values: [...values] } }

@@ -3,7 +3,11 @@
 import { closedError } from '../errors.js';
 import { toEdits, toFollowed, toSystem } from '../input.js';
 import { latest } from '../latest.js';
-import { decodeSystem } from './encoding.js';
+import {
+  decodeNetwork, decodeSensitivities, hasEdgesError, toEdgeEdit, toOutputQuery, toSensitivityQuery, toWatch, toWhatIf,
+} from '../network.js';
+import { decodeSystem, readNetworkFields } from './encoding.js';
+import { readOutputs, startWhatIf, watchOutputs } from './queries.js';
 import { abortable, onAbort } from '../signals.js';
 import { awaitSolution, pollSolution } from './solution.js';
 import { Subscription } from './subscription.js';
@@ -35,6 +39,12 @@ export class RemoteLive {
 
   set(...edit) { return this.#edit('set', ...edit); }
 
+  async setEdge(edge, change) {
+    const edit = toEdgeEdit(edge, change);
+    this.#checkOpen();
+    await this.#queue.edit(edit);
+  }
+
   async replace(A, b) {
     const system = toSystem(A, b);
     this.#checkOpen();
@@ -47,18 +57,52 @@ export class RemoteLive {
   }
 
   async readSystem({ signal } = {}) {
-    const system = decodeSystem(await this.#inOrder(() => this.#session.request('GET', '/system', { signal }), signal));
+    const body = await this.#request('GET', '/system', { signal });
+    if (body.edges) throw hasEdgesError();
+    const system = decodeSystem(body);
     this.#session.size = system.A.size;
     return system;
   }
 
+  async readNetwork({ signal } = {}) {
+    return decodeNetwork(readNetworkFields(await this.#request('GET', '/system', { signal })));
+  }
+
+  async outputs(options) {
+    const query = toOutputQuery(options);
+    return this.#inOrder(() => readOutputs(this.#session, query), query.signal);
+  }
+
+  async sensitivities(...given) {
+    const { signal, ...body } = toSensitivityQuery(...given);
+    return decodeSensitivities(await this.#request('POST', '/sensitivities', { body, signal }));
+  }
+
+  async *whatIf(...given) {
+    const query = toWhatIf(...given);
+    for await (const result of await this.#inOrder(() => startWhatIf(this.#session, query), query.signal)) {
+      query.signal?.throwIfAborted();
+      if (this.#isClosed) throw closedError();
+      yield result;
+    }
+  }
+
+  async *watch(options) {
+    const query = toWatch(options);
+    yield* this.#follow((publish, stop) => watchOutputs(this.#session, query, publish, stop), query.signal);
+  }
+
   async *states({ indices, signal, onFrame, onConnection } = {}) {
     const options = { indices: toFollowed(indices), onFrame, onConnection };
+    yield* this.#follow((publish, stop) => new Subscription(this.#session, options, publish, stop).run(), signal);
+  }
+
+  /** Yields the latest of what `subscribe(publish, stop)` publishes, until `close`. */
+  async *#follow(subscribe, signal) {
     this.#checkOpen();
     const follow = async (publish, stop) => {
       await this.#queue.drained();
-      await this.#untilClosed(either => new Subscription(this.#session, options, publish, either).run(), stop)
-        .catch(error => { if (!this.#isClosed) throw error; });
+      await this.#untilClosed(either => subscribe(publish, either), stop).catch(error => { if (!this.#isClosed) throw error; });
     };
     for await (const state of latest(follow, signal)) {
       if (this.#isClosed) return;
@@ -82,6 +126,10 @@ export class RemoteLive {
     const edits = toEdits(...edit);
     this.#checkOpen();
     await this.#queue.edit(edits);
+  }
+
+  #request(method, resource, options) {
+    return this.#inOrder(() => this.#session.request(method, resource, options), options.signal);
   }
 
   #inOrder(task, signal) {

@@ -25,9 +25,9 @@ export class Session {
     return result.catch(error => this.#explain(error, options.signal));
   }
 
-  /** Opens the stream. It makes one attempt. */
-  frames(options) {
-    const opened = this.http.frames(this.#path('/stream'), this.#pinned(options));
+  /** Opens the stream, or another resource that has a line of JSON per item. It makes one attempt. */
+  frames(options, resource = '/stream') {
+    const opened = this.http.frames(this.#path(resource), this.#pinned(options));
     return opened.catch(error => this.#explain(error, options.signal));
   }
 

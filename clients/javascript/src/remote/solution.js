@@ -6,9 +6,12 @@ import { connectionError, endError, isInterruption, solverError } from './proble
 
 const MAX_WAIT_MS = 10_000;
 
+/** Returns how long a request may wait without its connection timing out. */
+export const maxWaitMs = session => Math.ceil(Math.min(MAX_WAIT_MS, session.http.idleTimeoutMs / 2));
+
 /** Returns the `Solution`, or `undefined` if the session is still solving after `waitMs`. */
 export function pollSolution(session, signal, waitMs = MAX_WAIT_MS) {
-  const query = { settled: 1, wait_ms: Math.ceil(Math.min(waitMs, session.http.idleTimeoutMs / 2)) };
+  const query = { settled: 1, wait_ms: Math.min(waitMs, maxWaitMs(session)) };
   const check = async solution => {
     const { settled, end_reason: reason, unsolvable_reason, unknowns } = solution;
     session.size = unknowns ?? session.size;

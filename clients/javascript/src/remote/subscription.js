@@ -59,7 +59,7 @@ export class Subscription {
 
   async #connect() {
     if (!this.#replica) this.#start(await this.#session.attempt('GET', '', { signal: this.#signal }));
-    const query = { from_sequence: this.#nextSequence };
+    const query = { ...this.#options.query, from_sequence: this.#nextSequence };
     return this.#session.frames({ query, body: listToFollow(this.#options.indices), signal: this.#signal });
   }
 
@@ -76,6 +76,7 @@ export class Subscription {
       this.#emptySince = undefined;
       await this.#confirmUpdates(frame.system_version);
       this.#signal.throwIfAborted();
+      if (frame.type === 'outputs') this.#options.onOutputs?.(frame);
       this.#apply(frame);
       this.#report(frame);
       if (frame.type === 'end') return this.#end(frame);

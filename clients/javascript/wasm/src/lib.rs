@@ -9,6 +9,8 @@
 #![cfg(target_arch = "wasm32")]
 
 mod arrays;
+mod network;
+mod queries;
 mod rejection;
 mod request;
 mod systems;

@@ -1,6 +1,7 @@
 //! Solver errors, with the codes that the server gives them.
 
 use serde::Serialize;
+use weir_solver::advanced::Diagnosis;
 use weir_solver::{Error, ErrorKind, Undetermined};
 
 #[derive(Serialize)]
@@ -19,7 +20,10 @@ impl Rejection {
 
 impl From<Error> for Rejection {
     fn from(error: Error) -> Self {
+        let is_unknown_name =
+            matches!(error.diagnosis(), Diagnosis::Network(it) if it.is_unknown_name);
         let code = match error.kind() {
+            _ if is_unknown_name => "unknown-name",
             ErrorKind::InvalidOptions => "invalid-request",
             ErrorKind::InvalidUpdate => "invalid-costs",
             ErrorKind::Internal => "internal-error",

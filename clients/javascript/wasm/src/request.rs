@@ -1,11 +1,15 @@
 //! The requests of `src/local.js`.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use weir_solver::{Change, Matrix, Options, Update};
 
 use crate::arrays::Arrays;
+use crate::network::{Edit, IdJson, NetworkJson};
+use crate::queries::{Case, ReportJson};
 use crate::rejection::Rejection;
 
 #[derive(Deserialize)]
@@ -13,10 +17,11 @@ use crate::rejection::Rejection;
 pub enum Request {
     /// Returns the memory that all systems use.
     Usage,
-    /// Takes a system, and optionally an initial guess.
+    /// Takes a matrix unless the network has edges, then `b`, and optionally an initial guess.
     Open {
         size: usize,
-        layout: Layout,
+        layout: Option<Layout>,
+        network: Option<NetworkJson>,
         free_bytes: u64,
         options: Value,
         is_live: bool,
@@ -32,6 +37,10 @@ pub enum Request {
         id: u64,
         change: ChangeKind,
     },
+    Edit {
+        id: u64,
+        edits: Vec<Edit>,
+    },
     Run {
         id: u64,
         milliseconds: u64,
@@ -46,6 +55,39 @@ pub enum Request {
     },
     System {
         id: u64,
+    },
+    /// Returns the network, and its injection as an array.
+    Network {
+        id: u64,
+    },
+    Outputs {
+        id: u64,
+        names: Option<Vec<IdJson>>,
+    },
+    /// Returns the outputs that are not within their limits, given those that were `violated`.
+    Alerts {
+        id: u64,
+        violated: BTreeSet<String>,
+        dead_band: f64,
+    },
+    Sensitivities {
+        id: u64,
+        output: IdJson,
+        largest: usize,
+    },
+    /// Takes a snapshot for a what-if query, and returns the number of the query.
+    StartQuery {
+        id: u64,
+        cases: Option<Vec<Case>>,
+        report: ReportJson,
+    },
+    ContinueQuery {
+        id: u64,
+        query: u64,
+    },
+    EndQuery {
+        id: u64,
+        query: u64,
     },
     Close {
         id: u64,
@@ -87,15 +129,19 @@ impl Layout {
 }
 
 impl ChangeKind {
+    pub fn of(&self, value: f64) -> Change {
+        match self {
+            Self::Add => Change::Add(value),
+            Self::Set => Change::Set(value),
+        }
+    }
+
     pub fn take_update(self, input: &mut Arrays) -> Update {
         let (values, rows, cols) =
             (input.take_floats(), input.take_indices(), input.indices.pop_front());
         let mut update = Update::new();
         for (k, (row, value)) in rows.into_iter().zip(values).enumerate() {
-            let change = match self {
-                Self::Add => Change::Add(value),
-                Self::Set => Change::Set(value),
-            };
+            let change = self.of(value);
             match &cols {
                 Some(cols) => update.edit_entry(row as usize, cols[k] as usize, change, None),
                 None => update.edit_rhs(row as usize, change, None),

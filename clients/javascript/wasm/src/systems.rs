@@ -1,15 +1,17 @@
 //! The open systems of an instance.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
-use weir_solver::{Error, Solver, Status};
+use weir_solver::{Error, LimitState, Network, OutputSelection, Solver, Status};
 
 use crate::arrays::Arrays;
 use crate::clock;
+use crate::network::{NetworkJson, into_update};
+use crate::queries::{Screening, selection, sensitivities, value_json};
 use crate::rejection::Rejection;
 use crate::request::{Goal, Request, parse_options};
 
@@ -23,6 +25,7 @@ struct System {
     solver: Solver,
     /// The strategy that has last worked on updates, and its time since the latest of them.
     strategy: Option<(&'static str, Duration)>,
+    queries: BTreeMap<u64, Screening>,
 }
 
 impl Systems {
@@ -34,21 +37,29 @@ impl Systems {
     ) -> Result<Value, Rejection> {
         match request {
             Request::Usage => {
-                let bytes: u64 = self.open.values().map(|it| it.solver.memory_bytes()).sum();
+                let bytes: u64 = self.open.values().map(System::memory_bytes).sum();
                 return Ok(json!({"bytes": bytes}));
             }
-            Request::Open { size, layout, free_bytes, options, is_live } => {
-                let (matrix, options) =
-                    (layout.take_matrix(size, &mut input), parse_options(&options)?);
-                let system = matrix.into_system(input.take_floats());
+            Request::Open { size, layout, network, free_bytes, options, is_live } => {
+                let matrix = layout.map(|layout| layout.take_matrix(size, &mut input));
+                let (b, options) = (input.take_floats(), parse_options(&options)?);
+                let network = network.map(|network| network.into_network(&b)).transpose()?;
+                let system = match matrix {
+                    Some(matrix) => matrix.into_system(b),
+                    None => Ok(network.as_ref().and_then(Network::system).expect("it has edges")),
+                };
                 let system = system.map_err(|errors| Error::from(Diagnosis::System(errors)))?;
                 let (analysis, guess) = (Analysis::new(&system), input.floats.pop_front());
                 let mode = if is_live { Mode::Live } else { Mode::Once };
                 let mut solver = Solver::with_analysis(system, analysis, guess, options, mode)?;
+                if let Some(network) = network {
+                    solver.set_network(network)?;
+                }
                 solver.limit_memory(free_bytes);
                 solver.set_clock(clock);
                 self.last_id += 1;
-                self.open.insert(self.last_id, System { solver, strategy: None });
+                let system = System { solver, strategy: None, queries: BTreeMap::new() };
+                self.open.insert(self.last_id, system);
                 return Ok(json!({"id": self.last_id}));
             }
             Request::Replace { id, size, layout, free_bytes } => {
@@ -60,6 +71,11 @@ impl Systems {
             Request::Update { id, change } => {
                 let system = self.get(id);
                 system.solver.apply(&change.take_update(&mut input))?;
+                system.strategy = None;
+            }
+            Request::Edit { id, edits } => {
+                let system = self.get(id);
+                system.solver.apply(&into_update(edits))?;
                 system.strategy = None;
             }
             Request::Run { id, milliseconds, until } => {
@@ -75,6 +91,39 @@ impl Systems {
                 output.indices.extend([pointers, cols]);
                 output.floats.extend([values, solver.rhs().to_vec()]);
             }
+            Request::Network { id } => {
+                let network = self.get(id).solver.network().map(Network::definition);
+                let mut network = network.unwrap_or_default();
+                output.floats.push_back(std::mem::take(&mut network.injection));
+                return Ok(json!(NetworkJson::from(network)));
+            }
+            Request::Outputs { id, names } => {
+                let solver = &mut self.get(id).solver;
+                let outputs: Value =
+                    solver.outputs(&selection(names))?.iter().map(value_json).collect();
+                return Ok(json!({"system_version": solver.version(), "outputs": outputs}));
+            }
+            Request::Alerts { id, violated, dead_band } => {
+                return Ok(self.get(id).alerts(&violated, dead_band)?);
+            }
+            Request::Sensitivities { id, output, largest } => {
+                let solver = &mut self.get(id).solver;
+                let mut result = sensitivities(&solver.what_if()?, &output.0, largest)?;
+                result["system_version"] = json!(solver.version());
+                return Ok(result);
+            }
+            Request::StartQuery { id, cases, report } => {
+                self.last_id += 1;
+                let (query, system) = (self.last_id, self.get(id));
+                let screening = Screening::new(system.solver.what_if()?, cases, report)?;
+                system.queries.insert(query, screening);
+                return Ok(json!({"query": query, "version": system.solver.version()}));
+            }
+            Request::ContinueQuery { id, query } => {
+                let screening = self.get(id).queries.get_mut(&query).expect("the query is open");
+                return Ok(json!({"cases": screening.next_batch()?}));
+            }
+            Request::EndQuery { id, query } => drop(self.get(id).queries.remove(&query)),
             Request::Close { id } => drop(self.open.remove(&id)),
         }
         Ok(Value::Null)
@@ -86,6 +135,21 @@ impl Systems {
 }
 
 impl System {
+    fn memory_bytes(&self) -> u64 {
+        let snapshots = self.queries.values().map(|query| query.snapshot.memory_bytes());
+        self.solver.memory_bytes() + snapshots.sum::<u64>()
+    }
+
+    fn alerts(&mut self, violated: &BTreeSet<String>, dead_band: f64) -> Result<Value, Error> {
+        let mut outputs = self.solver.outputs(&OutputSelection::Limited)?;
+        for output in outputs.iter_mut().filter(|output| violated.contains(&output.name)) {
+            output.state = output.state_after(LimitState::Violated, dead_band);
+        }
+        outputs.retain(|output| output.state != LimitState::Within);
+        let outputs: Value = outputs.iter().map(value_json).collect();
+        Ok(json!({"system_version": self.solver.version(), "outputs": outputs}))
+    }
+
     /// Runs the solver for about `slice` at most.
     fn run(&mut self, slice: Duration, goal: &Goal) -> Value {
         /// Matrix entries between two looks at the clock, while there is no point to stop at.

@@ -3,11 +3,12 @@
 ===============  ==================================================================================
 ``solve``        Solve a system once, and report the residual, the error bound and the method used.
 ``live``         Open a live system, whose solution is updated incrementally.
+``network``      Open a live system from edges, with named flows, limits and what-if screening.
 ``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
 ``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
 ``splu``         Drop-in replacement for ``scipy.sparse.linalg.splu``.
 ``connect``      Use a shared server. ``Server.open`` gives access to its named live systems.
-``weir.aio``     ``solve``, ``live`` and ``connect`` for ``asyncio``.
+``weir.aio``     ``solve``, ``live``, ``network`` and ``connect`` for ``asyncio``.
 ===============  ==================================================================================
 
 The computation runs in this process, without holding the GIL, and Ctrl-C interrupts it. ``connect`` returns a
@@ -17,7 +18,8 @@ The computation runs in this process, without holding the GIL, and Ctrl-C interr
 import importlib as _importlib
 import typing as _typing
 
-from weir._api import live, solve
+from weir._adapters import from_networkx, from_pandapower
+from weir._api import live, network, solve
 from weir._certificates import Certificate
 from weir._directory import SessionInfo
 from weir._errors import (
@@ -32,22 +34,28 @@ from weir._errors import (
     SessionExists,
     SessionNotFound,
     SolveError,
+    UnknownName,
     UpdateLost,
     WeirError,
     WeirWarning,
 )
 from weir._feeds import Feed, FeedCursor, FeedInfo
 from weir._live import Entries, Live, Subscription, Verification
+from weir._network import Outputs
+from weir._outputs import Output, OutputValue, OutputValues, Sensitivities, Watch
 from weir._remote import RemoteLive
 from weir._reports import Aggregation
 from weir._scipy import Factorization, SingularMatrix, factorized, splu, spsolve
 from weir._server import Server, connect
 from weir._solve import Method, Preconditioner, Solution, Undetermined
 from weir._states import State
+from weir._what_if import Case, CaseResult, Island, WhatIfResults
 
 __all__ = [
     "Aggregation",
     "AuthenticationError",
+    "Case",
+    "CaseResult",
     "Certificate",
     "Closed",
     "Entries",
@@ -57,12 +65,18 @@ __all__ = [
     "FeedInfo",
     "InvalidOption",
     "InvalidSystem",
+    "Island",
     "Live",
     "Method",
+    "Output",
+    "OutputValue",
+    "OutputValues",
+    "Outputs",
     "PermissionDenied",
     "Preconditioner",
     "QuotaExceeded",
     "RemoteLive",
+    "Sensitivities",
     "Server",
     "ServerError",
     "SessionEnded",
@@ -75,13 +89,19 @@ __all__ = [
     "State",
     "Subscription",
     "Undetermined",
+    "UnknownName",
     "UpdateLost",
     "Verification",
+    "Watch",
     "WeirError",
     "WeirWarning",
+    "WhatIfResults",
     "connect",
     "factorized",
+    "from_networkx",
+    "from_pandapower",
     "live",
+    "network",
     "solve",
     "splu",
     "spsolve",

@@ -1,12 +1,15 @@
-"""The entry points ``solve`` and ``live``, which run in this process."""
+"""The entry points ``solve``, ``live`` and ``network``, which run in this process."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, NoReturn
 
 from weir._complex import open_system, solve_system
+from weir._definition import edge_definition, matrix_definition
 from weir._in_process import InProcessBackend, solve_in_process
 from weir._live import Live
+from weir._outputs import Output
 from weir._solve import (
     Method,
     Preconditioner,
@@ -103,6 +106,8 @@ def live(
     b: Any,
     *,
     x0: Any = None,
+    labels: Any = None,
+    outputs: Iterable[Output] | None = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
     tolerance: float = 1e-8,
@@ -121,6 +126,10 @@ def live(
         Initial matrix. The system is complex if `A` or `b` is, and only then accepts complex updates.
     b : array_like, shape (n,) or (n, 1)
         Initial right-hand side.
+    labels : array_like of str, shape (n,), optional
+        A unique label for each unknown of a real system. Labels can stand for indices, and appear in error messages.
+    outputs : iterable of Output, optional
+        Named linear functions of ``x``, with optional limits. See :attr:`Live.outputs`.
     x0, method, preconditioner, tolerance, max_iterations, restart, damping, max_memory : optional
         See :func:`weir.solve`.
     update_tolerance : float, optional
@@ -159,4 +168,85 @@ def live(
     reject_unknown_options(live, unknown_options)
     options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
     options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-    return open_system(lambda A, b, x0: Live(InProcessBackend(A, b, x0, options)), A, b, x0)
+    definition = matrix_definition(A, b, labels, outputs)
+    return open_system(lambda A, b, x0: Live(InProcessBackend(A, b, x0, options, definition)), A, b, x0)
+
+
+def network(
+    from_: Any,
+    to: Any,
+    weight: Any,
+    injection: Any,
+    *,
+    ground: Any = None,
+    offset: Any = 0.0,
+    limit: Any = None,
+    min: Any = None,
+    max: Any = None,
+    edge_names: Any = None,
+    labels: Any = None,
+    outputs: Iterable[Output] | None = None,
+    method: Method = "hybrid",
+    preconditioner: Preconditioner | None = None,
+    tolerance: float = 1e-8,
+    update_tolerance: float = 1e-6,
+    max_iterations: int | None = None,
+    max_memory: int | None = None,
+    **unknown_options: NoReturn,
+) -> Live:
+    """Open a live system for a network, such as a DC power flow, a resistor circuit or a heat conduction model.
+
+    The flow in an edge is ``weight * (x[from_] - x[to]) + offset``. At each node, the flows that leave it add up to its
+    injection. The unknowns ``x`` are the potentials of the nodes.
+
+    Parameters
+    ----------
+    from_, to : array_like of int, str or None, shape (m,)
+        The ends of each edge: the index or label of a node, or None for ground. Edges may be parallel.
+    weight : float or array_like, shape (m,)
+        The conductance of each edge. An edge of weight 0 is out of service.
+    injection : array_like, shape (n,)
+        What enters the network at each node. ``add``, ``set`` and ``update`` change it, in place of ``b``.
+    ground : int, str, or array_like of these, optional
+        Nodes whose potential is 0, such as the slack bus. They absorb any imbalance, and their injection is ignored.
+    offset : float or array_like, shape (m,), optional
+        The flow in each edge when both ends have the same potential, as from a phase shifter. Default is 0.
+    limit, min, max : float or array_like, shape (m,), optional
+        Limits of the flows. ``limit=L`` means ``min=-L, max=L``. None, NaN and infinity mean no limit.
+    edge_names : array_like of str, shape (m,), optional
+        A unique name for each edge. Default is ``"0"``, ``"1"``, and so on.
+    labels, outputs, method, preconditioner, tolerance, update_tolerance, max_iterations, max_memory : optional
+        See :func:`weir.live`.
+
+    Returns
+    -------
+    Live
+        The live system. Its ``A`` is changed with :meth:`Live.set_edge`.
+
+    Raises
+    ------
+    InvalidSystem, InvalidOption, UnknownName
+        If an argument is invalid.
+
+    Notes
+    -----
+    A node in `ground` keeps its index. Its edges lead to ground instead, and an additional edge ``"ground:<node>"``
+    holds it at 0. An injection that is later assigned to it flows into that edge, and changes only its own potential.
+
+    Examples
+    --------
+    >>> import weir
+    >>> grid = weir.network([0, 0], [1, 1], [2, 1], [0, -3], ground=0, edge_names=["L1", "L2"])
+    >>> round(grid.outputs["L2"].value, 6)
+    1.0
+    >>> grid.set_edge("L1", weight=0)
+    >>> round(grid.outputs["L2"].value, 6)
+    3.0
+    """
+    reject_unknown_options(network, unknown_options)
+    options = build_options(method, preconditioner, tolerance, max_iterations, None, None, None, max_memory)
+    options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
+    definition, b = edge_definition(
+        (from_, to), weight, injection, ground, offset, (limit, min, max), edge_names, labels, outputs
+    )
+    return Live(InProcessBackend(None, b, None, options, definition))

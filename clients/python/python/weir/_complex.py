@@ -21,8 +21,10 @@ from typing import Any
 import numpy as np
 from scipy import sparse
 from weir._arrays import Array, Vector, as_compressed, as_vector, is_complex
+from weir._definition import complex_network_error
 from weir._errors import SolveError
 from weir._live import Backend, Entries, LiveT, Snapshot, Subscription, Verification
+from weir._network import NetworkBackend
 from weir._solve import Solution, as_initial_guess
 from weir._states import State
 from weir._updates import Coords
@@ -151,6 +153,10 @@ class ComplexBackend:
     @property
     def size(self) -> int:
         return self._real.size // 2
+
+    @property
+    def network(self) -> NetworkBackend:
+        raise complex_network_error()
 
     def current_size(self) -> int:
         return self._real.current_size() // 2

@@ -11,9 +11,10 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote
 
-from weir._arrays import Vector, as_compressed, as_vector
+from weir._arrays import Vector, check_structure
 from weir._client import Client
 from weir._errors import PermissionDenied, SessionGone, SessionNotFound, ended_error, warn
+from weir._http import Buffer
 from weir._local_copy import LocalCopy
 from weir._remote import RemoteLive
 from weir._session import INTERRUPTIONS, UNKNOWN_SIZE, Session, raise_if_ended
@@ -52,8 +53,47 @@ class SessionInfo:
     unknowns: int | None
 
 
-def create_private(server: Client, A: Any, b: Any, x0: Vector | None, options: dict[str, Any]) -> RemoteLive:
-    """Create an unnamed session, which is deleted with the returned object."""
+def create(
+    server: Client,
+    name: str | None,
+    A: Any,
+    b: Vector,
+    x0: Vector | None,
+    options: dict[str, Any],
+    definition: dict[str, Any] | None,
+) -> RemoteLive:
+    """Create a session for a validated system. `A` is None if the `definition` has edges.
+
+    A named session is persistent, and may already exist. An unnamed one is deleted with the returned object.
+    """
+    if name is None and definition is None:
+        return _create_private(server, A, b, x0, options)
+    options = options | ({"live": True} if name is None else {"session_id": name, "persistent": True})
+    request = encode_system(A, b, x0, options) if definition is None else _encode_network(A, b, x0, options, definition)
+    if name is not None:
+        created = server.retry(lambda: server.request("POST", "sessions", *request, "application/json").read())
+        return _from_status(server, json.loads(created))
+    session = Session.owned(server, server.retry(lambda: server.open_session(*request)), len(b))
+    system = RemoteLive(session)
+    weakref.finalize(system, session.abandon)
+    return system
+
+
+def _encode_network(
+    A: Any, b: Vector, x0: Vector | None, options: dict[str, Any], definition: dict[str, Any]
+) -> tuple[list[Buffer], str]:
+    """Like `encode_system`, but as JSON, the only format that has labels, edges and outputs."""
+    request = definition | {"vector": b.tolist(), "options": options}
+    if A is not None:
+        A = check_structure(A, "A").tocsr()
+        data = {"values": A.data.tolist(), "col_indices": A.indices.tolist(), "row_pointers": A.indptr.tolist()}
+        request["matrix"] = {"rows": len(b), "cols": len(b), "format": "csr", "data": data}
+    if x0 is not None:
+        request["initial_guess"] = x0.tolist()
+    return [json.dumps(request).encode()], "application/json"
+
+
+def _create_private(server: Client, A: Any, b: Any, x0: Vector | None, options: dict[str, Any]) -> RemoteLive:
     session = Session.private(server, LocalCopy(A, b), x0, options)
     try:
         session.execute(lambda *_: None)
@@ -65,15 +105,6 @@ def create_private(server: Client, A: Any, b: Any, x0: Vector | None, options: d
         session.close()
         raise
     return system
-
-
-def create_named(server: Client, name: str, A: Any, b: Any, x0: Vector | None, options: dict[str, Any]) -> RemoteLive:
-    """Create a persistent session, or return the one that an equal request has created."""
-    matrix = as_compressed(A)
-    options = options | {"session_id": name, "persistent": True}
-    request = encode_system(matrix, as_vector(b, matrix.shape[0]), x0, options)
-    status = server.retry(lambda: json.loads(server.request("POST", "sessions", *request, "application/json").read()))
-    return _from_status(server, status)
 
 
 def open_existing(server: Client, name: str) -> RemoteLive:
@@ -115,7 +146,9 @@ def delete_session(server: Client, name: str) -> None:
 
 
 def _from_status(server: Client, status: dict[str, Any]) -> RemoteLive:
-    return RemoteLive(Session(server, status["session_id"], status["internal_id"], status["unknowns"]))
+    session = Session(server, status["session_id"], status["internal_id"], status["unknowns"])
+    session.has_network = "network" in status
+    return RemoteLive(session)
 
 
 def list_sessions(server: Client) -> list[SessionInfo]:

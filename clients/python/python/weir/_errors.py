@@ -65,6 +65,16 @@ class InvalidOption(WeirError, ValueError):
     """An option has an invalid value."""
 
 
+class UnknownName(WeirError, KeyError):
+    """There is no unknown, edge, output or case with this label or name."""
+
+    @property
+    def closest(self) -> str | None:
+        """The most similar name that exists, if any is similar."""
+        match = re.search(r"did you mean `(.*)`\?", str(self))
+        return match[1] if match else None
+
+
 class SolveError(WeirError, np.linalg.LinAlgError):
     """The system has no solution, or the solver failed to find one.
 
@@ -206,6 +216,7 @@ def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
         (SYSTEM_REASONS, InvalidSystem),
         (OPTION_REASONS, InvalidOption),
         (SOLVE_REASONS, SolveError),
+        ({"unknown_name"}, UnknownName),
         ({"unknown_session", "session_ended"}, SessionGone),
         ({"update_lost"}, VersionLost),
         ({"version_not_reached"}, ServerBusy),
@@ -244,6 +255,12 @@ def ended_error(name: str, reason: str) -> SessionEnded:
     cause = END_CAUSES.get(reason, f"it failed with the reason {reason}")
     hint = "create it again; a session from server.live(A, b, name=...) stays until it is deleted"
     return SessionEnded(f"session {name!r} has ended: {cause}", reason, hint)
+
+
+def network_replacement_error() -> InvalidSystem:
+    """Return the exception for a replacement, which would discard labels, edges and outputs."""
+    detail = "a system with labels, edges or outputs cannot be replaced as a whole"
+    return InvalidSystem(detail, "invalid_system", "open a new system, or change this one in smaller updates")
 
 
 def warn(message: str, category: type[WeirWarning] = WeirWarning) -> None:

@@ -6,18 +6,21 @@ import threading
 import time
 from collections.abc import Callable, Generator
 from datetime import datetime, timezone
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 import numpy as np
 from scipy import sparse
 from weir import _native, _notebook
 from weir._arrays import Array, Vector
 from weir._client import reset_after_fork
-from weir._errors import Closed, SolveError, WeirWarning, warn
+from weir._errors import Closed, SolveError, WeirWarning, network_replacement_error, warn
 from weir._live import INACCURATE, Entries, Snapshot, Verification, warn_about_block
+from weir._names import Id
+from weir._outputs import Document, OutputValues
 from weir._solve import LIMIT_HINTS, Solution, Undetermined, accuracy_warnings
 from weir._states import State
 from weir._updates import Coords
+from weir._what_if import RawResults
 
 T = TypeVar("T")
 
@@ -77,10 +80,19 @@ def _read(solver: _native.Solver) -> tuple[Snapshot, list[str]]:
 
 
 class InProcessBackend:
-    """The :class:`Backend` of a solver in this process. Calls take turns, and a read does the solving."""
+    """The :class:`Backend` and :class:`NetworkBackend` in this process. Calls take turns, and a read solves."""
 
-    def __init__(self, A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> None:
-        self._solver: _native.Solver | None = _native.Solver(A, b, x0, options, is_live=True)
+    def __init__(
+        self, A: Any, b: Vector, x0: Vector | None, options: dict[str, Any], definition: Document | None
+    ) -> None:
+        """`A` is None if the `definition` has edges, and `b` is then the injection."""
+        self._solver: _native.Solver | None
+        if A is None:
+            self._solver = _native.Solver.from_edges(definition, b, options)
+        else:
+            self._solver = _native.Solver(A, b, x0, options, is_live=True)
+            if definition is not None:
+                self._solver.set_network(definition)
         self._closed_because = "the live system is closed"
         self.lock = threading.RLock()
         self._subscribers: set[threading.Event] = set()
@@ -99,6 +111,10 @@ class InProcessBackend:
             self._solver = None
             self._closed_because = "another thread was using the live system when this process was forked"
         self.lock, self._subscribers = threading.RLock(), set()
+
+    @property
+    def network(self) -> InProcessBackend:
+        return self
 
     def current_size(self) -> int:
         return self.size
@@ -125,6 +141,8 @@ class InProcessBackend:
 
     def replace(self, A: Any, b: Vector) -> None:
         with self.lock:
+            if self._open_solver().has_network:
+                raise network_replacement_error()
             solver = self._begin_update()
             try:
                 solver.update(A, b)
@@ -212,11 +230,52 @@ class InProcessBackend:
         score = 1 - len(faulty) / max(len(rows), 1)
         return Verification(verified, score, len(rows), len(faulty), faulty[0] if faulty else None)
 
-    def follow(self, indices: Array | None) -> InProcessSubscription:
-        return InProcessSubscription(self, indices)
+    def labels(self) -> list[str] | None:
+        with self.lock:
+            return self._open_solver().labels()
 
-    def states(self, indices: Array | None, wake: threading.Event, is_stopped: Callable[[], bool]) -> Generator[State]:
-        """Yield the final state of each version. Between versions, wait for `wake`, which every update sets."""
+    def edit(self, document: Document) -> None:
+        with self.lock:
+            self._begin_update().edit({"name": None} | document)
+            self._updates += 1
+
+    def outputs(self, ids: list[Id] | None) -> OutputValues:
+        with self.lock:
+            solver = self._open_solver()
+            return OutputValues(solver.outputs(ids), solver.version)
+
+    def _queries(self) -> tuple[_native.WhatIf, int]:
+        """Return a snapshot that answers queries without the lock, and its version."""
+        with self.lock:
+            solver = self._open_solver()
+            return solver.what_if(), solver.version
+
+    def what_if(self, cases: str | list[Document], report: str | Document) -> RawResults:
+        queries, version = self._queries()
+        listed = None if isinstance(cases, str) else [{"name": None} | case for case in cases]
+        results = queries.evaluate(listed, None if isinstance(report, str) else report)
+        return RawResults(version, results.base_violations, results.totals(), results.case)
+
+    def sensitivities(self, output: Id, largest: int) -> Document:
+        queries, version = self._queries()
+        return queries.sensitivities(output, largest) | {"system_version": version}
+
+    def watch(self, names: list[str] | None, dead_band: float) -> InProcessSubscription[OutputValues]:
+        watch = _native.Watch(names, dead_band)
+
+        def observe(solver: _native.Solver) -> OutputValues | None:
+            values = solver.observe(watch)
+            return None if values is None else OutputValues(values, solver.version)
+
+        return InProcessSubscription(self, observe)
+
+    def follow(self, indices: Array | None) -> InProcessSubscription[State]:
+        return InProcessSubscription(self, lambda solver: _state(solver, indices))
+
+    def observations(
+        self, observe: Callable[[_native.Solver], T | None], wake: threading.Event, is_stopped: Callable[[], bool]
+    ) -> Generator[T]:
+        """Yield what `observe` finds in each version. Between versions, wait for `wake`, which every update sets."""
         self._subscribers.add(wake)
         try:
             version = None
@@ -225,10 +284,10 @@ class InProcessBackend:
                     wake.clear()
                     if is_stopped() or self._solver is None:
                         return
-                    state = None if self._solver.version == version else _state(self._solver, indices)
-                if state is not None:
-                    version = state.version
-                    yield state
+                    found = None if self._solver.version == version else observe(self._solver)
+                    version = self._solver.version
+                if found is not None:
+                    yield found
                 wake.wait()
         finally:
             self._subscribers.discard(wake)
@@ -247,20 +306,21 @@ class InProcessBackend:
         with self.lock:
             status = self._open_solver().status()
         fields = {name: getattr(status, name) for name in ("nonzeros", "method", "preconditioner", "residual_norm")}
-        return _notebook.render_status(fields | {"unknowns": self.size, "settled": status.is_settled}, self._updates, [])
+        fields |= {"unknowns": self.size, "settled": status.is_settled}
+        return _notebook.render_status(fields, self._updates, [])
 
 
-class InProcessSubscription:
-    """The :class:`Subscription` to a system in this process."""
+class InProcessSubscription(Generic[T]):
+    """The :class:`Subscription` or :class:`WatchSource` of a system in this process."""
 
-    def __init__(self, backend: InProcessBackend, indices: Array | None) -> None:
-        self._backend, self._indices = backend, indices
+    def __init__(self, backend: InProcessBackend, observe: Callable[[_native.Solver], T | None]) -> None:
+        self._backend, self._observe = backend, observe
         self._wake = threading.Event()
         self._is_stopped = False
 
-    def states(self) -> Generator[State]:
+    def states(self) -> Generator[T]:
         """Yield the current state and then each new one, until the system is closed."""
-        return self._backend.states(self._indices, self._wake, lambda: self._is_stopped)
+        return self._backend.observations(self._observe, self._wake, lambda: self._is_stopped)
 
     def stop(self) -> None:
         """Stop the iteration from another thread."""

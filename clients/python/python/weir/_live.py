@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 import numpy as np
 from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, as_indices, as_vector
 from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
+from weir._network import NetworkBackend, NetworkMethods
 from weir._solve import Undetermined, as_finite_float
 from weir._states import State
 from weir._updates import Coords
@@ -123,6 +124,9 @@ class Backend(Protocol):
     def size(self) -> int:
         """The number of unknowns when it was last known."""
 
+    @property
+    def network(self) -> NetworkBackend: ...
+
     def current_size(self) -> int:
         """Return the number of unknowns, which another client may have changed."""
 
@@ -173,10 +177,11 @@ class Backend(Protocol):
         """Return the HTML view for a notebook."""
 
 
-class Live:
-    """A linear system whose solution is updated incrementally, as returned by :func:`live`.
+class Live(NetworkMethods):
+    """A linear system whose solution is updated incrementally, as returned by :func:`live` and :func:`network`.
 
     Updates return at once. A read solves all earlier updates together, and its result is cached until the next update.
+    If the unknowns have labels, every method accepts them in place of indices.
 
     Notes
     -----
@@ -187,6 +192,10 @@ class Live:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._dtype: type = np.float64
+
+    @property
+    def _network(self) -> NetworkBackend:
+        return self._backend.network
 
     def __enter__(self: LiveT) -> LiveT:
         return self
@@ -261,7 +270,7 @@ class Live:
             New matrix, which may have a different sparsity pattern. By default the matrix is unchanged. If it has
             more unknowns than the system, `b` is required, and the call is equivalent to :meth:`replace`.
         b : array_like, shape (n,) or (n, 1), optional
-            New right-hand side. By default it is unchanged.
+            New right-hand side, or the injections of a system with edges. By default it is unchanged.
 
         Returns
         -------
@@ -323,7 +332,8 @@ class Live:
         Raises
         ------
         InvalidSystem, ServerError
-            If the system is invalid, or does not fit in a server's memory. Nothing is changed.
+            If the new system is invalid or does not fit in a server's memory, or if the current one has labels, edges
+            or outputs. Nothing is changed.
         SolveError
             If the requested method does not suit `A`. Nothing is changed. In this process, a matrix of the same size
             may instead be accepted, as by :meth:`update`, and the next read then raises this error.
@@ -353,8 +363,10 @@ class Live:
         """Convert a NumPy-style index and its values to one-dimensional arrays of equal length."""
         coords: Coords
         if isinstance(index, tuple):
+            index = tuple(map(self._without_labels, index))
             coords = _resolve_pair(index, self._backend.size_for(*index))
         else:
+            index = self._without_labels(index)
             coords = (as_indices(index, self._backend.size_for(index), "entry of b"),)
         shape = coords[0].shape
         if shape == (1,) and isinstance(value, float) and math.isfinite(value):
@@ -501,6 +513,7 @@ class Live:
         return self._backend.follow(None if indices is None else self._select(indices, "entry of x"))
 
     def _select(self, indices: Any, name: str) -> Array:
+        indices = self._without_labels(indices)
         return as_indices(indices, self._backend.size_for(indices), name).ravel()
 
     def entries(

@@ -13,6 +13,9 @@ from typing import Any
 import numpy as np
 from weir._http import Buffer
 
+NPZ = "application/x-npz"
+
+
 MAX_ARCHIVE_BYTES = 0xFFFFFFFF
 """Larger arrays and archives would require ZIP64."""
 

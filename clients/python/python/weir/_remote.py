@@ -15,15 +15,14 @@ from weir._certificates import Certificate, request_certificate
 from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
 from weir._feeds import FeedCursor, warn_about_missed_updates
 from weir._live import INACCURATE, Entries, Live, Snapshot, Verification, warn_about_block
-from weir._npy import npz
+from weir._npy import NPZ, npz
+from weir._remote_network import RemoteNetwork
 from weir._reports import Signer, send_report
-from weir._session import NPZ, Session, raise_if_ended
+from weir._session import WAIT_MS, Session, raise_if_ended
 from weir._solve import Undetermined, as_finite_float, parse_undetermined, solution_warnings
 from weir._states import Subscription, latest_problem
 from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_group
 
-WAIT_MS = 25_000
-"""Duration of one long poll. Proxies close connections that have been idle for a minute."""
 MAX_ENTRIES_PER_REQUEST = 600
 """Their indices must fit in a URL, which proxies limit to about 8 KiB."""
 STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
@@ -51,7 +50,7 @@ class RemoteLive(Live):
 
     An unnamed system is *private*: its solution is cached until its next update, and if its session is lost or times
     out, it continues in a new one. It becomes shared when its :attr:`session_id` is read, or when it notices an update
-    by another client.
+    by another client. A system with labels, edges or outputs is always shared.
 
     A forked process becomes another client of a shared system, and gets an independent copy of a private one.
     """
@@ -169,6 +168,7 @@ class RemoteBackend:
     def __init__(self, session: Session) -> None:
         self._session = session
         self._latest: _Response | None = None
+        self.network = RemoteNetwork(session)
 
     @property
     def lock(self) -> Any:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from weir._arrays import is_complex
 from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
 from weir._complex import open_system, solve_system
-from weir._directory import SessionInfo, create_named, create_private, delete_session, list_sessions, open_existing
+from weir._definition import edge_definition, matrix_definition
+from weir._directory import SessionInfo, create, delete_session, list_sessions, open_existing
 from weir._errors import InvalidOption, PermissionDenied, QuotaExceeded, ServerBusy, ServerError
 from weir._feeds import Feed, FeedInfo, list_feeds
 from weir._http import ConnectionLost
+from weir._outputs import Output
 from weir._remote import RemoteLive
 from weir._reports import Aggregation
 from weir._solve import (
@@ -67,6 +68,8 @@ class Server(Client):
         b: Any,
         *,
         x0: Any = None,
+        labels: Any = None,
+        outputs: Iterable[Output] | None = None,
         name: str | None = None,
         feeds: str | Iterable[str] = (),
         aggregation: Aggregation | None = None,
@@ -108,14 +111,48 @@ class Server(Client):
         reject_unknown_options(self.live, unknown_options)
         options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-        followed = [feeds] if isinstance(feeds, str) else list(feeds)
-        if (name is not None or followed or aggregation or certified) and (is_complex(A) or is_complex(b)):
+        shared = _sharing_options(feeds, aggregation, certified)
+        if (name is not None or shared) and (is_complex(A) or is_complex(b)):
             detail = "a complex system cannot be shared or certified, because the server stores only its real form"
             raise InvalidOption(detail, "invalid_request", "omit name, feeds, aggregation and certified")
-        shared = {"feeds": followed, "cost_aggregation": aggregation, "swarm_enabled": bool(certified)}
-        options |= {option: value for option, value in shared.items() if value}
-        create = partial(create_private, self) if name is None else partial(create_named, self, name)
-        return open_system(lambda A, b, x0: create(A, b, x0, options), A, b, x0)
+        definition = matrix_definition(A, b, labels, outputs)
+        return open_system(lambda A, b, x0: create(self, name, A, b, x0, options | shared, definition), A, b, x0)
+
+    def network(
+        self,
+        from_: Any,
+        to: Any,
+        weight: Any,
+        injection: Any,
+        *,
+        ground: Any = None,
+        offset: Any = 0.0,
+        limit: Any = None,
+        min: Any = None,
+        max: Any = None,
+        edge_names: Any = None,
+        labels: Any = None,
+        outputs: Iterable[Output] | None = None,
+        name: str | None = None,
+        feeds: str | Iterable[str] = (),
+        aggregation: Aggregation | None = None,
+        certified: bool = False,
+        method: Method = "hybrid",
+        preconditioner: Preconditioner | None = None,
+        tolerance: float = 1e-8,
+        update_tolerance: float = 1e-6,
+        max_iterations: int | None = None,
+        max_memory: int | None = None,
+        **unknown_options: NoReturn,
+    ) -> RemoteLive:
+        """Open a network on this server. See :func:`weir.network` and :meth:`live` for the parameters."""
+        reject_unknown_options(self.network, unknown_options)
+        options = build_options(method, preconditioner, tolerance, max_iterations, None, None, None, max_memory)
+        options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
+        definition, b = edge_definition(
+            (from_, to), weight, injection, ground, offset, (limit, min, max), edge_names, labels, outputs
+        )
+        return create(self, name, None, b, None, options | _sharing_options(feeds, aggregation, certified), definition)
 
     def feed(self, name: str) -> Feed:
         """Return a publisher for the feed `name`, whose updates reach every system that has it in its `feeds`.
@@ -176,6 +213,12 @@ class Server(Client):
     def delete(self, name: str) -> None:
         """Delete the session that has this name or internal ID, in any state. Do nothing if there is none."""
         delete_session(self, name)
+
+
+def _sharing_options(feeds: str | Iterable[str], aggregation: Aggregation | None, certified: bool) -> dict[str, Any]:
+    followed = [feeds] if isinstance(feeds, str) else list(feeds)
+    options = {"feeds": followed, "cost_aggregation": aggregation, "swarm_enabled": bool(certified)}
+    return {option: value for option, value in options.items() if value}
 
 
 def connect(

@@ -9,7 +9,7 @@ Connections can fail, servers can restart, and sessions can be lost. The client 
 - A *private* session that was lost or has timed out is reopened from the local copy of the system.
 
 A session is private if it has no name, this client created it, and no other client is known to use it. Any other
-session is *shared*, and is never reopened.
+session is *shared*, and is never reopened. So is one with labels, edges or outputs, which the local copy lacks.
 
 The local copy is a cache of one version. Every update increments the version, so the copy is current as long as each
 acknowledgement advances the version by one. Otherwise it is discarded, and downloaded when it is needed again. Each
@@ -44,16 +44,18 @@ from weir._errors import (
     VersionLost,
     WeirError,
     ended_error,
+    network_replacement_error,
 )
 from weir._http import ConnectionLost
 from weir._local_copy import LocalCopy
-from weir._npy import npz
+from weir._npy import NPZ
 from weir._solve import encode_system
 from weir._updates import Coords, Update, increment_update, replacement, set_update
 
 T = TypeVar("T")
 
-NPZ = "application/x-npz"
+WAIT_MS = 25_000
+"""Duration of one long poll. Proxies close connections that have been idle for a minute."""
 VERSIONS_PER_EPOCH = 10**10
 DURABILITY_MARGIN = 1.0
 """Seconds added to the server's `durable_within_ms` before an update is considered durable."""
@@ -83,6 +85,8 @@ class Session:
         The number of unknowns when it was last known.
     is_shared : bool
         Whether other clients may use the session.
+    has_network : bool
+        Whether the system had labels, edges or outputs when that was last known.
     end : SessionEnded or None
         The error of all further operations, once the session is known to have ended.
     on_close : set of callable
@@ -92,7 +96,7 @@ class Session:
     def __init__(self, server: Client, name: str | None, internal_id: str | None, size: int) -> None:
         """Use an existing session, which is shared and outlives this object."""
         self.server, self.name, self._id, self.size = server, name, internal_id, size
-        self.is_shared, self.is_closed = True, False
+        self.is_shared, self.is_closed, self.has_network = True, False, False
         self.end: SessionEnded | None = None
         self._is_owner = False
         self._options: dict[str, Any] = {}
@@ -113,6 +117,13 @@ class Session:
         session = cls(server, None, None, len(copy.b))
         session.is_shared, session._is_owner, session._copy, session._options = False, True, copy, options
         session._x0 = x0
+        return session
+
+    @classmethod
+    def owned(cls, server: Client, internal_id: str, size: int) -> Session:
+        """Return the session of a new unnamed network. It is shared, but is deleted when it is closed."""
+        session = cls(server, internal_id, internal_id, size)
+        session._is_owner = session.has_network = True
         return session
 
     def reset(self) -> None:
@@ -156,6 +167,14 @@ class Session:
 
         self._edit(len(values), edit)
 
+    def edit_network(self, document: dict[str, Any]) -> None:
+        """Apply edits of edges, outputs or limits."""
+        with self.lock:
+            if "outputs" in document:
+                self.share()
+            self._apply(lambda copy: (Update({}, document), copy))
+            self.has_network = True
+
     def _edit(self, count: int, edit: Callable[[LocalCopy | None], Update]) -> None:
         """Apply the update of `count` entries that `edit` returns after making it in the local copy."""
         with self.lock:
@@ -185,8 +204,20 @@ class Session:
                     self.synchronize()
                 if self._copy is copy:
                     return count
-            self.synchronize()
+            status, _ = self.synchronize()
+            if status.get("network", {}).get("edges"):
+                return self._update_injection(A, b)
             return count + self._send_differences(self.local_copy(), A, b)
+
+    def _update_injection(self, A: Any, b: Vector | None) -> int:
+        """Like `update`, for a system with edges. Its `b` includes their offsets, so it has no local copy."""
+        if A is not None:
+            raise InvalidSystem("a system with edges does not accept changes of A", "invalid_costs", "call set_edge")
+        if b is None:
+            return 0
+        indices = np.flatnonzero(b != np.array(self.execute(self.download_definition)["vector"]))
+        self.set((indices,), b[indices])
+        return len(indices)
 
     def local_copy(self) -> LocalCopy:
         """Return the local copy, which is downloaded if there is none. The caller holds the lock."""
@@ -224,6 +255,8 @@ class Session:
             except WeirError:
                 self._copy = copy
                 raise
+            if update.is_replacement and self.has_network:
+                raise network_replacement_error()
             if update.is_replacement or update.count:
                 update.sequence = self._sequence = self._sequence + 1
                 self._unsent.append(update)
@@ -261,7 +294,7 @@ class Session:
         status: dict[str, Any] = self.server.request_json("GET", f"sessions/{session}?at_least={version}")
         raise_if_ended(status.get("end_reason"))
         self.record_version(session, status["system_version"])
-        self.size = status["unknowns"]
+        self.size, self.has_network = status["unknowns"], "network" in status
         return status
 
     def download(self, session: str, version: int) -> tuple[Any, Vector, int]:
@@ -271,6 +304,10 @@ class Session:
             b = arrays["b"]
             A = sparse.csr_array((arrays["data"], arrays["indices"], arrays["indptr"]), shape=(len(b), len(b)))
             return A, b, int(arrays["system_version"])
+
+    def download_definition(self, session: str, version: int) -> Any:
+        """Return the system with its labels, edges and outputs. An action for `execute`."""
+        return self.server.request_json("GET", f"sessions/{session}/system?at_least={version}")
 
     def _download_copy(self, session: str, version: int) -> LocalCopy:
         A, b, self._copy_version = self.download(session, version)
@@ -351,10 +388,9 @@ class Session:
 
     def _send(self, session: str, update: Update) -> None:
         """Send an update and append it to the replay log."""
-        method, resource = ("PUT", "system") if update.is_replacement else ("POST", "costs")
-        query = f"at_least={self._version}&source_node={self._source}&sequence={update.sequence}"
+        method, target, body, content_type = update.request(self._source, self._version)
         try:
-            response = self.server.request(method, f"sessions/{session}/{resource}?{query}", npz(update.arrays), NPZ)
+            response = self.server.request(method, f"sessions/{session}/{target}", body, content_type)
         except WeirError as error:
             if update.is_replacement and error.reason == "insufficient_memory":
                 # Waiting for memory would block all later operations.

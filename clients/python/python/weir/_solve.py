@@ -198,8 +198,9 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
     for name in options:
         if name == "time_budget":
             raise TypeError(f"{function.__name__} has no time_budget; omit it (only solve takes that option)")
-        if name == "name" and function.__name__ == "live":
-            raise TypeError("only a system on a server has a name; call weir.connect(url).live(A, b, name=...)")
+        if name == "name" and function.__name__ in ("live", "network"):
+            call = f"weir.connect(url).{function.__name__}"
+            raise TypeError(f"only a system on a server has a name; call {call}(..., name=...)")
         matches = (
             [SCIPY_OPTION_NAMES[name]]
             if name in SCIPY_OPTION_NAMES

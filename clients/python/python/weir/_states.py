@@ -156,19 +156,73 @@ class FollowedEntries:
             self._x[: len(old)] = old
 
 
-class Subscription:
-    """Streams a session's states over a dedicated connection, and reconnects without losing frames."""
+class FrameStream:
+    """Streams a session's frames over a dedicated connection, which another thread can interrupt."""
 
-    def __init__(self, session: Session, indices: Array | None) -> None:
-        self._session = session
-        self._entries = FollowedEntries(indices)
+    def __init__(self, session: Session, query: str) -> None:
+        self._session, self._query = session, query
         self._connection: Connection | None = None
         self._is_stopped = False
         self._subscribed_id = ""
         self._next_sequence = 0
+        """The frame from which a new connection resumes, or 0 to start with the current state."""
         self._end_reason = ""
         self._min_version = 0
         """States of earlier versions lack an update from this client, and are skipped."""
+
+    def _finish(self) -> None:
+        self._session.on_close.discard(self.stop)
+        if self._connection is not None:
+            self._connection.close()
+
+    def _frames(self) -> Iterator[dict[str, Any]]:
+        """Yield frames until the connection ends."""
+        try:
+            response = self._session.execute(self._subscribe)
+            if self._is_stopped:
+                return  # `stop` may have interrupted the previous connection instead of this one.
+            for line in response.lines():
+                frame = json.loads(line)
+                yield frame
+                if "outdated_ms" in frame:
+                    return  # The server may have lost the session. A new connection reaches its current owner.
+        except ConnectionLost:
+            pass
+
+    def stop(self) -> None:
+        """Stop the iteration from another thread."""
+        self._is_stopped = True
+        if self._connection is not None:
+            self._connection.interrupt()
+
+    def _subscribe(self, session: str, version: int) -> Response:
+        server = self._session.server
+        if self._connection is not None:
+            self._connection.close()
+        target = f"sessions/{session}/stream?{self._query}&at_least={version}"
+        if session != self._subscribed_id:
+            # The stream of a session that has ended would begin with its last `x`.
+            self._session.fetch_status(session, version)
+            self._min_version, self._end_reason = version, ""
+        elif self._end_reason == "deleted":
+            raise_if_ended(self._end_reason)
+        elif self._next_sequence:
+            target += f"&from_sequence={self._next_sequence}"
+        self._connection = server.connect()
+        response = server.request("GET", target, accept="application/x-ndjson", via=self._connection)
+        if response.status == 204:
+            raise_if_ended(self._end_reason)
+        if session != self._subscribed_id:
+            self._subscribed_id, self._next_sequence = session, 0
+        return response
+
+
+class Subscription(FrameStream):
+    """Streams a session's states, and reconnects without losing frames."""
+
+    def __init__(self, session: Session, indices: Array | None) -> None:
+        self._entries = FollowedEntries(indices)
+        super().__init__(session, f"follow={self._entries.parameter()}")
 
     def states(self) -> Generator[State]:
         """Yield the current state and then each new one, until the session is closed."""
@@ -197,47 +251,4 @@ class Subscription:
         except Closed:
             pass
         finally:
-            self._session.on_close.discard(self.stop)
-            if self._connection is not None:
-                self._connection.close()
-
-    def _frames(self) -> Iterator[dict[str, Any]]:
-        """Yield frames until the connection ends."""
-        try:
-            response = self._session.execute(self._subscribe)
-            if self._is_stopped:
-                return  # `stop` may have interrupted the previous connection instead of this one.
-            for line in response.lines():
-                frame = json.loads(line)
-                yield frame
-                if "outdated_ms" in frame:
-                    return  # The server may have lost the session. A new connection reaches its current owner.
-        except ConnectionLost:
-            pass
-
-    def stop(self) -> None:
-        """Stop the iteration from another thread."""
-        self._is_stopped = True
-        if self._connection is not None:
-            self._connection.interrupt()
-
-    def _subscribe(self, session: str, version: int) -> Response:
-        server = self._session.server
-        if self._connection is not None:
-            self._connection.close()
-        target = f"sessions/{session}/stream?follow={self._entries.parameter()}&at_least={version}"
-        if session != self._subscribed_id:
-            # The stream of a session that has ended would begin with its last `x`.
-            self._session.fetch_status(session, version)
-            self._min_version, self._end_reason = version, ""
-        elif self._end_reason == "deleted":
-            raise_if_ended(self._end_reason)
-        elif self._next_sequence:
-            target += f"&from_sequence={self._next_sequence}"
-        self._connection = server.connect()
-        response = server.request("GET", target, accept="application/x-ndjson", via=self._connection)
-        if response.status == 204:
-            raise_if_ended(self._end_reason)
-        if session != self._subscribed_id:
-            self._subscribed_id, self._next_sequence = session, 0
-        return response
+            self._finish()

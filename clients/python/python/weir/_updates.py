@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import json
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 from weir._arrays import Array, Vector
-from weir._npy import sparse_arrays
+from weir._http import Buffer
+from weir._npy import NPZ, npz, sparse_arrays
 
 Coords = tuple[Array, ...]
 """Positions of entries: ``(indices,)`` for `b`, or ``(rows, cols)`` for `A`."""
@@ -22,6 +24,8 @@ class Update:
     ----------
     arrays : mapping of str to ndarray
         The contents of the ``.npz`` archive to send.
+    document : dict or None
+        Edits of edges, outputs or limits, which are sent as JSON instead of `arrays`.
     is_replacement : bool
         Whether the arrays are a system instead of edits.
     sequence : int
@@ -31,6 +35,7 @@ class Update:
     """
 
     arrays: Mapping[str, Array]
+    document: dict[str, Any] | None = None
     is_replacement: bool = False
     sequence: int = 0
     durable_at: float | None = None
@@ -38,11 +43,26 @@ class Update:
     @property
     def count(self) -> int:
         """The number of edits."""
+        if self.document is not None:
+            return sum(map(len, self.document.values())) or 1  # Removing all outputs is an edit too.
         return sum(len(array) for name, array in self.arrays.items() if name.endswith("_values"))
 
     @property
     def nbytes(self) -> int:
+        if self.document is not None:
+            return len(json.dumps(self.document))
         return sum(array.nbytes for array in self.arrays.values())
+
+    def request(self, source: str, at_least: int) -> tuple[str, str, Sequence[Buffer], str]:
+        """Return the HTTP method, the target relative to the session, the body and its content type."""
+        query = f"at_least={at_least}&source_node={source}&sequence={self.sequence}"
+        if self.document is None:
+            method, resource = ("PUT", "system") if self.is_replacement else ("POST", "costs")
+            return method, f"{resource}?{query}", npz(self.arrays), NPZ
+        if "edge_updates" not in self.document:
+            return "PUT", f"outputs?{query}", [json.dumps(self.document).encode()], "application/json"
+        update = self.document | {"source_node": source, "sequence": self.sequence}
+        return "POST", f"costs?at_least={at_least}", [json.dumps(update).encode()], "application/json"
 
 
 def replacement(A: Any, b: Vector) -> Update:

@@ -1,4 +1,4 @@
-"""``solve``, ``live`` and ``connect`` for ``asyncio``. They run the synchronous functions in a thread pool.
+"""``solve``, ``live``, ``network`` and ``connect`` for ``asyncio``, which run in a thread pool.
 
 Cancelling a task also cancels its solve, in this process or on a server.
 
@@ -31,7 +31,7 @@ from weir._client import Client, reset_after_fork
 from weir._reports import Signer
 from weir._states import State
 
-__all__ = ["Feed", "Live", "RemoteLive", "Server", "connect", "live", "solve"]
+__all__ = ["Feed", "Live", "RemoteLive", "Server", "connect", "live", "network", "solve"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -106,11 +106,21 @@ class Live:
     solve = _async_method(weir.Live.solve)
     entries = _async_method(weir.Live.entries)
     verify = _async_method(weir.Live.verify)
+    set_edge = _async_method(weir.Live.set_edge)
+    set_outputs = _async_method(weir.Live.set_outputs)
+    set_limits = _async_method(weir.Live.set_limits)
+    read_outputs = _async_method(weir.Live.read_outputs)
+    what_if = _async_method(weir.Live.what_if)
+    sensitivities = _async_method(weir.Live.sensitivities)
     close = _async_method(weir.Live.close)
 
     async def size(self) -> int:
         """Return the number of unknowns, like ``len`` of a :class:`weir.Live`."""
         return await _threads.run(self._server, partial(len, self._system))
+
+    async def labels(self) -> tuple[str, ...] | None:
+        """See :attr:`weir.Live.labels`."""
+        return await _threads.run(self._server, lambda: self._system.labels)
 
     async def x(self) -> Array:
         """See :attr:`weir.Live.x`."""
@@ -136,14 +146,21 @@ class Live:
         """See :attr:`weir.Live.undetermined`."""
         return await _threads.run(self._server, lambda: self._system.undetermined)
 
-    async def states(self, indices: Any = None) -> AsyncIterator[State]:
+    def states(self, indices: Any = None) -> AsyncIterator[State]:
         """See :meth:`weir.Live.states`."""
-        subscription = await _threads.run(self._server, partial(self._system.follow, indices))
+        return self._iterate(partial(self._system.follow, indices))
+
+    def watch(self, names: Any = None, *, dead_band: float = 0.0) -> AsyncIterator[weir.OutputValues]:
+        """See :meth:`weir.Live.watch`."""
+        return self._iterate(lambda: self._system.watch(names, dead_band=dead_band)._source)
+
+    async def _iterate(self, subscribe: Callable[[], Any]) -> AsyncIterator[Any]:
+        subscription = await _threads.run(self._server, subscribe)
         states = subscription.states()
         # Use a dedicated thread: it can block indefinitely, waiting for updates that need the shared pool.
         thread = ThreadPoolExecutor(1, "weir-states")
         try:
-            while state := await asyncio.get_running_loop().run_in_executor(thread, next, states, None):
+            while (state := await asyncio.get_running_loop().run_in_executor(thread, next, states, None)) is not None:
                 yield state
         finally:
             subscription.stop()
@@ -252,6 +269,7 @@ class Server:
         self._server = server
         self.solve = _async_function(server.solve, server)
         self.live = _async_opener(server.live, RemoteLive)
+        self.network = _async_opener(server.network, RemoteLive)
         self.open = _async_opener(server.open, RemoteLive)
         self.register_agent = _async_function(server.register_agent, server)
 
@@ -293,3 +311,4 @@ def _async_connector(connect: Callable[P, weir.Server]) -> Callable[P, Coroutine
 connect = _async_connector(weir.connect)
 solve = _async_function(weir.solve, None)
 live = _async_opener(weir.live, Live)
+network = _async_opener(weir.network, Live)

@@ -27,8 +27,8 @@ const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const TOOL: Tool = Tool {
     name: "update_session",
     title: "Change a system",
-    description: "Changes entries of b or A in a live session, atomically, and returns the new \
-        solution. Other clients see the change. A symmetric change needs both triangles.",
+    description: "Changes entries of b or A, or edges, in a live session, atomically, and returns \
+        the new solution. Other clients see the change. A symmetric change needs both triangles.",
     permission: Permission::Change,
     is_rate_limited: false,
     effect: Effect::Destructive,
@@ -51,6 +51,9 @@ struct Arguments {
     delta_matrix: Option<Value>,
     #[schemars(with = "Option<Vec<MatrixUpdate>>")]
     matrix_updates: Option<Value>,
+    /// Each is {"edge": name, "weight"?, "offset"?}. Weight 0 is an outage.
+    #[schemars(with = "Option<Vec<schema::AnyObject>>")]
+    edge_updates: Option<Value>,
     /// A unique ID that makes a retry safe: the update is applied only once.
     update_id: Option<String>,
     /// Zero-based indices of the entries of `x` to return. By default, the largest ones.
@@ -105,6 +108,7 @@ async fn apply(
         ("rhs_updates", arguments.rhs_updates),
         ("delta_matrix", arguments.delta_matrix),
         ("matrix_updates", arguments.matrix_updates),
+        ("edge_updates", arguments.edge_updates),
         ("source_node", arguments.update_id.as_ref().map(|_| "mcp".into())),
         ("update_id", arguments.update_id.map(Value::from)),
     ]);

@@ -4,7 +4,7 @@
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
 
-use super::{MemoryReservation, RequestDecoder, decompress, run_blocking};
+use super::{MemoryReservation, RequestDecoder, decompress};
 use crate::http::request::body::{self, BodyKind};
 use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::form::check_inflated_size;
@@ -83,13 +83,13 @@ impl RequestDecoder {
         // The compute slots bound this memory. Reserving it from the budget for decoded bodies
         // would make large updates wait for a factorization.
         let factor_bytes = self.pools.max_decoded_bytes as u64;
-        let slot = self.pools.query_compute_slots.acquire(&self.node.share(), 1).await;
-        let solve = prepare.await?;
-        run_blocking(move || {
-            let _slot = slot;
-            let body = solve(rhs, factor_bytes)?;
-            reservation.shrink_to(body.capacity() as u64);
-            Ok(BlockResponse { body, reservation, queue_permit })
+        self.run_query(async {
+            let solve = prepare.await?;
+            Ok(move || {
+                let body = solve(rhs, factor_bytes)?;
+                reservation.shrink_to(body.capacity() as u64);
+                Ok(BlockResponse { body, reservation, queue_permit })
+            })
         })
         .await
     }

@@ -8,6 +8,9 @@
 //! in the order of their height in the elimination tree, which makes neighbors independent, and
 //! then of their length.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 use super::error::FactorizationError;
 use super::numeric::NumericFactor;
 use super::placement::Placement;
@@ -33,6 +36,17 @@ pub struct BlockFactor {
     lower: Vec<f64>,
     /// The values of `M`, unless they are those of `L`.
     upper: Option<Vec<f64>>,
+    /// The columns in the order of elimination, for solves with sparse vectors.
+    steps: Vec<Step>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Step {
+    /// The index into `columns`, and that of the column's first entry.
+    column: u32,
+    start: u32,
+    /// The parent in the elimination tree, or `u32::MAX` for a root.
+    parent: u32,
 }
 
 #[derive(Debug)]
@@ -59,8 +73,11 @@ impl BlockFactor {
         let mut lower = huge_pages::with_capacity(structure.entries());
         let mut upper =
             (!factor.is_symmetric).then(|| huge_pages::with_capacity(structure.entries()));
+        let mut steps = vec![Step::default(); structure.count()];
         for col in schedule(structure, &factor) {
             let start = rows.len();
+            let parent = structure.row_indices(col).first().copied().unwrap_or(u32::MAX);
+            steps[col] = Step { column: columns.len() as u32, start: start as u32, parent };
             for (row, [l, m]) in entries(structure, &factor, col).filter(is_nonzero) {
                 rows.push(structure.order[row as usize]);
                 lower.push(l);
@@ -69,7 +86,7 @@ impl BlockFactor {
             let (unknown, len) = (structure.order[col], (rows.len() - start) as u32);
             columns.push(Column { unknown, len, inverse_pivot: factor.inverse_pivots[col] });
         }
-        Ok(Self { plan, columns, rows, lower, upper })
+        Ok(Self { plan, columns, rows, lower, upper, steps })
     }
 
     /// Returns the symbolic analysis, for another matrix with the same pattern.
@@ -93,9 +110,97 @@ impl BlockFactor {
         );
     }
 
+    /// Returns the elimination steps on the paths from `unknowns` to the roots, ascending. Only
+    /// they take part in the forward substitution of a vector that is 0 elsewhere.
+    ///
+    /// Source: Tinney, Brandwajn and Chan, *Sparse vector methods*, IEEE Trans. Power Apparatus and
+    /// Systems 104 (1985).
+    fn paths(&self, unknowns: impl Iterator<Item = u32>) -> Vec<u32> {
+        let position = |unknown: u32| Reverse(self.plan.structure.position[unknown as usize]);
+        let (mut heads, mut steps) =
+            (BinaryHeap::from_iter(unknowns.map(position)), Vec::with_capacity(256));
+        while let Some(Reverse(mut step)) = heads.pop() {
+            let next = heads.peek().map_or(u32::MAX, |head| head.0);
+            while step < next {
+                steps.push(step);
+                step = self.steps[step as usize].parent;
+            }
+            if step != next {
+                heads.push(Reverse(step));
+            }
+        }
+        steps
+    }
+
+    /// Returns the arguments of a substitution with one column.
+    #[inline(always)]
+    fn step<'a>(&'a self, step: u32, values: &'a [f64]) -> (&'a [Column], &'a [u32], &'a [f64]) {
+        let Step { column, start, .. } = self.steps[step as usize];
+        let column = &self.columns[column as usize..][..1];
+        let range = start as usize..(start + column[0].len) as usize;
+        (column, &self.rows[range.clone()], &values[range])
+    }
+
+    #[inline(always)]
+    fn forward_along<const K: usize>(&self, steps: &[u32], block: &mut [[f64; K]]) {
+        for &step in steps {
+            let (column, rows, values) = self.step(step, &self.lower);
+            forward(column, rows, values, block);
+        }
+    }
+
+    /// Overwrites the n × `K` `block`, which is 0 outside the rows `support`, with `A⁻¹ block`.
+    pub fn solve_sparse<const K: usize>(
+        &self,
+        support: impl Iterator<Item = u32>,
+        block: &mut [[f64; K]],
+    ) {
+        let (steps, upper) = (self.paths(support), self.upper.as_ref().unwrap_or(&self.lower));
+        vectorized(
+            #[inline(always)]
+            || {
+                self.forward_along(&steps, block);
+                backward(&self.columns, &self.rows, upper, block);
+            },
+        );
+    }
+
+    /// Returns `A⁻¹[unknowns, unknowns]` by rows. The n rows of `scratch` are 0 before and after.
+    pub fn inverse_entries<const K: usize>(
+        &self,
+        unknowns: &[u32],
+        scratch: &mut [[f64; K]],
+    ) -> Vec<f64> {
+        let (size, steps) = (unknowns.len(), self.paths(unknowns.iter().copied()));
+        let (upper, mut entries) =
+            (self.upper.as_ref().unwrap_or(&self.lower), vec![0.0; size * size]);
+        for (first, cols) in (0..).step_by(K).zip(unknowns.chunks(K)) {
+            cols.iter().enumerate().for_each(|(lane, &col)| scratch[col as usize][lane] = 1.0);
+            vectorized(
+                #[inline(always)]
+                || {
+                    self.forward_along(&steps, scratch);
+                    for &step in steps.iter().rev() {
+                        let (column, rows, values) = self.step(step, upper);
+                        backward(column, rows, values, scratch);
+                    }
+                },
+            );
+            for (row, &unknown) in entries.chunks_mut(size).zip(unknowns) {
+                row[first..][..cols.len()]
+                    .copy_from_slice(&scratch[unknown as usize][..cols.len()]);
+            }
+            let order = &self.plan.structure.order;
+            steps.iter().for_each(|&step| scratch[order[step as usize] as usize] = [0.0; K]);
+        }
+        entries
+    }
+
     pub fn memory_bytes(&self) -> u64 {
         let entry_bytes = if self.upper.is_some() { 20 } else { 12 };
-        let own_bytes = size_of_val(&self.columns[..]) + entry_bytes * self.rows.capacity();
+        let own_bytes = size_of_val(&self.columns[..])
+            + size_of_val(&self.steps[..])
+            + entry_bytes * self.rows.capacity();
         self.plan.structure.memory_bytes() + own_bytes as u64
     }
 }

@@ -27,7 +27,6 @@ use crate::method::snapshot::Snapshot;
 use crate::sparse::huge_pages;
 use crate::sparse::kernel::{self, truncated};
 use crate::sparse::system::LinearSystem;
-use crate::types::update::{Update, UpdateError};
 
 use measurement::MeasuredNorms;
 
@@ -112,18 +111,6 @@ pub enum LiveSystemError {
     Threshold { value: f64 },
     #[error("matrix: expected at most {max_entries} entries, found {found}")]
     TooManyEntries { found: usize, max_entries: usize },
-}
-
-/// Why a sequence of updates cannot be replayed on a system.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum ReplayError {
-    #[error(transparent)]
-    System(#[from] LiveSystemError),
-    #[error(
-        "logged update {index} (counting from 0) cannot be replayed: {}",
-        errors.iter().map(UpdateError::to_string).collect::<Vec<_>>().join(", ")
-    )]
-    Rejected { index: usize, errors: Vec<UpdateError> },
 }
 
 /// The net changes that an update made, with each position listed once in ascending order. Used to
@@ -505,18 +492,8 @@ fn max_abs_step(max: f64, value: f64) -> f64 {
     if size > max || size.is_nan() { size } else { max }
 }
 
-/// Returns the system after `updates`, applied in order. O(nnz), plus O(1) per edit.
-///
-/// # Errors
-/// An update is invalid for the system that the earlier updates produced.
-pub fn replay<'a>(
-    system: LinearSystem,
-    updates: impl IntoIterator<Item = &'a Update>,
-) -> Result<LinearSystem, ReplayError> {
+/// Wraps `system` so that updates can be applied to it, without any limit on its growth.
+pub(crate) fn for_replay(system: LinearSystem) -> Result<LiveSystem, LiveSystemError> {
     let zeros = vec![0.0; system.order()];
-    let mut live = LiveSystem::new(system, &zeros, 1.0, MAX_ENTRIES)?;
-    for (index, update) in updates.into_iter().enumerate() {
-        live.apply(update).map_err(|errors| ReplayError::Rejected { index, errors })?;
-    }
-    Ok(live.to_system())
+    LiveSystem::new(system, &zeros, 1.0, MAX_ENTRIES)
 }

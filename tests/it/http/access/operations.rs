@@ -52,9 +52,12 @@ impl Operation {
         let body = match (self.method.as_str(), self.path.as_str()) {
             ("POST", "/api/v1/solve-stream" | "/api/v1/sessions") => poisson(4, "cg", json!({})),
             ("PUT", "/api/v1/sessions/{id}/system") => poisson(4, "cg", json!({})),
+            ("PUT", "/api/v1/sessions/{id}/outputs") => json!({ "outputs": [] }).to_string(),
             ("POST", "/api/v1/sessions/{id}/solve") => {
                 json!({ "vectors": [vec![1; 36]] }).to_string()
             }
+            ("POST", "/api/v1/sessions/{id}/what-if") => json!({ "cases": [{}] }).to_string(),
+            ("POST", "/api/v1/sessions/{id}/sensitivities") => json!({ "output": 0 }).to_string(),
             ("POST", "/api/v1/entries") => {
                 json!({ "session_id": session, "entries": [1] }).to_string()
             }
@@ -72,7 +75,7 @@ impl Operation {
             .replace("{node_id}", "meter-7")
             .replace("{name}", "prices")
             .replace("{path}", "index.js");
-        let path = path.replace("{file}", "ieee118.mtx").replace("{code}", "not-found");
+        let path = path.replace("{file}", "ieee118.json").replace("{code}", "not-found");
         (format!("{} {path}", self.method), body)
     }
 
@@ -198,6 +201,11 @@ fn every_operation_enforces_the_credential_table() {
     let mut failures = vec![];
     for operation in operations() {
         let session = server.open(&owner);
+        if operation.path.ends_with("/sensitivities") {
+            let outputs = r#"{"outputs": [{"name": "first", "indices": [0], "values": [1]}]}"#;
+            let line = format!("PUT /api/v1/sessions/{session}/outputs");
+            assert_eq!(server.request(&line, Some(&owner.header()), outputs).status, 200);
+        }
         let mut check = |name: &str, authorization: Option<&str>, expected: (u16, &str)| {
             let found = operation.send(&server, &session, authorization);
             let is_as_expected = match expected {

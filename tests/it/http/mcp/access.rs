@@ -41,10 +41,17 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
         |client: &Client| Value::from_iter(client.tools.iter().map(|tool| tool["name"].clone()));
     assert_eq!(
         names(&reader),
-        json!(["solver_verification", "analyze_matrix", "read_entries", "list_sessions"])
+        json!([
+            "solver_verification",
+            "analyze_matrix",
+            "read_entries",
+            "what_if",
+            "sensitivities",
+            "list_sessions"
+        ])
     );
     assert_eq!(names(&meter), json!(["update_session"]));
-    assert!(owner.tools.len() == 7 && !json!(owner.tools).to_string().contains("_file"));
+    assert!(owner.tools.len() == 9 && !json!(owner.tools).to_string().contains("_file"));
 
     let solved = owner.ok(SOLVE, small_system(json!({ "session_id": "grid" })));
     let update = |name: &Value| json!({ "session_id": name, "rhs_updates": [{ "index": 0, "new_value": 1 }] });
@@ -59,9 +66,14 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
 
     let status = server.request("GET /api/v1/sessions/grid", Some(&keys[0].header()), "").json();
     for name in [&status["session_id"], &status["internal_id"]] {
-        for tool in
-            [SOLVE, "solver_verification", "analyze_matrix", "read_entries", "delete_session"]
-        {
+        for tool in [
+            SOLVE,
+            "solver_verification",
+            "analyze_matrix",
+            "read_entries",
+            "what_if",
+            "delete_session",
+        ] {
             stranger.fails(tool, json!({ "session_id": name }), &["not found"]);
         }
         stranger.fails("update_session", update(name), &["not found"]);

@@ -42,6 +42,8 @@ fn tools_have_a_stable_order_and_self_contained_schemas() {
         ["analyze_matrix", true],
         ["update_session", false],
         ["read_entries", true],
+        ["what_if", true],
+        ["sensitivities", true],
         ["list_sessions", true],
         ["delete_session", false],
     ]);
@@ -52,6 +54,29 @@ fn tools_have_a_stable_order_and_self_contained_schemas() {
     }
     let size = json!(tools).to_string().chars().count();
     assert!(size + 200 <= MAX_RESULT_CHARS, "{size}");
+}
+
+#[test]
+fn network_is_screened_and_updated_by_name() {
+    let mut client = Client::stdio(ROOT);
+    let mut grid = crate::http::what_if::grid();
+    grid["session_id"] = "s".into();
+    client.ok(SOLVE, grid);
+    let screened = client.ok("what_if", json!({ "session_id": "s" }));
+    assert_eq!(["cases", "with_violations", "with_islands"].map(|it| &screened[it]), [6, 1, 2]);
+    assert_eq!(screened["worst"][0]["name"], "L1");
+    let update = json!({ "session_id": "s", "edge_updates": [{ "edge": "L1", "weight": 0 }] });
+    client.ok("update_session", update);
+    let found = client.ok("sensitivities", json!({ "session_id": "s", "output": "L2" }));
+    let flows = [&found["output"], &screened["worst"][0]["values"][0]];
+    let [flow, predicted] = flows.map(|it| it["value"].as_f64().unwrap());
+    assert!((flow - predicted).abs() < 1e-12 && found["rhs"][0]["unknown"] == "north", "{found}");
+    let load = |k: usize| json!({ "delta_costs": { "indices": ["town"], "values": [k] } });
+    let cases = Vec::from_iter((0..300).map(load));
+    let many = json!({ "session_id": "s", "cases": cases, "report": { "outputs": "all" } });
+    let worst = client.ok("what_if", many)["worst"].take();
+    assert_eq!((&worst[0]["index"], worst.as_array().unwrap().len()), (&json!(299), 10));
+    client.fails("sensitivities", json!({ "session_id": "s", "output": "spru" }), &["`spur`"]);
 }
 
 #[test]

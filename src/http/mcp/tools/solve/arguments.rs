@@ -24,6 +24,17 @@ pub struct Arguments {
     /// The right-hand side `b`.
     #[schemars(with = "Option<Vector>")]
     vector: Option<Value>,
+    /// A name for each unknown.
+    #[schemars(with = "Option<Vec<String>>")]
+    labels: Option<Value>,
+    /// Instead of `matrix`: the arrays `name`, `from`, `to` (null is ground), `weight`, and
+    /// optionally `offset` and `limit`. An edge carries `weight·(x[from] − x[to]) + offset`.
+    /// `vector` is then the injection.
+    #[schemars(with = "Option<schema::AnyObject>")]
+    edges: Option<Value>,
+    /// Linear functions of x, each {"name", "indices", "values", "min"?, "max"?}.
+    #[schemars(with = "Option<Vec<schema::AnyObject>>")]
+    outputs: Option<Value>,
     /// Instead of `matrix`: the path of a Matrix Market, Harwell-Boeing, .npz or .npy file, or of a
     /// .csv table of resistors (from,to,ohm), below the server's directory.
     matrix_file: Option<String>,
@@ -107,17 +118,26 @@ impl Arguments {
     fn system(&mut self, call: &Call) -> Result<Option<ReadSystem>, Problem> {
         let has_file_options =
             self.vector_file.is_some() || self.ground.is_some() || self.inject.is_some();
+        let [labels, edges, outputs] =
+            [&mut self.labels, &mut self.edges, &mut self.outputs].map(Option::take);
+        let has_network = labels.is_some() || edges.is_some() || outputs.is_some();
         match (self.matrix.take(), self.vector.take(), self.matrix_file.take()) {
-            (None, None, None) if !has_file_options => Ok(None),
-            (None, Some(_), None) if self.session_id.is_some() => {
+            (None, None, None) if !has_file_options && !has_network => Ok(None),
+            (None, Some(_), None) if self.session_id.is_some() && !has_network => {
                 Err(invalid_arguments("`vector` was given without `matrix`")
                     .with_hint("to change `b` of an existing session, call `update_session`"))
             }
             (matrix, vector, None) if !has_file_options => Ok(Some(Box::new(|options| {
-                let body = request_body([("matrix", matrix), ("vector", vector)]);
+                let body = request_body([
+                    ("matrix", matrix),
+                    ("vector", vector),
+                    ("labels", labels),
+                    ("edges", edges),
+                    ("outputs", outputs),
+                ]);
                 SolveRequest::from_json_with_options(options, &body)?.assemble()
             }))),
-            (None, None, Some(matrix)) => {
+            (None, None, Some(matrix)) if !has_network => {
                 let (root, vector) = (call.file_root()?, self.vector_file.take());
                 let [ground, inject] =
                     [self.ground.take(), self.inject.take()].map(Option::unwrap_or_default);

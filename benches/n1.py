@@ -1,0 +1,148 @@
+"""N-1 screening of a DC power grid from Python: CPU time per outage, for weir and for the alternatives.
+
+    WEIR_BIN=target/release/weir python benches/n1.py [case1354pegase case9241pegase ...]
+
+Requires Linux, pandapower, lightsim2grid and the package weir. Each contender starts from a loaded grid, and its time
+includes its factorization. weir evaluates all outages with limits, bridges and error bounds, and a server's CPU time is
+added to the client's. The alternatives compute only flows, for a sample of the outages that are not bridges, because
+all flows of all outages would take gigabytes. `error` is the largest error of a flow in MW, over a smaller sample,
+against a factorization from scratch.
+"""
+
+import os
+
+os.environ.update(dict.fromkeys(["OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "RAYON_NUM_THREADS"], "1"))
+
+import logging
+import re
+import subprocess
+import sys
+import time
+import warnings
+from contextlib import contextmanager
+
+import numpy as np
+import pandapower
+import weir
+from lightsim2grid.algorithm import AlgorithmType
+from lightsim2grid.contingencyAnalysis import ContingencyAnalysisCPP
+from lightsim2grid.network import init_from_pandapower
+from pandapower import networks
+from scipy import sparse
+from scipy.sparse.linalg import splu
+
+TIMED_OUTAGES, CHECKED_OUTAGES, ROUNDS = 2_000, 30, 3
+BLOCK = 16
+"""Right-hand sides per solve of the rank-one method."""
+
+
+class Grid:
+    """The flows are ``weight * (E @ x) + offset`` in MW, where `E` is the incidence matrix without the slack bus."""
+
+    def __init__(self, name):
+        self.net = getattr(networks, name)()
+        pandapower.rundcpp(self.net, numba=False)
+        model = self.net._ppc["internal"]
+        incidence, base = sparse.csr_array(model["Cft"]), model["baseMVA"]
+        self.E = incidence[:, np.delete(np.arange(incidence.shape[1]), model["ref"])]
+        self.weight = base * incidence.multiply(model["Bf"]).sum(axis=1) / 2
+        self.offset, self.flows = base * model["Pfinj"], model["branch"][:, 13].real
+
+    def factorize(self, weight):
+        A = sparse.csc_array(self.E.T @ sparse.diags_array(weight) @ self.E)
+        return splu(A, permc_spec="MMD_AT_PLUS_A", diag_pivot_thresh=0.01, options={"SymmetricMode": True})
+
+    def flows_without(self, edge):
+        weight, offset = self.weight.copy(), self.offset.copy()
+        weight[edge] = offset[edge] = 0
+        return weight * (self.E @ self.factorize(weight).solve(self.E.T @ (self.flows - offset))) + offset
+
+
+def rank_one(grid, edges):
+    """Apply the Sherman-Morrison formula to one factorization. Return the CPU time and the flows."""
+    start = time.process_time()
+    factor, flows = grid.factorize(grid.weight), np.empty((len(edges), len(grid.weight)))
+    to_flows = sparse.csr_array(sparse.diags_array(grid.weight) @ grid.E)
+    for first in range(0, len(edges), BLOCK):
+        block = edges[first : first + BLOCK]
+        own = block, np.arange(len(block))
+        shifted = to_flows @ factor.solve(grid.E[block].toarray().T)
+        shifted *= grid.flows[block] / (1 - shifted[own])
+        shifted += grid.flows[:, None]
+        shifted[own] = 0
+        flows[first : first + BLOCK] = shifted.T
+    return time.process_time() - start, flows
+
+
+def lightsim(grid, edges):
+    analysis = ContingencyAnalysisCPP(init_from_pandapower(grid.net))
+    analysis.change_algorithm(AlgorithmType.DC_KLU)
+    analysis.add_multiple_n1(edges.tolist())
+    start = time.process_time()
+    analysis.compute(np.ones(len(grid.net.bus), complex), 1, 1e-6)
+    analysis.compute_power_flows()
+    return time.process_time() - start, analysis.get_power_flows()
+
+
+def screen(grid, server, clock, checked):
+    """Return the CPU time of screening, the time including a table of all violations, and the flows of `checked`."""
+    with weir.from_pandapower(grid.net, server=server) as system:
+        system.error_bound  # Waits for the initial solve.
+        start = clock()
+        results = system.what_if("each_edge")
+        screened = clock()
+        results.to_pandas()
+        converted = clock()
+        assert len(results) == len(grid.weight) and not results.failed
+        cases = [weir.Case().set_edge(edge, weight=0) for edge in checked]
+        flows = system.what_if(cases, report={"outputs": "all"}).to_pandas().value.to_numpy()
+    return screened - start, converted - start, flows.reshape(len(checked), -1)[:, : len(grid.weight)]
+
+
+@contextmanager
+def running_server():
+    """Yield a client, and a function that returns the CPU time of this process and the server."""
+    command = [os.environ.get("WEIR_BIN", "target/release/weir"), "serve", "--bind", "127.0.0.1:0", "--store", "none"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        try:
+            clock_id = (~process.pid << 3) | 2  # What clock_getcpuclockid returns on Linux.
+            with weir.connect(re.search(rb"http://[0-9.:]+", process.stdout.readline())[0].decode()) as server:
+                yield server, lambda: time.process_time() + time.clock_gettime(clock_id)
+        finally:
+            process.terminate()
+
+
+def compare(name, server, total_clock):
+    grid, rng = Grid(name), np.random.default_rng(1)
+    results = weir.from_pandapower(grid.net).what_if("each_edge")
+    meshed = np.flatnonzero(results.summary().island_count == 0)
+    timed = np.sort(rng.permutation(meshed)[:TIMED_OUTAGES])
+    checked = np.sort(rng.permutation(timed)[:CHECKED_OUTAGES])
+    exact = np.array([grid.flows_without(edge) for edge in checked])
+    best = {}
+
+    def record(label, seconds, count, flows):
+        best[label] = min(best.get(label, (np.inf,)), (seconds / count, abs(flows - exact).max()))
+
+    for _ in range(ROUNDS):
+        for label, method in (("lightsim2grid DC", lightsim), ("SciPy rank-one", rank_one)):
+            seconds, flows = method(grid, timed)
+            record(label, seconds, len(timed), flows[np.isin(timed, checked)])
+        for label, *backend in (("weir in-process", None, time.process_time), ("weir server", server, total_clock)):
+            seconds, with_table, flows = screen(grid, *backend, checked)
+            record(label, seconds, len(results), flows)
+            record(f"{label} + to_pandas", with_table, len(results), flows)
+
+    print(f"{name}: {len(results):,} outages, {results.with_islands:,} bridges, {results.with_violations:,} overload")
+    print(f"  {'':28}{'µs per outage':>14}{'all outages (s)':>17}{'speedup':>9}{'error':>8}")
+    for label, (seconds, error) in best.items():
+        speedup = best["lightsim2grid DC"][0] / seconds
+        print(f"  {label:28}{1e6 * seconds:14.1f}{seconds * len(results):17.2f}{speedup:9.1f}{error:8.0e}", flush=True)
+
+
+if __name__ == "__main__":
+    warnings.filterwarnings("ignore", module="pandapower|lightsim2grid")
+    logging.disable(logging.WARNING)
+    with running_server() as (client, clock):
+        for case in sys.argv[1:] or ["case9241pegase"]:
+            compare(case, client, clock)

@@ -1,0 +1,139 @@
+"""Validation of labels, edges and outputs, and their conversion to the objects of the HTTP API."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Any
+
+import numpy as np
+from weir._arrays import Vector, as_floats, is_complex
+from weir._errors import InvalidSystem
+from weir._names import Id, as_id, as_ids, as_list, as_names, broadcast, per_item, unknown_name
+from weir._outputs import Document, Output
+
+GROUND_PREFIX = "ground:"
+"""Starts the name of the edge that holds a grounded node at 0."""
+
+
+def complex_network_error() -> InvalidSystem:
+    detail = "a complex system cannot have labels, outputs or what-if queries"
+    return InvalidSystem(detail, "invalid_system", "open an equivalent real system instead")
+
+
+def matrix_definition(A: Any, b: Any, labels: Any, outputs: Iterable[Output] | None) -> Document | None:
+    """Return the labels and outputs of a system that is given as a matrix, or None if it has neither."""
+    if labels is None and outputs is None:
+        return None
+    if is_complex(A) or is_complex(b):
+        raise complex_network_error()
+    return _names_and_outputs(labels, outputs)
+
+
+def _names_and_outputs(labels: Any, outputs: Iterable[Output] | None) -> Document:
+    definition: Document = {} if labels is None else {"labels": as_names(labels, "labels")}
+    return definition | {"outputs": [] if outputs is None else output_documents(outputs)}
+
+
+def edge_definition(
+    ends: tuple[Any, Any],
+    weight: Any,
+    injection: Any,
+    ground: Any,
+    offset: Any,
+    limits: tuple[Any, Any, Any],
+    edge_names: Any,
+    labels: Any,
+    outputs: Iterable[Output] | None,
+) -> tuple[Document, Vector]:
+    """Return the definition and the injection for the arguments of :func:`weir.network`."""
+    definition, vector = _names_and_outputs(labels, outputs), as_floats(injection, "injection", 1).copy()
+    sources, targets = (
+        [None if node is None else as_id(node, name) for node in as_list(nodes)]
+        for nodes, name in zip(ends, ("from_", "to"))
+    )
+    count = len(sources)
+    names = as_names(map(str, range(count)) if edge_names is None else edge_names, "edge_names")
+    for name, items in (("to", targets), ("edge_names", names)):
+        if len(items) != count:
+            detail = f"{name}: expected {count:,} items, as in from_, found {len(items):,}"
+            raise InvalidSystem(detail, "invalid_system")
+    if reserved := next((name for name in names if name.startswith(GROUND_PREFIX)), None):
+        detail = f"edge_names: the prefix {GROUND_PREFIX!r} is reserved, found {reserved!r}"
+        raise InvalidSystem(detail, "invalid_system", "rename the edge")
+    edges: Document = {"name": names, "from": sources, "to": targets, **limit_columns(*limits, count)}
+    edges |= {"weight": per_item(weight, count, "weight"), "offset": per_item(offset, count, "offset")}
+    if ground is not None:
+        _ground(as_ids(ground, "ground"), edges, vector, definition.get("labels", []))
+    return definition | {"edges": edges}, vector
+
+
+def _ground(nodes: list[Id], edges: Document, injection: Vector, labels: list[str]) -> None:
+    """Redirect the edges of `nodes` to ground. Each node keeps its index, and an edge of its own holds it at 0."""
+    positions = {label: index for index, label in enumerate(labels[: len(injection)])}
+    grounded: dict[int, Id] = {}
+    for node in nodes:
+        if isinstance(node, str) and node not in positions:
+            raise unknown_name("a label as ground", node, positions)
+        index = positions[node] if isinstance(node, str) else node
+        if index >= len(injection):
+            raise InvalidSystem(f"ground: expected an index below {len(injection)}, found {index}", "invalid_system")
+        grounded[index] = labels[index] if index < len(labels) else index
+    aliases = {*grounded, *grounded.values()}
+    for end in ("from", "to"):
+        edges[end] = [None if node in aliases else node for node in edges[end]]
+    weight = max(map(abs, edges["weight"]), default=0.0) or 1.0
+    for index, node in grounded.items():
+        injection[index] = 0.0
+        edge = {"name": f"{GROUND_PREFIX}{node}", "from": index, "weight": weight, "offset": 0.0}
+        for field, column in edges.items():
+            column.append(edge.get(field))
+
+
+def limit_columns(limit: Any, low: Any, high: Any, count: int) -> dict[str, list[float | None]]:
+    """Return `count` values each of ``min`` and ``max``, with None where there is no limit."""
+    if limit is None:
+        return {"min": _limits(low, count, "min", -math.inf), "max": _limits(high, count, "max", math.inf)}
+    if low is not None or high is not None:
+        raise InvalidSystem("expected either limit, or min and max, found both", "invalid_system")
+    highs = _limits(limit, count, "limit", math.inf)
+    return {"min": [None if value is None else -value for value in highs], "max": highs}
+
+
+def _limits(values: Any, count: int, name: str, unlimited: float) -> list[float | None]:
+    try:
+        array = np.array(values, np.float64)  # None becomes NaN.
+    except (TypeError, ValueError) as error:
+        raise InvalidSystem(f"cannot convert {name} to numbers: {error}", "invalid_system") from error
+    if (array == -unlimited).any():
+        raise InvalidSystem(f"{name}: expected a finite number or {unlimited}, found {-unlimited}", "invalid_system")
+    return [value if math.isfinite(value) else None for value in broadcast(array, count, name)]
+
+
+def limit_documents(limit: Any, low: Any, high: Any, count: int) -> list[Document]:
+    """Like `limit_columns`, with one object per item."""
+    columns = limit_columns(limit, low, high, count)
+    return [{side: column[k] for side, column in columns.items() if column[k] is not None} for k in range(count)]
+
+
+def output_documents(outputs: Iterable[Output]) -> list[Document]:
+    documents = []
+    for output in as_list(outputs):
+        if not isinstance(output, Output):
+            raise InvalidSystem(f"outputs: expected weir.Output objects, found {output!r}", "invalid_system")
+        (name,), indices = as_names([output.name], "name of an output"), as_ids(output.terms.keys(), "terms")
+        values = per_item(list(output.terms.values()), len(indices), "terms")
+        (offset,) = per_item(output.offset, 1, "offset")
+        (limits,) = limit_documents(output.limit, output.min, output.max, 1)
+        documents.append({"name": name, "indices": indices, "values": values, "offset": offset, **limits})
+    return documents
+
+
+def edge_updates(edge: Any, weight: Any, offset: Any) -> list[Document]:
+    """Return the `edge_updates` for the arguments of ``set_edge``."""
+    edges = as_ids(edge, "edge")
+    given = {"weight": weight, "offset": offset}
+    columns = {name: per_item(value, len(edges), name) for name, value in given.items() if value is not None}
+    if not columns:
+        raise TypeError("set_edge needs a weight, an offset or both")
+    return [{"edge": item, **{name: column[k] for name, column in columns.items()}} for k, item in enumerate(edges)]

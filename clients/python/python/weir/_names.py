@@ -1,0 +1,79 @@
+"""Labels of unknowns and names of edges, which can stand wherever an index does."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterable
+from typing import Any
+
+import numpy as np
+from weir._arrays import as_floats
+from weir._errors import InvalidSystem, UnknownName
+
+Id = int | str
+"""An index, or a label or name."""
+
+MAX_INDEX = 2**31 - 1
+
+
+def is_single(ids: Any) -> bool:
+    """Return whether `ids` is one item instead of a collection."""
+    return isinstance(ids, str) or not np.iterable(ids)
+
+
+def as_list(items: Any) -> list[Any]:
+    """Convert one item or a collection to a list."""
+    if is_single(items):
+        return [items]
+    return list(items.tolist() if hasattr(items, "tolist") else items)
+
+
+def as_id(item: Any, name: str) -> Id:
+    """Return a non-negative index or a string. `name` identifies the argument in error messages."""
+    if isinstance(item, str):
+        return str(item)
+    if isinstance(item, int | np.integer) and not isinstance(item, bool) and 0 <= item <= MAX_INDEX:
+        return int(item)
+    detail = f"{name}: expected a string or an index from 0 to {MAX_INDEX}, found {item!r}"
+    raise InvalidSystem(detail, "invalid_system")
+
+
+def as_ids(items: Any, name: str) -> list[Id]:
+    return [as_id(item, name) for item in as_list(items)]
+
+
+def as_names(items: Any, name: str) -> list[str]:
+    """Convert one string or a collection of strings to a list."""
+    names = as_list(items)
+    for item in names:
+        if not isinstance(item, str):
+            hint = "a number always means an index, so convert names to strings, as in map(str, names)"
+            raise InvalidSystem(f"{name}: expected strings, found {item!r}", "invalid_system", hint)
+    return [str(item) for item in names]
+
+
+def per_item(values: Any, count: int, name: str) -> list[float]:
+    """Convert one finite number, or `count` of them, to a list of length `count`."""
+    return broadcast(as_floats(values, name), count, name)
+
+
+def broadcast(array: np.ndarray[Any, Any], count: int, name: str) -> list[Any]:
+    if array.shape not in ((), (count,)):
+        raise InvalidSystem(f"{name}: expected one number or {count:,}, found shape {array.shape}", "invalid_system")
+    return list(np.broadcast_to(array, count).tolist())
+
+
+def has_labels(index: Any) -> bool:
+    """Return whether a NumPy-style index is a label, or a one-dimensional collection that contains one."""
+    if isinstance(index, int | str):
+        return isinstance(index, str)
+    if isinstance(index, list | tuple):
+        return any(isinstance(item, str) for item in index)
+    return getattr(getattr(index, "dtype", None), "kind", "") in ("U", "T", "O") and has_labels(as_list(index))
+
+
+def unknown_name(expected: str, name: str, known: Iterable[str]) -> UnknownName:
+    """Return the exception for a name that is not in `known`, with the closest match."""
+    matches = difflib.get_close_matches(name, known, 1)
+    suggestion = f"; did you mean `{matches[0]}`?" if matches else ""
+    return UnknownName(f"expected {expected}, found `{name}`{suggestion}", "unknown_name")

@@ -1,0 +1,230 @@
+"""Named linear functions of the solution, their values and their sensitivities."""
+
+from __future__ import annotations
+
+import importlib
+import math
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, fields
+from itertools import islice
+from typing import Any, Literal, Protocol
+
+from weir._names import Id, unknown_name
+from weir._solve import BoundKind
+
+LimitState = Literal["within", "violated", "uncertain", "undetermined"]
+Document = dict[str, Any]
+"""An object of the HTTP API. The extension module reads and returns the same objects."""
+
+MAX_REPR_LINES = 10
+
+
+@dataclass(frozen=True)
+class Output:
+    """The definition of an output ``sum(c * x[i] for i, c in terms.items()) + offset``.
+
+    Attributes
+    ----------
+    name : str
+        A name that no other output or edge has.
+    terms : mapping of int or str to float
+        The coefficient of each unknown, by index or label.
+    offset : float
+        The constant term.
+    limit, min, max : float or None
+        Limits of the value. ``limit=L`` means ``min=-L, max=L``.
+    """
+
+    name: str
+    terms: Mapping[Any, float]
+    _: KW_ONLY
+    offset: float = 0.0
+    limit: float | None = None
+    min: float | None = None
+    max: float | None = None
+
+
+@dataclass(frozen=True)
+class OutputValue:
+    """The value of an output, or the flow in an edge.
+
+    Attributes
+    ----------
+    name : str
+        The name of the output or edge.
+    value : float or None
+        None if it depends on an island whose injections do not balance.
+    error_bound : float
+        Upper bound on the absolute error of `value`, or ``inf`` if no bound is known.
+    error_bound_kind : {"proven", "estimated", "none"}
+        Kind of the bound.
+    state : {"within", "violated", "uncertain", "undetermined"}
+        How the value compares with its limits. It is ``"uncertain"`` if it is within its error bound of a limit, and
+        ``"undetermined"`` if there is no value.
+    min, max : float or None
+        The limits.
+    loading : float or None
+        The value as a fraction of the limit on its side of 0, if there is one.
+    base : float or None
+        In the result of a what-if case, the value without the case.
+    """
+
+    name: str
+    value: float | None
+    error_bound: float
+    error_bound_kind: BoundKind
+    state: LimitState
+    min: float | None
+    max: float | None
+    loading: float | None
+    base: float | None
+
+    def __repr__(self) -> str:
+        return f"<weir.OutputValue {self}>"
+
+    def __str__(self) -> str:
+        if self.value is None:
+            return f"{self.name}: undetermined"
+        loading = "" if self.loading is None else f", {self.loading:.0%} of its limit"
+        state = "" if self.state == "within" else f", {self.state}"
+        return f"{self.name}: {self.value:.6g} ± {self.error_bound:.0e}{loading}{state}"
+
+
+VALUE_COLUMNS = [field.name for field in fields(OutputValue)]
+
+
+def value_row(value: Document) -> tuple[Any, ...]:
+    """Return the fields of an :class:`OutputValue`."""
+    get, bound = value.get, value["error_bound"]
+    head = value["name"], value["value"], math.inf if bound is None else bound, value["bound_kind"], value["state"]
+    return *head, get("min"), get("max"), get("loading"), get("base")
+
+
+class OutputValues(Mapping[str, OutputValue]):
+    """A read-only mapping from names to the :class:`OutputValue` objects of one version.
+
+    Attributes
+    ----------
+    version : int
+        The version of the system.
+    """
+
+    def __init__(self, values: Iterable[Document], version: int) -> None:
+        self._values = {value["name"]: value for value in values}
+        self.version = version
+
+    def __getitem__(self, name: str) -> OutputValue:
+        if name not in self._values:
+            raise unknown_name("one of these outputs", name, self._values)
+        return OutputValue(*value_row(self._values[name]))
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._values
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._values)
+
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def __repr__(self) -> str:
+        return listing(f"weir.OutputValues of version {self.version}", self.values(), len(self))
+
+    def to_pandas(self) -> Any:
+        """Return a ``pandas.DataFrame`` with the attributes of the values as columns, indexed by name."""
+        return value_table(map(value_row, self._values.values()), [])
+
+
+class Watch:
+    """An iterator over changes of outputs, as returned by :meth:`Live.watch`. As a context manager, it calls `stop`."""
+
+    def __init__(self, source: WatchSource) -> None:
+        self._source, self._changes = source, source.states()
+
+    def __iter__(self) -> Watch:
+        return self
+
+    def __next__(self) -> OutputValues:
+        return next(self._changes)
+
+    def __enter__(self) -> Watch:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.stop()
+
+    def stop(self) -> None:
+        """End the iteration. Any thread can call this."""
+        self._source.stop()
+
+
+class WatchSource(Protocol):
+    def states(self) -> Generator[OutputValues]: ...
+
+    def stop(self) -> None: ...
+
+
+@dataclass(frozen=True, repr=False)
+class Sensitivities:
+    """The largest derivatives of an output, as returned by :meth:`Live.sensitivities`, in order of magnitude.
+
+    Attributes
+    ----------
+    output : OutputValue
+        The output and its current value.
+    rhs : dict of int or str to float
+        Derivatives with respect to entries of ``b``, or injections, by label or else by index.
+    edges : dict of str to float
+        Derivatives with respect to ``t`` when the weight and offset of an edge are scaled by ``1 + t``.
+    entries : dict of tuple to float
+        Derivatives with respect to stored entries ``(row, column)`` of ``A``. Empty for a system with edges.
+    version : int
+        The version of the system.
+    """
+
+    output: OutputValue
+    rhs: dict[Id, float]
+    edges: dict[str, float]
+    entries: dict[tuple[Id, Id], float]
+    version: int
+
+    def _rows(self) -> list[tuple[str, Any, float]]:
+        kinds = "rhs", "edges", "entries"
+        return [(kind, name, value) for kind in kinds for name, value in getattr(self, kind).items()]
+
+    def __repr__(self) -> str:
+        lines = "".join(f"\n  {kind}[{name!r}]: {derivative:+.4g}" for kind, name, derivative in self._rows())
+        return f"<weir.Sensitivities of {self.output}{lines}>"
+
+    def to_pandas(self) -> Any:
+        """Return a ``pandas.Series`` of the derivatives, indexed by their kind, such as ``"rhs"``, and by name."""
+        return table(self._rows(), ["kind", "name", "derivative"]).set_index(["kind", "name"])["derivative"]
+
+
+def parse_sensitivities(result: Document) -> Sensitivities:
+    return Sensitivities(
+        output=OutputValue(*value_row(result["output"])),
+        rhs={item["unknown"]: item["derivative"] for item in result["rhs"]},
+        edges={item["edge"]: item["derivative"] for item in result["edges"]},
+        entries={(item["row"], item["col"]): item["derivative"] for item in result["entries"]},
+        version=result["system_version"],
+    )
+
+
+def listing(title: str, items: Iterable[object], count: int) -> str:
+    """Return a ``repr`` with one line for each of the first of `count` items."""
+    lines = [title, *map(str, islice(items, MAX_REPR_LINES))]
+    if count > MAX_REPR_LINES:
+        lines.append(f"and {count - MAX_REPR_LINES:,} more")
+    return "<" + "\n  ".join(lines) + ">"
+
+
+def table(rows: Iterable[tuple[Any, ...]], columns: Sequence[str]) -> Any:
+    """Return a ``pandas.DataFrame``. pandas is optional, so it is imported here."""
+    return importlib.import_module("pandas").DataFrame(list(rows), columns=columns)
+
+
+def value_table(rows: Iterable[tuple[Any, ...]], outer_index: list[str]) -> Any:
+    """Return a table whose rows are the items of `outer_index` followed by a `value_row`."""
+    numbers = dict.fromkeys(("value", "error_bound", "min", "max", "loading", "base"), float)
+    return table(rows, outer_index + VALUE_COLUMNS).astype(numbers).set_index([*outer_index, "name"])

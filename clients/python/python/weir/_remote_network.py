@@ -1,0 +1,148 @@
+"""Outputs, what-if queries, sensitivities and watches of a session on a server."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Generator
+from typing import Any
+from urllib.parse import quote
+
+from weir._errors import Closed, InvalidOption, error_from_problem
+from weir._http import ConnectionLost
+from weir._names import Id, unknown_name
+from weir._outputs import Document, OutputValues
+from weir._session import WAIT_MS, Session
+from weir._states import MAX_INDEX_LIST_LENGTH, FrameStream
+from weir._what_if import RawResults
+
+
+class RemoteNetwork:
+    """The :class:`NetworkBackend` of a session on a server."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+
+    def labels(self) -> list[str] | None:
+        if not self._session.synchronize()[0].get("network", {}).get("labels"):
+            return None
+        labels: list[str] | None = self._session.execute(self._session.download_definition).get("labels")
+        return labels
+
+    def edit(self, document: Document) -> None:
+        self._session.edit_network(document)
+
+    def outputs(self, ids: list[Id] | None) -> OutputValues:
+        names = [item for item in ids or () if isinstance(item, str)]
+        if names and names == ids and len(listed := _name_list(names)) <= MAX_INDEX_LIST_LENGTH:
+            result = self._solved_outputs(f"&names={listed}")
+            return OutputValues(result["outputs"], result["system_version"])
+        result = self._solved_outputs("")
+        values = result["outputs"]
+        if ids is not None:
+            by_name = {value["name"]: value for value in values}
+            known: dict[Id, Document] = {**dict(enumerate(values)), **by_name}
+            if missing := [item for item in ids if item not in known]:
+                if isinstance(missing[0], str):
+                    raise unknown_name("an edge or output", missing[0], by_name)
+                raise InvalidOption(f"expected an index less than {len(values)}, found {missing[0]}", "invalid_request")
+            values = [known[item] for item in ids]
+        return OutputValues(values, result["system_version"])
+
+    def _solved_outputs(self, selection: str) -> Any:
+        """Return the outputs once the system is solved, or is known to be unsolvable."""
+
+        def request(session: str, version: int) -> Any:
+            target = f"sessions/{session}/outputs?settled=1&at_least={version}&wait_ms={WAIT_MS}{selection}"
+            while True:
+                result = self._session.server.request_json("GET", target)
+                if result["converged"] or "unsolvable_reason" in self._session.fetch_status(session, version):
+                    return result
+
+        return self._session.execute(request)
+
+    def what_if(self, cases: str | list[Document], report: str | Document) -> RawResults:
+        server, body = self._session.server, [json.dumps({"cases": cases, "report": report}).encode()]
+
+        def request(session: str, version: int) -> RawResults:
+            target = f"sessions/{session}/what-if?at_least={version}"
+            lines = list(server.request("POST", target, body, "application/json", "application/x-ndjson").lines())
+            return parse_what_if(lines)
+
+        try:
+            return self._session.execute(request)
+        except BaseException:
+            server.close_connection()  # After Ctrl-C, this stops the query on the server.
+            raise
+
+    def sensitivities(self, output: Id, largest: int) -> Document:
+        query = {"output": output, "largest": largest}
+        result: Document = self._session.execute(
+            lambda session, version: self._session.server.request_json(
+                "POST", f"sessions/{session}/sensitivities?at_least={version}", query
+            )
+        )
+        return result
+
+    def watch(self, names: list[str] | None, dead_band: float) -> RemoteWatch:
+        return RemoteWatch(self._session, self, names, dead_band)
+
+
+def parse_what_if(lines: list[bytes]) -> RawResults:
+    """Parse the first and last lines of a response. Raise :class:`ConnectionLost` if it is incomplete."""
+    try:
+        first, last = json.loads(lines[0]), json.loads(lines[-1])
+    except (IndexError, ValueError):
+        first = last = {"type": "truncated"}
+    if last["type"] != "what_if_ended" or last["cases"] != len(lines) - 2:
+        raise ConnectionLost("the what-if response ended before all cases were evaluated")
+    version, violations = first["system_version"], first["base_violations"]
+    return RawResults(version, violations, last, lambda index: json.loads(lines[index + 1]))
+
+
+def _name_list(names: list[str]) -> str:
+    """Encode names for a query string. The server decodes it, splits it at commas, and decodes each name again."""
+    return ",".join(quote(name.replace("%", "%25").replace(",", "%2C"), safe="") for name in names)
+
+
+class RemoteWatch(FrameStream):
+    """Streams the `outputs` frames of a session."""
+
+    def __init__(self, session: Session, network: RemoteNetwork, names: list[str] | None, dead_band: float) -> None:
+        selection = "limits" if names is None else _name_list(names)
+        # An output that is named "limits" is escaped, so that it is not taken for the keyword.
+        selection = "%256Cimits" if names == ["limits"] else selection
+        super().__init__(session, f"follow=progress&outputs={selection}&dead_band={quote(repr(dead_band))}")
+        self._network, self._names = network, names
+        self._alerts: dict[str, str] | None = None
+        """The last reported state of each output that is not within its limits."""
+
+    def states(self) -> Generator[OutputValues]:
+        self._session.on_close.add(self.stop)
+        try:
+            while not self._is_stopped:
+                is_first = True
+                for frame in self._frames():
+                    if frame["type"] == "end":
+                        self._end_reason = frame["reason"]
+                    elif frame["type"] == "error" and frame["problem"]["type"] == "/problems/unknown-name":
+                        raise error_from_problem(frame["problem"], frame["problem"]["detail"])
+                    elif frame["type"] == "outputs":
+                        values = frame["outputs"] if self._names else self._new_states(frame["outputs"], is_first)
+                        is_first = False
+                        if values is not None:
+                            yield OutputValues(values, frame["system_version"])
+        except Closed:
+            pass
+        finally:
+            self._finish()
+
+    def _new_states(self, values: list[Document], is_first: bool) -> list[Document] | None:
+        """Return the values to report, if any. The first frame after a reconnect lists all alerts, not the changes."""
+        is_start, alerts = self._alerts is None, self._alerts or {}
+        if is_first and (cleared := alerts.keys() - {value["name"] for value in values}):
+            current = self._network._solved_outputs("")["outputs"]
+            values = values + [value for value in current if value["name"] in cleared]
+        changed = [value for value in values if value["state"] != alerts.get(value["name"], "within")]
+        alerts |= {value["name"]: value["state"] for value in changed}
+        self._alerts = {name: state for name, state in alerts.items() if state != "within"}
+        return changed if changed or is_start else None

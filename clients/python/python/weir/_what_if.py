@@ -1,0 +1,290 @@
+"""What-if queries: cases, which are evaluated without being applied, and their results."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Literal, NamedTuple
+
+from weir._definition import GROUND_PREFIX, edge_updates
+from weir._errors import InvalidOption, WeirError, error_from_problem
+from weir._names import Id, as_ids, is_single, per_item, unknown_name
+from weir._outputs import Document, OutputValues, listing, table, value_row, value_table
+
+Report = Literal["limits"] | Mapping[str, Any]
+
+
+class Case:
+    """Changes that :meth:`Live.what_if` evaluates together. Its methods return the case, so calls can be chained.
+
+    Parameters
+    ----------
+    name : str, optional
+        The name of the case in the results.
+
+    Examples
+    --------
+    >>> import weir
+    >>> weir.Case("storm").set_edge(["L1", "L2"], weight=0).add("south", -0.2)
+    <weir.Case 'storm' with 3 changes>
+    """
+
+    def __init__(self, name: str | None = None) -> None:
+        if not isinstance(name, str | None):
+            raise InvalidOption(f"name: expected a string, found {name!r}", "invalid_request")
+        self.name = name
+        self._edges: dict[Id, Document] = {}
+        self._added: dict[tuple[Id, ...], float] = {}
+        self._assigned: dict[tuple[Id, ...], float] = {}
+
+    def __repr__(self) -> str:
+        count = len(self._edges) + len(self._added) + len(self._assigned)
+        return f"<weir.Case {'' if self.name is None else f'{self.name!r} '}with {count:,} changes>"
+
+    def set_edge(self, edge: Any, *, weight: Any = None, offset: Any = None) -> Case:
+        """Change edges, as :meth:`Live.set_edge` does."""
+        for update in edge_updates(edge, weight, offset):
+            self._edges.setdefault(update["edge"], {}).update(update)
+        return self
+
+    def add(self, index: Any, value: Any) -> Case:
+        """Add to entries of ``b`` or ``A``, as :meth:`Live.add` does, but only by label or non-negative index."""
+        for position, term in _entries(index, value):
+            values = self._assigned if position in self._assigned else self._added
+            values[position] = values.get(position, 0.0) + term
+        return self
+
+    def set(self, index: Any, value: Any) -> Case:
+        """Set entries of ``b`` or ``A``, which are selected as in :meth:`add`."""
+        for position, new_value in _entries(index, value):
+            self._added.pop(position, None)
+            self._assigned[position] = new_value
+        return self
+
+    def _document(self) -> Document:
+        document: Document = {} if self.name is None else {"name": self.name}
+        if self._edges:
+            document["edge_updates"] = list(self._edges.values())
+        for position, value in self._added.items():
+            field, keys = ("delta_costs", ["indices"]) if len(position) == 1 else ("delta_matrix", ["rows", "cols"])
+            for key, item in zip([*keys, "values"], [*position, value]):
+                document.setdefault(field, {}).setdefault(key, []).append(item)
+        for position, value in self._assigned.items():
+            field, keys = ("rhs_updates", ["index"]) if len(position) == 1 else ("matrix_updates", ["row", "col"])
+            document.setdefault(field, []).append({**dict(zip(keys, position)), "new_value": value})
+        return document
+
+
+def _entries(index: Any, value: Any) -> Iterator[tuple[tuple[Id, ...], float]]:
+    """Pair the positions ``(index,)`` or ``(row, column)`` that `index` selects with their values."""
+    parts = index if isinstance(index, tuple) else (index,)
+    ids = [as_ids(part, "index") for part in parts]
+    lengths = {len(items) for items, part in zip(ids, parts) if not is_single(part)} or {1}
+    if len(lengths) > 1 or (isinstance(index, tuple) and len(index) != 2):
+        raise IndexError("expected a pair (rows, columns) of equal length as the index of A")
+    (count,) = lengths
+    columns = [items * count if is_single(part) else items for items, part in zip(ids, parts)]
+    return zip(zip(*columns), per_item(value, count, "value"))
+
+
+def case_documents(cases: Any) -> str | list[Document]:
+    if isinstance(cases, str) and cases == "each_edge":
+        return cases
+    documents = []
+    for case in [cases] if is_single(cases) else cases:
+        if not isinstance(case, Case):
+            raise InvalidOption(f'cases: expected "each_edge" or weir.Case objects, found {case!r}', "invalid_request")
+        documents.append(case._document())
+    return documents
+
+
+def report_document(report: Report) -> str | Document:
+    match list(report.items()) if isinstance(report, Mapping) else report:
+        case "limits":
+            return "limits"
+        case [("outputs", str("all"))]:
+            return {"outputs": "all"}
+        case [("outputs" | "entries" as kind, ids)]:
+            return {str(kind): as_ids(ids, f"report: {kind}")}
+        case [("largest_moves", count)]:
+            return {"largest_moves": as_count("largest_moves", count)}
+    expected = '"limits", {"outputs": names or "all"}, {"entries": indices} or {"largest_moves": count}'
+    raise InvalidOption(f"report: expected {expected}, found {report!r}", "invalid_request")
+
+
+def as_count(name: str, value: Any) -> int:
+    if isinstance(value, bool) or not hasattr(value, "__index__") or not 0 < value < 2**31:
+        raise InvalidOption(f"{name}: expected a positive integer, found {value!r}", "invalid_request")
+    return int(value)
+
+
+@dataclass(frozen=True)
+class Island:
+    """A part of the system that has no connection to ground in a case.
+
+    Attributes
+    ----------
+    unknowns : tuple of int or str
+        Its first 100 unknowns, by label or else by index.
+    count : int
+        The number of its unknowns.
+    imbalance : float
+        The sum of its injections.
+    balanced : bool
+        Whether that sum is negligible. Otherwise the flows in the island are undetermined.
+    """
+
+    unknowns: tuple[Id, ...]
+    count: int
+    imbalance: float
+    balanced: bool
+
+
+@dataclass(frozen=True, eq=False)
+class CaseResult:
+    """The result of one case of :meth:`Live.what_if`.
+
+    Attributes
+    ----------
+    name : str or int
+        The name of the case or, if it has none, its position.
+    outputs : OutputValues
+        The values that the report selects. For ``"limits"``, the 20 worst new or worse violations, worst first.
+    violations : int
+        For ``"limits"``, the number of new or worse violations. Otherwise 0.
+    islands : tuple of Island
+        The first 20 islands.
+    island_count : int
+        The number of islands.
+    method : {"compensation", "refinement", "from_scratch"} or None
+        How the case was solved, from the cheapest to the most expensive. None if it failed.
+    error : WeirError or None
+        Why the case is invalid or could not be solved. A failed case has no outputs, which does not mean it is safe.
+    """
+
+    name: Id
+    outputs: OutputValues
+    violations: int
+    islands: tuple[Island, ...]
+    island_count: int
+    method: str | None
+    error: WeirError | None
+
+    def __repr__(self) -> str:
+        return listing(f"weir.CaseResult {self}", self.outputs.values(), len(self.outputs))
+
+    def __str__(self) -> str:
+        if self.error is not None:
+            return f"{self.name}: failed: {self.error.args[0]}"
+        first = next(iter(self.outputs.values()), None)
+        summary = f"{self.name}: violations {self.violations:,}, islands {self.island_count:,}"
+        return summary if first is None else f"{summary} ({first})"
+
+
+class RawResults(NamedTuple):
+    """What a backend returns for a what-if query."""
+
+    version: int
+    base_violations: int
+    totals: Document
+    """The counts ``cases``, ``with_violations``, ``with_islands`` and ``failed``."""
+    case: Callable[[int], Document]
+    """Decodes one case. Decoding all of them can take longer than solving them."""
+
+
+class WhatIfResults:
+    """The results of :meth:`Live.what_if`: one :class:`CaseResult` per case, in order.
+
+    Index it with the name or the position of a case. Cases are decoded when they are accessed.
+
+    Attributes
+    ----------
+    version : int
+        The version of the system from which all cases start.
+    base_violations : int
+        The number of outputs that violate a limit without any case.
+    with_violations, with_islands, failed : int
+        The numbers of cases that have new or worse violations, have islands, or failed.
+    """
+
+    def __init__(self, raw: RawResults, is_each_edge: bool) -> None:
+        self._case, self._count = raw.case, int(raw.totals["cases"])
+        self.version, self.base_violations = raw.version, raw.base_violations
+        self.with_violations: int = raw.totals["with_violations"]
+        self.with_islands: int = raw.totals["with_islands"]
+        self.failed: int = raw.totals["failed"]
+        # The edges that hold grounded nodes at 0 come last, and are not the caller's.
+        while is_each_edge and self._count and str((last := self[-1]).name).startswith(GROUND_PREFIX):
+            self._count -= 1
+            self.with_violations -= last.violations > 0
+            self.with_islands -= last.island_count > 0
+            self.failed -= last.error is not None
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[CaseResult]:
+        return map(self.__getitem__, range(self._count))
+
+    def __getitem__(self, case: Id) -> CaseResult:
+        if isinstance(case, str) and case not in self._positions:
+            raise unknown_name("the name of a case", case, self._positions)
+        index = self._positions[case] if isinstance(case, str) else range(self._count)[case]
+        result = self._case(index)
+        islands = tuple(
+            Island(tuple(island["unknowns"]), island["count"], island["imbalance"], island["balanced"])
+            for island in result.get("islands", ())
+        )
+        name, violations, island_count, method, error = _summary(index, result)
+        outputs = OutputValues(result.get("values", ()), self.version)
+        return CaseResult(name, outputs, violations, islands, island_count, method, error)
+
+    @cached_property
+    def _positions(self) -> dict[str, int]:
+        return {name: index for index, case in self._documents() if (name := case.get("name")) is not None}
+
+    def _documents(self) -> Iterable[tuple[int, Document]]:
+        return enumerate(map(self._case, range(self._count)))
+
+    def worst(self, count: int = 10) -> Sequence[CaseResult]:
+        """Return up to `count` cases with new or worse violations, by descending loading of their worst output."""
+        ranked = sorted((-_loading(case), index) for index, case in self._documents() if case.get("violations"))
+        return [self[index] for _, index in ranked[:count]]
+
+    def __repr__(self) -> str:
+        counts = f"{self.with_violations:,} with violations, {self.with_islands:,} with islands, {self.failed:,} failed"
+        title = f"weir.WhatIfResults of {len(self):,} cases: {counts}"
+        return listing(title, self.worst(), self.with_violations) if self.with_violations else f"<{title}>"
+
+    def to_pandas(self) -> Any:
+        """Return a ``pandas.DataFrame`` with one row per reported value, indexed by case and output.
+
+        A case without values, such as one that failed or causes no violation, has no row. :meth:`summary` lists all.
+        """
+        rows = (
+            (_name(index, case), *value_row(value))
+            for index, case in self._documents()
+            for value in case.get("values", ())
+        )
+        return value_table(rows, ["case"])
+
+    def summary(self) -> Any:
+        """Return a ``pandas.DataFrame`` with one row per case, indexed by case."""
+        rows = (_summary(index, case) for index, case in self._documents())
+        return table(rows, ["case", "violations", "island_count", "method", "error"]).set_index("case")
+
+
+def _name(index: int, case: Document) -> Id:
+    name: str | None = case.get("name")
+    return index if name is None else name
+
+
+def _loading(case: Document) -> float:
+    return max(value.get("loading") or 0.0 for value in case["values"])
+
+
+def _summary(index: int, case: Document) -> tuple[Id, int, int, str | None, WeirError | None]:
+    error = error_from_problem(case["problem"], case["problem"]["detail"]) if "problem" in case else case.get("error")
+    method = None if error is not None else case.get("method", "compensation")
+    return _name(index, case), case.get("violations", 0), case.get("island_count", 0), method, error

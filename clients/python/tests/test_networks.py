@@ -1,0 +1,284 @@
+"""Labels, edges, outputs, what-if queries, watches and sensitivities, in this process and on a server."""
+
+import asyncio
+import json
+import os
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+import weir
+from helpers import Backend, start_server
+from networks import EdgeTable, values
+from numpy.testing import assert_allclose
+from weir._http import ConnectionLost
+from weir._remote_network import parse_what_if
+
+LABELS = ["slack", "north", "south", "east", "far", "spare"]
+NAMES = ["L1", "L2", "a,b %2C", "L4", "spur", "tail", "idle"]
+LIMITS = [1.02, 1.2, 1.0, 1.0, None, 1.0, np.inf]
+# Two parallel edges in a triangle with a phase shifter, two bridges to loads, and a bridge to a node without any.
+GRID = EdgeTable(
+    sources=np.array([0, 0, 1, 2, 2, 3, 1]),
+    targets=np.array([1, 1, 2, 0, 3, 4, 5]),
+    weight=np.array([10.0, 5, 8, 4, 6, 3, 2]),
+    offset=np.array([0, 0, 0.1, 0, 0, 0.05, 0]),
+    injection=np.array([7.0, -0.9, -0.3, -0.2, -0.1, 0]),
+    ground=0,
+)
+NONSYMMETRIC = np.array([[4.0, -1, 0], [-2, 5, -1], [0.5, -1, 3]])
+
+
+@pytest.fixture
+def grid(backend: Backend) -> weir.Live:
+    return GRID.open(backend, labels=LABELS, edge_names=NAMES, limit=LIMITS)
+
+
+def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
+    assert_allclose(values(grid.read_outputs()), GRID.flows(), atol=1e-9)
+    assert grid.labels == tuple(LABELS) and grid.x[0] == 0
+    grid.set_edge(["L1", 3], weight=[0, 7])
+    grid.set_edge(NAMES[2], offset=0.3)
+    grid.add(["north", 2], [0.5, 0.25])
+    grid.set("far", -0.4)
+    table = GRID.changed("weight", [0, 3], [0, 7]).changed("offset", 2, 0.3)
+    table = table.changed("injection", [1, 2, 4], [-0.9 + 0.5, -0.3 + 0.25, -0.4])
+    for index, (name, flow) in enumerate(zip(NAMES, table.flows())):
+        output = grid.outputs[name]
+        assert output == grid.outputs[index] and output.error_bound_kind == "proven"
+        assert abs(output.value - flow) <= output.error_bound + 1e-14 < 1e-6
+    assert grid.entries(np.array(["east", "north"])).indices.tolist() == [3, 1]
+
+    injection = table.changed("injection", [0, 3], [0, -3]).injection
+    assert grid.update(b=injection) == 1
+    assert_allclose(values(grid.read_outputs()), table.changed("injection", 3, -3).flows(), atol=1e-7)
+    assert grid.outputs["L2"].state == "violated"
+    grid.set_limits("L2", max=100)
+    assert (grid.outputs["L2"].state, grid.outputs["L2"].min) == ("within", None)
+
+
+def test_outputs_are_readable_beside_an_unbalanced_island(grid: weir.Live) -> None:
+    grid.set_edge("spur", weight=0)
+    with pytest.raises(weir.SolveError, match="east|far"):
+        grid.x
+    assert_allclose(values(grid.read_outputs()), GRID.changed("weight", 4, 0).flows(), atol=1e-9)
+    assert (grid.outputs["tail"].value, grid.outputs["tail"].state) == (None, "undetermined")
+
+
+def test_each_outage_matches_a_solve_from_scratch_and_changes_nothing(grid: weir.Live) -> None:
+    before = grid.read_outputs()
+    results, screening = grid.what_if("each_edge", report={"outputs": "all"}), grid.what_if("each_edge")
+    assert [case.name for case in results] == NAMES
+    for edge, case in enumerate(results):
+        flows, islands = GRID.changed("weight", edge, 0).solve()
+        assert_allclose(values(case.outputs), flows, atol=1e-12)
+        assert [(list(it.unknowns), it.imbalance) for it in case.islands] == [
+            ([LABELS[node] for node in nodes], pytest.approx(imbalance)) for nodes, imbalance in islands
+        ]
+        violated = {name for name, flow, limit in zip(NAMES, flows, LIMITS) if abs(flow) > (limit or np.inf)}
+        assert set(screening[case.name].outputs) == violated
+    assert (screening.with_violations, screening.with_islands, screening.failed) == (1, 3, 0)
+    assert [case.name for case in screening.worst()] == ["L2"] and "L2: violations 1" in repr(screening)
+    assert grid.read_outputs().version == before.version == results.version
+
+
+def test_invalid_case_is_reported_in_its_place(grid: weir.Live) -> None:
+    storm = weir.Case("storm").set_edge(["L1", "L4"], weight=0).set("south", 1).add(["south", "far"], -0.5)
+    results = grid.what_if([weir.Case().set_edge("spurr", weight=0), storm], report={"outputs": NAMES})
+    assert (results.failed, results[0].name, results[0].error.closest) == (1, 0, "spur")
+    expected = GRID.changed("weight", [0, 3], 0).changed("injection", [2, 4], [0.5, -0.6]).flows()
+    assert_allclose(values(results["storm"].outputs), expected, atol=1e-12)
+    assert results[-1].outputs["L2"].base == pytest.approx(GRID.flows()[1])
+
+
+def test_matrix_system_has_labels_outputs_cases_and_sensitivities(backend: Backend) -> None:
+    A, b, c = NONSYMMETRIC.copy(), np.array([1.0, 2, 3]), np.array([1.0, 0, -2])
+    system = backend.live(A, b, labels=["u", "v", "w"], outputs=[weir.Output("y", {"u": 1, 2: -2}, offset=3, max=0)])
+    system.set(("u", "w"), 0.25)
+    A[0, 2] = 0.25
+    x, z = np.linalg.solve(A, b), np.linalg.solve(A.T, c)
+    assert (system.outputs["y"].value, system.outputs["y"].state) == (pytest.approx(c @ x + 3), "violated")
+    found = system.sensitivities("y")
+    assert found.rhs == pytest.approx(dict(zip("uvw", z)))
+    assert found.entries["v", "u"] == pytest.approx(-z[1] * x[0])
+
+    case = weir.Case().add(("v", ["u", "w"]), [1, 2]).set((2, 2), 9).add("u", 1)
+    (result,) = system.what_if(case, report={"entries": ["u", 1, "w"]})
+    expected = np.linalg.solve(A + [[0, 0, 0], [1, 0, 2], [0, 0, 6]], b + [1, 0, 0])
+    assert_allclose(values(result.outputs), expected)
+
+
+def test_plain_system_answers_cases_and_can_get_outputs(backend: Backend) -> None:
+    system = backend.live(NONSYMMETRIC, [1, 2, 3])
+    (result,) = system.what_if(weir.Case().add(2, 10), report={"largest_moves": 1})
+    assert result.outputs["2"].value == pytest.approx(np.linalg.solve(NONSYMMETRIC, [1, 2, 13])[2])
+    system.set_outputs([weir.Output("sum", dict.fromkeys(range(3), 1))])
+    system.update(b=[0, 2, 3])
+    assert system.outputs["sum"].value == pytest.approx(np.linalg.solve(NONSYMMETRIC, [0, 2, 3]).sum())
+    system.set_outputs([])
+    assert list(system.outputs) == []
+
+
+def test_sensitivities_match_finite_differences(grid: weir.Live) -> None:
+    found, step = grid.sensitivities("L2", largest=2), 1e-7
+    by_rhs = [GRID.changed("injection", k, value + step).flows()[1] for k, value in enumerate(GRID.injection)]
+    by_edge = [
+        GRID.changed("weight", k, weight * (1 + step)).changed("offset", k, offset * (1 + step)).flows()[1]
+        for k, (weight, offset) in enumerate(zip(GRID.weight, GRID.offset))
+    ]
+    for derivatives, names, flows in ((found.rhs, LABELS, by_rhs), (found.edges, NAMES, by_edge)):
+        expected = dict(zip(names, (np.array(flows) - GRID.flows()[1]) / step))
+        assert derivatives == pytest.approx({name: expected[name] for name in derivatives}, abs=1e-6)
+        assert_allclose(np.abs([*derivatives.values()]), np.sort(np.abs([*expected.values()]))[:-3:-1], atol=1e-6)
+
+
+def test_watch_reports_crossings_with_a_dead_band(backend: Backend) -> None:
+    line = backend.network([0, 1], [None, None], 1, [0.5, 0], limit=1, edge_names=["limits", "other"])
+    with line.watch(dead_band=0.25) as alerts, line.watch("limits") as readings, ThreadPoolExecutor(1) as thread:
+        assert not next(alerts) and next(readings)["limits"].value == pytest.approx(0.5)
+        waiting = thread.submit(next, alerts)
+        line.set(0, 2)
+        assert {name: it.state for name, it in waiting.result(20).items()} == {"limits": "violated"}
+        line.set([0, 1], [0.875, -3])
+        assert {name: it.state for name, it in next(alerts).items()} == {"other": "violated"}
+        line.set(0, 0.25)
+        assert {name: it.state for name, it in next(alerts).items()} == {"limits": "within"}
+        assert next(it for it in readings if it.version == 3)["limits"].value == pytest.approx(0.25)
+        waiting = thread.submit(list, alerts)
+        line.close()
+        assert waiting.result(20) == []
+
+
+def test_watch_reports_what_changed_while_it_was_disconnected(server: weir.Server) -> None:
+    line = server.network([0, 1, 2], [None] * 3, 1, [2, 2, 0], limit=1)
+    with line.watch() as alerts:
+        assert list(next(alerts)) == ["0", "1"]
+        alerts._source._connection.close()
+        line.set([1, 2], [0, 2])
+        assert {name: it.state for name, it in next(alerts).items()} == {"1": "within", "2": "violated"}
+
+
+def test_unknown_names_have_the_closest_match_and_change_nothing(grid: weir.Live) -> None:
+    for closest, call in [
+        ("spur", lambda: grid.outputs["spurr"]),
+        ("spur", lambda: grid.read_outputs([0, "spurr"])),
+        ("spur", lambda: grid.set_edge(["L1", "spurr"], weight=0)),
+        ("spur", lambda: grid.set_limits("spurr", limit=1)),
+        ("spur", lambda: grid.sensitivities("spurr")),
+        ("spur", lambda: grid.what_if("each_edge", report={"outputs": ["spurr"]})),
+        ("spur", lambda: next(grid.watch("spurr"))),
+        ("north", lambda: grid.add(["south", "nort"], 1)),
+        ("north", lambda: grid.set_outputs([weir.Output("y", {"nort": 1})])),
+    ]:
+        with pytest.raises(weir.UnknownName) as caught:
+            call()
+        assert caught.value.closest == closest
+    for call in (lambda: grid.add((1, 1), 1), lambda: grid.update(np.eye(6)), lambda: grid.replace([[1]], [1])):
+        with pytest.raises(weir.InvalidSystem):
+            call()
+    assert grid.read_outputs().version == 0
+
+
+def test_invalid_definitions_are_rejected(backend: Backend) -> None:
+    valid = {"from_": [0, 1], "to": [1, None], "weight": 1, "injection": [1, 0]}
+    for invalid in [
+        {"to": [1]},
+        {"to": [1, -1]},
+        {"to": [1, 2]},
+        {"to": [1.0, None]},
+        {"weight": [1, np.nan]},
+        {"limit": 1, "max": 1},
+        {"limit": -1},
+        {"max": -np.inf},
+        {"ground": 2},
+        {"labels": ["a", "a"]},
+        {"labels": [1, 2]},
+        {"edge_names": ["a", "ground:0"]},
+    ]:
+        with pytest.raises(weir.InvalidSystem):
+            backend.network(**valid | invalid)
+    with pytest.raises(weir.InvalidSystem):
+        backend.live([[1j]], [1], labels=["a"])
+    for cases, report in (("all", "limits"), ("each_edge", "all"), ("each_edge", {"largest_moves": 0})):
+        with pytest.raises(weir.InvalidOption):
+            backend.network(**valid).what_if(cases, report=report)
+
+
+def test_named_network_is_opened_with_its_labels(tmp_path: Path) -> None:
+    process, url = start_server(str(tmp_path))
+    try:
+        GRID.open(weir.connect(url), name="grid", labels=LABELS, edge_names=NAMES).close()
+        grid = weir.connect(url).open("grid")
+        grid.set("far", -1)
+        assert_allclose(values(grid.read_outputs()), GRID.changed("injection", 4, -1).flows(), atol=1e-7)
+    finally:
+        process.kill()
+        process.wait()
+
+
+def test_response_without_its_final_line_is_an_error() -> None:
+    lines = [
+        json.dumps({"type": "what_if_started", "system_version": 0, "base_violations": 0, "cases": 1}).encode(),
+        b'{"type":"case","index":0}',
+        b'{"type":"what_if_ended","cases":1}',
+    ]
+    assert parse_what_if(lines).case(0)["index"] == 0
+    for incomplete in ([], lines[:1], lines[:2], [*lines[:2], lines[2][:-1]], lines[::2]):
+        with pytest.raises(ConnectionLost):
+            parse_what_if(incomplete)
+
+
+def test_ctrl_c_interrupts_screening(backend: Backend) -> None:
+    nodes = np.arange(20_000)
+    ring = backend.network(np.tile(nodes, 3), np.tile(np.roll(nodes, 1), 3), 1, np.ones(len(nodes)), ground=0, limit=1)
+    # The timer can fire only if the GIL is released. Screening 60,000 outages of this ring takes many seconds.
+    timer = threading.Timer(0.3, os.kill, (os.getpid(), signal.SIGINT))
+    with pytest.raises(KeyboardInterrupt):
+        timer.start()
+        ring.what_if("each_edge")
+    assert ring.what_if(weir.Case()).failed == 0
+
+
+def test_results_convert_to_pandas(grid: weir.Live) -> None:
+    assert_allclose(grid.outputs.to_pandas().value[NAMES], GRID.flows(), atol=1e-9)
+    results = grid.what_if("each_edge")
+    assert results.to_pandas().loc[("L2", "L1"), "value"] == pytest.approx(GRID.changed("weight", 1, 0).flows()[0])
+    assert results.summary().island_count.to_dict() == dict(zip(NAMES, [0, 0, 0, 0, 1, 1, 1]))
+    assert grid.what_if([]).to_pandas().empty
+    found = grid.sensitivities("L2")
+    assert found.to_pandas()["rhs", "north"] == found.rhs["north"]
+
+
+def test_networkx_graph_has_its_effective_resistance(backend: Backend) -> None:
+    import networkx
+
+    graph = networkx.MultiGraph(networkx.grid_2d_graph(3, 3))
+    graph.add_edge((0, 0), (0, 1), weight=3, name="bypass", limit=0.1)
+    graph.nodes[2, 2]["injection"] = 1
+    grid = weir.from_networkx(graph, ground=(0, 0), server=None if backend is weir else backend)
+    resistance = np.linalg.inv(networkx.laplacian_matrix(graph).toarray()[1:, 1:])[-1, -1]
+    assert grid.entries("(2, 2)")[0] == pytest.approx(resistance)
+    assert grid.outputs["bypass"].state == "violated"
+    assert grid.outputs["bypass"].value == pytest.approx(3 * grid.outputs["(0, 0)-(0, 1)-0"].value)
+
+
+def test_optional_packages_are_not_imported() -> None:
+    program = "import sys, weir; assert not {'pandas', 'networkx', 'pandapower'} & set(sys.modules)"
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_asyncio_has_networks() -> None:
+    async def main() -> Any:
+        async with weir.aio.network([0], [None], 1, [0.5], limit=1) as line:
+            async for alerts in line.watch():
+                if alerts:
+                    return alerts["0"].state, (await line.what_if("each_edge")).with_islands
+                await line.set(0, 2)
+
+    assert asyncio.run(main()) == ("violated", 1)

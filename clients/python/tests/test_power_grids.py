@@ -1,0 +1,100 @@
+"""N-1 screening of real grids, against SciPy and pandapower. `.ci/run system` installs pandapower."""
+
+from collections import Counter
+from typing import Any
+
+import numpy as np
+import pytest
+import weir
+from helpers import Backend
+from networks import EdgeTable, values
+
+pytestmark = pytest.mark.system
+
+GRIDS = ["case118", "case300", "case1354pegase", "case2869pegase"]
+CASES_PER_CALL = 256
+
+
+def load(name: str) -> Any:
+    from pandapower import networks
+
+    return getattr(networks, name)()
+
+
+def edge_table(net: Any) -> EdgeTable:
+    """Return the DC model per unit, from the matrices and the flows that pandapower has computed."""
+    import pandapower
+
+    pandapower.rundcpp(net, numba=False)
+    model = net._ppc["internal"]
+    sources, targets = model["branch"][:, :2].real.astype(int).T
+    weight = np.ravel(model["Bf"].tocsr()[np.arange(len(sources)), sources])
+    injection = model["Cft"].T @ model["branch"][:, 13].real / model["baseMVA"]
+    return EdgeTable(sources, targets, weight, model["Pfinj"], injection, int(model["ref"][0]))
+
+
+def pandapower_flows(net: Any) -> dict[str, float]:
+    import pandapower
+
+    pandapower.rundcpp(net, numba=False)
+    columns = {"line {}": net.res_line.p_from_mw, "trafo {}": net.res_trafo.p_hv_mw}
+    columns |= {"impedance {}": net.res_impedance.p_from_mw, "trafo3w {} hv": net.res_trafo3w.p_hv_mw}
+    return {name.format(index): flow for name, column in columns.items() for index, flow in column.items()}
+
+
+@pytest.mark.parametrize("name", GRIDS)
+def test_all_outages_match_a_factorization_from_scratch(backend: Backend, name: str) -> None:
+    net = load(name)
+    grid, table = weir.from_pandapower(net, server=None if backend is weir else backend), edge_table(net)
+    screening = list(grid.what_if("each_edge"))
+    assert len(screening) == len(table.weight)
+    largest_error, methods = 0.0, Counter[str | None]()
+    for start in range(0, len(screening), CASES_PER_CALL):
+        cases = [weir.Case().set_edge(case.name, weight=0) for case in screening[start : start + CASES_PER_CALL]]
+        for edge, case in enumerate(grid.what_if(cases, report={"outputs": "all"}), start):
+            expected, islands = table.changed("weight", edge, 0).solve()
+            found = values(case.outputs) / net.sn_mva
+            np.testing.assert_allclose(found, expected, rtol=0, atol=1e-8, err_msg=str(screening[edge]))
+            assert [island.count for island in case.islands] == [len(nodes) for nodes, _ in islands]
+            assert screening[edge].islands == case.islands
+            largest_error = max(largest_error, np.nanmax(abs(found - expected)))
+            methods[case.method] += 1
+    bridges = sum(case.island_count > 0 for case in screening)
+    print(f"{name}: {bridges} bridges, largest error {largest_error:.1e} per unit, {dict(methods)}")
+
+
+@pytest.mark.parametrize("name", GRIDS)
+def test_sample_of_outages_matches_pandapower(backend: Backend, name: str) -> None:
+    net = load(name)
+    grid = weir.from_pandapower(net, server=None if backend is weir else backend)
+    screening, rng = list(grid.what_if("each_edge")), np.random.default_rng(1)
+    for has_islands, count in ((False, 6), (True, 3)):
+        outages = [case.name for case in screening if bool(case.islands) == has_islands]
+        for outage in rng.choice(outages, count, replace=False):
+            (case,) = grid.what_if(weir.Case().set_edge(outage, weight=0), report={"outputs": "all"})
+            element, index = outage.split()
+            net[element].loc[int(index), "in_service"] = False
+            expected = pandapower_flows(net)
+            net[element].loc[int(index), "in_service"] = True
+            # pandapower disconnects an island, and reports no flow in it.
+            found = [case.outputs[edge].value or 0.0 for edge in expected]
+            np.testing.assert_allclose(found, np.nan_to_num([*expected.values()]), rtol=0, atol=1e-6, err_msg=outage)
+
+
+def test_adapter_handles_switches_three_windings_and_several_slack_buses() -> None:
+    import pandapower
+
+    net = load("example_multivoltage")
+    net.line.loc[3, "in_service"] = False
+    pandapower.create_ext_grid(net, net.line.to_bus[1], va_degree=2)
+    results = net.res_bus.copy()
+    grid = weir.from_pandapower(net)
+    assert net.res_bus.equals(results)
+    outputs, expected = grid.read_outputs(), pandapower_flows(net)
+    assert expected.keys() - outputs.keys() == {"line 3"}
+    del expected["line 3"]
+    assert {name: outputs[name].value for name in expected} == pytest.approx(expected, abs=1e-6)
+    for element in ("line", "trafo"):
+        loadings = net[f"res_{element}"].loading_percent.drop(3, errors="ignore")
+        found = [100 * outputs[f"{element} {index}"].loading for index in loadings.index]
+        np.testing.assert_allclose(found, loadings, rtol=0.05, atol=1e-6)

@@ -1,0 +1,56 @@
+'use strict';
+// The edges of a system that is defined by them, with their flows and loadings.
+
+/** The lowest loading of each class of lines. The style sheet has a color for each, in `--loading-scale`. */
+const LOADING_CLASSES = [0, 0.5, 0.8, 1];
+
+const countOf = (count, noun) => `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
+
+class Network {
+  /** Takes the result of the package's `readNetwork`, and the unit of flows and injections if it is known. */
+  constructor({ labels, edges }, unit) {
+    Object.assign(this, { labels, edges, unit });
+    this.hasLimits = edges.some(({ min, max }) => min !== undefined || max !== undefined);
+    this.edgeByName = new Map(edges.map(({ name }, edge) => [name, edge]));
+    /** The nodes of each edge. An edge to the ground has its node twice. */
+    this.ends = edges.map(({ from, to }) => [from ?? to, to ?? from]);
+    const counts = new Map();
+    /** The number of earlier edges that are parallel to each edge. */
+    this.parallelRanks = this.ends.map(ends => {
+      const key = ends.toSorted().join(), rank = counts.get(key) ?? 0;
+      counts.set(key, rank + 1);
+      return rank;
+    });
+  }
+
+  flowsAt(x) {
+    return this.edges.map(({ from, to, weight, offset }) => weight && weight * ((x[from] ?? 0) - (x[to] ?? 0)) + offset);
+  }
+
+  /** Returns `flow` as a fraction of the limit on its side of 0, or NaN if there is none. */
+  loadingOf(edge, flow) {
+    const limit = this.edges[edge][flow < 0 ? 'min' : 'max'];
+    return (flow < 0 ? limit < 0 : limit > 0) ? flow / limit : NaN;
+  }
+
+  nodeName(node) { return node === null ? 'ground' : this.labels?.[node] ?? String(node); }
+
+  formatFlow(flow) { return [formatNumber(Math.abs(flow)), this.unit].filter(Boolean).join(' '); }
+
+  describeEdge(edge) {
+    const { name, from, to } = this.edges[edge];
+    return `${name} (${this.nodeName(from)}–${this.nodeName(to)})`;
+  }
+
+  describeIsland({ unknowns: [first], count, imbalance, balanced }) {
+    const nodes = count === 1 ? first : `${first} and ${countOf(count - 1, 'other node')}`;
+    const balance = balanced ? 'no imbalance' : `a ${imbalance > 0 ? 'surplus' : 'deficit'} of ${this.formatFlow(imbalance)}`;
+    return `This cuts off ${nodes}, an island with ${balance}.`;
+  }
+
+  describeFlow(edge, flow) {
+    if (!Number.isFinite(flow)) return 'flow undetermined';
+    const loading = this.loadingOf(edge, flow);
+    return `${this.formatFlow(flow)}, ${Number.isNaN(loading) ? 'no limit' : `${formatPercent(loading)} of the limit`}`;
+  }
+}

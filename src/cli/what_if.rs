@@ -1,0 +1,187 @@
+//! `weir what-if`: evaluates cases for a system from files, and prints the worst ones.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use indicatif::ProgressBar;
+use weir_formats::edge_table::EdgeTable;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::{CancelToken, Network, Options, WhatIf};
+
+use crate::cli::solve::input::{NetworkArguments, is_csv};
+use crate::cli::solve::progress;
+use crate::cli::text::{format_count, format_duration, plural, table};
+use crate::cli::{OutputFormat, fail};
+use crate::ids::{SessionName, SystemVersion};
+use crate::protocol::problem::Problem;
+use crate::protocol::solve::SolveRequest;
+use crate::protocol::what_if::{CaseLine, Screening, WhatIfLine, WhatIfRequest, WorstCases};
+use crate::runtime::clock::Clock;
+use crate::runtime::system_files::read_system;
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  every case was evaluated, with or without violations
+  1  a case is invalid or has no solution
+  2  an input file or an option is invalid, or the system itself has no solution
+
+Examples:
+  weir what-if scenarios/systems/case9241pegase.json
+  weir what-if edges.csv --ground 0 --inject battery=1
+  weir what-if A.mtx --cases cases.json --json";
+
+/// Evaluate outages or other changes of a system, and list the worst cases
+///
+/// By default, takes each edge out of service in turn (N-1 screening), and reports the limits that
+/// are newly violated and the parts that are cut off. Shows a progress bar on a terminal. Screening
+/// a DC power flow tells nothing about voltages.
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub struct WhatIfArguments {
+    /// The body of a request that creates a session (.json), an edge table (.csv), or a matrix file
+    /// as for `weir solve`
+    #[arg(value_name = "SYSTEM")]
+    system: PathBuf,
+    /// Right-hand side for a matrix file [default: as for `weir solve`]
+    #[arg(value_name = "b.mtx")]
+    rhs: Option<PathBuf>,
+    /// JSON file with `cases` and `report`, as for the HTTP endpoint [default: each edge's outage]
+    #[arg(long, value_name = "FILE")]
+    cases: Option<PathBuf>,
+    /// Number of cases to list
+    #[arg(long, value_name = "COUNT", default_value_t = 10, conflicts_with = "json")]
+    worst: usize,
+    /// Print all results as NDJSON, as the HTTP endpoint does
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    network: NetworkArguments,
+}
+
+pub fn run(arguments: &WhatIfArguments) -> ExitCode {
+    let format = OutputFormat::from_json_flag(arguments.json);
+    screen(arguments, format).unwrap_or_else(|error| fail(format, &error))
+}
+
+fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode, String> {
+    let request = match &arguments.cases {
+        Some(path) => read_json(path, WhatIfRequest::from_json)?,
+        None => WhatIfRequest::each_edge(),
+    };
+    let (system, network) = arguments.read_system()?;
+    if arguments.cases.is_none() && !network.as_ref().is_some_and(Network::has_edges) {
+        return Err("the system has no edges to take out of service; pass --cases".to_owned());
+    }
+    let (clock, cancel) = (Clock::system(), CancelToken::default());
+    let start = clock.now();
+    let (matrix, rhs) = system.into_parts();
+    let what_if = WhatIf::new(matrix, rhs, network, &Options::default(), &cancel)
+        .map_err(|error| format!("{error:#}"))?;
+    let name = SessionName::new("local").expect("this name is valid");
+    let mut screening =
+        Screening::new(what_if, request, name, SystemVersion::default()).map_err(describe)?;
+    let started = screening.started().clone();
+    // The bar hides itself unless standard error is a terminal.
+    let bar = ProgressBar::new(started.cases as u64).with_style(progress::style());
+    bar.set_message(plural(started.cases, "case"));
+    let (mut worst, mut lines) = (WorstCases::new(arguments.worst), vec![]);
+    lines.push(WhatIfLine::WhatIfStarted(started));
+    while !screening.is_ended() {
+        lines.extend(screening.next_chunk(&cancel).map_err(describe)?);
+        let lines = std::mem::take(&mut lines);
+        match format {
+            OutputFormat::Text => worst.extend(lines),
+            OutputFormat::Json => {
+                match bar.suspend(|| std::io::stdout().write_all(&WhatIfLine::encode(&lines))) {
+                    Ok(()) => {}
+                    Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => break,
+                    Err(error) => return Err(format!("cannot write to standard output: {error}")),
+                }
+            }
+        }
+        bar.set_position(screening.counts().cases as u64);
+    }
+    bar.finish_and_clear();
+    if format == OutputFormat::Text {
+        print_summary(&screening, &worst, &format_duration(clock.now().since(start)));
+    }
+    Ok(ExitCode::from(u8::from(screening.counts().failed > 0)))
+}
+
+impl WhatIfArguments {
+    fn read_system(&self) -> Result<(LinearSystem, Option<Network>), String> {
+        let (path, NetworkArguments { ground, inject }) = (&self.system, &self.network);
+        let is_json = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("json"));
+        if !is_csv(path) && (!ground.is_empty() || !inject.is_empty()) {
+            return Err("--ground and --inject require an edge table (.csv)".to_owned());
+        }
+        if self.rhs.is_some() && (is_json || is_csv(path)) {
+            return Err("only a matrix file takes a right-hand side file; omit it".to_owned());
+        }
+        if is_json {
+            let prepared = read_json(path, |body| SolveRequest::from_json(body)?.assemble())?;
+            return Ok((prepared.system, prepared.network));
+        }
+        if !is_csv(path) {
+            let (system, _) =
+                read_system(path, self.rhs.as_deref()).map_err(|it| it.to_string())?;
+            return Ok((system, None));
+        }
+        let network = EdgeTable::open(path)
+            .and_then(|table| table.to_network(ground, inject))
+            .map_err(|error| format!("{}: {error}", path.display()))?;
+        Ok((network.system().expect("a table has edges"), Some(network)))
+    }
+}
+
+fn read_json<T>(path: &Path, parse: fn(&[u8]) -> Result<T, Problem>) -> Result<T, String> {
+    let body = std::fs::read(path).map_err(|error| error.to_string());
+    body.and_then(|body| parse(&body).map_err(describe))
+        .map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn describe(Problem { detail, hint, .. }: Problem) -> String {
+    hint.map_or_else(|| detail.clone(), |hint| format!("{detail}; {hint}"))
+}
+
+fn print_summary(screening: &Screening, cases: &WorstCases, elapsed: &str) {
+    let counts = screening.counts();
+    let [violations, islands, failed] =
+        [counts.with_violations, counts.with_islands, counts.failed].map(format_count);
+    outln!(
+        "{} in {elapsed}: {violations} with new or worse violations, {islands} with islands, \
+         {failed} failed",
+        plural(counts.cases, "case")
+    );
+    outln!("{} without any case", plural(screening.started().base_violations, "violation"));
+    if !cases.worst.is_empty() {
+        let mut rows =
+            table(["case", "output", "value", "before", "loading", "violations", "islands"]);
+        rows.add_rows(cases.worst.iter().map(row));
+        outln!("\n{}", rows.trim_fmt());
+    }
+    for error in &cases.errors {
+        errln!("case {}: {}", error.index, describe(error.problem.clone()));
+    }
+}
+
+fn row(case: &CaseLine) -> [String; 7] {
+    let first = case.values.first();
+    let number = |value: Option<f64>| match value {
+        Some(value) if value == 0.0 || (1e-2..1e6).contains(&value.abs()) => format!("{value:.4}"),
+        Some(value) => format!("{value:.3e}"),
+        None => "-".to_owned(),
+    };
+    let loading = first.and_then(|it| it.loading).map(|it| format!("{:.1} %", 100.0 * it));
+    [
+        case.title(),
+        first.map_or_else(|| "-".to_owned(), |it| it.name.clone()),
+        number(first.and_then(|it| it.value)),
+        number(first.and_then(|it| it.base)),
+        loading.unwrap_or_else(|| "-".to_owned()),
+        format_count(case.violations),
+        format_count(case.island_count),
+    ]
+}

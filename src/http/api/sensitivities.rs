@@ -1,0 +1,85 @@
+//! `POST /api/v1/sessions/{id}/sensitivities`: the derivatives of one output, from a transposed
+//! solve on a snapshot of the system.
+
+use actix_web::body::SizedStream;
+use actix_web::http::Method;
+use actix_web::web::{Path, Payload};
+use actix_web::{HttpRequest, HttpResponse};
+
+use crate::http::access::{Access, AccessRule};
+use crate::http::api::download::Download;
+use crate::http::api::what_if::{document_snapshot_query, query_snapshot};
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
+use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::{at_least_param, parse_session_name};
+use crate::ids::{SessionId, SessionName};
+use crate::policy::access::Permission;
+use crate::protocol::json::to_vec;
+use crate::protocol::problem::Problem;
+use crate::protocol::request;
+use crate::protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
+
+pub const GET_SENSITIVITIES: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/sessions/{id}/sensitivities",
+    access: AccessRule::requires(Permission::Read),
+    handler: |route| route.to(sensitivities),
+    operation: |operation| {
+        document_snapshot_query(operation)
+            .named("getSensitivities", Tag::Sessions, "Find what an output depends on")
+            .description(
+                "Returns the largest derivatives of an edge's flow or of an output with respect to \
+                 `b`, and to the edges or the entries of `A`. The session is unchanged.",
+            )
+            .typed_body::<request::SensitivitiesRequest>("application/json")
+            .json::<SensitivitiesResponse>(200, "The derivatives")
+    },
+};
+
+async fn sensitivities(
+    request: HttpRequest,
+    path: Path<String>,
+    payload: Payload,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &["application/json"])?;
+    let name = parse_session_name(&path)?;
+    let access = access.at_least(at_least_param(&request)?);
+    let session = access.authorize_session(name).await?;
+    let query =
+        access.decoder.read_query(&request, payload, SensitivitiesRequest::from_json).await?;
+    let queue_permit = access.decoder.query_queue_permit()?;
+    let body = compute_sensitivities(&access, name, session, query, |it| to_vec(&it)).await?;
+    let size = body.len() as u64;
+    let memory = access.decoder.reserve_query_memory(size)?;
+    access.revalidate().await?;
+    let (download, chunks) = Download::new(&access, queue_permit);
+    actix_rt::spawn(async move {
+        download.send_bytes(&body).await;
+        drop(memory);
+    });
+    Ok(HttpResponse::Ok()
+        .content_type("application/json")
+        .insert_header(("cache-control", "no-store"))
+        .body(SizedStream::new(size, chunks)))
+}
+
+/// Computes the sensitivities, and applies `convert` to them, on the blocking pool. The caller
+/// holds a position in the queue of queries.
+///
+/// # Errors
+/// Fails if the output is unknown or the system has no solution.
+pub async fn compute_sensitivities<T: Send + 'static>(
+    access: &Access,
+    name: SessionName,
+    session: SessionId,
+    request: SensitivitiesRequest,
+    convert: fn(SensitivitiesResponse) -> T,
+) -> Result<T, Problem> {
+    query_snapshot(access, session, move |what_if, version, cancel| {
+        request.evaluate(&what_if, name, version, cancel).map(convert)
+    })
+    .await
+}

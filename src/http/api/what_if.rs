@@ -1,0 +1,168 @@
+//! `POST /api/v1/sessions/{id}/what-if`: evaluates updates without applying them.
+//!
+//! The node that receives the request factorizes a snapshot of the system, so the session only
+//! makes the copy. A compute slot is held for one chunk of cases at a time, and never while the
+//! response waits for its client.
+
+use actix_web::http::Method;
+use actix_web::web::{Path, Payload};
+use actix_web::{HttpRequest, HttpResponse};
+use futures_util::FutureExt;
+use weir_solver::{CancelToken, Options, WhatIf};
+
+use crate::http::access::{Access, AccessRule};
+use crate::http::api::cancel::CancelOnDrop;
+use crate::http::api::download::Download;
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::{Operation, Tag};
+use crate::http::request::fair_semaphore::FairPermit;
+use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::{at_least_param, parse_session_name};
+use crate::ids::{SessionId, SessionName, SystemVersion};
+use crate::policy::access::Permission;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request;
+use crate::protocol::system::SystemSnapshot;
+use crate::protocol::what_if::{Screening, WhatIfLine, WhatIfRequest, query_problem};
+use crate::runtime::tasks::race;
+
+const NDJSON: &str = "application/x-ndjson";
+
+pub const WHAT_IF: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/sessions/{id}/what-if",
+    access: AccessRule::requires(Permission::Read),
+    handler: |route| route.to(what_if),
+    operation: |operation| {
+        document_snapshot_query(operation)
+            .named("whatIf", Tag::Sessions, "Evaluate changes without applying them")
+            .description(
+                "Evaluates each case as an update of the current version, and streams the results \
+                 in order. The session is unchanged. An invalid case is reported in its place. \
+                 Screening a DC power flow tells nothing about voltages.",
+            )
+            .typed_body::<request::WhatIfRequest>("application/json")
+            .response(200, "The start, one line per case, and the counts")
+            .typed_content::<WhatIfLine>(200, NDJSON)
+    },
+};
+
+/// Documents the parameter and the problems that follow from [`query_snapshot`].
+pub(super) fn document_snapshot_query(operation: Operation<'_>) -> Operation<'_> {
+    use ProblemKind::*;
+    operation
+        .reads_your_writes()
+        .problems(&[UnknownSession, SessionEnded, SolutionNotReady, TooManySessions, UnknownName])
+        .problems(&[InsufficientMemory, InvalidSystem, Singular, PrecisionLimit, MemoryBudget])
+        .problems(&[IterationLimit, Breakdown, Indefinite, Diverged, Stagnated])
+}
+
+async fn what_if(
+    request: HttpRequest,
+    path: Path<String>,
+    payload: Payload,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &[NDJSON])?;
+    let name = parse_session_name(&path)?;
+    let access = access.at_least(at_least_param(&request)?);
+    let session = access.authorize_session(name).await?;
+    let query = access.decoder.read_query(&request, payload, WhatIfRequest::from_json).await?;
+    let queue_permit = access.decoder.query_queue_permit()?;
+    let run = WhatIfRun::start(&access, name, session, query).await?;
+    access.revalidate().await?;
+    let (download, body) = Download::new(&access, queue_permit);
+    actix_rt::spawn(async move {
+        let interrupted = race(access.clone().revoked().map(drop), download.closed());
+        race(interrupted, send_lines(run, &access, &download).map(drop)).await;
+    });
+    Ok(HttpResponse::Ok()
+        .content_type(NDJSON)
+        .insert_header(("cache-control", "no-store"))
+        .insert_header(("x-accel-buffering", "no"))
+        .streaming(body))
+}
+
+/// Sends the response. Returns `None` if it is incomplete, which makes the body fail.
+async fn send_lines(mut run: WhatIfRun, access: &Access, download: &Download) -> Option<()> {
+    let mut text =
+        WhatIfLine::encode(&[WhatIfLine::WhatIfStarted(run.screening.started().clone())]);
+    while !run.screening.is_ended() {
+        download.send_chunk(text).await?;
+        (run, text) = run.next_chunk(access, |lines| WhatIfLine::encode(&lines)).await.ok()?;
+    }
+    drop(run);
+    download.send_chunk(text).await?;
+    download.finish().await
+}
+
+/// A what-if query with its memory reservation. Dropping one of its futures cancels it.
+pub struct WhatIfRun {
+    pub screening: Screening,
+    _memory: FairPermit,
+}
+
+impl WhatIfRun {
+    /// Factorizes a snapshot of `session`. The caller holds a position in the queue of queries.
+    ///
+    /// # Errors
+    /// Fails if the request does not fit the system, the system has no solution, or other queries
+    /// hold the caller's memory.
+    pub async fn start(
+        access: &Access,
+        name: SessionName,
+        session: SessionId,
+        request: WhatIfRequest,
+    ) -> Result<Self, Problem> {
+        let queued = access.decoder.reserve_query_memory(request.memory_bytes)?;
+        let screening = query_snapshot(access, session, move |what_if, version, _| {
+            Screening::new(what_if, request, name, version)
+        });
+        let screening = screening.await?;
+        drop(queued);
+        let memory = access.decoder.reserve_query_memory(screening.memory_bytes())?;
+        Ok(Self { screening, _memory: memory })
+    }
+
+    /// Evaluates the next cases, and applies `convert` to their lines, on the blocking pool.
+    ///
+    /// # Errors
+    /// 500 if the solver panics.
+    pub async fn next_chunk<T: Send + 'static>(
+        mut self,
+        access: &Access,
+        convert: impl FnOnce(Vec<WhatIfLine>) -> T + Send + 'static,
+    ) -> Result<(Self, T), Problem> {
+        let cancel_guard = CancelOnDrop::default();
+        let cancel = cancel_guard.token();
+        let evaluate = move || {
+            let lines = self.screening.next_chunk(&cancel)?;
+            Ok((self, convert(lines)))
+        };
+        access.decoder.run_query(async { Ok(evaluate) }).await
+    }
+}
+
+/// Factorizes a snapshot of `session` and passes it to `query`, on the blocking pool. Dropping the
+/// future cancels both.
+pub(super) async fn query_snapshot<T: Send + 'static>(
+    access: &Access,
+    session: SessionId,
+    query: impl FnOnce(WhatIf, SystemVersion, &CancelToken) -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let cancel_guard = CancelOnDrop::default();
+    let (cancel, max_memory_bytes) = (cancel_guard.token(), access.decoder.query_memory_limit());
+    // The snapshot is taken only when its turn has come, so that queued requests hold none.
+    let prepare = async {
+        let SystemSnapshot { system_version, matrix, rhs, network } =
+            access.node.system(session).await.map_err(|error| *HttpProblem::from(error).0)?;
+        Ok(move || {
+            let options = Options { max_memory_bytes, ..Options::default() };
+            let what_if = WhatIf::new(matrix, rhs, network, &options, &cancel)
+                .map_err(|error| query_problem(&error, ""))?;
+            query(what_if, system_version, &cancel)
+        })
+    };
+    access.decoder.run_query(prepare).await
+}

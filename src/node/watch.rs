@@ -1,0 +1,215 @@
+//! Watches: subscriptions that also report a session's outputs.
+//!
+//! A watch runs on the subscriber's node. It forwards an ordinary subscription, and reads the
+//! outputs whenever the frames announce a new state. Both the stream and the reads follow the
+//! session through evictions and failovers, so the session knows nothing of its watches.
+
+mod limit_states;
+mod shared_reader;
+
+use std::cell::Cell;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use crate::node::watch::limit_states::{Finality, LimitStates};
+use crate::node::watch::shared_reader::SharedReader;
+pub(super) use crate::node::watch::shared_reader::SharedReaders;
+use crate::node::{Node, NodeError};
+use crate::protocol::follow::Follow;
+use crate::protocol::frame::{Frame, FrameBody, StreamError};
+use crate::protocol::problem::ProblemKind;
+use crate::protocol::published_frames::PublishedFrames;
+use crate::protocol::watch::{Watch, WatchedOutputs};
+use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::tasks::race;
+use crate::session::query::{NetworkQueryError, OutputsResult};
+use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
+
+/// Delay before a failed read is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+impl Node {
+    /// Subscribes like [`subscribe`](Self::subscribe), and adds `outputs` frames to the stream if
+    /// there is a `watch`.
+    ///
+    /// # Errors
+    /// Any error of [`subscribe`](Self::subscribe) or [`outputs`](Self::outputs).
+    pub async fn subscribe_with_watch(
+        &self,
+        session: SessionId,
+        follow: Follow,
+        watch: Option<Watch>,
+        from: Option<FrameSequence>,
+        socket: &ClientSocket,
+    ) -> Result<FrameReceiver, NodeError> {
+        // Subscribe first: this authorizes the caller, and no state after the first read is missed.
+        let frames = self.subscribe(session, follow, from, socket).await?;
+        let Some(watch) = watch else { return Ok(frames) };
+        let name = Box::pin(self.status(session)).await?.session_id;
+        let reader = self.inner.output_readers.get(session, &watch.outputs);
+        let first = reader.read(self).await?;
+        let (sender, watched) = frame_channel(socket);
+        let watcher = Watcher {
+            // Within a stream, the `restored` frame reports lost updates.
+            node: self.at_least(None),
+            session,
+            name,
+            reader,
+            sender,
+            sequence: Cell::new(FrameSequence(from.map_or(0, |from| from.0.saturating_sub(1)))),
+            settled: Cell::new(None),
+            is_unsolvable: Cell::new(!first.converged),
+            due: Notify::new(),
+        };
+        actix_rt::spawn(watcher.run(frames, LimitStates::new(&watch), first, from));
+        Ok(watched)
+    }
+}
+
+/// The task between a subscription and the socket of a subscriber that watches outputs.
+struct Watcher {
+    node: Node,
+    session: SessionId,
+    name: SessionName,
+    reader: Arc<SharedReader>,
+    sender: FrameSender,
+    /// Sequence number of the last forwarded frame.
+    sequence: Cell<FrameSequence>,
+    /// The version of the last values, if it was settled.
+    settled: Cell<Option<SystemVersion>>,
+    /// Whether the session may have given up on its current system.
+    is_unsolvable: Cell<bool>,
+    /// Signals that the outputs may have changed since the last read began.
+    due: Notify,
+}
+
+impl Watcher {
+    async fn run(
+        self,
+        mut frames: FrameReceiver,
+        states: LimitStates,
+        first: Arc<OutputsResult>,
+        from: Option<FrameSequence>,
+    ) {
+        let monitor = self.sender.monitor();
+        let streaming = async {
+            // A new stream starts with `session_opened`.
+            if from.is_some() || self.forward_batch(&mut frames).await {
+                let forwarding = async { while self.forward_batch(&mut frames).await {} };
+                race(self.report(states, first), forwarding).await;
+            }
+            drop(self);
+            // A draining node waits for the subscription until the socket has written its end.
+            pending().await
+        };
+        race(monitor.closed(), streaming).await;
+    }
+
+    /// Forwards the next batch of frames once the socket has taken the previous one. Returns whether
+    /// the stream continues.
+    async fn forward_batch(&self, frames: &mut FrameReceiver) -> bool {
+        self.sender.drained().await;
+        let Some(batch) = frames.next().await else { return false };
+        batch.frames().for_each(|frame| self.observe(frame));
+        batch.0.iter().for_each(|it| self.sender.send(it, self.node.inner.environment.node));
+        !batch.is_last()
+    }
+
+    /// Schedules a read if `frame` announces a state that the last one may not have seen.
+    fn observe(&self, frame: &Frame) {
+        self.sequence.set(frame.sequence);
+        let announce = |version: Option<SystemVersion>| {
+            if version == Some(frame.system_version) {
+                self.is_unsolvable.set(false);
+            }
+            version > self.settled.get()
+        };
+        let environment = &self.node.inner.environment;
+        let is_due = match &frame.body {
+            FrameBody::IterationUpdate(update) => {
+                announce(update.live.and_then(|live| live.settled).map(|it| it.version))
+                    || self.is_unsolvable.get()
+            }
+            FrameBody::ConvergenceSignal(signal) => announce(signal.settled_version),
+            FrameBody::Error { .. } => {
+                let is_due = !environment.has_seeded_bug(SeededBug::WatchIgnoresErrors);
+                self.is_unsolvable.set(is_due);
+                is_due
+            }
+            // A session does not repeat its error while it stays unsolvable for the same reason.
+            FrameBody::CostsAccepted(_) => self.is_unsolvable.get(),
+            FrameBody::Restored(_) | FrameBody::Gap(_) | FrameBody::Correction(_) => true,
+            _ => false,
+        };
+        if is_due {
+            self.due.notify_one();
+        }
+    }
+
+    /// Reports the outputs whenever they are due and the socket is ready. Never returns.
+    async fn report(&self, mut states: LimitStates, first: Arc<OutputsResult>) {
+        let mut result = first;
+        loop {
+            self.settled.set(result.converged.then_some(result.system_version));
+            let finality = match result.converged || self.is_unsolvable.get() {
+                true => Finality::Final,
+                false => Finality::Provisional,
+            };
+            if let Some(outputs) = states.advance(&result, finality) {
+                self.send(result.system_version, FrameBody::Outputs(WatchedOutputs { outputs }));
+            }
+            result = self.next_result(result.system_version).await;
+        }
+    }
+
+    /// Waits until a read is due and succeeds. An error that a retry cannot fix is sent once, with
+    /// the `version` of the last values.
+    async fn next_result(&self, version: SystemVersion) -> Arc<OutputsResult> {
+        let mut is_reported = false;
+        loop {
+            self.due.notified().await;
+            self.sender.drained().await;
+            let (kind, detail) = match self.reader.read(&self.node).await {
+                Ok(result) => return result,
+                Err(NodeError::Network(NetworkQueryError::Selection(error))) => {
+                    (ProblemKind::UnknownName, error.to_string())
+                }
+                Err(NodeError::Network(NetworkQueryError::Solver { kind, detail })) => {
+                    (kind, detail)
+                }
+                Err(error @ NodeError::RelayFailed) => (ProblemKind::Internal, error.to_string()),
+                // The session is moving or busy. If it is gone, the stream ends.
+                Err(_) => {
+                    self.node.inner.environment.clock.sleep(RETRY_DELAY).await;
+                    self.due.notify_one();
+                    continue;
+                }
+            };
+            if !std::mem::replace(&mut is_reported, true) {
+                let hint = Some("no `outputs` frames are sent until this is fixed".to_owned());
+                self.send(
+                    version,
+                    FrameBody::Error { problem: StreamError { kind, detail, hint } },
+                );
+            }
+        }
+    }
+
+    /// Sends a frame that repeats the previous sequence number, so that resuming skips nothing.
+    fn send(&self, system_version: SystemVersion, body: FrameBody) {
+        let environment = &self.node.inner.environment;
+        let frame = Frame {
+            session_id: self.session,
+            name: Some(self.name),
+            sequence: self.sequence.get(),
+            timestamp: environment.clock.wall(),
+            system_version,
+            body,
+        };
+        self.sender.send(&Arc::new(PublishedFrames::new(vec![Arc::new(frame)])), environment.node);
+    }
+}

@@ -1,0 +1,79 @@
+//! Reads of outputs that a node's watches share, so that their number does not load the session.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::sync::Mutex as AsyncMutex;
+use weir_solver::OutputSelection;
+
+use crate::ids::SessionId;
+use crate::node::{Node, NodeError};
+use crate::runtime::moment::Moment;
+use crate::session::query::OutputsResult;
+
+/// Minimum time between two reads of the same outputs.
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The readers of a node's watches. There is at most one per open stream.
+#[derive(Debug, Default)]
+pub struct SharedReaders(Mutex<Vec<Weak<SharedReader>>>);
+
+/// Reads one selection of a session's outputs for all watches of that selection.
+#[derive(Debug)]
+pub struct SharedReader {
+    session: SessionId,
+    outputs: OutputSelection,
+    /// Shared by the session's readers, so that they use only one of its query slots.
+    query_slot: Arc<AsyncMutex<()>>,
+    /// Number of queries that have begun.
+    queries: AtomicU64,
+    latest: AsyncMutex<Option<Reading>>,
+}
+
+#[derive(Debug)]
+struct Reading {
+    /// Number of queries that had begun before this one.
+    number: u64,
+    finished_at: Moment,
+    result: Result<Arc<OutputsResult>, NodeError>,
+}
+
+impl SharedReaders {
+    /// Returns the reader of a session's `outputs`. Linear in the number of readers.
+    pub fn get(&self, session: SessionId, outputs: &OutputSelection) -> Arc<SharedReader> {
+        let mut readers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        readers.retain(|reader| reader.strong_count() > 0);
+        let mut query_slot = Arc::default();
+        for reader in readers.iter().filter_map(Weak::upgrade).filter(|it| it.session == session) {
+            if reader.outputs == *outputs {
+                return reader;
+            }
+            query_slot = Arc::clone(&reader.query_slot);
+        }
+        let (outputs, queries, latest) = (outputs.clone(), 0.into(), AsyncMutex::default());
+        let reader = Arc::new(SharedReader { session, outputs, query_slot, queries, latest });
+        readers.push(Arc::downgrade(&reader));
+        reader
+    }
+}
+
+impl SharedReader {
+    /// Returns the result of a query that began after this call. The caller of `node` must already
+    /// be authorized to read the session, because the query may be that of another caller.
+    pub async fn read(&self, node: &Node) -> Result<Arc<OutputsResult>, NodeError> {
+        let (begun, clock) = (self.queries.load(Ordering::SeqCst), &node.inner.environment.clock);
+        let mut latest = self.latest.lock().await;
+        if let Some(reading) = &*latest {
+            if reading.number >= begun {
+                return reading.result.clone();
+            }
+            clock.sleep(reading.finished_at.after(MIN_INTERVAL).since(clock.now())).await;
+        }
+        let _slot = self.query_slot.lock().await;
+        let number = self.queries.fetch_add(1, Ordering::SeqCst);
+        let node = node.at_least(None);
+        let result = Box::pin(node.outputs(self.session, self.outputs.clone())).await.map(Arc::new);
+        latest.insert(Reading { number, finished_at: clock.now(), result }).result.clone()
+    }
+}

@@ -1,0 +1,78 @@
+//! A session's labels, edges and outputs, in the form of a solve request.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use weir_solver::{Edge, Id, Network, NetworkDefinition, Output};
+
+#[derive(Serialize, JsonSchema)]
+pub struct NetworkResponse {
+    /// The label of each unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<Vec<String>>,
+    /// Present instead of `matrix` if the system is built from edges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    edges: Option<EdgesResponse>,
+    /// The outputs that are not edges.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outputs: Vec<OutputResponse>,
+}
+
+/// One element per edge in each array. In `from` and `to`, `null` is ground.
+#[derive(Default, Serialize, JsonSchema)]
+#[schemars(inline)]
+struct EdgesResponse {
+    name: Vec<String>,
+    from: Vec<Option<usize>>,
+    to: Vec<Option<usize>>,
+    weight: Vec<f64>,
+    offset: Vec<f64>,
+    min: Vec<Option<f64>>,
+    max: Vec<Option<f64>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(inline)]
+struct OutputResponse {
+    name: String,
+    indices: Vec<usize>,
+    values: Vec<f64>,
+    offset: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    min: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max: Option<f64>,
+}
+
+impl From<&Network> for NetworkResponse {
+    fn from(network: &Network) -> Self {
+        let NetworkDefinition { labels, edges, outputs, .. } = network.definition();
+        let outputs = outputs.into_iter().map(|Output { name, terms, offset, limits }| {
+            let (indices, values) = terms.into_iter().map(|(id, it)| (index(id), it)).unzip();
+            OutputResponse { name, indices, values, offset, min: limits.min, max: limits.max }
+        });
+        Self { labels, edges: edges.map(EdgesResponse::new), outputs: outputs.collect() }
+    }
+}
+
+impl EdgesResponse {
+    fn new(edges: Vec<Edge>) -> Self {
+        let mut columns = Self::default();
+        for Edge { name, from, to, weight, offset, limits } in edges {
+            columns.name.push(name);
+            columns.from.push(from.map(index));
+            columns.to.push(to.map(index));
+            columns.weight.push(weight);
+            columns.offset.push(offset);
+            columns.min.push(limits.min);
+            columns.max.push(limits.max);
+        }
+        columns
+    }
+}
+
+fn index(id: Id) -> usize {
+    match id {
+        Id::Index(index) => index,
+        Id::Name(_) => unreachable!("a network returns its definition with indices"),
+    }
+}

@@ -1,0 +1,197 @@
+//! The evaluation of a what-if request, one bounded chunk of cases at a time.
+
+use weir_solver::advanced::Diagnosis;
+use weir_solver::{CancelToken, Error, LimitState, OutputSelection, Report, WhatIf};
+
+use crate::ids::{SessionName, SystemVersion};
+use crate::protocol::costs::{CurrentValues, Receipt};
+use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::what_if::request::{
+    BYTES_PER_ITEM, Case, Cases, MAX_CASES, MAX_REPORTED_VALUES, WhatIfRequest,
+};
+use crate::protocol::what_if::response::{CaseError, CaseLine, Counts, Started, WhatIfLine};
+
+/// The solver evaluates this many cases together.
+const LANES: usize = 8;
+const MAX_CHUNK_CASES: usize = 256;
+/// Bounds the time of a chunk: its cases times the unknowns.
+const CHUNK_UNKNOWNS: usize = 1 << 21;
+/// Bounds the size of a chunk, unless one case has more values.
+const CHUNK_VALUES: usize = 1 << 14;
+/// Memory for one reported value and its JSON text.
+const BYTES_PER_VALUE: u64 = 512;
+
+/// A what-if request in progress.
+pub struct Screening {
+    what_if: WhatIf,
+    report: Report,
+    cases: std::vec::IntoIter<Case>,
+    chunk_cases: usize,
+    started: Started,
+    counts: Counts,
+    is_ended: bool,
+    memory_bytes: u64,
+}
+
+impl Screening {
+    /// Checks `request` against the system, which is version `system_version` of `session_id`.
+    ///
+    /// # Errors
+    /// Fails if the report is invalid, or the response would be too large.
+    pub fn new(
+        what_if: WhatIf,
+        request: WhatIfRequest,
+        session_id: SessionName,
+        system_version: SystemVersion,
+    ) -> Result<Self, Problem> {
+        let WhatIfRequest { cases, report, mut memory_bytes } = request;
+        let values = what_if.report_length(&report).map_err(|it| query_problem(&it, "/report"))?;
+        let cases = match cases {
+            Cases::Listed(cases) => cases,
+            Cases::EachEdge => {
+                let outages = each_edge(&what_if)?;
+                memory_bytes += 2 * BYTES_PER_ITEM * outages.len() as u64;
+                outages
+            }
+        };
+        if cases.len().saturating_mul(values) > MAX_REPORTED_VALUES {
+            let expected = format!("at most {MAX_REPORTED_VALUES} values in the response");
+            let found = format!("{} cases with {values} values each", cases.len());
+            let hint = "report `limits`, `largest_moves` or fewer outputs, or split the cases";
+            return Err(invalid("/report", expected, found).with_hint(hint));
+        }
+        let base = what_if.base(&OutputSelection::Limited).map_err(|it| query_problem(&it, ""))?;
+        let started = Started {
+            session_id,
+            system_version,
+            cases: cases.len(),
+            iterative: what_if.is_iterative(),
+            base_violations: base.iter().filter(|it| it.state == LimitState::Violated).count(),
+        };
+        let chunk_cases = chunk_cases(&what_if, values);
+        memory_bytes += what_if.memory_bytes()
+            + BYTES_PER_VALUE * (chunk_cases.min(cases.len()) * values) as u64;
+        let (cases, counts) = (cases.into_iter(), Counts::default());
+        Ok(Self {
+            what_if,
+            report,
+            cases,
+            chunk_cases,
+            started,
+            counts,
+            is_ended: false,
+            memory_bytes,
+        })
+    }
+
+    /// Returns the content of the first line.
+    pub fn started(&self) -> &Started {
+        &self.started
+    }
+
+    /// Returns the counts of the cases that have been evaluated.
+    pub fn counts(&self) -> Counts {
+        self.counts
+    }
+
+    pub fn is_ended(&self) -> bool {
+        self.is_ended
+    }
+
+    /// Returns an estimate of the memory for the system, the cases and one chunk of results.
+    pub fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
+    }
+
+    /// Evaluates the next cases and returns their lines. The last chunk ends with the counts.
+    ///
+    /// # Errors
+    /// Fails if `cancel` is triggered.
+    pub fn next_chunk(&mut self, cancel: &CancelToken) -> Result<Vec<WhatIfLine>, Problem> {
+        let (mut updates, mut cases) = (vec![], vec![]);
+        for Case { name, update, additions } in self.cases.by_ref().take(self.chunk_cases) {
+            cases.push((name, update.map(|update| updates.push(update)), additions));
+        }
+        let results = self.what_if.evaluate(&updates, &self.report, cancel);
+        let mut results = results.map_err(|error| query_problem(&error, "/report"))?.into_iter();
+        let (labels, counts) = (self.what_if.network().labels(), &mut self.counts);
+        let mut lines = Vec::with_capacity(cases.len() + 1);
+        for (name, parsed, additions) in cases {
+            let index = counts.cases;
+            let result = parsed.map_err(|problem| *problem).and_then(|()| {
+                let result = results.next().expect("the solver returns one result per case");
+                result.map_err(|error| case_problem(&error, index, additions))
+            });
+            counts.cases += 1;
+            lines.push(match result {
+                Ok(result) => {
+                    counts.with_violations += usize::from(result.violations > 0);
+                    counts.with_islands += usize::from(result.island_count > 0);
+                    WhatIfLine::Case(CaseLine::new(index, name, result, labels))
+                }
+                Err(problem) => {
+                    counts.failed += 1;
+                    WhatIfLine::CaseError(CaseError { index, name, problem })
+                }
+            });
+        }
+        self.is_ended = self.cases.len() == 0;
+        lines.extend(self.is_ended.then_some(WhatIfLine::WhatIfEnded(self.counts)));
+        Ok(lines)
+    }
+}
+
+fn each_edge(what_if: &WhatIf) -> Result<Vec<Case>, Problem> {
+    if !what_if.network().has_edges() {
+        let found = "\"each_edge\" for a system without edges".to_owned();
+        return Err(invalid("/cases", "an array of cases".to_owned(), found)
+            .with_hint("list the cases, or give the system as `edges`"));
+    }
+    let outages = what_if.each_edge().take(MAX_CASES + 1).map(|(name, update)| Case {
+        name: Some(name.to_owned()),
+        update: Ok(update),
+        additions: (0, 0),
+    });
+    let outages: Vec<Case> = outages.collect();
+    if outages.len() > MAX_CASES {
+        let found = format!("{} edges", what_if.network().edge_count());
+        return Err(invalid("/cases", format!("at most {MAX_CASES} cases"), found)
+            .with_hint("list the outages in several requests"));
+    }
+    Ok(outages)
+}
+
+fn chunk_cases(what_if: &WhatIf, values: usize) -> usize {
+    let by_time = match what_if.is_iterative() {
+        true => 1,
+        false => (CHUNK_UNKNOWNS / what_if.network().order().max(1)).max(LANES),
+    };
+    let cases = by_time.min(CHUNK_VALUES / values.max(1)).clamp(1, MAX_CHUNK_CASES);
+    if cases < LANES { cases } else { cases - cases % LANES }
+}
+
+fn invalid(pointer: &str, expected: String, found: String) -> Problem {
+    let mut errors = FieldErrors::default();
+    errors.push(FieldError { pointer: pointer.to_owned(), expected, found });
+    Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)
+}
+
+fn case_problem(error: &Error, index: usize, additions: (usize, usize)) -> Problem {
+    let (pointer, (additions, entry_additions)) = (format!("/cases/{index}"), additions);
+    let receipt = Receipt { pointer, additions, entry_additions, ..Receipt::default() };
+    match error.diagnosis() {
+        Diagnosis::Update(errors) => receipt.edit_problem(errors, CurrentValues::Shown),
+        Diagnosis::Network(error) => receipt.network_problem(error),
+        _ => query_problem(error, &receipt.pointer),
+    }
+}
+
+/// Returns the problem for the solver's error in a query. `pointer` locates an unknown name.
+pub fn query_problem(error: &Error, pointer: &str) -> Problem {
+    let Diagnosis::Network(error) = error.diagnosis() else {
+        let problem = Problem::new(ProblemKind::from_solver_error(error), error.to_string());
+        return Problem { hint: error.hint().map(str::to_owned), ..problem };
+    };
+    Problem::from_network_error(ProblemKind::InvalidRequest, pointer.to_owned(), error)
+}

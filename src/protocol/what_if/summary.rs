@@ -1,0 +1,57 @@
+//! The worst cases of a what-if response, for people and agents.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::protocol::what_if::response::{CaseError, CaseLine, WhatIfLine};
+
+const MAX_ERRORS: usize = 3;
+
+/// The worst cases among those with values or islands, and the first errors.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct WorstCases {
+    pub worst: Vec<CaseLine>,
+    pub errors: Vec<CaseError>,
+    #[serde(skip)]
+    capacity: usize,
+}
+
+impl WorstCases {
+    pub fn new(capacity: usize) -> Self {
+        Self { worst: vec![], errors: vec![], capacity }
+    }
+
+    pub fn extend(&mut self, lines: Vec<WhatIfLine>) {
+        for line in lines {
+            match line {
+                WhatIfLine::Case(case) if case.values.is_empty() && case.islands.is_empty() => {}
+                WhatIfLine::Case(case) => self.worst.push(case),
+                WhatIfLine::CaseError(error) => self.errors.push(error),
+                WhatIfLine::WhatIfStarted(_) | WhatIfLine::WhatIfEnded(_) => {}
+            }
+        }
+        self.worst.sort_by_cached_key(|case| std::cmp::Reverse(case.severity()));
+        self.worst.truncate(self.capacity);
+        self.errors.truncate(MAX_ERRORS);
+    }
+}
+
+impl CaseLine {
+    /// Orders cases by their worst violation, or else their largest move, and then by their largest
+    /// imbalance. Magnitudes are ordered like their bits.
+    fn severity(&self) -> [Option<u64>; 2] {
+        let values = self.values.iter().filter_map(|it| match self.violations {
+            0 => Some(it.value? - it.base?),
+            // A limit of 0 gives no loading.
+            _ => Some(it.loading.unwrap_or(1.0)),
+        });
+        let imbalances = self.islands.iter().map(|island| island.imbalance);
+        let bits = |value: f64| value.abs().to_bits();
+        [values.map(bits).max(), imbalances.map(bits).max()]
+    }
+
+    /// Returns the name of the case, or else its position.
+    pub fn title(&self) -> String {
+        self.name.clone().unwrap_or_else(|| format!("case {}", self.index))
+    }
+}

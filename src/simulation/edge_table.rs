@@ -1,0 +1,167 @@
+//! A simulated client's own copy of a network, and the oracle for its outputs: a graph search for
+//! islands and a dense solve. It shares no code with the solver.
+
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use weir_solver::{Change, Edge, Id, Limits, Network, NetworkDefinition, Output, Update};
+
+use crate::simulation::checker::solve_augmented;
+
+/// Name of the plain output `x[1] − x[0]`, which follows the edges.
+const SPREAD: &str = "spread";
+
+#[derive(Debug, Clone)]
+pub struct EdgeTable {
+    /// `injection.len()` stands for the ground. The first edge connects bus 0 to it.
+    pub ends: Vec<(usize, usize)>,
+    pub weights: Vec<f64>,
+    pub offsets: Vec<f64>,
+    pub injection: Vec<f64>,
+    /// The symmetric limit of each output.
+    pub limits: Vec<f64>,
+}
+
+/// The exact state of a network.
+pub struct Flows {
+    /// The value of each output, or `None` in an unbalanced island.
+    pub values: Vec<Option<f64>>,
+    /// The buses of each island.
+    pub islands: Vec<Vec<usize>>,
+}
+
+impl EdgeTable {
+    /// Generates a ring with one parallel edge and some chords, and a third of the `buses` on
+    /// bridges. The last bus has no injection, so its island is balanced. Flows are near their
+    /// limits.
+    pub fn generate(buses: usize, seed: u64) -> Self {
+        let (mut rng, ring) = (ChaCha8Rng::seed_from_u64(seed), buses - buses / 3);
+        let mut ends = vec![(0, buses), (0, 1)];
+        ends.extend((0..ring).map(|bus| (bus, (bus + 1) % ring)));
+        ends.extend((0..ring / 3).map(|bus| (bus, bus + ring / 2)));
+        ends.extend((ring..buses).map(|bus| (rng.random_range(0..bus), bus)));
+        let weights = ends.iter().map(|_| rng.random_range(1.0..10.0)).collect();
+        let offset = |edge| if edge % 3 == 2 { rng.random_range(-0.3..0.3) } else { 0.0 };
+        let offsets = (0..ends.len()).map(offset).collect();
+        let mut injection: Vec<_> = (1..buses).map(|_| rng.random_range(-1.0..1.0)).collect();
+        injection.push(0.0);
+        let table = Self { ends, weights, offsets, injection, limits: vec![] };
+        let limit = |flow: f64| 0.01 + flow.abs() * rng.random_range(0.9..1.5);
+        Self { limits: table.solve().values.into_iter().flatten().map(limit).collect(), ..table }
+    }
+
+    pub fn output_name(&self, output: usize) -> String {
+        if output < self.ends.len() { format!("L{output}") } else { SPREAD.to_owned() }
+    }
+
+    pub fn network(&self) -> Network {
+        let order = self.injection.len();
+        let edge = |(edge, &(from, to)): (usize, &(usize, usize))| Edge {
+            name: self.output_name(edge),
+            from: Some(from.into()),
+            to: (to < order).then_some(to.into()),
+            weight: self.weights[edge],
+            offset: self.offsets[edge],
+            limits: Limits::symmetric(self.limits[edge]),
+        };
+        let spread = Output {
+            name: SPREAD.to_owned(),
+            terms: vec![(Id::Index(1), 1.0), (Id::Index(0), -1.0)],
+            offset: 0.0,
+            limits: Limits::symmetric(self.limits[self.ends.len()]),
+        };
+        let definition = NetworkDefinition {
+            order,
+            labels: Some((0..order).map(bus_label).collect()),
+            edges: Some(self.ends.iter().enumerate().map(edge).collect()),
+            injection: self.injection.clone(),
+            outputs: vec![spread],
+        };
+        Network::new(definition).expect("a generated network is valid")
+    }
+
+    /// Makes a random change, and returns the update for it: an outage, a reconnection, or a new
+    /// offset, limit or injection. `magnitude` bounds the change of an injection or offset.
+    pub fn change(&mut self, rng: &mut ChaCha8Rng, magnitude: f64) -> Update {
+        let (mut update, edge) = (Update::default(), rng.random_range(1..self.ends.len()));
+        let step = magnitude * rng.random_range(-1.0..1.0);
+        let first_outage = self.weights.iter().position(|weight| *weight == 0.0);
+        match (rng.random_range(0..8), first_outage) {
+            (0..3, Some(edge)) => {
+                self.weights[edge] = rng.random_range(1.0..10.0);
+                update = update.set_edge(edge, self.weights[edge]);
+            }
+            (0..4, _) => {
+                self.weights[edge] = 0.0;
+                update = update.set_edge(self.output_name(edge), 0.0);
+            }
+            (4, _) => {
+                self.offsets[edge] += step;
+                update.edit_edge(edge.into(), None, Some(self.offsets[edge]));
+            }
+            (5, _) => {
+                self.limits[edge] *= rng.random_range(0.5..2.0);
+                update.edit_limits(edge.into(), Limits::symmetric(self.limits[edge]));
+            }
+            _ => {
+                let bus = rng.random_range(0..self.injection.len() - 1);
+                self.injection[bus] += step;
+                update.edit_rhs_at(bus_label(bus).into(), Change::Add(step), None);
+            }
+        }
+        update
+    }
+
+    pub fn solve(&self) -> Flows {
+        let (ground, parts) = (self.injection.len(), self.parts());
+        let mut rows = vec![vec![0.0; ground + 2]; ground + 1];
+        let mut imbalances = vec![0.0; ground + 1];
+        for (bus, injection) in self.injection.iter().enumerate() {
+            rows[bus][ground + 1] = *injection;
+            imbalances[parts[bus]] += injection;
+        }
+        for (edge, (from, to)) in self.in_service() {
+            for (bus, sign) in [(from, 1.0), (to, -1.0)] {
+                rows[bus][from] += sign * self.weights[edge];
+                rows[bus][to] -= sign * self.weights[edge];
+                rows[bus][ground + 1] -= sign * self.offsets[edge];
+            }
+        }
+        // Fix the potential of one bus in each part at 0.
+        let roots = Vec::from_iter((0..=ground).filter(|bus| parts[*bus] == *bus));
+        for &root in &roots {
+            rows[root].fill(0.0);
+            rows[root][root] = 1.0;
+        }
+        let x = solve_augmented(rows).expect("every part has a fixed potential");
+        let difference = |from: usize, to: usize| {
+            let is_balanced = parts[from] == ground || imbalances[parts[from]] == 0.0;
+            (is_balanced && parts[from] == parts[to]).then(|| x[from] - x[to])
+        };
+        let mut values = vec![Some(0.0); self.ends.len()];
+        for (edge, (from, to)) in self.in_service() {
+            values[edge] =
+                difference(from, to).map(|it| self.weights[edge] * it + self.offsets[edge]);
+        }
+        values.push(difference(1, 0));
+        let buses = |root: &usize| (0..ground).filter(|bus| parts[*bus] == *root).collect();
+        Flows { values, islands: roots.iter().filter(|root| **root != ground).map(buses).collect() }
+    }
+
+    fn in_service(&self) -> impl Iterator<Item = (usize, (usize, usize))> {
+        self.ends.iter().copied().enumerate().filter(|(edge, _)| self.weights[*edge] != 0.0)
+    }
+
+    /// Returns for each bus, and for the ground, the highest one that it is connected to.
+    fn parts(&self) -> Vec<usize> {
+        let mut parts = Vec::from_iter(0..=self.injection.len());
+        for (_, (from, to)) in self.in_service() {
+            let (low, high) = (parts[from].min(parts[to]), parts[from].max(parts[to]));
+            parts.iter_mut().filter(|part| **part == low).for_each(|part| *part = high);
+        }
+        parts
+    }
+}
+
+fn bus_label(bus: usize) -> String {
+    format!("bus-{bus}")
+}

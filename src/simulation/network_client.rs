@@ -1,0 +1,238 @@
+//! The simulated client of a network. It sends storms of outages, reconnections and other updates
+//! through random nodes, while it watches and queries the outputs. Between storms it leaves, so that
+//! the session can be evicted. Each result is recomputed for the version that it names.
+
+mod checks;
+mod readers;
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join3;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use weir_solver::{OutputSelection, Update};
+
+use crate::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
+use crate::node::NewSession;
+use crate::policy::durability::Persistence;
+use crate::policy::invariants::Invariant;
+use crate::protocol::watch::Watch;
+use crate::runtime::clock::Clock;
+use crate::runtime::tasks::race;
+use crate::runtime::traced_message::Label;
+use crate::session::prepared::PreparedSession;
+use crate::session::solve::{SourcedUpdate, UpdateVerdict};
+use crate::simulation::edge_table::EdgeTable;
+use crate::simulation::findings::SharedFindings;
+use crate::simulation::network_client::checks::{
+    Comparison, Expectation, check_outputs, check_states,
+};
+use crate::simulation::network_client::readers::Reported;
+use crate::simulation::pool::MachinePool;
+use crate::simulation::session_plan::CostsPlan;
+use crate::simulation::trace::Trace;
+
+/// Delay before a request is retried, or the watches are compared again.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Time without faults within which a watch must report the current state.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Probability that a storm pauses after an update until the watches have caught up.
+const CATCH_UP_PROBABILITY: f64 = 0.25;
+/// Dead band of the watch of the limits.
+const DEAD_BAND: f64 = 0.02;
+
+pub struct NetworkClient {
+    pub label: String,
+    /// The session's name in the trace.
+    pub name: String,
+    pub costs: CostsPlan,
+    pub opens_at: Duration,
+    /// The network as it is when the session is opened.
+    pub table: EdgeTable,
+    pub prepare: Box<dyn Fn() -> PreparedSession>,
+    pub clock: Clock,
+    pub trace: Trace,
+    pub machines: MachinePool,
+    pub findings: SharedFindings,
+}
+
+/// A client's record of its open session.
+struct NetworkSession<'a> {
+    client: &'a NetworkClient,
+    session: SessionId,
+    /// The network after each number of updates that were sent.
+    tables: RefCell<Vec<EdgeTable>>,
+    /// The version after each number of updates that were acknowledged as durable.
+    versions: RefCell<Vec<SystemVersion>>,
+    observations: RefCell<Vec<Observation>>,
+    has_stopped: Cell<bool>,
+}
+
+/// A result that is checked at the end, because it may name a version before its acknowledgement.
+struct Observation {
+    invariant: Invariant,
+    version: SystemVersion,
+    /// Number of updates that were acknowledged before the request.
+    min_updates: usize,
+    compare: Box<dyn Fn(&EdgeTable) -> Comparison>,
+}
+
+impl NetworkClient {
+    /// Sends the planned updates and checks all results. Stops early if the store may have lost
+    /// durable data, because a version then no longer identifies a network.
+    pub async fn run(mut self, mut rng: ChaCha8Rng) -> bool {
+        self.clock.sleep(self.opens_at).await;
+        let session = Box::pin(self.open()).await;
+        let now = self.clock.now().since(Default::default());
+        self.clock.sleep(self.costs.starts_at.0.saturating_sub(now)).await;
+        self.machines = self.machines.load_balanced(ChaCha8Rng::from_rng(&mut rng));
+        let session = NetworkSession {
+            client: &self,
+            session,
+            tables: RefCell::new(vec![self.table.clone()]),
+            versions: RefCell::new(vec![SystemVersion(0)]),
+            observations: RefCell::default(),
+            has_stopped: Cell::new(false),
+        };
+        let mut remaining = self.costs.updates;
+        while remaining > 0 && session.is_intact() {
+            let updates = remaining.min(self.costs.burst.into());
+            session.storm(updates, &mut rng).await;
+            remaining -= updates;
+            if remaining > 0 {
+                self.clock.sleep(self.costs.every.0).await;
+            }
+        }
+        session.observations.take().into_iter().for_each(|it| session.check(&it));
+        true
+    }
+
+    async fn open(&self) -> SessionId {
+        loop {
+            let process = self.machines.process().await;
+            let PreparedSession { solver, stream, warnings } = (self.prepare)();
+            let open = process.node.open(NewSession { solver, stream, warnings, subscriber: None });
+            let request = self.machines.request(&process, None, || Label::new("Open"), open);
+            if let Some(Ok(opened)) = request.await {
+                self.trace.name_session(opened.session, &self.name);
+                return opened.session;
+            }
+            self.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl NetworkSession<'_> {
+    async fn storm(&self, updates: u64, rng: &mut ChaCha8Rng) {
+        let table = &self.client.table;
+        let listed = (0..table.limits.len()).step_by(2).map(|it| table.output_name(it).into());
+        let listed = Watch { outputs: OutputSelection::Listed(listed.collect()), dead_band: 0.0 };
+        let limits = Watch { outputs: OutputSelection::Limited, dead_band: DEAD_BAND };
+        let (states, values) = (Reported::default(), Reported::default());
+        let reading = join3(
+            Box::pin(self.watch(limits, &states, ChaCha8Rng::from_rng(rng))),
+            Box::pin(self.watch(listed, &values, ChaCha8Rng::from_rng(rng))),
+            Box::pin(self.query(ChaCha8Rng::from_rng(rng))),
+        );
+        let sending = async {
+            for number in 1..=updates {
+                let mut table = self.latest_table();
+                let update = table.change(rng, self.client.costs.magnitude);
+                self.tables.borrow_mut().push(table);
+                Box::pin(self.deliver(update)).await;
+                if number == updates || rng.random_bool(CATCH_UP_PROBABILITY) {
+                    self.await_watches(&states, &values).await;
+                }
+            }
+        };
+        race(sending, reading.map(drop)).await;
+    }
+
+    /// Retries an update until it is acknowledged as durable.
+    async fn deliver(&self, update: Update) {
+        let (NetworkClient { label, machines, clock, trace, .. }, session) =
+            (self.client, self.session);
+        let number = self.versions.borrow().len();
+        let key = UpdateKey::Sequence(number as u64);
+        let source = UpdateSource { node: label.clone(), key, sent_at: None };
+        let update = SourcedUpdate::new(update, Some(source));
+        while self.is_intact() {
+            let process = machines.process().await;
+            let request = process.node.apply_updates(session, vec![update.clone()]);
+            let request_label = || Label::new("Update").detail(format!("update {number}"));
+            let response = machines.request(&process, Some(session), request_label, request).await;
+            if let Some(Ok(response)) = response
+                && response.persistence == Some(Persistence::Durable)
+                && let [
+                    UpdateVerdict::Accepted { system_version }
+                    | UpdateVerdict::Duplicate { system_version },
+                ] = response.verdicts[..]
+                && self.is_intact()
+            {
+                let message = format!("update {number} {}", response.verdicts[0].describe());
+                trace.log(clock.now(), label, message);
+                return self.versions.borrow_mut().push(system_version);
+            }
+            clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Checks that both watches come to report the current state.
+    async fn await_watches(&self, states: &Reported, values: &Reported) {
+        let (NetworkClient { machines, clock, .. }, table) = (self.client, self.latest_table());
+        let compare = || {
+            let (states, values) = (states.borrow(), values.borrow());
+            let (states, values) = states.as_ref().zip(values.as_ref()).ok_or("it has no frame")?;
+            check_states(&table, states, DEAD_BAND)?;
+            let last_frame = &values[values.len().saturating_sub(table.limits.len().div_ceil(2))..];
+            check_outputs(&table, last_frame, Expectation { is_solved: true, dead_band: 0.0 })
+        };
+        let started = clock.now();
+        while self.is_intact() {
+            let comparison = compare().map_err(|detail| format!("a watch is stale: {detail}"));
+            if comparison.is_ok() || machines.healthy_time_since(started) > WATCH_TIMEOUT {
+                return self.record(Invariant::WatchesAreCurrent, comparison);
+            }
+            clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Compares a result with the network of its version. A version that no acknowledgement names
+    /// comes from a restore or a lost write, and may include the update that was then in flight.
+    fn check(&self, observation: &Observation) {
+        let Observation { invariant, version, min_updates, compare } = observation;
+        let (tables, versions) = (self.tables.borrow(), self.versions.borrow());
+        let updates = versions.partition_point(|it| it <= version) - 1;
+        let in_flight = tables.get(updates + 1).filter(|_| versions[updates] != *version);
+        let comparison = match updates < *min_updates {
+            true => Err(format!("it lacks update {min_updates}, which was acknowledged before")),
+            false => compare(&tables[updates])
+                .or_else(|detail| in_flight.and_then(|table| compare(table).ok()).ok_or(detail)),
+        };
+        self.record(*invariant, comparison.map_err(|it| format!("at version {}: {it}", version.0)));
+    }
+
+    fn latest_table(&self) -> EdgeTable {
+        self.tables.borrow().last().expect("the initial table is never removed").clone()
+    }
+
+    /// Returns `false` from the first time that the store may have lost durable data.
+    fn is_intact(&self) -> bool {
+        self.has_stopped.update(|it| it || self.client.machines.may_have_lost(self.session));
+        !self.has_stopped.get()
+    }
+
+    fn observe(&self, observation: Observation) {
+        self.observations.borrow_mut().extend(self.is_intact().then_some(observation));
+    }
+
+    fn record(&self, invariant: Invariant, comparison: Comparison) {
+        // What was observed before a loss is still checked, but sequence numbers may start over.
+        if invariant != Invariant::FramesAreNumbered || self.is_intact() {
+            let failure = comparison.err().map(|detail| (invariant, detail));
+            self.client.findings.record(&[invariant], &self.client.label, failure);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The watches and queries that a network's client runs while it sends updates.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+use weir_solver::{CancelToken, Options, OutputSelection, Report, Update, WhatIf};
+
+use super::checks::{Expectation, check_case, check_outputs, check_sensitivities, to_json};
+use super::{NetworkSession, Observation};
+use crate::policy::invariants::Invariant;
+use crate::protocol::follow::Follow;
+use crate::protocol::frame::FrameBody;
+use crate::protocol::outputs::OutputJson;
+use crate::protocol::system::SystemSnapshot;
+use crate::protocol::watch::Watch;
+use crate::simulation::checker::SequenceChecker;
+use crate::simulation::edge_table::EdgeTable;
+use crate::stream::frame_channel::ClientSocket;
+use crate::swarm::labels;
+
+/// Longest pause between two queries, or after a batch of frames.
+const MAX_PAUSE: Duration = Duration::from_millis(80);
+/// Probability that a watch's connection drops after a batch of frames.
+const DROP_PROBABILITY: f64 = 0.03;
+
+/// The outputs of all frames of a watch's current subscription, in order. `None` before the first.
+pub type Reported = RefCell<Option<Vec<OutputJson>>>;
+
+impl NetworkSession<'_> {
+    /// Watches outputs, with pauses and dropped connections, until this future is dropped.
+    pub(super) async fn watch(&self, watch: Watch, reported: &Reported, mut rng: ChaCha8Rng) {
+        let (machines, session) = (&self.client.machines, self.session);
+        let (mut checker, mut from) = (SequenceChecker::default(), None);
+        loop {
+            self.pause(&mut rng).await;
+            let (process, socket) = (machines.process().await, ClientSocket::default());
+            let (follow, requested) = (Follow::Progress, Some(watch.clone()));
+            let request =
+                process.node.subscribe_with_watch(session, follow, requested, from, &socket);
+            let request = Box::pin(request);
+            let request =
+                machines.request(&process, Some(session), || labels::subscribe(from), request);
+            let Some(Ok(mut frames)) = request.await else { continue };
+            reported.take();
+            while let Some(Some(batch)) = machines.call(&process, frames.next()).await {
+                for frame in batch.frames() {
+                    machines.trace_frame(&process, frame);
+                    self.record(Invariant::FramesAreNumbered, {
+                        checker.check_frame(frame).map_or(Ok(()), |(_, detail)| Err(detail))
+                    });
+                    from = Some(frame.sequence.next());
+                    let FrameBody::Outputs(watched) = &frame.body else { continue };
+                    let outputs = watched.outputs.clone();
+                    reported.borrow_mut().get_or_insert_default().extend(outputs.clone());
+                    let expected = Expectation { is_solved: false, dead_band: watch.dead_band };
+                    self.observe(Observation {
+                        invariant: Invariant::WatchesAreCurrent,
+                        version: frame.system_version,
+                        min_updates: 0,
+                        compare: Box::new(move |table| check_outputs(table, &outputs, expected)),
+                    });
+                }
+                if rng.random_bool(DROP_PROBABILITY) {
+                    break;
+                }
+                self.pause(&mut rng).await;
+            }
+        }
+    }
+
+    /// Reads the outputs, and runs what-if and sensitivity queries, until this future is dropped.
+    pub(super) async fn query(&self, mut rng: ChaCha8Rng) {
+        let (machines, session) = (&self.client.machines, self.session);
+        loop {
+            self.pause(&mut rng).await;
+            let process = machines.process().await;
+            let min_updates = self.versions.borrow().len() - 1;
+            if rng.random_bool(0.7) {
+                let request = process.node.outputs(session, OutputSelection::All);
+                let Some(Ok(result)) = machines.call(&process, request).await else { continue };
+                let outputs = to_json(&result.values);
+                let expected = Expectation { is_solved: result.converged, dead_band: 0.0 };
+                self.observe(Observation {
+                    invariant: Invariant::OutputsAreCorrect,
+                    version: result.system_version,
+                    min_updates,
+                    compare: Box::new(move |table| check_outputs(table, &outputs, expected)),
+                });
+            } else if let Some(Ok(snapshot)) =
+                machines.call(&process, process.node.system(session)).await
+            {
+                self.query_snapshot(snapshot, min_updates, &mut rng);
+            }
+        }
+    }
+
+    /// Evaluates single and double outages and the sensitivities of one output, as the endpoints do.
+    fn query_snapshot(&self, snapshot: SystemSnapshot, min_updates: usize, rng: &mut ChaCha8Rng) {
+        let SystemSnapshot { system_version: version, matrix, rhs, network, .. } = snapshot;
+        let (invariant, cancel) = (Invariant::WhatIfsAreCorrect, CancelToken::default());
+        let what_if = match WhatIf::new(matrix, rhs, network, &Options::default(), &cancel) {
+            Ok(what_if) => what_if,
+            Err(error) => return self.record(invariant, Err(error.to_string())),
+        };
+        let edges = self.client.table.ends.len();
+        let mut edge = || rng.random_range(1..edges);
+        let (outages, output) = ([vec![edge()], vec![edge()], vec![edge(), edge()]], edge());
+        let cases = outages.each_ref().map(|edges| {
+            edges.iter().fold(Update::default(), |update, edge| update.set_edge(*edge, 0.0))
+        });
+        let cases = what_if.evaluate(&cases, &Report::Outputs(OutputSelection::All), &cancel);
+        let sensitivities = what_if.sensitivities(&output.into(), edges, &cancel);
+        let compare = move |table: &EdgeTable| {
+            let cases = cases.as_ref().map_err(ToString::to_string)?;
+            for (outages, case) in outages.iter().zip(cases) {
+                check_case(table, outages, case.as_ref().map_err(ToString::to_string)?)?;
+            }
+            match &sensitivities {
+                Ok(sensitivities) => check_sensitivities(table, output, sensitivities),
+                Err(_) if table.solve().values[output].is_none() => Ok(()),
+                Err(error) => Err(error.to_string()),
+            }
+        };
+        self.observe(Observation { invariant, version, min_updates, compare: Box::new(compare) });
+    }
+
+    /// Sleeps for a random time. Short pauses are the most frequent.
+    async fn pause(&self, rng: &mut ChaCha8Rng) {
+        self.client.clock.sleep(MAX_PAUSE.mul_f64(rng.random::<f64>().powi(3))).await;
+    }
+}

@@ -1,0 +1,221 @@
+//! The edges of a network: the system that they define, and the flows and residual of an `x`.
+
+use std::sync::Arc;
+
+use super::Changes;
+use super::islands::Islands;
+use super::names::Names;
+use crate::bounds::rounding::sum_slack;
+use crate::sparse::kernel::vectorized;
+use crate::sparse::system::CsrMatrix;
+
+/// The weight and offset of an edge.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct EdgeValues {
+    pub weight: f64,
+    pub offset: f64,
+}
+
+impl EdgeValues {
+    #[inline(always)]
+    pub fn is_in_service(self) -> bool {
+        self.weight != 0.0
+    }
+
+    #[inline(always)]
+    pub fn active_offset(self) -> f64 {
+        if self.is_in_service() { self.offset } else { 0.0 }
+    }
+
+    #[inline(always)]
+    pub fn flow(self, from: f64, to: f64) -> f64 {
+        self.weight * (from - to) + self.active_offset()
+    }
+}
+
+/// The part of the edges that updates do not change. Ground is node n.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Topology {
+    pub(super) names: Names,
+    pub ends: Vec<[u32; 2]>,
+    /// For each node, its neighbors with the edges that lead to them, in ascending order.
+    adjacent: Vec<(u32, u32)>,
+    starts: Vec<u32>,
+    max_degree: usize,
+}
+
+impl Topology {
+    pub(super) fn new(order: usize, names: Names, ends: Vec<[u32; 2]>) -> Self {
+        let mut starts = vec![0_u32; order + 2];
+        ends.iter().flatten().for_each(|&node| starts[node as usize + 1] += 1);
+        let max_degree = starts[..=order].iter().copied().max().unwrap_or(0) as usize;
+        (0..=order).for_each(|node| starts[node + 1] += starts[node]);
+        let (mut adjacent, mut next) = (vec![(0, 0); 2 * ends.len()], starts.clone());
+        for (edge, &[from, to]) in ends.iter().enumerate() {
+            for (node, neighbor) in [(from, to), (to, from)] {
+                adjacent[next[node as usize] as usize] = (neighbor, edge as u32);
+                next[node as usize] += 1;
+            }
+        }
+        starts.windows(2).for_each(|it| adjacent[it[0] as usize..it[1] as usize].sort_unstable());
+        Self { names, ends, adjacent, starts, max_degree }
+    }
+
+    pub fn adjacent(&self, node: u32) -> &[(u32, u32)] {
+        &self.adjacent[self.starts[node as usize] as usize..self.starts[node as usize + 1] as usize]
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Edges {
+    pub topology: Arc<Topology>,
+    pub values: Vec<EdgeValues>,
+    pub injection: Vec<f64>,
+}
+
+/// The size of the residual of an `x`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Residual {
+    /// The computed `‖r‖₁`.
+    pub norm: f64,
+    /// The sum of the magnitudes of the terms of `r`.
+    pub scale: f64,
+    /// A bound on the exact `‖r‖₁`. With edges, it includes the rounding error of any one flow.
+    pub bound: f64,
+}
+
+impl Edges {
+    pub fn ground(&self) -> u32 {
+        self.injection.len() as u32
+    }
+
+    /// Returns the values of `edge` after `changes`.
+    pub fn values_after(&self, changes: &Changes, edge: u32) -> EdgeValues {
+        lookup(&changes.edges, edge).unwrap_or(self.values[edge as usize])
+    }
+
+    pub fn injection_after(&self, changes: &Changes, node: u32) -> f64 {
+        lookup(&changes.rhs, node).unwrap_or(self.injection[node as usize])
+    }
+
+    pub fn negative_count(&self) -> usize {
+        self.values.iter().filter(|it| it.weight < 0.0).count()
+    }
+
+    /// Writes row `node` of `A` after `changes` to `row`, and returns `b[node]`.
+    ///
+    /// Each value is summed from its edges in a fixed order. Subtracting the old weight instead
+    /// would leave a remainder on the diagonal, which would hide islands.
+    pub fn row(&self, changes: &Changes, node: u32, row: &mut Vec<(u32, f64)>) -> f64 {
+        row.clear();
+        let (mut diagonal, mut rhs) = (0.0, self.injection_after(changes, node));
+        for &(neighbor, edge) in self.topology.adjacent(node) {
+            let values = self.values_after(changes, edge);
+            let is_outgoing = self.topology.ends[edge as usize][0] == node;
+            diagonal += values.weight;
+            rhs += if is_outgoing { -values.active_offset() } else { values.active_offset() };
+            match row.last_mut() {
+                Some((col, sum)) if *col == neighbor => *sum -= values.weight,
+                _ if neighbor == self.ground() => {}
+                _ => row.push((neighbor, 0.0 - values.weight)),
+            }
+        }
+        row.insert(row.partition_point(|&(col, _)| col < node), (node, diagonal));
+        rhs
+    }
+
+    /// Returns `A` and `b`. The entries of edges that are out of service are explicit zeros.
+    pub fn system(&self) -> (CsrMatrix, Vec<f64>) {
+        let (n, unchanged, row) = (self.injection.len(), Changes::default(), &mut vec![]);
+        let (mut pointers, mut entries, mut rhs) = (vec![0], (vec![], vec![]), vec![]);
+        for node in 0..n as u32 {
+            rhs.push(self.row(&unchanged, node, row));
+            entries.extend(row.iter().copied());
+            pointers.push(entries.0.len() as u32);
+        }
+        (CsrMatrix::new((n, n), pointers, entries.0, entries.1), rhs)
+    }
+
+    /// Computes the residuals `r` of `K` cases from their flows, which avoids the rounding errors
+    /// in `A`. `x` and `r` have a last row for ground. The pin of an island absorbs its residual.
+    ///
+    /// `visit` receives the flows of each edge. Lanes do not influence each other.
+    pub fn measure<const K: usize>(
+        &self,
+        cases: [(&Changes, &Islands); K],
+        x: &[[f64; K]],
+        r: &mut [[f64; K]],
+        mut visit: impl FnMut(usize, &[f64; K]),
+    ) -> [Residual; K] {
+        let (n, count) = (self.injection.len(), self.values.len());
+        let changed = cases.iter().flat_map(|(changes, _)| &changes.edges);
+        let mut changed = Vec::from_iter(changed.map(|&(edge, _)| edge as usize).chain([count]));
+        changed.sort_unstable();
+        changed.dedup();
+        let (norm, scale) = vectorized(
+            #[inline(always)]
+            || {
+                r.iter_mut().zip(&self.injection).for_each(|(r, &value)| *r = [value; K]);
+                for (lane, (changes, _)) in cases.iter().enumerate() {
+                    changes.rhs.iter().for_each(|&(node, value)| r[node as usize][lane] = value);
+                }
+                let (ends, mut scale, mut start) = (&self.topology.ends, [0.0; K], 0);
+                for &stop in &changed {
+                    let unchanged = ends[start..stop].iter().zip(&self.values[start..stop]);
+                    for (edge, (&ends, &values)) in (start..).zip(unchanged) {
+                        visit(edge, &subtract_flows(ends, [values; K], x, r, &mut scale));
+                    }
+                    if let Some(&ends) = ends.get(stop) {
+                        let values = cases.map(|(it, _)| self.values_after(it, stop as u32));
+                        visit(stop, &subtract_flows(ends, values, x, r, &mut scale));
+                    }
+                    start = stop + 1;
+                }
+                for (lane, (_, islands)) in cases.iter().enumerate() {
+                    islands.pins().for_each(|pin| r[pin as usize][lane] = 0.0);
+                }
+                let mut norm = [0.0; K];
+                r[..n].iter().for_each(|r| (0..K).for_each(|lane| norm[lane] += r[lane].abs()));
+                (norm, scale)
+            },
+        );
+        let degree = self.topology.max_degree;
+        std::array::from_fn(|lane| {
+            // Each flow enters two sums of at most `degree` terms.
+            let (norm, scale) = (norm[lane], 2.0 * scale[lane]);
+            let bound = norm + sum_slack(n + degree, norm) + sum_slack(degree + 4, scale);
+            Residual { norm, scale, bound: if bound.is_nan() { f64::INFINITY } else { bound } }
+        })
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.topology.names.memory_bytes()
+            + (40 * self.values.len() + 12 * self.injection.len()) as u64
+    }
+}
+
+#[inline(always)]
+fn subtract_flows<const K: usize>(
+    [from, to]: [u32; 2],
+    values: [EdgeValues; K],
+    x: &[[f64; K]],
+    r: &mut [[f64; K]],
+    scale: &mut [f64; K],
+) -> [f64; K] {
+    let (from, to) = (from as usize, to as usize);
+    let (x_from, x_to, mut r_from, mut r_to) = (x[from], x[to], r[from], r[to]);
+    let mut flows = [0.0; K];
+    for lane in 0..K {
+        flows[lane] = values[lane].flow(x_from[lane], x_to[lane]);
+        scale[lane] += flows[lane].abs() + values[lane].active_offset().abs();
+        r_from[lane] -= flows[lane];
+        r_to[lane] += flows[lane];
+    }
+    (r[from], r[to]) = (r_from, r_to);
+    flows
+}
+
+/// Returns the value of `key` in a list that is sorted by key.
+pub(crate) fn lookup<T: Copy>(sorted: &[(u32, T)], key: u32) -> Option<T> {
+    sorted.binary_search_by_key(&key, |it| it.0).ok().map(|index| sorted[index].1)
+}

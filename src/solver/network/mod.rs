@@ -1,0 +1,364 @@
+//! [`Network`]: the labels, edges and outputs of a system.
+
+pub(crate) mod edges;
+pub(crate) mod islands;
+mod names;
+pub(crate) mod outputs;
+mod plan;
+
+use std::sync::Arc;
+
+use crate::error::Error;
+use crate::sparse::system::LinearSystem;
+use crate::types::network::{
+    Edge, Id, Limits, NetworkDefinition, NetworkError, NetworkField, Output,
+};
+use crate::types::update::MAX_VALUE;
+
+use edges::{EdgeValues, Edges, Topology};
+use names::Names;
+pub(crate) use plan::{Changes, matrix_edit_error};
+pub use plan::{ReplayError, replay};
+
+/// Labels for the unknowns of a system, named outputs, and optionally the edges that define it.
+///
+/// Outputs are numbered with the flows of the edges first. A clone shares the names, and takes
+/// O(n + edges).
+///
+/// # Examples
+/// ```
+/// use weir_solver::{Edge, Network, NetworkDefinition, Options, OutputSelection, Solver, Update};
+///
+/// let network = Network::new(NetworkDefinition {
+///     order: 2,
+///     labels: Some(vec!["north".into(), "south".into()]),
+///     edges: Some(vec![
+///         Edge::new("L1", "north", "south", 10.0),
+///         Edge::new("L2", "north", "south", 5.0),
+///         Edge::to_ground("G", "south", 20.0),
+///     ]),
+///     injection: vec![1.0, -0.4],
+///     outputs: vec![],
+/// })?;
+/// let mut grid = Solver::from_network(network, Options::default())?;
+/// grid.apply(&Update::new().set_edge("L1", 0.0))?;
+/// grid.settle()?;
+/// let flow = &grid.outputs(&OutputSelection::Listed(vec!["L2".into()]))?[0];
+/// assert!((flow.value.unwrap() - 1.0).abs() <= flow.error_bound);
+/// # Ok::<(), weir_solver::Error>(())
+/// ```
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(try_from = "NetworkDefinition", into = "NetworkDefinition"))]
+pub struct Network {
+    order: usize,
+    labels: Option<Arc<Names>>,
+    pub(crate) edges: Option<Edges>,
+    plain: Arc<PlainOutputs>,
+    /// The limits of all outputs.
+    pub(crate) limits: Vec<Limits>,
+}
+
+/// The terms and the offset of an output.
+type LinearForm = (Vec<(u32, f64)>, f64);
+
+/// The outputs that are not edges.
+#[derive(Debug, Default, PartialEq)]
+struct PlainOutputs {
+    names: Names,
+    forms: Vec<LinearForm>,
+    term_count: usize,
+}
+
+impl Network {
+    /// Maximum length of a label, or of the name of an edge or output, in bytes.
+    pub const MAX_NAME_BYTES: usize = 256;
+    /// Maximum number of outputs that are not edges.
+    pub const MAX_OUTPUTS: usize = 1 << 16;
+    /// Maximum total number of terms in those outputs.
+    pub const MAX_TERMS: usize = 1 << 20;
+
+    /// Validates and indexes a definition, in O(m log m) for m unknowns, edges and terms.
+    ///
+    /// # Errors
+    /// Fails if a name is empty, too long or repeated, a label or index does not exist, an edge has
+    /// the same node at both ends, a length is wrong, a value is not finite or exceeds 1e30, or a
+    /// lower limit exceeds the upper one.
+    pub fn new(definition: NetworkDefinition) -> Result<Self, Error> {
+        let NetworkDefinition { order, labels, edges, injection, outputs } = definition;
+        let mut network = Self::empty(order);
+        if let Some(labels) = labels {
+            check_length(NetworkField::Labels, labels.len(), order)?;
+            let names =
+                Names::new(labels).map_err(|error| in_field(error, NetworkField::Labels))?;
+            network.labels = Some(Arc::new(names));
+        }
+        check_length(
+            NetworkField::Injection,
+            injection.len(),
+            edges.as_ref().map_or(0, |_| order),
+        )?;
+        if let Some(edges) = edges {
+            network.set_edges(edges, injection)?;
+        }
+        network.plain = Arc::new(network.index_outputs(&outputs, NetworkField::Outputs)?);
+        network.limits.extend(outputs.iter().map(|output| output.limits));
+        Ok(network)
+    }
+
+    pub(crate) fn empty(order: usize) -> Self {
+        Self { order, labels: None, edges: None, plain: Arc::default(), limits: vec![] }
+    }
+
+    fn set_edges(&mut self, edges: Vec<Edge>, injection: Vec<f64>) -> Result<(), NetworkError> {
+        if self.order == 0 {
+            return Err(NetworkError::new("at least one node", 0).at(NetworkField::Injection, 0));
+        }
+        for (index, &value) in injection.iter().enumerate() {
+            check_value(value).map_err(|error| error.at(NetworkField::Injection, index))?;
+        }
+        let (mut names, mut ends, mut values) = (vec![], vec![], vec![]);
+        for (index, edge) in edges.into_iter().enumerate() {
+            ends.push(self.ends_of(&edge).map_err(|error| error.at(NetworkField::Edges, index))?);
+            values.push(EdgeValues { weight: edge.weight, offset: edge.offset });
+            self.limits.push(edge.limits);
+            names.push(edge.name);
+        }
+        let names = Names::new(names).map_err(|error| in_field(error, NetworkField::Edges))?;
+        let topology = Arc::new(Topology::new(self.order, names, ends));
+        self.edges = Some(Edges { topology, values, injection });
+        Ok(())
+    }
+
+    /// Validates `edge`, and returns its nodes.
+    fn ends_of(&self, edge: &Edge) -> Result<[u32; 2], NetworkError> {
+        let node = |end: &Option<Id>| end.as_ref().map_or(Ok(self.order), |id| self.unknown(id));
+        let (from, to) = (node(&edge.from)?, node(&edge.to)?);
+        if from == to {
+            let found = if from == self.order { "ground".to_owned() } else { self.label(from) };
+            return Err(NetworkError::new("two different ends", format!("`{found}` twice")));
+        }
+        check_value(edge.weight).and(check_value(edge.offset)).and(check_limits(edge.limits))?;
+        Ok([from as u32, to as u32])
+    }
+
+    fn index_outputs(
+        &self,
+        outputs: &[Output],
+        field: NetworkField,
+    ) -> Result<PlainOutputs, NetworkError> {
+        let (mut forms, mut term_count) = (vec![], 0);
+        for (index, output) in outputs.iter().enumerate() {
+            term_count += output.terms.len();
+            if index >= Self::MAX_OUTPUTS || term_count > Self::MAX_TERMS {
+                let (outputs, terms) = (Self::MAX_OUTPUTS, Self::MAX_TERMS);
+                let expected = format!("at most {outputs} outputs with {terms} terms in total");
+                return Err(NetworkError::new(expected, "more").at(field, index));
+            }
+            forms.push((self.terms_of(output).map_err(|it| it.at(field, index))?, output.offset));
+        }
+        let names = Names::new(outputs.iter().map(|output| output.name.clone()).collect());
+        Ok(PlainOutputs {
+            names: names.map_err(|error| in_field(error, field))?,
+            forms,
+            term_count,
+        })
+    }
+
+    /// Validates `output`, and returns its terms with indices.
+    fn terms_of(&self, output: &Output) -> Result<Vec<(u32, f64)>, NetworkError> {
+        if self.edge_names().is_some_and(|names| names.find(&output.name).is_some()) {
+            return Err(names::repeated(&output.name, 0));
+        }
+        check_value(output.offset).and(check_limits(output.limits))?;
+        let term = |(id, value): &(Id, f64)| Ok((self.unknown(id)? as u32, check_value(*value)?));
+        output.terms.iter().map(term).collect()
+    }
+
+    /// Returns the definition of the current state, in which all references are indices.
+    pub fn definition(&self) -> NetworkDefinition {
+        let end = |node: u32| (node as usize != self.order).then_some(Id::Index(node as usize));
+        let edge = |edges: &Edges, index: usize| {
+            let (EdgeValues { weight, offset }, [from, to]) =
+                (edges.values[index], edges.topology.ends[index]);
+            let (name, limits) = (self.output_name(index).to_owned(), self.limits[index]);
+            Edge { name, from: end(from), to: end(to), weight, offset, limits }
+        };
+        let output = |(index, (terms, offset)): (usize, &LinearForm)| Output {
+            name: self.output_name(index).to_owned(),
+            terms: terms.iter().map(|&(node, value)| (Id::Index(node as usize), value)).collect(),
+            offset: *offset,
+            limits: self.limits[index],
+        };
+        let count = self.edge_count();
+        NetworkDefinition {
+            order: self.order,
+            labels: self.labels().map(<[String]>::to_vec),
+            edges: self.edges.as_ref().map(|it| (0..count).map(|index| edge(it, index)).collect()),
+            injection: self.injection().unwrap_or_default().to_vec(),
+            outputs: (count..).zip(&self.plain.forms).map(output).collect(),
+        }
+    }
+
+    /// Returns the system that the edges define, or `None` without edges. O(n + edges).
+    pub fn system(&self) -> Option<LinearSystem> {
+        let (a, b) = self.edges.as_ref()?.system();
+        Some(LinearSystem::new(a, b).expect("sums of validated values are finite"))
+    }
+
+    /// Returns n, the number of unknowns.
+    pub fn order(&self) -> usize {
+        self.order
+    }
+
+    /// Returns whether edges define the system.
+    pub fn has_edges(&self) -> bool {
+        self.edges.is_some()
+    }
+
+    /// Returns the number of edges, including those that are out of service.
+    pub fn edge_count(&self) -> usize {
+        self.edges.as_ref().map_or(0, |edges| edges.values.len())
+    }
+
+    /// Returns the number of outputs, including the edges.
+    pub fn output_count(&self) -> usize {
+        self.limits.len()
+    }
+
+    /// Returns the labels of the n unknowns, if they have any.
+    pub fn labels(&self) -> Option<&[String]> {
+        self.labels.as_ref().map(|names| &names.list[..])
+    }
+
+    /// Returns the injections at the n unknowns, if edges define the system. They differ from `b`
+    /// by the offsets.
+    pub fn injection(&self) -> Option<&[f64]> {
+        self.edges.as_ref().map(|edges| &edges.injection[..])
+    }
+
+    /// Returns the index of an unknown. O(log n).
+    ///
+    /// # Errors
+    /// Fails if the index is out of range or the label does not exist.
+    pub fn unknown(&self, id: &Id) -> Result<usize, NetworkError> {
+        names::resolve(id, self.order, self.labels.as_deref().as_slice(), "a label")
+    }
+
+    /// Returns the index of an edge or another output.
+    pub(crate) fn output(&self, id: &Id) -> Result<usize, NetworkError> {
+        self.output_among(id, &self.plain)
+    }
+
+    fn output_among(&self, id: &Id, plain: &PlainOutputs) -> Result<usize, NetworkError> {
+        let lists = Vec::from_iter(self.edge_names().into_iter().chain([&plain.names]));
+        let count = self.edge_count() + plain.forms.len();
+        names::resolve(id, count, &lists, "the name of an edge or output")
+    }
+
+    fn edge_names(&self) -> Option<&Names> {
+        self.edges.as_ref().map(|edges| &edges.topology.names)
+    }
+
+    pub(crate) fn output_name(&self, index: usize) -> &str {
+        let edge = self.edge_names().and_then(|names| names.list.get(index));
+        edge.unwrap_or_else(|| &self.plain.names.list[index - self.edge_count()])
+    }
+
+    /// Returns the terms and the offset of an output that is not an edge.
+    pub(crate) fn plain_output(&self, index: usize) -> (&[(u32, f64)], f64) {
+        let (terms, offset) = &self.plain.forms[index - self.edge_count()];
+        (terms, *offset)
+    }
+
+    /// Returns the label of an unknown or, without labels, its index.
+    pub(crate) fn label(&self, unknown: usize) -> String {
+        self.labels().map_or_else(|| unknown.to_string(), |labels| labels[unknown].clone())
+    }
+
+    /// Replaces the indices in phrases such as `x[3]`, `b[3]` and `row 3` by labels.
+    pub fn relabel(&self, text: &str) -> String {
+        let (labels, mut result, mut rest) =
+            (self.labels().unwrap_or_default(), String::new(), text);
+        while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
+            let (before, tail) = rest.split_at(start);
+            let digits;
+            (digits, rest) = tail.split_at(tail.bytes().take_while(u8::is_ascii_digit).count());
+            let word = before.rsplit_terminator(' ').next().unwrap_or_default();
+            let is_unknown = matches!(word.trim_start_matches(['(', '`']), "x[" | "b[" | "row");
+            let label = digits.parse().ok().and_then(|index: usize| labels.get(index));
+            result += before;
+            result += label.filter(|_| is_unknown).map_or(digits, String::as_str);
+        }
+        result + rest
+    }
+
+    /// Returns the approximate size in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        let forms = 32 * self.plain.forms.len() + 16 * self.plain.term_count;
+        self.labels.as_ref().map_or(0, |names| names.memory_bytes())
+            + self.edges.as_ref().map_or(0, Edges::memory_bytes)
+            + self.plain.names.memory_bytes()
+            + (forms + size_of_val(&self.limits[..])) as u64
+    }
+}
+
+impl Error {
+    /// Words the message and the hint in terms of `network`.
+    pub(crate) fn with_labels(self, network: Option<&Network>) -> Self {
+        const ISLAND_HINT: &str = "reconnect the island, or change its injections so that they \
+                                   sum to 0; the outputs of the grounded part can still be read";
+        let Some(network) = network else { return self };
+        let hint = match network.has_edges() && !self.undetermined().is_empty() {
+            true => Some(ISLAND_HINT.to_owned()),
+            false => self.hint().map(|hint| network.relabel(hint)),
+        };
+        let message = network.relabel(&self.diagnosis().to_string());
+        self.reworded(message, hint)
+    }
+}
+
+impl TryFrom<NetworkDefinition> for Network {
+    type Error = Error;
+
+    fn try_from(definition: NetworkDefinition) -> Result<Self, Error> {
+        Self::new(definition)
+    }
+}
+
+impl From<Network> for NetworkDefinition {
+    fn from(network: Network) -> Self {
+        network.definition()
+    }
+}
+
+fn in_field(error: NetworkError, field: NetworkField) -> NetworkError {
+    NetworkError { field, ..error }
+}
+
+pub(crate) fn check_length(
+    field: NetworkField,
+    found: usize,
+    n: usize,
+) -> Result<(), NetworkError> {
+    let error = || NetworkError::new(format!("length {n}"), format!("length {found}"));
+    if found == n { Ok(()) } else { Err(error().at(field, found.min(n))) }
+}
+
+fn check_value(value: f64) -> Result<f64, NetworkError> {
+    match value.abs() <= MAX_VALUE {
+        true => Ok(value),
+        false => Err(NetworkError::new(
+            format!("a finite value with a magnitude of at most {MAX_VALUE:e}"),
+            format!("{value:e}"),
+        )),
+    }
+}
+
+fn check_limits(limits: Limits) -> Result<(), NetworkError> {
+    let [min, max] = limits.range();
+    match limits.min.into_iter().chain(limits.max).all(f64::is_finite) && min <= max {
+        true => Ok(()),
+        false => Err(NetworkError::new("finite limits with min ≤ max", format!("{min} and {max}"))),
+    }
+}

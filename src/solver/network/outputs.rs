@@ -1,0 +1,234 @@
+//! The values of outputs, with their error bounds and limit states.
+
+use super::islands::Islands;
+use super::{Changes, Network};
+use crate::bounds::rounding::{add_up, mul_up, sub_down, sum_slack};
+use crate::types::accuracy::BoundKind;
+use crate::types::network::{Id, Limits, NetworkError, NetworkField};
+
+/// Which outputs a query returns.
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub enum OutputSelection {
+    /// The flows of all edges, followed by the other outputs.
+    All,
+    /// The outputs that have a limit.
+    Limited,
+    /// These outputs, in this order.
+    Listed(Vec<Id>),
+}
+
+/// Where an output lies relative to its limits, given its error bound.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+pub enum LimitState {
+    /// The value is inside its limits, or has none.
+    Within,
+    /// The value is outside its limits by more than its error bound.
+    Violated,
+    /// The value is within its error bound of a limit.
+    Uncertain,
+    /// The output has no value, because it depends on an island.
+    Undetermined,
+}
+
+impl LimitState {
+    /// Returns the name used in JSON, such as `violated`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Within => "within",
+            Self::Violated => "violated",
+            Self::Uncertain => "uncertain",
+            Self::Undetermined => "undetermined",
+        }
+    }
+}
+
+/// The value of an output.
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct OutputValue {
+    /// The index of the output or, for an entry of `x`, of the unknown.
+    pub index: usize,
+    pub name: String,
+    /// `None` if the output depends on an unbalanced island, or on the level of `x` in any island.
+    pub value: Option<f64>,
+    /// Bound on the absolute error of `value`. Infinite if `bound_kind` is [`BoundKind::None`].
+    ///
+    /// For a flow it is proven if no weight is negative, and then refers to the exact solution for
+    /// the stored weights, offsets and injections.
+    pub error_bound: f64,
+    pub bound_kind: BoundKind,
+    pub limits: Limits,
+    pub state: LimitState,
+    /// In the result of a what-if case, the value without that case.
+    pub base: Option<f64>,
+}
+
+impl OutputValue {
+    /// Returns the value divided by the limit on its side of 0, if there is one.
+    pub fn loading(&self) -> Option<f64> {
+        let value = self.value?;
+        let limit = if value < 0.0 { self.limits.min } else { self.limits.max }?;
+        Some(value / limit).filter(|loading| loading.is_finite() && *loading >= 0.0)
+    }
+
+    /// Returns the state with hysteresis: an output whose `previous` state was violated remains so
+    /// until it is inside its limits by `dead_band`, in its own units.
+    pub fn state_after(&self, previous: LimitState, dead_band: f64) -> LimitState {
+        let [min, max] = self.limits.range();
+        let is_near = |value: f64| value > max - dead_band || value < min + dead_band;
+        match previous == LimitState::Violated && self.value.is_some_and(is_near) {
+            true => LimitState::Violated,
+            false => self.state,
+        }
+    }
+}
+
+/// A value with its error bound.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Estimate {
+    pub value: f64,
+    pub bound: f64,
+    pub kind: BoundKind,
+}
+
+impl Estimate {
+    pub fn state(self, limits: Limits) -> LimitState {
+        let [min, max] = limits.range();
+        let (low, high) = (sub_down(self.value, self.bound), add_up(self.value, self.bound));
+        match () {
+            () if low > max || high < min => LimitState::Violated,
+            () if !limits.is_set() || (low >= min && high <= max) => LimitState::Within,
+            () => LimitState::Uncertain,
+        }
+    }
+}
+
+/// Bounds on the errors of a solution.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Errors {
+    /// The proven bound for any flow. It is `‖r‖₁`, because without negative weights a unit
+    /// injection sends at most one unit through an edge.
+    pub flow: Option<f64>,
+    /// The bound for any entry of `x`.
+    pub x: f64,
+    pub x_kind: BoundKind,
+}
+
+/// A solution of a network after `changes`, from which outputs are read.
+pub(crate) struct Reading<'a> {
+    pub network: &'a Network,
+    pub changes: &'a Changes,
+    pub islands: &'a Islands,
+    /// Returns an entry of `x`, or 0 for ground.
+    pub x: &'a dyn Fn(u32) -> f64,
+    pub errors: Errors,
+}
+
+impl Reading<'_> {
+    /// Evaluates the output `index`, unless it is undetermined.
+    pub fn output(&self, index: usize) -> Option<Estimate> {
+        let Some(edges) = self.network.edges.as_ref().filter(|it| index < it.values.len()) else {
+            let (terms, offset) = self.network.plain_output(index);
+            return self.combination(terms, offset);
+        };
+        let values = edges.values_after(self.changes, index as u32);
+        if !values.is_in_service() {
+            return Some(Estimate { value: 0.0, bound: 0.0, kind: BoundKind::Proven });
+        }
+        let [from, to] = edges.topology.ends[index];
+        if self.islands.of(from).is_some_and(|it| !self.islands.groups[it].1.is_balanced) {
+            return None;
+        }
+        let value = values.flow((self.x)(from), (self.x)(to));
+        Some(match self.errors.flow {
+            Some(bound) => estimate(value, bound, BoundKind::Proven),
+            None => self.propagate(
+                value,
+                2.0 * values.weight.abs(),
+                2,
+                value.abs() + values.offset.abs(),
+            ),
+        })
+    }
+
+    /// Evaluates `Σ coefficient · x[unknown] + offset`. In a balanced island only differences are
+    /// determined, so its coefficients must sum to 0.
+    pub fn combination(&self, terms: &[(u32, f64)], offset: f64) -> Option<Estimate> {
+        let in_islands = terms.iter().filter(|it| it.1 != 0.0);
+        let mut in_islands =
+            Vec::from_iter(in_islands.filter_map(|&(node, it)| Some((self.islands.of(node)?, it))));
+        in_islands.sort_by_key(|it| it.0);
+        for terms in in_islands.chunk_by(|a, b| a.0 == b.0) {
+            let (sum, norm) = terms.iter().fold((0.0, 0.0), |s, it| (s.0 + it.1, s.1 + it.1.abs()));
+            let is_balanced = self.islands.groups[terms[0].0].1.is_balanced;
+            (is_balanced && sum.abs() <= sum_slack(terms.len(), norm)).then_some(())?;
+        }
+        let (mut value, mut magnitude, mut norm) = (offset, offset.abs(), 0.0);
+        for &(node, coefficient) in terms {
+            let term = coefficient * (self.x)(node);
+            (value, magnitude) = (value + term, magnitude + term.abs());
+            norm = add_up(norm, coefficient.abs());
+        }
+        Some(self.propagate(value, norm, terms.len(), magnitude))
+    }
+
+    /// Bounds a sum of `terms` products whose coefficients have the 1-norm `norm`.
+    fn propagate(&self, value: f64, norm: f64, terms: usize, magnitude: f64) -> Estimate {
+        let bound = add_up(mul_up(norm, self.errors.x), sum_slack(terms, magnitude));
+        estimate(value, bound, self.errors.x_kind)
+    }
+
+    pub fn value(&self, index: usize) -> OutputValue {
+        let (name, limits) = (self.network.output_name(index), self.network.limits[index]);
+        describe(index, name.to_owned(), limits, self.output(index))
+    }
+
+    pub fn entry(&self, unknown: usize) -> OutputValue {
+        let estimate = self.combination(&[(unknown as u32, 1.0)], 0.0);
+        describe(unknown, self.network.label(unknown), Limits::default(), estimate)
+    }
+}
+
+fn estimate(value: f64, bound: f64, kind: BoundKind) -> Estimate {
+    match bound.is_finite() {
+        true => Estimate { value, bound, kind },
+        false => Estimate { value, bound: f64::INFINITY, kind: BoundKind::None },
+    }
+}
+
+fn describe(index: usize, name: String, limits: Limits, it: Option<Estimate>) -> OutputValue {
+    OutputValue {
+        index,
+        name,
+        value: it.map(|it| it.value + 0.0),
+        error_bound: it.map_or(f64::INFINITY, |it| it.bound),
+        bound_kind: it.map_or(BoundKind::None, |it| it.kind),
+        limits,
+        state: it.map_or(LimitState::Undetermined, |it| it.state(limits)),
+        base: None,
+    }
+}
+
+impl Network {
+    /// Returns the indices of the selected outputs.
+    pub(crate) fn select(&self, selection: &OutputSelection) -> Result<Vec<usize>, NetworkError> {
+        let all = 0..self.output_count();
+        match selection {
+            OutputSelection::All => Ok(all.collect()),
+            OutputSelection::Limited => Ok(all.filter(|&it| self.limits[it].is_set()).collect()),
+            OutputSelection::Listed(ids) => resolve_all(ids, |id| self.output(id)),
+        }
+    }
+}
+
+pub(crate) fn resolve_all(
+    ids: &[Id],
+    resolve: impl Fn(&Id) -> Result<usize, NetworkError>,
+) -> Result<Vec<usize>, NetworkError> {
+    let located = |(index, id)| resolve(id).map_err(|it| it.at(NetworkField::Selection, index));
+    ids.iter().enumerate().map(located).collect()
+}

@@ -1,0 +1,124 @@
+//! The methods of [`Solver`] for networks, outputs and what-if queries.
+
+use std::borrow::Cow;
+
+use crate::error::{Diagnosis, Error, ErrorKind};
+use crate::network::islands::Islands;
+use crate::network::outputs::{Errors, OutputSelection, OutputValue, Reading};
+use crate::network::{Changes, Network, check_length};
+use crate::solver::Solver;
+use crate::types::accuracy::{BoundKind, ErrorBound};
+use crate::types::network::{NetworkError, NetworkField};
+use crate::types::options::Options;
+use crate::types::update::Update;
+use crate::what_if::WhatIf;
+
+impl Solver {
+    /// Creates a solver for the system that the edges of `network` define. See [`Network`] for an
+    /// example.
+    ///
+    /// # Errors
+    /// Fails like [`new`](Self::new), or if `network` has no edges.
+    pub fn from_network(network: Network, options: Options) -> Result<Self, Error> {
+        let missing = || NetworkError::new("edges", "none").at(NetworkField::Edges, 0);
+        let (a, b) = network.edges.as_ref().ok_or_else(missing)?.system();
+        let mut solver = Self::new(a, b, options).map_err(|it| it.with_labels(Some(&network)))?;
+        solver.network = Some(network);
+        Ok(solver)
+    }
+
+    /// Attaches labels and outputs to the system, in place of any earlier ones.
+    ///
+    /// # Errors
+    /// Fails if `network` has another number of unknowns, or edges that define another system.
+    pub fn set_network(&mut self, network: Network) -> Result<(), Error> {
+        check_length(NetworkField::Labels, network.order(), self.order())?;
+        if let Some((a, b)) = network.edges.as_ref().map(|edges| edges.system()) {
+            let is_nonzero = |(value, _): &(&f64, _)| **value != 0.0;
+            let own = self.matrix();
+            if b != self.rhs() || !a.iter().filter(is_nonzero).eq(own.iter().filter(is_nonzero)) {
+                let error = NetworkError::new("edges that define the solver's system", "others");
+                return Err(error.at(NetworkField::Edges, 0).into());
+            }
+        }
+        (self.network, self.inverse) = (Some(network), None);
+        Ok(())
+    }
+
+    /// Returns the current labels, edges and outputs, if the system has any.
+    pub fn network(&self) -> Option<&Network> {
+        self.network.as_ref()
+    }
+
+    /// Works like [`apply`](Self::apply), and also returns the edits of `A` and `b` that `update`
+    /// amounts to, for a replica that does not know the network.
+    ///
+    /// # Errors
+    /// Same as [`apply`](Self::apply).
+    pub fn apply_and_translate<'u>(
+        &mut self,
+        update: &'u Update,
+    ) -> Result<(u64, Cow<'u, Update>), Error> {
+        let (order, live) = (self.order(), self.phases.go_live()?);
+        let apply = |edits: &Update| Ok(live.apply(edits).map_err(Diagnosis::Update)?);
+        let edits = Network::apply(&mut self.network, order, update, apply)?;
+        Ok((live.state().version(), edits))
+    }
+
+    /// Returns the selected outputs of the current `x`, so call [`settle`](Self::settle) first.
+    /// Takes O(n + edges).
+    ///
+    /// If edges define the system and it has islands, or the solver has failed or guarantees fewer
+    /// than three digits, the outputs come from the factorization of [`what_if`](Self::what_if)
+    /// instead. Those of the grounded part are therefore accurate even after `settle` has failed.
+    ///
+    /// # Errors
+    /// Fails if a listed output does not exist, or if that factorization is cancelled.
+    pub fn outputs(&mut self, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
+        let (empty, changes) = (Network::empty(self.order()), &Changes::default());
+        let indices = self.network().unwrap_or(&empty).select(selection)?;
+        let edges = self.network().and_then(|network| network.edges.as_ref());
+        let islands = &edges.map(|edges| Islands::find(edges, changes)).unwrap_or_default();
+        let (has_edges, bound) = (edges.is_some(), self.error_bound());
+        let is_vague = self.is_settled() && !bound.is_tight();
+        if has_edges && (!islands.groups.is_empty() || is_vague || self.phases.error().is_some()) {
+            match self.what_if() {
+                Ok(what_if) => return what_if.base(selection),
+                Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
+                // The bounds below hold for any `x`.
+                Err(_) => {}
+            }
+        }
+        let mut x = self.x();
+        let is_reliable = self.is_settled() || bound.kind == BoundKind::Proven;
+        let ErrorBound { kind, absolute, .. } = if is_reliable { bound } else { ErrorBound::NONE };
+        let (network, mut errors) =
+            (self.network().unwrap_or(&empty), Errors { flow: None, x: absolute, x_kind: kind });
+        x.push(0.0);
+        if let Some(edges) = &network.edges {
+            // A proof for `A` does not cover the rounding of its sums of weights.
+            errors.x_kind = kind.max(BoundKind::Estimated);
+            let (x, r) = (x.as_chunks().0, &mut vec![[0.0]; x.len()]);
+            let measure = || edges.measure([(changes, islands)], x, r, |_, _| {})[0].bound;
+            errors.flow = (edges.negative_count() == 0).then(measure);
+        }
+        let reading = Reading { network, changes, islands, x: &|node| x[node as usize], errors };
+        Ok(indices.into_iter().map(|index| reading.value(index)).collect())
+    }
+
+    /// Returns a snapshot of the current system for what-if and sensitivity queries. Later updates
+    /// do not affect it, and it does not change `x`.
+    ///
+    /// The first call after `A` has changed factorizes it, and reuses the symbolic analysis if the
+    /// pattern is the same. Other calls cost about as much as a solve with that factorization.
+    ///
+    /// # Errors
+    /// Same as [`WhatIf::new`].
+    pub fn what_if(&mut self) -> Result<WhatIf, Error> {
+        let network = self.network.clone().unwrap_or_else(|| Network::empty(self.order()));
+        let (previous, system) = (self.inverse.take(), || (self.matrix(), self.rhs().to_vec()));
+        let what_if = WhatIf::reusing(system, network, previous, self.options(), &self.cancel)?;
+        self.inverse = Some(what_if.inverse());
+        Ok(what_if)
+    }
+}

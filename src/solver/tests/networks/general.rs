@@ -1,0 +1,100 @@
+//! What-if cases and sensitivities on systems that are given by a matrix.
+
+use super::*;
+use crate::tests::oracle::system_from_dense;
+
+/// Returns a nonsymmetric matrix with badly scaled rows. Without a diagonal it needs pivoting.
+fn random_matrix(random: &mut TestRng, n: usize, shift: usize) -> Vec<Vec<f64>> {
+    let row = |row: usize| {
+        let mut values = Vec::from_iter((0..n).map(|_| random.number() * random.below(2) as f64));
+        values[row] = 0.0;
+        values[(row + shift) % n] = 4.0;
+        let scale = 1e3_f64.powf(random.number());
+        values.into_iter().map(|value| scale * value).collect()
+    };
+    (0..n).map(row).collect()
+}
+
+fn snapshot(a: &Vec<Vec<f64>>, b: &[f64], outputs: Vec<Output>) -> WhatIf {
+    let network = Network::new(NetworkDefinition { order: b.len(), outputs, ..Default::default() });
+    let (a, b) = system_from_dense(a, b.to_vec()).into_parts();
+    WhatIf::new(a, b, network.ok(), &Options::default(), &CancelToken::new()).unwrap()
+}
+
+#[test]
+fn case_equals_the_exact_solution_of_the_changed_system() {
+    for seed in 0..200 {
+        let (random, n) = (&mut TestRng::seeded(seed), 6);
+        let mut a = random_matrix(random, n, seed as usize % 2);
+        let mut b = Vec::from_iter(a.iter().map(|row| row.iter().sum::<f64>() * random.number()));
+        let (what_if, mut case) = (snapshot(&a, &b, vec![]), Update::new());
+        let before = exact::solution(&a.concat(), &b).unwrap();
+        for _ in 0..=random.below(5) {
+            let (row, col) = (random.below(n), random.below(n));
+            let change = b[row] * random.number();
+            (a[row][col], b[col]) = (a[row][col] + change, 2.0 * b[col]);
+            case = case.add_entry(row, col, change).set_rhs(col, b[col]);
+        }
+        let result = evaluate(&what_if, &[case], &Report::LargestMoves(n)).remove(0);
+        let x = exact::solution(&a.concat(), &b).unwrap();
+        assert!(result.method != CaseMethod::FromScratch && result.values.len() == n);
+        for it in &result.values {
+            exact::assert_within(
+                &exact::error(&x[it.index], it.value.unwrap()),
+                it.error_bound,
+                seed,
+            );
+            assert!(
+                it.error_bound < 1e-8
+                    && (it.base.unwrap() - before[it.index].to_f64()).abs() < 1e-12
+            );
+        }
+        assert!(result.values.is_sorted_by_key(|it| -(it.value.unwrap() - it.base.unwrap()).abs()));
+    }
+}
+
+#[test]
+fn case_that_makes_the_matrix_singular_is_an_error_in_its_place() {
+    let what_if = snapshot(&vec![vec![0.3, 0.7], vec![0.6, 0.1]], &[1.0, 1.0], vec![]);
+    let cases =
+        [Update::new().set_entry(1, 1, 1.4), Update::new(), Update::new().set_entry(2, 0, 1.0)];
+    let results = what_if.evaluate(&cases, &Report::Limits, &CancelToken::new()).unwrap();
+    let codes =
+        Vec::from_iter(results.iter().map(|it| it.as_ref().err().map(|it| it.kind().code())));
+    assert_eq!(codes, [Some("singular"), None, Some("invalid_update")]);
+}
+
+#[test]
+fn cases_are_iterated_if_no_factor_fits_in_memory() {
+    let (a, b) = gallery::poisson_3d(14, 1).unwrap().into_parts();
+    let options = Options { max_memory_bytes: 1_500_000, ..Options::default() };
+    let (case, report) = ([Update::new().add_entry(7, 7, 3.0)], Report::Entries(vec![7.into()]));
+    let [iterated, factorized] = [options, Options::default()].map(|options| {
+        let what_if =
+            WhatIf::new(a.clone(), b.clone(), None, &options, &CancelToken::new()).unwrap();
+        (what_if.is_iterative(), evaluate(&what_if, &case, &report).remove(0).values.remove(0))
+    });
+    assert!(iterated.0 && !factorized.0 && iterated.1.error_bound < 1e-6);
+    let difference = iterated.1.value.unwrap() - factorized.1.value.unwrap();
+    assert!(difference.abs() <= iterated.1.error_bound + factorized.1.error_bound);
+}
+
+#[test]
+fn sensitivities_to_entries_match_finite_differences() {
+    let (a, b) =
+        (vec![vec![4.0, 1.0, 0.0], vec![-2.0, 5.0, 1.0], vec![0.5, 0.0, 3.0]], [1.0, 2.0, 3.0]);
+    let terms = vec![(0.into(), 2.0), (2.into(), -1.0)];
+    let output = Output { name: "y".into(), terms, offset: 1.0, limits: Limits::default() };
+    let found =
+        snapshot(&a, &b, vec![output]).sensitivities(&"y".into(), 5, &CancelToken::new()).unwrap();
+    let y = |a: &[Vec<f64>]| {
+        let x = exact::solution(&a.concat(), &b).unwrap();
+        2.0 * x[0].to_f64() - x[2].to_f64() + 1.0
+    };
+    assert!((found.output.value.unwrap() - y(&a)).abs() < 1e-14 && found.entries.len() == 5);
+    for EntrySensitivity { row, col, derivative } in found.entries {
+        let mut changed = a.clone();
+        changed[row][col] += 1e-7;
+        assert!(((y(&changed) - y(&a)) / 1e-7 - derivative).abs() < 1e-6);
+    }
+}

@@ -1,0 +1,292 @@
+//! What-if cases on networks of edges.
+
+use super::*;
+use crate::tests::support::power_grid;
+
+/// Asserts that a case has the exact flows and the islands of `after`.
+#[track_caller]
+fn check_case(before: &Table, after: &Table, result: &CaseResult) {
+    after.check(&result.values);
+    let mut expected = after.islands();
+    expected.retain(|island| !before.islands().contains(island));
+    expected.sort_by_key(|it| it.0[0]);
+    let indices = |it: &Island| it.unknowns.iter().map(|&node| node as usize).collect();
+    let mut found = Vec::from_iter(result.islands.iter().map(|it| (indices(it), it.imbalance)));
+    found.sort_by_key(|it: &(Vec<usize>, f64)| it.0[0]);
+    assert_eq!(found, expected, "{before:?} {after:?}");
+}
+
+/// Evaluates 11 random cases on each of `count` random networks.
+fn for_random_cases(
+    count: u64,
+    decades: f64,
+    mut check: impl FnMut(&Table, &Table, &Update, &WhatIf, &CaseResult),
+) {
+    for seed in 0..count {
+        let random = &mut TestRng::seeded(seed);
+        let table = Table::random(random, decades);
+        let mut tables = vec![table.clone(); 11];
+        let cases = Vec::from_iter(tables.iter_mut().map(|it| it.edit(random, decades)));
+        let what_if = table.solver().what_if().unwrap();
+        for ((after, case), result) in
+            tables.iter().zip(&cases).zip(evaluate(&what_if, &cases, &ALL))
+        {
+            check(&table, after, case, &what_if, &result);
+        }
+    }
+}
+
+#[test]
+fn random_cases_are_accurate_and_need_no_factorization() {
+    let mut islands = [0; 2];
+    for_random_cases(200, 2.0, |before, after, case, what_if, result| {
+        check_case(before, after, result);
+        assert!(result.values.iter().all(|it| it.value.is_none() || it.error_bound < 1e-10));
+        assert_ne!(result.method, CaseMethod::FromScratch, "{before:?} {after:?}");
+        assert_eq!(&evaluate(what_if, std::slice::from_ref(case), &ALL)[0], result);
+        result.islands.iter().for_each(|it| islands[usize::from(it.is_balanced)] += 1);
+    });
+    assert!(islands.iter().all(|count| *count > 100), "{islands:?}");
+}
+
+#[test]
+fn proven_bounds_hold_for_weights_that_span_ten_decades() {
+    for_random_cases(200, 10.0, |before, after, _, _, result| check_case(before, after, result));
+}
+
+#[test]
+fn limits_report_lists_exactly_the_new_or_worse_violations() {
+    let mut reported = 0;
+    for_random_cases(200, 2.0, |_, _, case, what_if, all| {
+        let excess = |it: &OutputValue, value: f64| value.abs() / it.limits.max.unwrap() - 1.0;
+        let is_reported = |it: &&OutputValue| {
+            let Some(value) = it.value else { return false };
+            let old = it.base.filter(|old| old * value > 0.0).map_or(0.0, |old| excess(it, old));
+            excess(it, value) > if old > 0.0 { old + 0.01 } else { 0.0 }
+        };
+        let mut expected = Vec::from_iter(all.values.iter().filter(is_reported).cloned());
+        expected
+            .sort_by(|a, b| excess(b, b.value.unwrap()).total_cmp(&excess(a, a.value.unwrap())));
+        let result = evaluate(what_if, std::slice::from_ref(case), &Report::Limits).remove(0);
+        assert_eq!((result.violations, &result.values), (expected.len(), &expected));
+        reported += result.violations;
+    });
+    assert!(reported > 500, "{reported}");
+}
+
+/// A triangle that reaches ground through edge 3, and a pair of nodes behind edges 4 and 5.
+fn triangle() -> Table {
+    let edges = [
+        (0, 1, 3.0),
+        (1, 2, 5.0),
+        (2, 0, 7.0),
+        (0, 5, 11.0),
+        (1, 3, 2.0),
+        (2, 3, 9.0),
+        (3, 4, 1.3),
+    ];
+    Table::new(&[0.3, -1.1, 0.9, 0.25, -0.25], &edges)
+}
+
+fn with_weights(table: &Table, weights: &[(usize, f64)]) -> CaseResult {
+    let (mut after, mut case) = (table.clone(), Update::new());
+    for &(edge, weight) in weights {
+        (after.weights[edge], case) = (weight, case.set_edge(edge, weight));
+    }
+    let result = evaluate(&table.solver().what_if().unwrap(), &[case], &ALL).remove(0);
+    check_case(table, &after, &result);
+    result
+}
+
+#[test]
+fn edges_that_cut_only_together_leave_a_balanced_island_with_flows() {
+    assert_eq!([4, 5].map(|edge| with_weights(&triangle(), &[(edge, 0.0)]).island_count), [0, 0]);
+    let result = with_weights(&triangle(), &[(4, 0.0), (5, 0.0)]);
+    assert!(
+        result.islands[0].is_balanced && (result.values[6].value.unwrap() - 0.25).abs() < 1e-14
+    );
+}
+
+#[test]
+fn losing_the_last_edge_to_ground_leaves_no_flow_determined_until_it_returns() {
+    let result = with_weights(&triangle(), &[(3, 0.0)]);
+    assert_eq!(result.values.iter().filter_map(|it| it.value).collect::<Vec<_>>(), [0.0]);
+    let mut floating = triangle();
+    floating.weights[3] = 0.0;
+    let result = with_weights(&floating, &[(3, 4.0)]);
+    assert!(
+        result.values.iter().all(|it| it.error_bound < 1e-12 && it.base.is_none_or(|it| it == 0.0))
+    );
+}
+
+#[test]
+fn negative_weight_makes_the_bounds_estimates_that_still_hold() {
+    let mut table = triangle();
+    for weight in [-0.5, -2.9, -40.0] {
+        with_weights(&triangle(), &[(1, weight)]);
+        table.weights[1] = weight;
+        for edge in 0..7 {
+            let values = with_weights(&table, &[(edge, 0.0)]).values;
+            assert!(values.iter().all(|it| it.value.is_none() || it.error_bound < 1e-9));
+        }
+    }
+}
+
+#[test]
+fn bridge_that_keeps_a_trillionth_of_its_weight_still_carries_its_flow() {
+    let result = with_weights(&triangle(), &[(6, 1.3e-12)]);
+    assert_ne!(result.method, CaseMethod::Compensation);
+    assert!(result.values.iter().all(|it| it.error_bound < 1e-12), "{result:?}");
+}
+
+#[test]
+fn level_of_a_balanced_island_is_undetermined_but_its_differences_are_not() {
+    let output = |name: &str, last| Output {
+        name: name.into(),
+        terms: vec![(3.into(), 1.0), (4.into(), last)],
+        offset: 0.0,
+        limits: Limits::default(),
+    };
+    let outputs = vec![output("sum", 1.0), output("difference", -1.0)];
+    let network = Network::new(NetworkDefinition { outputs, ..triangle().definition() }).unwrap();
+    let what_if = Solver::from_network(network, Options::default()).unwrap().what_if().unwrap();
+    let case = [Update::new().set_edge(4, 0.0).set_edge(5, 0.0)];
+    let values = evaluate(&what_if, &case, &ALL).remove(0).values;
+    assert_eq!(values[7].state, LimitState::Undetermined);
+    assert!((values[8].value.unwrap() - 0.25 / 1.3).abs() < 1e-14);
+    let entries = evaluate(&what_if, &case, &Report::Entries(vec!["n0".into(), "n4".into()]))
+        .remove(0)
+        .values;
+    assert!((entries[0].value.unwrap() - 0.1 / 11.0).abs() < 1e-15 && entries[1].value.is_none());
+}
+
+#[test]
+fn query_changes_nothing_and_an_invalid_case_stops_no_other() {
+    let mut solver = triangle().solver();
+    solver.settle().unwrap();
+    let state = |it: &mut Solver| (it.version(), it.matrix(), it.rhs().to_vec(), it.x());
+    let (before, what_if, cancel) =
+        (state(&mut solver), solver.what_if().unwrap(), CancelToken::new());
+    let cases = [Update::new().set_edge("e9", 0.0), Update::new().set_edge("e0", 0.0)];
+    let results = what_if.evaluate(&cases, &ALL, &cancel).unwrap();
+    assert!(network_error(results[0].clone()).is_unknown_name && results[1].is_ok());
+    assert_eq!(state(&mut solver), before);
+    // The snapshot outlives updates, and the result does not depend on the solver's history.
+    for weight in [0.0, 8.0, 5.0] {
+        solver.apply(&Update::new().set_edge(1, weight)).unwrap();
+        let again = solver.what_if().unwrap().evaluate(&cases, &ALL, &cancel).unwrap();
+        assert_eq!(again == results, weight == 5.0);
+    }
+    assert_eq!(what_if.evaluate(&cases, &ALL, &cancel).unwrap(), results);
+    cancel.cancel();
+    assert_eq!(what_if.evaluate(&cases, &ALL, &cancel).unwrap_err().kind(), ErrorKind::Cancelled);
+}
+
+#[test]
+fn sensitivities_match_finite_differences() {
+    let table = Table { offsets: vec![0.2, 0.0, -0.1, 0.0, 0.0, 0.3, 0.0], ..triangle() };
+    let what_if = table.solver().what_if().unwrap();
+    let found = what_if.sensitivities(&"e1".into(), 100, &CancelToken::new()).unwrap();
+    let flow = |table: &Table| table.exact_flows().unwrap()[1].to_f64();
+    let slope = |change: &dyn Fn(&mut Table)| {
+        let mut changed = table.clone();
+        change(&mut changed);
+        (flow(&changed) - flow(&table)) / 1e-7
+    };
+    assert_eq!((found.rhs.len(), found.edges.len()), (5, 7));
+    assert!(found.edges.is_sorted_by(|a, b| a.derivative.abs() >= b.derivative.abs()));
+    for &Sensitivity { index, derivative, .. } in &found.rhs {
+        assert!((slope(&|it| it.injection[index] += 1e-7) - derivative).abs() < 1e-6);
+    }
+    for &Sensitivity { index, derivative, .. } in &found.edges {
+        let scale = |it: &mut Table| {
+            it.weights[index] *= 1.0 + 1e-7;
+            it.offsets[index] *= 1.0 + 1e-7;
+        };
+        assert!((slope(&scale) - derivative).abs() < 1e-6);
+    }
+}
+
+/// Returns a power grid with one edge per pair of connected buses.
+fn grid(name: &str) -> Table {
+    let (a, b) = power_grid(name).into_parts();
+    let mut edges = Vec::from_iter(
+        a.iter().filter(|(_, (i, j))| i < j).map(|(a, (i, j))| (i as usize, j as usize, -a)),
+    );
+    let row_sums = a.outer_iterator().map(|row| row.data().iter().sum::<f64>()).enumerate();
+    edges.extend(row_sums.filter(|it| it.1.abs() > 1e-6).map(|(node, sum)| (node, b.len(), sum)));
+    Table::new(&b, &edges)
+}
+
+/// Assembles `table` with each island grounded, and solves it with the direct method.
+fn factorized_flows(table: &Table) -> Vec<f64> {
+    let (n, mut triplets) = (table.injection.len(), vec![]);
+    for (&[i, j], &w) in table.ends.iter().zip(&table.weights) {
+        triplets.extend([(i, i, w), (i, j, -w), (j, i, -w), (j, j, w)]);
+    }
+    triplets.retain(|it| it.0.max(it.1) < n);
+    triplets.extend(table.islands().iter().map(|it| (it.0[0], it.0[0], 1.0)));
+    let options = Options { method: MethodName::Direct, tolerance: 1e-12, ..Options::default() };
+    let mut x = solve(Matrix::from_triplets(n, triplets), &table.injection[..], options).unwrap().x;
+    x.push(0.0);
+    table.ends.iter().zip(&table.weights).map(|(&[i, j], w)| w * (x[i] - x[j])).collect()
+}
+
+fn check_all_outages(name: &str) {
+    let (table, mut bridges) = (grid(name), 0);
+    let what_if = table.solver().what_if().unwrap();
+    let outages = Vec::from_iter(what_if.each_edge().map(|it| it.1));
+    let results = outages.chunks(64).flat_map(|cases| evaluate(&what_if, cases, &ALL));
+    for (edge, result) in results.enumerate() {
+        let mut after = table.clone();
+        after.weights[edge] = 0.0;
+        assert_eq!(result.island_count, after.islands().len(), "{name}, edge {edge}");
+        assert_ne!(result.method, CaseMethod::FromScratch, "{name}, edge {edge}");
+        bridges += result.island_count;
+        let expected = factorized_flows(&after).into_iter().zip(after.undetermined());
+        for (output, (flow, is_undetermined)) in result.values.iter().zip(expected) {
+            let is_right = output
+                .value
+                .map_or(is_undetermined, |it| !is_undetermined && (it - flow).abs() < 1e-8);
+            assert!(is_right, "{name}, edge {edge}: {output:?}, expected {flow}");
+        }
+    }
+    assert!(bridges > 5 && outages.len() == table.ends.len());
+}
+
+#[test]
+fn all_outages_of_small_grids_match_a_factorization() {
+    ["ieee118", "case300"].into_iter().for_each(check_all_outages);
+}
+
+#[test]
+fn large_cases_are_refined_or_factorized() {
+    let table = grid("ieee118");
+    let (mut loads, mut lines) = (table.clone(), table.clone());
+    loads.weights[20] = 0.0;
+    loads.injection.iter_mut().for_each(|it| *it *= 1.1);
+    lines.weights.iter_mut().step_by(2).for_each(|it| *it *= 2.0);
+    let scaled = Update::new().set_rhs_range(0, &loads.injection);
+    let reinforced =
+        lines.weights.iter().enumerate().fold(Update::new(), |it, (edge, &w)| it.set_edge(edge, w));
+    let cases = [scaled.clone().set_edge(20, 0.0), reinforced, scaled];
+    let results = evaluate(&table.solver().what_if().unwrap(), &cases, &ALL);
+    let methods = Vec::from_iter(results.iter().map(|it| it.method));
+    assert_eq!(
+        methods,
+        [CaseMethod::Refinement, CaseMethod::FromScratch, CaseMethod::Compensation]
+    );
+    for (result, after) in
+        results.iter().zip([loads.clone(), lines, Table { injection: loads.injection, ..table }])
+    {
+        let mut pairs = result.values.iter().zip(factorized_flows(&after));
+        assert!(pairs.all(|(output, flow)| (output.value.unwrap() - flow).abs() < 1e-10));
+    }
+}
+
+mod heavy {
+    #[test]
+    fn all_outages_of_large_grids_match_a_factorization() {
+        ["case1354pegase", "case2869pegase"].into_iter().for_each(super::check_all_outages);
+    }
+}

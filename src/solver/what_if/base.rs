@@ -1,0 +1,267 @@
+//! The state that all cases start from: a factorization, its refined solution, and its islands.
+
+use std::sync::Arc;
+
+use crate::error::Error;
+use crate::factorization::Factorization;
+use crate::network::edges::Residual;
+use crate::network::islands::Islands;
+use crate::network::outputs::{Errors, Reading};
+use crate::network::{Changes, Network};
+use crate::sparse::system::{CsrMatrix, Rows};
+use crate::sparse::{convergence, kernel};
+use crate::types::accuracy::BoundKind;
+use crate::types::cancel::CancelToken;
+use crate::types::options::Options;
+use crate::types::orientation::Orientation;
+
+/// A residual counts as converged at this fraction of the sum of its terms.
+pub(super) const TOLERANCE: f64 = 1e-13;
+/// Maximum number of refinement steps.
+pub(super) const MAX_REFINEMENTS: usize = 3;
+/// Allows for an underestimate of the largest entry of `A⁻¹`.
+const SAFETY_FACTOR: f64 = 3.0;
+
+/// The part of a [`Base`] that depends only on `A`.
+#[derive(Debug)]
+pub(crate) struct Inverse {
+    pub factorization: Factorization,
+    /// The weight of each row in the norm of a residual: 1 with edges, else `1 / ‖aᵢ‖₁`.
+    pub(super) row_weights: Vec<f64>,
+    /// An estimate of the largest entry of `A⁻¹` after that scaling, so that
+    /// `‖A⁻¹ r‖∞` is at most about `gain · ‖r‖₁`.
+    pub(super) gain: f64,
+}
+
+impl Inverse {
+    /// Factorizes `a`, unless it is the matrix of `previous`.
+    fn new(
+        a: CsrMatrix,
+        has_edges: bool,
+        previous: Option<Arc<Self>>,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Arc<Self>, Error> {
+        // A symbolic analysis of another pattern would make the result depend on the history.
+        let previous = previous.filter(|it| {
+            let old = it.factorization.matrix();
+            old.indptr() == a.indptr() && old.indices() == a.indices()
+        });
+        let norms = convergence::row_norms(Rows::from_matrix(&a));
+        let weight = |norm: f64| if has_edges { 1.0 } else { norm.recip().min(f64::MAX) };
+        let row_weights = Vec::from_iter(norms.into_iter().map(weight));
+        let factorization = match previous {
+            Some(it) if it.factorization.matrix().data() == a.data() => return Ok(it),
+            _ => match previous.and_then(Arc::into_inner) {
+                Some(previous) => previous.factorization.refactorize(a, cancel)?,
+                None => Factorization::new(a, options, cancel)?,
+            },
+        };
+        let gain = estimate_gain(&factorization, &row_weights, cancel)?;
+        Ok(Arc::new(Self { factorization, row_weights, gain }))
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.factorization.memory_bytes() + size_of_val(&self.row_weights[..]) as u64
+    }
+}
+
+/// Searches for the largest entry of the scaled `A⁻¹`, alternately along a row and a column.
+///
+/// Source: Higham and Relton, *Estimating the largest elements of a matrix*, SIAM J. Sci. Comput.
+/// 38 (2016).
+fn estimate_gain(
+    factorization: &Factorization,
+    weights: &[f64],
+    cancel: &CancelToken,
+) -> Result<f64, Error> {
+    let largest = |values: &[f64]| {
+        let max = kernel::max_abs(values);
+        (values.iter().position(|value| value.abs() == max).unwrap_or(0), max)
+    };
+    let unscale = |values: Vec<f64>| Vec::from_iter(values.iter().zip(weights).map(|(v, w)| v / w));
+    let solve =
+        |b: &[f64], orientation| Ok::<_, Error>(factorization.solve(b, orientation, cancel)?.x);
+    let unit = |index| Vec::from_iter((0..weights.len()).map(|i| f64::from(i == index)));
+    let probe = unscale(crate::direct::random_probe(weights.len()));
+    let (row, _) = largest(&solve(&probe, Orientation::Normal)?);
+    let (col, _) = largest(&unscale(solve(&unit(row), Orientation::Transposed)?));
+    Ok(largest(&solve(&unscale(unit(col)), Orientation::Normal)?).1)
+}
+
+#[derive(Debug)]
+pub(super) struct Base {
+    pub network: Network,
+    /// The injection or, without edges, `b`.
+    pub rhs: Vec<f64>,
+    /// Inverts `A` with `pin_weight` added to the diagonal entry of each pin.
+    pub inverse: Arc<Inverse>,
+    pub islands: Islands,
+    pub pin_weight: f64,
+    pub negative_count: usize,
+    /// The solution, followed by 0 for ground.
+    pub x: Vec<f64>,
+    pub residual: Residual,
+}
+
+impl Base {
+    /// Solves the system, which must be that of the edges if `network` has any.
+    pub fn new(
+        (mut a, b): (CsrMatrix, Vec<f64>),
+        network: Network,
+        previous: Option<Arc<Inverse>>,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Self, Error> {
+        let (mut islands, mut pin_weight, mut negative_count) = (Islands::default(), 1.0, 0);
+        if let Some(edges) = &network.edges {
+            (islands, negative_count) =
+                (Islands::find(edges, &Changes::default()), edges.negative_count());
+            let total: f64 = edges.values.iter().map(|it| it.weight.abs()).sum();
+            pin_weight = if total > 0.0 { total / edges.values.len() as f64 } else { 1.0 };
+            islands.pins().for_each(|pin| a[[pin as usize; 2]] += pin_weight);
+        }
+        let inverse = Inverse::new(a, network.has_edges(), previous, options, cancel)?;
+        let mut x = inverse.factorization.solve(&b, Orientation::Normal, cancel)?.x;
+        x.push(0.0);
+        let (rhs, residual) = (network.injection().map_or(b, <[f64]>::to_vec), Residual::default());
+        let mut base =
+            Self { network, rhs, inverse, islands, pin_weight, negative_count, x, residual };
+        base.refine(cancel)?;
+        Ok(base)
+    }
+
+    /// Refines `x` against the residual of the flows, as long as that improves it.
+    fn refine(&mut self, cancel: &CancelToken) -> Result<(), Error> {
+        let (n, unchanged, mut r) = (self.rhs.len(), Changes::default(), self.x.clone());
+        let measure = |base: &Self, x: &[f64], r: &mut [f64]| {
+            let (x, r) = (x.as_chunks().0, r.as_chunks_mut().0);
+            base.measure::<1>([(&unchanged, &base.islands)], x, r, |_, _| {})[0]
+        };
+        self.residual = measure(self, &self.x, &mut r);
+        for _ in 0..MAX_REFINEMENTS {
+            if self.residual.norm <= TOLERANCE * self.residual.scale {
+                break;
+            }
+            let step = self.inverse.factorization.solve(&r[..n], Orientation::Normal, cancel)?.x;
+            let x = Vec::from_iter(self.x.iter().zip(step).map(|(x, step)| x + step).chain([0.0]));
+            let residual = measure(self, &x, &mut r);
+            if residual.norm >= self.residual.norm {
+                break;
+            }
+            (self.x, self.residual) = (x, residual);
+        }
+        Ok(())
+    }
+
+    pub fn rows(&self) -> Rows<'_> {
+        Rows::from_matrix(self.inverse.factorization.matrix())
+    }
+
+    /// Computes the residuals `r` of `K` cases. `visit` receives the flows of each edge.
+    pub fn measure<const K: usize>(
+        &self,
+        cases: [(&Changes, &Islands); K],
+        x: &[[f64; K]],
+        r: &mut [[f64; K]],
+        visit: impl FnMut(usize, &[f64; K]),
+    ) -> [Residual; K] {
+        if let Some(edges) = &self.network.edges {
+            return edges.measure(cases, x, r, visit);
+        }
+        let rows = self.rows();
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                for (row, (r, &b)) in r.iter_mut().zip(&self.rhs).enumerate() {
+                    let mut sum = [b; K];
+                    for (col, a) in rows.entries(row) {
+                        crate::direct::updatable::subtract_scaled(&mut sum, a, &x[col as usize]);
+                    }
+                    *r = sum;
+                }
+            },
+        );
+        for (lane, (changes, _)) in cases.iter().enumerate() {
+            for row in changes.rows() {
+                let products = self.row_after(changes, row).map(|(col, a)| a * x[col][lane]);
+                r[row][lane] = self.rhs_after(changes, row) - products.sum::<f64>();
+            }
+        }
+        let (mut norm, mut scale) = ([0.0; K], [0.0; K]);
+        for ((r, x), weight) in r.iter().zip(x).zip(&self.inverse.row_weights) {
+            (0..K).for_each(|lane| norm[lane] += weight * r[lane].abs());
+            (0..K).for_each(|lane| scale[lane] += x[lane].abs());
+        }
+        std::array::from_fn(|lane| {
+            let (norm, scale) = (norm[lane], scale[lane]);
+            Residual { norm, scale, bound: norm + 2.0 * f64::EPSILON * scale }
+        })
+    }
+
+    pub fn rhs_after(&self, changes: &Changes, row: usize) -> f64 {
+        crate::network::edges::lookup(&changes.rhs, row as u32).unwrap_or(self.rhs[row])
+    }
+
+    /// Iterates over a row of a system without edges after `changes`, in no particular order.
+    pub fn row_after(&self, changes: &Changes, row: usize) -> impl Iterator<Item = (usize, f64)> {
+        let edited = &changes.entries[changes.entries.partition_point(|it| it.0.row < row)..];
+        let edited = &edited[..edited.partition_point(|it| it.0.row == row)];
+        let stored = self.rows().entries(row).map(|(col, value)| (col as usize, value));
+        stored
+            .filter(|(col, _)| edited.binary_search_by_key(col, |it| it.0.col).is_err())
+            .chain(edited.iter().map(|&(position, value)| (position.col, value)))
+    }
+
+    /// Returns the error bounds of a solution after `changes`, whose inverse has the given `gain`.
+    pub fn errors(&self, changes: &Changes, residual: Residual, gain: f64) -> Errors {
+        let flow = self.network.edges.as_ref().and_then(|edges| {
+            let was_negative =
+                changes.edges.iter().filter(|it| edges.values[it.0 as usize].weight < 0.0);
+            let is_proven = was_negative.count() == self.negative_count
+                && changes.edges.iter().all(|(_, values)| values.weight >= 0.0);
+            is_proven.then_some(residual.bound)
+        });
+        Errors { flow, x: SAFETY_FACTOR * gain * residual.bound, x_kind: BoundKind::Estimated }
+    }
+
+    /// Calls `read` with the solution of this system.
+    pub fn read<T>(&self, read: impl FnOnce(&Reading) -> T) -> T {
+        let (changes, x) = (&Changes::default(), &|node| self.x[node as usize]);
+        let errors = self.errors(changes, self.residual, self.inverse.gain);
+        read(&Reading { network: &self.network, changes, islands: &self.islands, x, errors })
+    }
+
+    /// Factorizes and solves the system after `changes`.
+    pub fn with_changes(
+        &self,
+        changes: &Changes,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Self, Error> {
+        let (n, mut network) = (self.rhs.len(), self.network.clone());
+        network.assign(changes);
+        let system = network.edges.as_ref().map_or_else(
+            || {
+                let mut a = sprs::TriMatI::new((n, n));
+                for row in 0..n {
+                    self.row_after(changes, row).for_each(|(col, it)| a.add_triplet(row, col, it));
+                }
+                (a.to_csr(), (0..n).map(|row| self.rhs_after(changes, row)).collect())
+            },
+            |edges| edges.system(),
+        );
+        Self::new(system, network, Some(Arc::clone(&self.inverse)), options, cancel)
+    }
+}
+
+impl Changes {
+    /// Returns the rows in which `A` or `b` is edited, ascending.
+    fn rows(&self) -> Vec<usize> {
+        let rows = self.rhs.iter().map(|it| it.0 as usize);
+        let mut rows = Vec::from_iter(rows.chain(self.entries.iter().map(|it| it.0.row)));
+        rows.sort_unstable();
+        rows.dedup();
+        rows
+    }
+}

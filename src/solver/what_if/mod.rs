@@ -1,0 +1,334 @@
+//! [`WhatIf`]: evaluates changes of a system without applying them.
+
+mod base;
+mod compensation;
+pub(crate) mod report;
+pub(crate) mod sensitivities;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use crate::error::{Diagnosis, Error};
+use crate::factorization::{BLOCK_WIDTH, InverseScratch, aligned_block};
+use crate::network::edges::Residual;
+use crate::network::islands::{Islands, Search};
+use crate::network::outputs::{OutputSelection, OutputValue, Reading};
+use crate::network::{Changes, Network, check_length};
+use crate::sparse::kernel::vectorized;
+use crate::sparse::system::{CsrMatrix, LinearSystem};
+use crate::types::cancel::CancelToken;
+use crate::types::network::{NetworkError, NetworkField};
+use crate::types::options::Options;
+use crate::types::update::Update;
+
+pub(crate) use base::Inverse;
+use base::{Base, MAX_REFINEMENTS, TOLERANCE};
+use compensation::Compensation;
+use report::{CaseMethod, CaseResult, Report, Screen, Selected};
+
+/// A case has also converged if its residual is within this factor of that of the base case.
+const MAX_RESIDUAL_GROWTH: f64 = 4.0;
+
+/// A factorized snapshot of a system, which answers what-if and sensitivity queries.
+///
+/// A case is an [`Update`] that is evaluated but not applied. Its result does not depend on the
+/// other cases. All methods take `&self`, so threads can share a snapshot.
+///
+/// If edges define the system, a case may split it. The islands are then reported, and the rest of
+/// the network is solved as usual, with ground making up for the lost injections.
+///
+/// # Examples
+/// ```
+/// use weir_solver::{CancelToken, Edge, Limits, Network, NetworkDefinition, Report, Solver};
+///
+/// let line = |name| Edge { limits: Limits::symmetric(0.8), ..Edge::new(name, 0, 1, 10.0) };
+/// let edges = Some(vec![line("L1"), line("L2"), Edge::to_ground("G", 1, 20.0)]);
+/// let injection = vec![1.0, -0.4];
+/// let network = Network::new(NetworkDefinition { order: 2, edges, injection, ..Default::default() })?;
+/// let what_if = Solver::from_network(network, Default::default())?.what_if()?;
+///
+/// let outages = Vec::from_iter(what_if.each_edge().map(|(_name, outage)| outage));
+/// let results = what_if.evaluate(&outages, &Report::Limits, &CancelToken::new())?;
+/// assert_eq!(results[0].clone()?.values[0].name, "L2"); // overloaded without L1
+/// assert_eq!(results[2].clone()?.islands[0].count, 2); // cut off without G
+/// # Ok::<(), weir_solver::Error>(())
+/// ```
+#[derive(Debug)]
+pub struct WhatIf {
+    base: Base,
+    screen: Screen,
+    options: Options,
+}
+
+/// A case that is solved with the factorization of the base case.
+struct Lane<'a> {
+    /// The position among the cases of the call.
+    index: usize,
+    changes: Changes,
+    islands: Cow<'a, Islands>,
+    compensation: Compensation,
+}
+
+#[derive(Default)]
+struct Workspace {
+    search: Search,
+    inverse: InverseScratch,
+    x: Vec<f64>,
+    r: Vec<f64>,
+}
+
+impl WhatIf {
+    /// Factorizes and solves `A x = b`, where `a` is n × n and `b` has length n. If `network` has
+    /// edges, they define the system instead. Of `options`, only `max_memory_bytes` is used.
+    ///
+    /// # Errors
+    /// Fails if the input is invalid, `cancel` is triggered, or `A` is singular for a reason other
+    /// than an island among edges.
+    pub fn new(
+        a: CsrMatrix,
+        b: Vec<f64>,
+        network: Option<Network>,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Self, Error> {
+        let system = LinearSystem::new(a, b).map_err(Diagnosis::System)?;
+        let network = network.unwrap_or_else(|| Network::empty(system.order()));
+        check_length(NetworkField::Labels, network.order(), system.order())?;
+        Self::reusing(|| system.into_parts(), network, None, options, cancel)
+    }
+
+    /// Creates a snapshot with as much of the `previous` factorization as is still valid.
+    pub(crate) fn reusing(
+        system: impl FnOnce() -> (CsrMatrix, Vec<f64>),
+        network: Network,
+        previous: Option<Arc<Inverse>>,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Self, Error> {
+        let system = network.edges.as_ref().map_or_else(system, |edges| edges.system());
+        let base = Base::new(system, network.clone(), previous, options, cancel);
+        let base = base.map_err(|error| error.with_labels(Some(&network)))?;
+        Ok(Self { screen: Screen::new(&base), base, options: options.clone() })
+    }
+
+    pub(crate) fn inverse(&self) -> Arc<Inverse> {
+        Arc::clone(&self.base.inverse)
+    }
+
+    /// Returns the network of the snapshot, which is empty if the system has none.
+    pub fn network(&self) -> &Network {
+        &self.base.network
+    }
+
+    /// Returns whether no factor fits in memory, so that each case costs an iterative solve.
+    pub fn is_iterative(&self) -> bool {
+        self.base.inverse.factorization.is_iterative()
+    }
+
+    /// Returns the size in bytes, including the workspace of one [`evaluate`](Self::evaluate) call.
+    pub fn memory_bytes(&self) -> u64 {
+        let (n, outputs) = (self.network().order(), self.network().output_count());
+        self.base.inverse.memory_bytes()
+            + self.network().memory_bytes()
+            + (192 * n + 40 * outputs) as u64
+    }
+
+    /// Iterates over the edges in service, each with its name and its outage. These are the cases
+    /// of an N-1 analysis.
+    pub fn each_edge(&self) -> impl Iterator<Item = (&str, Update)> {
+        let values = self.network().edges.iter().flat_map(|edges| &edges.values);
+        let in_service = values.enumerate().filter(|(_, values)| values.is_in_service());
+        in_service
+            .map(|(edge, _)| (self.network().output_name(edge), Update::new().set_edge(edge, 0.0)))
+    }
+
+    /// Returns the selected outputs without any change.
+    ///
+    /// # Errors
+    /// Fails if a listed output does not exist.
+    pub fn base(&self, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
+        let indices = self.network().select(selection)?;
+        Ok(self.base.read(|reading| indices.into_iter().map(|it| reading.value(it)).collect()))
+    }
+
+    /// Returns the largest number of values that `report` yields for one case.
+    ///
+    /// # Errors
+    /// Fails if `report` names an output or unknown that does not exist.
+    pub fn report_length(&self, report: &Report) -> Result<usize, Error> {
+        Ok(Selected::new(report, self.network())?.len(self.network()))
+    }
+
+    /// Evaluates `cases`, each on its own, and returns their results in order.
+    ///
+    /// Eight cases share one pass over the factor and one over the edges or `A`. A case that
+    /// changes `A` at more than 32 unknowns, or makes it nearly singular, costs a factorization.
+    /// Pass at least 64 cases per call for full speed.
+    ///
+    /// # Errors
+    /// Fails if `report` is invalid or `cancel` is triggered. A case that is invalid or has no
+    /// solution gets an error in its place, and does not affect the others.
+    pub fn evaluate(
+        &self,
+        cases: &[Update],
+        report: &Report,
+        cancel: &CancelToken,
+    ) -> Result<Vec<Result<CaseResult, Error>>, Error> {
+        let selected = Selected::new(report, self.network())?;
+        let (mut results, mut lanes, workspace) = (vec![], vec![], &mut Workspace::default());
+        for (index, case) in cases.iter().enumerate() {
+            results.push(match self.changes(case).map(|it| self.lane(index, it, workspace)) {
+                Ok(Ok(lane)) => {
+                    lanes.push(lane);
+                    None
+                }
+                Ok(Err(changes)) => Some(self.solve_from_scratch(&changes, &selected, cancel)),
+                Err(error) => Some(Err(error)),
+            });
+            if lanes.len() == BLOCK_WIDTH || (index + 1 == cases.len() && !lanes.is_empty()) {
+                for (lane, result) in
+                    lanes.iter().zip(self.solve_block(&lanes, &selected, workspace))
+                {
+                    let from_scratch = || self.solve_from_scratch(&lane.changes, &selected, cancel);
+                    results[lane.index] = Some(result.map_or_else(from_scratch, Ok));
+                }
+                lanes.clear();
+            }
+            if cancel.is_cancelled() {
+                return Err(Diagnosis::Cancelled.into());
+            }
+        }
+        Ok(results.into_iter().map(|it| it.expect("the last case ends the last block")).collect())
+    }
+
+    fn changes(&self, case: &Update) -> Result<Changes, Error> {
+        if case.network_edits().is_some_and(|edits| !edits.outputs.is_empty()) {
+            let error = NetworkError::new("edits of the system", "an edit of outputs or limits");
+            return Err(error.at(NetworkField::NewOutputs, 0).into());
+        }
+        let rows = self.base.rows();
+        self.network().changes(case, &self.base.rhs, |it| rows.value_at(it.row, it.col as u32))
+    }
+
+    /// Prepares the compensation of a case, or returns its changes if there is none.
+    fn lane(
+        &self,
+        index: usize,
+        changes: Changes,
+        work: &mut Workspace,
+    ) -> Result<Lane<'_>, Changes> {
+        let islands = match &self.network().edges {
+            Some(edges) => self.base.islands.after(edges, &changes, &mut work.search),
+            None => Cow::Borrowed(&self.base.islands),
+        };
+        match Compensation::new(&self.base, &changes, &islands, &mut work.inverse) {
+            Some(compensation) => Ok(Lane { index, changes, islands, compensation }),
+            None => Err(changes),
+        }
+    }
+
+    /// Solves up to eight cases together. A case that does not converge has no result.
+    fn solve_block(
+        &self,
+        lanes: &[Lane],
+        selected: &Selected,
+        workspace: &mut Workspace,
+    ) -> Vec<Option<CaseResult>> {
+        let (base, n) = (&self.base, self.network().order());
+        let x = aligned_block::<BLOCK_WIDTH>(&mut workspace.x, n + 1);
+        let r = aligned_block::<BLOCK_WIDTH>(&mut workspace.r, n + 1);
+        // Spare lanes repeat the last case.
+        let block: [_; BLOCK_WIDTH] = std::array::from_fn(|it| &lanes[it.min(lanes.len() - 1)]);
+        let sources = block.map(|lane| &lane.compensation.source[..]);
+        base.inverse.factorization.solve_sparse(sources, &mut x[..n]);
+        vectorized(
+            #[inline(always)]
+            || {
+                x.iter_mut()
+                    .zip(&base.x)
+                    .for_each(|(x, base)| x.iter_mut().for_each(|x| *x += base))
+            },
+        );
+        let mut suspects: [Vec<usize>; BLOCK_WIDTH] = Default::default();
+        let ranges = &self.screen.quiet_ranges;
+        let residuals = base.measure(
+            block.map(|lane| (&lane.changes, &*lane.islands)),
+            x,
+            r,
+            #[inline(always)]
+            |edge, flows| {
+                let [low, high] = ranges[edge];
+                let is_suspect = |flow: f64| (flow <= low) | (flow >= high);
+                if flows.iter().fold(false, |any, &flow| any | is_suspect(flow)) {
+                    record(&mut suspects, edge, flows.map(is_suspect));
+                }
+            },
+        );
+        let result = |(it, lane): (usize, &Lane)| match self.has_converged(residuals[it]) {
+            true => {
+                let (x, method) = (&|node| x[node as usize][it], CaseMethod::Compensation);
+                Some(self.report(lane, x, selected, Some(&suspects[it]), residuals[it], method))
+            }
+            false => {
+                let column =
+                    |block: &[[f64; BLOCK_WIDTH]]| block.iter().map(|row| [row[it]]).collect();
+                self.refine(lane, column(x), column(r), selected)
+            }
+        };
+        lanes.iter().enumerate().map(result).collect()
+    }
+
+    fn has_converged(&self, Residual { norm, scale, .. }: Residual) -> bool {
+        let base = self.base.residual;
+        norm <= TOLERANCE * (scale + base.scale) + MAX_RESIDUAL_GROWTH * base.norm
+            && norm.is_finite()
+    }
+
+    fn refine(
+        &self,
+        lane: &Lane,
+        mut x: Vec<[f64; 1]>,
+        mut r: Vec<[f64; 1]>,
+        selected: &Selected,
+    ) -> Option<CaseResult> {
+        let (n, case) = (self.network().order(), [(&lane.changes, &*lane.islands)]);
+        let residual = (0..MAX_REFINEMENTS).find_map(|_| {
+            lane.compensation.correct(&self.base, &mut r[..n], &mut x[..n]);
+            let [residual] = self.base.measure(case, &x, &mut r, |_, _| {});
+            self.has_converged(residual).then_some(residual)
+        })?;
+        let x = &|node| x[node as usize][0];
+        Some(self.report(lane, x, selected, None, residual, CaseMethod::Refinement))
+    }
+
+    fn report(
+        &self,
+        Lane { changes, islands, compensation, .. }: &Lane,
+        x: &dyn Fn(u32) -> f64,
+        selected: &Selected,
+        suspects: Option<&[usize]>,
+        residual: Residual,
+        method: CaseMethod,
+    ) -> CaseResult {
+        let errors = self.base.errors(changes, residual, compensation.gain);
+        let case = Reading { network: self.network(), changes, islands, x, errors };
+        self.screen.report(&self.base, &case, selected, suspects, (residual.norm, method))
+    }
+
+    fn solve_from_scratch(
+        &self,
+        changes: &Changes,
+        selected: &Selected,
+        cancel: &CancelToken,
+    ) -> Result<CaseResult, Error> {
+        let changed = self.base.with_changes(changes, &self.options, cancel);
+        let changed = changed.map_err(|error| error.with_labels(Some(self.network())))?;
+        let outcome = (changed.residual.norm, CaseMethod::FromScratch);
+        Ok(changed.read(|case| self.screen.report(&self.base, case, selected, None, outcome)))
+    }
+}
+
+#[cold]
+fn record<const K: usize>(suspects: &mut [Vec<usize>; K], edge: usize, is_suspect: [bool; K]) {
+    (0..K).filter(|&lane| is_suspect[lane]).for_each(|lane| suspects[lane].push(edge));
+}

@@ -1,0 +1,120 @@
+//! The derivatives of an output, from one transposed solve.
+
+use super::WhatIf;
+use super::report::largest;
+use crate::error::Error;
+use crate::network::outputs::OutputValue;
+use crate::types::cancel::CancelToken;
+use crate::types::network::Id;
+use crate::types::orientation::Orientation;
+
+/// The largest derivatives of an output `y`, each list in descending order of magnitude. They have
+/// no error bounds, and the lists are empty if `y` is undetermined.
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Sensitivities {
+    pub output: OutputValue,
+    /// `∂y/∂bᵢ`, where ground balances the change. Unknowns in islands are omitted.
+    pub rhs: Vec<Sensitivity>,
+    /// `∂y/∂t` when the weight and offset of an edge are multiplied by `1 + t`.
+    pub edges: Vec<Sensitivity>,
+    /// `∂y/∂Aᵢⱼ` for the stored entries of a system without edges.
+    pub entries: Vec<EntrySensitivity>,
+}
+
+/// The derivative of an output with respect to an entry of `b` or to an edge.
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Sensitivity {
+    pub index: usize,
+    /// The name of the edge, or the label of the unknown. Without labels it is the index.
+    pub name: String,
+    pub derivative: f64,
+}
+
+/// The derivative of an output with respect to an entry of `A`.
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct EntrySensitivity {
+    pub row: usize,
+    pub col: usize,
+    pub derivative: f64,
+}
+
+impl WhatIf {
+    /// Returns the `count` largest derivatives of an output `y = cᵀx + d` of each kind. Costs one
+    /// solve of `Aᵀz = c`, and O(nnz).
+    ///
+    /// # Errors
+    /// Fails if the output does not exist, an iterative solve fails, or `cancel` is triggered.
+    pub fn sensitivities(
+        &self,
+        output: &Id,
+        count: usize,
+        cancel: &CancelToken,
+    ) -> Result<Sensitivities, Error> {
+        let (base, network) = (&self.base, self.network());
+        let (n, index) = (network.order(), network.output(output)?);
+        let output = base.read(|reading| reading.value(index));
+        let count = if output.value.is_some() { count } else { 0 };
+        let mut z = base
+            .inverse
+            .factorization
+            .solve(&self.gradient(index)[..n], Orientation::Transposed, cancel)?
+            .x;
+        z.push(0.0);
+        let grounded = (0..n).filter(|&node| base.islands.of(node as u32).is_none());
+        let rhs = top(grounded, count, |node| z[node]);
+        let rhs = rhs.map(|(index, derivative)| Sensitivity {
+            index,
+            name: network.label(index),
+            derivative,
+        });
+        let mut result =
+            Sensitivities { output, rhs: rhs.collect(), edges: vec![], entries: vec![] };
+        if let Some(edges) = &network.edges {
+            let derivative = |edge: usize| {
+                let [from, to] = edges.topology.ends[edge].map(|node| node as usize);
+                let flow = edges.values[edge].flow(base.x[from], base.x[to]);
+                (f64::from(edge == index) - (z[from] - z[to])) * flow
+            };
+            for (index, derivative) in top(0..network.edge_count(), count, derivative) {
+                let name = network.output_name(index).to_owned();
+                result.edges.push(Sensitivity { index, name, derivative });
+            }
+        } else {
+            let rows = base.rows();
+            let stored =
+                (0..n).flat_map(|row| rows.cols(row).iter().map(move |&col| (row, col as usize)));
+            for ((row, col), derivative) in top(stored, count, |(row, col)| -z[row] * base.x[col]) {
+                result.entries.push(EntrySensitivity { row, col, derivative });
+            }
+        }
+        Ok(result)
+    }
+
+    /// Returns the coefficients `c` of an output, followed by that of ground.
+    fn gradient(&self, index: usize) -> Vec<f64> {
+        let network = self.network();
+        let mut c = vec![0.0; network.order() + 1];
+        let mut add = |terms: &[(u32, f64)]| terms.iter().for_each(|it| c[it.0 as usize] += it.1);
+        match network.edges.as_ref().filter(|edges| index < edges.values.len()) {
+            Some(edges) => {
+                let ([from, to], weight) = (edges.topology.ends[index], edges.values[index].weight);
+                add(&[(from, weight), (to, -weight)]);
+            }
+            None => add(network.plain_output(index).0),
+        }
+        c
+    }
+}
+
+/// Iterates over the `count` keys whose derivatives have the largest magnitude.
+fn top<Key: Ord + Copy>(
+    keys: impl Iterator<Item = Key>,
+    count: usize,
+    derivative: impl Fn(Key) -> f64,
+) -> impl Iterator<Item = (Key, f64)> {
+    let keys = largest(keys.map(|key| (key, derivative(key).abs())).collect(), count);
+    keys.into_iter().map(move |key| (key, derivative(key) + 0.0))
+}

@@ -1,0 +1,290 @@
+//! Tests of labels, edges and outputs. Expected flows are computed by hand.
+
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+
+use crate::http::client::{Response, get, post_json, request};
+use crate::http::server::TestServer;
+use crate::http::websocket::client::Socket;
+
+/// Returns a live network in which two parallel lines carry 1 from `north` to `south`, and `G`
+/// carries the 0.5 that is not consumed there to ground.
+pub fn grid() -> Value {
+    json!({
+        "labels": ["north", "south"],
+        "vector": [1.0, -0.5],
+        "edges": {
+            "name": ["L1", "L2", "G"],
+            "from": ["north", 0, "south"],
+            "to": ["south", 1, null],
+            "weight": [12, 4, 16],
+            "limit": [0.8, 0.8, null],
+        },
+        "outputs": [{ "name": "a,b", "indices": ["north", 1], "values": [1, -1] }],
+        "options": { "live": true },
+    })
+}
+
+/// A session on a server.
+pub struct Session(pub SocketAddr, pub String);
+
+impl Session {
+    fn open(address: SocketAddr, body: &Value) -> Self {
+        let opened = post_json(address, "/api/v1/sessions", &body.to_string()).json();
+        let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
+        Self(address, format!("/api/v1/sessions/{id}"))
+    }
+
+    fn id(&self) -> &str {
+        self.1.rsplit('/').next().unwrap()
+    }
+
+    pub fn get(&self, path: &str) -> Value {
+        get(self.0, &format!("{}{path}", self.1)).json()
+    }
+
+    fn send(&self, method: &str, path: &str, body: &Value) -> Response {
+        let (line, body) = (format!("{method} {}{path}", self.1), body.to_string());
+        request(self.0, &line, &[("content-type", "application/json")], body.as_bytes())
+    }
+
+    pub fn update(&self, body: Value) -> Value {
+        self.send("POST", "/costs", &body).json()
+    }
+
+    pub fn put(&self, path: &str, body: Value) -> Value {
+        self.send("PUT", path, &body).json()
+    }
+
+    /// Asserts the values of all outputs, and returns their states.
+    #[track_caller]
+    pub fn assert_outputs(&self, expected: &[f64]) -> Vec<Value> {
+        let response = self.get("/outputs?settled=1");
+        assert_eq!(response["converged"], true, "{response}");
+        let outputs = response["outputs"].as_array().unwrap();
+        assert_eq!(outputs.len(), expected.len(), "{response}");
+        for (output, expected) in outputs.iter().zip(expected) {
+            let error = (output["value"].as_f64().unwrap() - expected).abs();
+            let bound = output["error_bound"].as_f64().unwrap_or(f64::INFINITY);
+            assert!(error <= bound.min(1e-5) + 1e-15, "expected {expected}: {response}");
+        }
+        outputs.iter().map(|output| output["state"].clone()).collect()
+    }
+}
+
+pub fn set_edge(edge: &str, weight: f64) -> Value {
+    json!({ "edge_updates": [{ "edge": edge, "weight": weight }] })
+}
+
+#[track_caller]
+fn assert_problem(problem: &Value, code: &str, pointer: &str) {
+    assert_eq!(problem["type"], format!("/problems/{code}"), "{problem}");
+    assert_eq!(problem["errors"][0]["pointer"].as_str().unwrap_or(""), pointer, "{problem}");
+}
+
+#[test]
+fn flows_follow_updates_of_edges_and_injections_on_every_transport() {
+    let server = TestServer::start();
+    let mut body = grid();
+    body["options"]["feeds"] = json!(["switching"]);
+    let session = Session::open(server.address, &body);
+    assert_eq!(session.get("")["network"], json!({ "labels": true, "edges": 3, "outputs": 1 }));
+    assert_eq!(session.assert_outputs(&[0.75, 0.25, 0.5, 0.0625]), ["within"; 4]);
+
+    assert_eq!(session.update(set_edge("L1", 0.0))["system_version"], 1);
+    assert_eq!(session.assert_outputs(&[0.0, 1.0, 0.5, 0.25])[1], "violated");
+
+    // 4 d + 0.5 + 4 d = 1.
+    let line = json!({ "edge_updates": [{ "edge": 0, "weight": 4, "offset": 0.5 }] }).to_string();
+    let ndjson = [("content-type", "application/x-ndjson")];
+    request(server.address, &format!("POST {}/costs", session.1), &ndjson, line.as_bytes()).text();
+    session.assert_outputs(&[0.75, 0.25, 0.5, 0.0625]);
+
+    let mut socket = Socket::open(server.address);
+    let assignment = json!([{ "index": "north", "old_value": 1, "new_value": 2.5 }]);
+    socket.send_json(
+        &json!({ "type": "cost_update", "session_id": session.id(), "rhs_updates": assignment }),
+    );
+    assert_eq!(socket.json()["system_version"], 3);
+    session.assert_outputs(&[1.5, 1.0, 2.0, 0.25]);
+
+    let mut update = set_edge("L1", 0.0);
+    update["feed"] = json!("switching");
+    update["delta_costs"] = json!({ "indices": ["south", 0], "values": [-1, 0.5] });
+    assert_eq!(post_json(server.address, "/api/v1/swarm/costs", &update.to_string()).status, 200);
+    session.assert_outputs(&[0.0, 3.0, 1.5, 0.75]);
+}
+
+#[test]
+fn idempotency_keys_and_session_names_cover_the_network() {
+    let server = TestServer::start();
+    let mut body = grid();
+    body["session_id"] = json!("grid");
+    let session = Session::open(server.address, &body);
+    body["edges"]["limit"][0] = json!(0.9);
+    let other = post_json(server.address, "/api/v1/sessions", &body.to_string()).json();
+    assert_problem(&other, "session-exists", "");
+
+    let send = |label: &str| {
+        let costs = json!({ "indices": [label], "values": [1] });
+        session.update(json!({ "delta_costs": costs, "source_node": "a", "sequence": 1 }))
+    };
+    assert_eq!(send("north")["status"], "accepted");
+    assert_eq!(send("north")["status"], "duplicate");
+    assert_problem(&send("south"), "idempotency-conflict", "/sequence");
+
+    let path = "/system?source_node=a&sequence=2";
+    assert_eq!(session.put(path, grid())["status"], "accepted");
+    assert_problem(&session.put(path, body), "idempotency-conflict", "/sequence");
+}
+
+#[test]
+fn system_round_trips_and_a_replacement_replaces_the_network() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &grid());
+    let edits =
+        json!([{ "edge": "L1", "weight": 0, "offset": 3 }, { "edge": "L2", "offset": 0.5 }]);
+    session.update(json!({ "edge_updates": edits }));
+    let system = session.get("/system");
+    assert_eq!((&system["matrix"], &system["vector"]), (&Value::Null, &grid()["vector"]));
+    // This copy is not live, so it has ended by the time its outputs are read.
+    let copy = Session::open(server.address, &system);
+    copy.assert_outputs(&[0.0, 1.0, 0.5, 0.125]);
+    assert_eq!(copy.get("/system")["edges"], system["edges"]);
+
+    let labeled = json!({ "matrix": [[2, 0], [0, 4]], "vector": [1, 1], "labels": ["p", "q"] });
+    session.put("/system", labeled);
+    let matrix_update = json!([{ "row": "q", "col": "q", "new_value": 8 }]);
+    session.update(json!({ "matrix_updates": matrix_update }));
+    let solution = session.get("/solution?settled=1");
+    assert_eq!((&solution["labels"], &solution["x"]), (&json!(["p", "q"]), &json!([0.5, 0.125])));
+    assert_eq!(session.get("/system")["labels"], json!(["p", "q"]));
+
+    session.put("/system", json!({ "matrix": [[2]], "vector": [1] }));
+    assert!(session.get("")["network"].is_null());
+    session.assert_outputs(&[]);
+    assert_problem(&session.get("/solution?indices=p"), "unknown-name", "");
+    session.put("/system", system);
+    session.assert_outputs(&[0.0, 1.0, 0.5, 0.125]);
+}
+
+#[test]
+fn outputs_and_limits_are_replaced_atomically() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &grid());
+    let outputs = json!([{ "name": "level", "indices": ["south"], "values": [32], "offset": 1 }]);
+    let change = |name: &str| {
+        let limits = json!([{ "output": name, "max": 1.5 }, { "output": "L2" }]);
+        session.put("/outputs", json!({ "outputs": outputs, "limits": limits }))
+    };
+    assert_problem(&change("levl"), "unknown-name", "/limits/0");
+    assert_eq!(session.get("/outputs?names=a%252Cb,G")["outputs"][0]["name"], "a,b");
+    assert_eq!(change("level")["system_version"], 1);
+    assert_eq!(session.assert_outputs(&[0.75, 0.25, 0.5, 2.0])[3], "violated");
+    let limited = session.get("/outputs?limited=1");
+    let names = limited["outputs"].as_array().unwrap().iter().map(|output| &output["name"]);
+    assert_eq!(Vec::from_iter(names), ["L1", "level"]);
+}
+
+#[test]
+fn labels_select_entries_and_rows() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &grid());
+    let solution = session.get("/solution?indices=south,0&settled=1");
+    assert_eq!(solution["indices"], json!([1, 0]));
+    assert_eq!(solution["labels"], json!(["south", "north"]));
+    assert!((solution["x"][0].as_f64().unwrap() - 0.03125).abs() < 1e-6, "{solution}");
+    assert_problem(&session.get("/solution?labels=0"), "unknown-name", "");
+    let post = |path: &str, field: &str, label: &str| {
+        let body = json!({ "session_id": session.id(), field: [label, 1] });
+        post_json(server.address, path, &body.to_string()).json()
+    };
+    let entries = post("/api/v1/entries", "entries", "south");
+    assert_eq!(entries["entries"][0]["entry"], 1, "{entries}");
+    let verified = post("/api/v1/verify", "rows", "south");
+    assert_eq!(verified["rows_probed"], 1, "{verified}");
+    for problem in [
+        post("/api/v1/entries", "entries", "suoth"),
+        post("/api/v1/verify", "rows", "suoth"),
+        session.get("/solution?indices=suoth"),
+    ] {
+        assert_problem(&problem, "unknown-name", "");
+        assert_eq!(problem["hint"], "did you mean `south`?");
+    }
+    assert_problem(&session.get("/outputs?names=nothing"), "unknown-name", "");
+}
+
+#[test]
+fn island_is_diagnosed_by_label_and_the_rest_keeps_its_flows() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &grid());
+    let edits = json!([{ "edge": "L1", "weight": 0 }, { "edge": "L2", "weight": 0 }]);
+    session.update(json!({ "edge_updates": edits }));
+    let response = session.get("/outputs?names=G,a%252Cb&settled=1");
+    assert_eq!(response["converged"], false, "{response}");
+    assert!((response["outputs"][0]["value"].as_f64().unwrap() + 0.5).abs() < 1e-9, "{response}");
+    assert_eq!(response["outputs"][1]["state"], "undetermined");
+    let solution = session.get("/solution");
+    assert!(solution["unsolvable_reason"].as_str().unwrap().contains("north"), "{solution}");
+    assert_eq!(solution["undetermined"][0]["labels"], json!(["north"]), "{solution}");
+}
+
+#[test]
+fn invalid_networks_and_updates_are_located() {
+    let server = TestServer::start();
+    for (path, value, code, pointer) in [
+        ("/edges/to/0", json!("soutj"), "unknown-name", "/edges"),
+        ("/edges/to/0", json!(2), "invalid-system", "/edges"),
+        ("/edges/weight", json!([1, 2]), "invalid-request", "/edges/weight"),
+        ("/edges/name/1", json!("L1"), "invalid-system", "/edges"),
+        ("/labels/0", json!(""), "invalid-request", "/labels/0"),
+        ("/outputs/0/indices/0", json!("east"), "unknown-name", "/outputs/0"),
+        ("/outputs/0/values", json!([1]), "invalid-request", "/outputs/0/values"),
+        ("/edges", Value::Null, "invalid-request", "/matrix"),
+    ] {
+        let mut body = grid();
+        *body.pointer_mut(path).unwrap() = value;
+        let problem = post_json(server.address, "/api/v1/sessions", &body.to_string()).json();
+        assert_problem(&problem, code, pointer);
+    }
+    let session = Session::open(server.address, &grid());
+    let costs = json!({ "indices": [0, "east"], "values": [1, 1] });
+    let entries = json!([{ "row": 0, "col": 0, "new_value": 1 }]);
+    for (update, code, pointer) in [
+        (set_edge("L11", 1.0), "unknown-name", "/edge_updates/0"),
+        (
+            json!({ "edge_updates": [{ "edge": "L1" }] }),
+            "invalid-request",
+            "/edge_updates/0/weight",
+        ),
+        (json!({ "delta_costs": costs }), "unknown-name", "/delta_costs/indices/1"),
+        (json!({ "matrix_updates": entries }), "invalid-costs", "/matrix_updates/0"),
+    ] {
+        assert_problem(&session.update(update), code, pointer);
+    }
+    assert_eq!(session.get("")["system_version"], 0);
+}
+
+#[test]
+fn reports_set_injections_and_protect_them_from_labeled_updates() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &grid());
+    let report = |agent: &str, value: f64| {
+        let costs = json!({ "indices": [0], "values": [value] });
+        session.update(json!({ "type": "cost_report", "node_id": agent, "local_costs": costs }))
+    };
+    let shift = |offset: f64| {
+        session.update(json!({ "edge_updates": [{ "edge": "L1", "offset": offset }] }))
+    };
+    // The injection is in range, but together with the offset `b` would not be.
+    assert_eq!(shift(-9e29)["status"], "accepted");
+    assert_eq!(report("wild", 9e29)["status"], 422);
+    shift(0.0);
+    assert_eq!(report("meter", 2.0)["status"], "accepted");
+    session.assert_outputs(&[1.5, 0.5, 1.5, 0.125]);
+    let add =
+        |label| session.update(json!({ "delta_costs": { "indices": [label], "values": [1] } }));
+    assert_eq!(add("north")["type"], "/problems/reported-costs");
+    assert_eq!(add("south")["status"], "accepted");
+}

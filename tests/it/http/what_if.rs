@@ -1,0 +1,315 @@
+//! Tests what-if queries and sensitivities against updates of a second session, and `weir what-if`.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::http::client::{Response, get, post_json, request};
+use crate::http::server::TestServer;
+use crate::http::swarm::node::eventually;
+
+/// A loop with parallel edges and an offset, and a spur that alone supplies `town`.
+pub fn grid() -> Value {
+    json!({
+        "labels": ["north", "south", "east", "town"],
+        "vector": [1, -0.2, -0.3, -0.25],
+        "edges": {
+            "name": ["L1", "L2", "L3", "L4", "spur", "G"],
+            "from": [0, 0, 0, 2, 1, 1],
+            "to": [1, 1, 2, 1, 3, null],
+            "weight": [10, 5, 4, 2, 3, 20],
+            "offset": [0, 0, 0.05, 0, 0, 0],
+            "limit": [0.7, 0.4, null, null, null, null],
+        },
+    })
+}
+
+fn matrix() -> Value {
+    json!({
+        "matrix": [[0, 2, 1], [3, 1, 0], [1, -4, 5]],
+        "vector": [3, 4, 2],
+        "outputs": [{ "name": "spread", "indices": [0, 1], "values": [1, -1] }],
+    })
+}
+
+/// A chain from ground whose outages, with all outputs, make a response of more than 100 MB.
+fn chain(edges: usize) -> Value {
+    let to = Vec::from_iter((0..edges).map(|node| node.checked_sub(1)));
+    let edges_json =
+        json!({ "from": Vec::from_iter(0..edges), "to": to, "weight": vec![1; edges] });
+    json!({ "vector": vec![1; edges], "edges": edges_json })
+}
+
+struct Session<'s>(&'s TestServer, String);
+
+impl<'s> Session<'s> {
+    fn open(server: &'s TestServer, system: &Value) -> Self {
+        let path = "/api/v1/sessions?live=true&tolerance=1e-12";
+        let created = post_json(server.address, path, &system.to_string());
+        Self(server, created.header("location").unwrap().to_owned())
+    }
+
+    fn post(&self, path: &str, body: &Value) -> Response {
+        post_json(self.0.address, &format!("{}/{path}", self.1), &body.to_string())
+    }
+
+    fn read(&self, path: &str) -> Value {
+        get(self.0.address, &format!("{}/{path}", self.1)).json()
+    }
+
+    fn what_if(&self, body: &Value) -> Vec<Value> {
+        let response = self.post("what-if", body);
+        assert!(response.status == 200, "{}", response.text());
+        response.frames().collect()
+    }
+
+    /// Starts a response that is too large for the buffers between server and client.
+    fn stall(&self) -> Response {
+        self.post("what-if", &json!({ "cases": "each_edge", "report": { "outputs": "all" } }))
+    }
+
+    fn can_query(&self) -> bool {
+        let response = self.post("what-if", &json!({ "cases": [{}] }));
+        response.status == 200 && response.frames().count() == 3
+    }
+}
+
+/// Returns the outputs of a new session after `update`.
+fn outputs_after(server: &TestServer, system: &Value, update: &Value) -> Vec<f64> {
+    let session = Session::open(server, system);
+    assert_eq!(session.post("costs", update).status, 200);
+    numbers(&session.read("outputs?settled=1&at_least=1")["outputs"], "value")
+}
+
+fn numbers(items: &Value, field: &str) -> Vec<f64> {
+    items.as_array().unwrap().iter().map(|item| item[field].as_f64().unwrap()).collect()
+}
+
+#[track_caller]
+fn assert_close(found: &[f64], expected: &[f64], tolerance: f64) {
+    let is_close = found.iter().zip(expected).all(|(a, b)| (a - b).abs() <= tolerance);
+    assert!(is_close && found.len() == expected.len(), "{found:?} ≠ {expected:?}");
+}
+
+fn outage(edge: &str) -> Value {
+    json!({ "edge_updates": [{ "edge": edge, "weight": 0 }] })
+}
+
+#[test]
+fn case_equals_the_same_update_and_changes_nothing() {
+    let server = TestServer::start();
+    let storm = json!({
+        "edge_updates": [{ "edge": "L3", "weight": 0 }, { "edge": 1, "weight": 7, "offset": 0.1 }],
+        "delta_costs": { "indices": ["town"], "values": [-0.5] },
+        "rhs_updates": [{ "index": "north", "new_value": 2 }],
+    });
+    let entries = json!({
+        "delta_matrix": { "rows": [0], "cols": [0], "values": [1.5] },
+        "matrix_updates": [{ "row": 1, "col": 2, "new_value": 9 }],
+    });
+    for (system, cases) in [(grid(), vec![outage("L1"), storm]), (matrix(), vec![entries])] {
+        let session = Session::open(&server, &system);
+        let before = session.read("system");
+        let lines = session.what_if(&json!({ "cases": cases, "report": { "outputs": "all" } }));
+        assert_eq!((lines.len(), &lines[0]["system_version"]), (cases.len() + 2, &json!(0)));
+        let base = numbers(&session.read("outputs?settled=1")["outputs"], "value");
+        for (case, line) in cases.iter().zip(&lines[1..]) {
+            let expected = outputs_after(&server, &system, case);
+            assert_close(&numbers(&line["values"], "value"), &expected, 1e-9);
+            assert_close(&numbers(&line["values"], "base"), &base, 1e-9);
+        }
+        assert_eq!(session.read("system"), before);
+    }
+}
+
+#[test]
+fn each_edge_reports_violations_and_islands_of_the_current_version() {
+    let server = TestServer::start();
+    let session = Session::open(&server, &grid());
+    let lines = session.what_if(&json!({ "cases": "each_edge" }));
+    let expected = outputs_after(&server, &grid(), &outage("L1"));
+    assert_eq!((&lines[1]["name"], &lines[1]["values"][0]["name"]), (&json!("L1"), &json!("L2")));
+    assert_close(&numbers(&lines[1]["values"], "loading"), &[expected[1] / 0.4], 1e-9);
+    assert_eq!(lines[4], json!({ "type": "case", "index": 3, "name": "L4" }));
+    let island = json!({ "unknowns": ["town"], "count": 1, "imbalance": -0.25, "balanced": false });
+    assert_eq!(lines[5]["islands"], json!([island]));
+    let counts = json!({
+        "type": "what_if_ended", "cases": 6, "with_violations": 1, "with_islands": 2, "failed": 0,
+    });
+    assert_eq!(lines[7], counts);
+    assert_eq!(session.post("costs", &outage("L1")).status, 200);
+    let started = &session.what_if(&json!({ "cases": "each_edge" }))[0];
+    assert_eq!(["system_version", "cases", "base_violations"].map(|it| &started[it]), [1, 5, 1]);
+}
+
+#[test]
+fn invalid_cases_keep_their_place_across_chunks() {
+    let server = TestServer::start();
+    let session = Session::open(&server, &grid());
+    let load = |k: usize| json!({ "delta_costs": { "indices": ["town"], "values": [k] } });
+    let mut cases = Vec::from_iter((0..300).map(load));
+    let many = json!({ "delta_costs": { "indices": vec![0; 65_537], "values": vec![0; 65_537] } });
+    let invalid = [
+        (0, outage("spru"), "unknown-name"),
+        (3, json!(7), "invalid-request"),
+        (9, json!({ "edge_update": [] }), "invalid-request"),
+        (
+            10,
+            json!({ "edge_updates": [{ "edge": 0, "weight": 1, "ofset": 1 }] }),
+            "invalid-request",
+        ),
+        (256, json!({ "rhs_updates": [{ "index": 4, "new_value": 1 }] }), ""),
+        (299, many, "invalid-request"),
+    ];
+    invalid.iter().for_each(|(index, case, _)| cases[*index] = case.clone());
+    let body = json!({ "cases": cases, "report": { "outputs": ["spur"] } }).to_string();
+    // With a charset, the test client does not require that the body matches its schema.
+    let headers = [("content-type", "application/json; charset=utf-8")];
+    let line = format!("POST {}/what-if", session.1);
+    let lines = Vec::from_iter(request(server.address, &line, &headers, body.as_bytes()).frames());
+    for (index, line) in lines[1..=300].iter().enumerate() {
+        assert_eq!(line["index"], index);
+        let Some((.., code)) = invalid.iter().find(|it| it.0 == index) else {
+            assert_close(&numbers(&line["values"], "value"), &[0.25 - index as f64], 1e-9);
+            continue;
+        };
+        let problem = &line["problem"];
+        assert!(problem["type"].as_str().unwrap().ends_with(code), "{line}");
+        let pointer = problem["errors"][0]["pointer"].as_str().unwrap();
+        assert!(pointer.starts_with(&format!("/cases/{index}")), "{line}");
+    }
+    assert!(lines[1].to_string().contains("`spur`"), "{}", lines[1]);
+    assert_eq!(lines[301]["failed"], invalid.len());
+}
+
+#[test]
+fn invalid_or_oversized_requests_get_typed_problems() {
+    let server = TestServer::start();
+    let [grid, matrix, chain] =
+        [grid(), matrix(), chain(4_097)].map(|it| Session::open(&server, &it));
+    let report = |report: Value| json!({ "cases": "each_edge", "report": report });
+    for (session, path, body, code) in [
+        (&grid, "what-if", json!({}), "invalid-request"),
+        (&grid, "what-if", json!({ "cases": "each_node" }), "invalid-request"),
+        (&grid, "what-if", json!({ "cases": [], "reports": "limits" }), "invalid-request"),
+        (&grid, "what-if", json!({ "cases": vec![json!({}); 131_073] }), "invalid-request"),
+        (&grid, "what-if", json!({ "cases": vec![0; 1_025] }), "invalid-request"),
+        (&grid, "what-if", report(json!({ "entries": [0], "outputs": [0] })), "invalid-request"),
+        (&grid, "what-if", report(json!({ "outputs": ["spru"] })), "unknown-name"),
+        (&grid, "what-if?at_least=5", report(json!("limits")), "version-not-reached"),
+        (&matrix, "what-if", report(json!("limits")), "invalid-request"),
+        (&chain, "what-if", report(json!({ "outputs": "all" })), "invalid-request"),
+        (&grid, "sensitivities", json!({ "output": "spru" }), "unknown-name"),
+        (&grid, "sensitivities", json!({ "output": "L1", "largest": 0 }), "invalid-request"),
+    ] {
+        let problem = session.post(path, &body).json();
+        assert_eq!(problem["type"], format!("/problems/{code}"), "{problem}");
+    }
+}
+
+#[test]
+fn stalled_response_holds_its_memory_but_delays_no_update_until_its_client_leaves() {
+    let server = TestServer::with_config(|http, _| http.max_total_body_bytes = 2 << 20);
+    let session = Session::open(&server, &chain(2_000));
+    let stalled = session.stall();
+    assert_eq!((stalled.status, session.stall().status), (200, 503));
+    // This body is large enough to need the memory for decoded bodies.
+    let update =
+        json!({ "delta_costs": { "indices": vec![7; 20_000], "values": vec![1; 20_000] } });
+    assert_eq!(session.post("costs", &update).status, 200);
+    assert_close(
+        &numbers(&session.read("outputs?names=0&settled=1")["outputs"], "value"),
+        &[22e3],
+        1e-3,
+    );
+    // The compute slot is free too.
+    assert_eq!(session.post("solve", &json!({ "vectors": [vec![1; 2_000]] })).status, 200);
+    drop(stalled);
+    eventually("the memory is released", || session.can_query().then_some(()));
+}
+
+#[test]
+fn response_is_aborted_when_its_client_stalls_for_too_long() {
+    let server = TestServer::with_config(|http, _| {
+        (http.max_total_body_bytes, http.keep_alive) = (2 << 20, Duration::from_millis(500));
+    });
+    let session = Session::open(&server, &chain(2_000));
+    let stalled = session.stall();
+    eventually("the memory is released", || session.can_query().then_some(()));
+    assert_eq!(stalled.status, 200);
+    assert!(stalled.discard_unchecked().is_err());
+}
+
+#[test]
+fn sensitivities_match_finite_differences() {
+    const STEP: f64 = 1e-5;
+    let server = TestServer::start();
+    for (system, name, position) in [(grid(), "L2", 1), (matrix(), "spread", 0)] {
+        let session = Session::open(&server, &system);
+        let result = session.post("sensitivities", &json!({ "output": name, "largest": 2 })).json();
+        let (edges, entries) = (&result["edges"][0], &result["entries"][0]);
+        let rhs = json!({ "indices": [result["rhs"][0]["unknown"]], "values": [STEP] });
+        let mut changes = vec![(&result["rhs"], json!({ "delta_costs": rhs }))];
+        changes.push(match system["edges"]["name"].as_array() {
+            Some(names) => {
+                let edge = names.iter().position(|name| *name == edges["edge"]).unwrap();
+                let scaled =
+                    |field: &str| system["edges"][field][edge].as_f64().unwrap() * (1.0 + STEP);
+                let update =
+                    json!({ "edge": edge, "weight": scaled("weight"), "offset": scaled("offset") });
+                (&result["edges"], json!({ "edge_updates": [update] }))
+            }
+            None => {
+                let delta =
+                    json!({ "rows": [entries["row"]], "cols": [entries["col"]], "values": [STEP] });
+                (&result["entries"], json!({ "delta_matrix": delta }))
+            }
+        });
+        for (list, update) in changes {
+            let derivatives = numbers(list, "derivative");
+            let after = outputs_after(&server, &system, &update)[position];
+            let slope = (after - result["output"]["value"].as_f64().unwrap()) / STEP;
+            assert_close(&derivatives[..1], &[slope], 1e-4);
+            assert!(
+                derivatives.len() == 2 && derivatives[0].abs() >= derivatives[1].abs().max(0.01)
+            );
+        }
+    }
+}
+
+#[test]
+fn command_prints_the_lines_of_the_endpoint_or_the_worst_cases() {
+    let directory = tempfile::tempdir().unwrap();
+    for (name, text) in [
+        ("grid.json", grid().to_string()),
+        ("edges.csv", "from,to,ohm\na,b,1\na,b,1\nb,c,2\n".to_owned()),
+        ("A.mtx", "%%MatrixMarket matrix coordinate real general\n1 1 1\n1 1 4\n".to_owned()),
+        (
+            "cases.json",
+            json!({ "cases": [{}, outage("x")], "report": { "entries": [0] } }).to_string(),
+        ),
+    ] {
+        std::fs::write(directory.path().join(name), text).unwrap();
+    }
+    let run = |arguments: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        command.arg("what-if").args(arguments.split(' ')).current_dir(&directory);
+        let output = command.output().unwrap();
+        (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
+    };
+    let parse = |text: String| Vec::from_iter(text.lines().map(|it| it.parse::<Value>().unwrap()));
+    let server = TestServer::start();
+    let expected = Session::open(&server, &grid()).what_if(&json!({ "cases": "each_edge" }));
+    assert_eq!(parse(run("grid.json --json").1)[1..], expected[1..]);
+    let (code, text) = run("grid.json --worst 2");
+    let listed = Vec::from_iter(text.lines().skip(4).filter_map(|it| it.split_whitespace().next()));
+    assert_eq!((code, listed.len(), listed[0]), (0, 2, "L1"), "{text}");
+    let lines = parse(run("edges.csv --ground c --inject a=1 --json").1);
+    assert_eq!(["cases", "with_islands"].map(|it| &lines.last().unwrap()[it]), [3, 1]);
+    let (code, text) = run("A.mtx --cases cases.json --json");
+    assert_eq!((code, &parse(text)[1]["values"][0]["value"]), (1, &json!(0.25)));
+    for arguments in ["A.mtx", "missing.json", "grid.json --ground a", "grid.json --cases A.mtx"] {
+        assert_eq!(run(arguments).0, 2, "{arguments}");
+    }
+}
