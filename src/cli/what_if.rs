@@ -6,11 +6,12 @@ use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use weir_formats::edge_table::EdgeTable;
 use weir_solver::advanced::LinearSystem;
-use weir_solver::{CancelToken, Network, Options, WhatIf};
+use weir_solver::{
+    CancelToken, Limits, Network, Options, OutputSelection, OutputValue, Report, WhatIf,
+};
 
-use crate::cli::solve::input::{NetworkArguments, is_csv};
+use crate::cli::solve::input::{NetworkArguments, is_csv, open_table};
 use crate::cli::solve::progress;
 use crate::cli::text::{format_count, format_duration, plural, table};
 use crate::cli::{OutputFormat, fail};
@@ -74,11 +75,21 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
     if arguments.cases.is_none() && !network.as_ref().is_some_and(Network::has_edges) {
         return Err("the system has no edges to take out of service; pass --cases".to_owned());
     }
+    if network.as_ref().is_some_and(lacks_ground) {
+        return Err(
+            "no edge leads to ground; pass --ground NODE with an edge table, or use null as \
+                    the end of an edge in JSON"
+                .to_owned(),
+        );
+    }
     let (clock, cancel) = (Clock::system(), CancelToken::default());
     let start = clock.now();
     let (matrix, rhs) = system.into_parts();
     let what_if = WhatIf::new(matrix, rhs, network, &Options::default(), &cancel)
         .map_err(|error| format!("{error:#}"))?;
+    let base = what_if.base(&OutputSelection::All).map_err(|error| format!("{error:#}"))?;
+    let warnings = warnings(what_if.network(), &base, &request.report);
+    let is_counted = request.report == Report::Limits && base.iter().any(has_limit);
     let name = SessionName::new("local").expect("this name is valid");
     let mut screening =
         Screening::new(what_if, request, name, SystemVersion::default()).map_err(describe)?;
@@ -105,9 +116,42 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
     }
     bar.finish_and_clear();
     if format == OutputFormat::Text {
-        print_summary(&screening, &worst, &format_duration(clock.now().since(start)));
+        let elapsed = format_duration(clock.now().since(start));
+        Summary { screening: &screening, cases: &worst, is_counted }.print(&elapsed);
     }
+    warnings.iter().for_each(|warning| errln!("warning: {warning}"));
     Ok(ExitCode::from(u8::from(screening.counts().failed > 0)))
+}
+
+fn lacks_ground(network: &Network) -> bool {
+    let edges = network.definition().edges;
+    edges.is_some_and(|edges| edges.iter().all(|edge| edge.from.is_some() == edge.to.is_some()))
+}
+
+fn has_limit(output: &OutputValue) -> bool {
+    output.limits != Limits::default()
+}
+
+/// Returns the reasons why the results can look safe although they show nothing.
+fn warnings(network: &Network, base: &[OutputValue], report: &Report) -> Vec<String> {
+    let mut warnings = vec![];
+    if *report == Report::Limits && !base.iter().any(has_limit) {
+        let warning = "no edge or output has a limit, so no violation can be found; set `limit`";
+        warnings.push(warning.to_owned());
+    }
+    if network.injection().is_some_and(|injection| injection.iter().all(|it| *it == 0.0)) {
+        warnings.push("all injections are 0; set them with --inject or in `vector`".to_owned());
+    }
+    let mut undetermined = base.iter().filter(|output| output.value.is_none());
+    if let Some(first) = undetermined.next() {
+        warnings.push(format!(
+            "the base case has an unbalanced island, so the limits of {} cannot be checked, such \
+             as `{}`; connect or ground the island",
+            plural(1 + undetermined.count(), "undetermined output"),
+            first.name
+        ));
+    }
+    warnings
 }
 
 impl WhatIfArguments {
@@ -129,7 +173,7 @@ impl WhatIfArguments {
                 read_system(path, self.rhs.as_deref()).map_err(|it| it.to_string())?;
             return Ok((system, None));
         }
-        let network = EdgeTable::open(path)
+        let network = open_table(path)
             .and_then(|table| table.to_network(ground, inject))
             .map_err(|error| format!("{}: {error}", path.display()))?;
         Ok((network.system().expect("a table has edges"), Some(network)))
@@ -146,42 +190,67 @@ fn describe(Problem { detail, hint, .. }: Problem) -> String {
     hint.map_or_else(|| detail.clone(), |hint| format!("{detail}; {hint}"))
 }
 
-fn print_summary(screening: &Screening, cases: &WorstCases, elapsed: &str) {
-    let counts = screening.counts();
-    let [violations, islands, failed] =
-        [counts.with_violations, counts.with_islands, counts.failed].map(format_count);
-    outln!(
-        "{} in {elapsed}: {violations} with new or worse violations, {islands} with islands, \
-         {failed} failed",
-        plural(counts.cases, "case")
-    );
-    outln!("{} without any case", plural(screening.started().base_violations, "violation"));
-    if !cases.worst.is_empty() {
-        let mut rows =
-            table(["case", "output", "value", "before", "loading", "violations", "islands"]);
-        rows.add_rows(cases.worst.iter().map(row));
-        outln!("\n{}", rows.trim_fmt());
-    }
-    for error in &cases.errors {
-        errln!("case {}: {}", error.index, describe(error.problem.clone()));
-    }
+struct Summary<'a> {
+    screening: &'a Screening,
+    cases: &'a WorstCases,
+    /// Whether violations were counted, which takes the `limits` report and a limit.
+    is_counted: bool,
 }
 
-fn row(case: &CaseLine) -> [String; 7] {
-    let first = case.values.first();
-    let number = |value: Option<f64>| match value {
-        Some(value) if value == 0.0 || (1e-2..1e6).contains(&value.abs()) => format!("{value:.4}"),
-        Some(value) => format!("{value:.3e}"),
-        None => "-".to_owned(),
-    };
-    let loading = first.and_then(|it| it.loading).map(|it| format!("{:.1} %", 100.0 * it));
-    [
-        case.title(),
-        first.map_or_else(|| "-".to_owned(), |it| it.name.clone()),
-        number(first.and_then(|it| it.value)),
-        number(first.and_then(|it| it.base)),
-        loading.unwrap_or_else(|| "-".to_owned()),
-        format_count(case.violations),
-        format_count(case.island_count),
-    ]
+impl Summary<'_> {
+    fn print(&self, elapsed: &str) {
+        let counts = self.screening.counts();
+        let [violations, islands, failed] =
+            [counts.with_violations, counts.with_islands, counts.failed].map(format_count);
+        let violations = match self.is_counted {
+            true => format!("{violations} with new or worse violations"),
+            false => "violations not counted".to_owned(),
+        };
+        let cases = plural(counts.cases, "case");
+        outln!("{cases} in {elapsed}: {violations}, {islands} with islands, {failed} failed");
+        if self.is_counted {
+            let base_violations = self.screening.started().base_violations;
+            outln!("{} without any case", plural(base_violations, "violation"));
+        }
+        if !self.cases.worst.is_empty() {
+            let mut rows = table([
+                "case",
+                "output",
+                "value",
+                "before",
+                "loading",
+                "violations",
+                "islands",
+                "imbalance",
+            ]);
+            rows.add_rows(self.cases.worst.iter().map(|case| self.row(case)));
+            outln!("\n{}", rows.trim_fmt());
+        }
+        for error in &self.cases.errors {
+            errln!("case {}: {}", error.index, describe(error.problem.clone()));
+        }
+    }
+
+    fn row(&self, case: &CaseLine) -> [String; 8] {
+        let imbalances = case.islands.iter().map(|island| island.imbalance);
+        let first = case.values.first();
+        let number = |value: Option<f64>| match value {
+            Some(value) if value == 0.0 || (1e-2..1e6).contains(&value.abs()) => {
+                format!("{value:.4}")
+            }
+            Some(value) => format!("{value:.3e}"),
+            None => "-".to_owned(),
+        };
+        let loading = first.and_then(|it| it.loading).map(|it| format!("{:.1} %", 100.0 * it));
+        [
+            case.title(),
+            first.map_or_else(|| "-".to_owned(), |it| it.name.clone()),
+            number(first.and_then(|it| it.value)),
+            number(first.and_then(|it| it.base)),
+            loading.unwrap_or_else(|| "-".to_owned()),
+            if self.is_counted { format_count(case.violations) } else { "-".to_owned() },
+            format_count(case.island_count),
+            number(imbalances.max_by(|a, b| a.abs().total_cmp(&b.abs()))),
+        ]
+    }
 }

@@ -26,8 +26,9 @@ pub enum EdgeTableError {
     #[error("{}", describe_csv_error(.0))]
     Csv(#[from] csv::Error),
     #[error(
-        "line 1: expected a header with the columns `from`, `to` and `ohm` (or `siemens`), found \
-         `{found}`; name the columns in the first line, separated by commas or semicolons"
+        "line 1: expected a header with the columns `from`, `to` and one of `weight`, `siemens`, \
+         `ohm`, `x` or `reactance`, and optionally `name`, `offset`, `limit`, `min` and `max`, \
+         found `{found}`; name the columns in the first line, separated by commas or semicolons"
     )]
     MissingColumns { found: String },
     #[error("line {line}: expected {expected}, found `{found}`")]
@@ -72,6 +73,8 @@ fn format_suggestion(suggestion: Option<&str>) -> String {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct EdgeTable {
     pub nodes: Vec<String>,
+    /// The names of the first 16 columns that are not read.
+    pub ignored_columns: Vec<String>,
     /// The indices into `nodes` of the ends of each edge, and the edge without its ends.
     edges: Vec<([u32; 2], Edge)>,
 }
@@ -114,7 +117,8 @@ impl EdgeTable {
         let mut reader = ReaderBuilder::new();
         let mut reader = reader.trim(Trim::All).delimiter(delimiter).from_reader(input);
         let columns = Columns::find(reader.headers()?)?;
-        let mut table = Self::default();
+        let mut table =
+            Self { ignored_columns: columns.ignored(reader.headers()?), ..Self::default() };
         let mut node_indices = BTreeMap::<String, u32>::new();
         for record in reader.records() {
             let record = record?;
@@ -238,6 +242,15 @@ impl Columns {
                 Err(EdgeTableError::MissingColumns { found: found.chars().take(80).collect() })
             }
         }
+    }
+
+    fn ignored(&self, names: &StringRecord) -> Vec<String> {
+        let required = self.ends.into_iter().chain([self.value]);
+        let read =
+            Vec::from_iter(required.chain(self.name).chain(self.numbers.into_iter().flatten()));
+        let ignored =
+            names.iter().enumerate().filter(|(k, name)| !read.contains(k) && !name.is_empty());
+        ignored.map(|(_, name)| name.to_owned()).take(16).collect()
     }
 
     /// Reads the edge in `row` of the table, except for its ends.

@@ -20,6 +20,7 @@ use crate::types::accuracy::Accuracy;
 use crate::types::options::Options;
 use crate::types::outcome::{Outcome, Preparation, Step, Work};
 use crate::types::timer::{self, Timer};
+use crate::types::undetermined::Undetermined;
 
 /// The intended use of a solver: a single solve, or a live system that receives updates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -194,11 +195,14 @@ impl Phases {
                 Error::from_strategy_error(live.stop()?, live.state().options().method)
             }
         };
-        let undetermined = match self.get() {
+        Some(error.with_undetermined(self.undetermined()))
+    }
+
+    pub fn undetermined(&self) -> &[Undetermined] {
+        match self.get() {
             Phase::Cold(cold) => cold.undetermined(),
             Phase::Live(live) => live.state().undetermined(),
-        };
-        Some(error.with_undetermined(undetermined))
+        }
     }
 
     pub fn accuracy(&mut self) -> Option<Accuracy> {

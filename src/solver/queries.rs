@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use crate::bounds::rounding::mul_up;
 use crate::error::{Diagnosis, Error, ErrorKind};
 use crate::network::islands::Islands;
 use crate::network::outputs::{Errors, OutputSelection, OutputValue, Reading};
@@ -66,11 +67,12 @@ impl Solver {
     }
 
     /// Returns the selected outputs of the current `x`, so call [`settle`](Self::settle) first.
-    /// Takes O(n + edges).
+    /// Takes O(n + edges), times log n with other outputs or negative weights.
     ///
-    /// If edges define the system and it has islands, or the solver has failed or guarantees fewer
-    /// than three digits, the outputs come from the factorization of [`what_if`](Self::what_if)
-    /// instead. Those of the grounded part are therefore accurate even after `settle` has failed.
+    /// If edges define the system and it has islands, or the solver has failed, the outputs come
+    /// from the factorization of [`what_if`](Self::what_if) instead. Those of the grounded part are
+    /// therefore accurate even after `settle` has failed. The same holds if a weight is negative and
+    /// the solver guarantees fewer than three digits.
     ///
     /// # Errors
     /// Fails if a listed output does not exist, or if that factorization is cancelled.
@@ -79,8 +81,10 @@ impl Solver {
         let indices = self.network().unwrap_or(&empty).select(selection)?;
         let edges = self.network().and_then(|network| network.edges.as_ref());
         let islands = &edges.map(|edges| Islands::find(edges, changes)).unwrap_or_default();
-        let (has_edges, bound) = (edges.is_some(), self.error_bound());
-        let is_vague = self.is_settled() && !bound.is_tight();
+        let (has_edges, is_provable) =
+            (edges.is_some(), edges.is_some_and(|it| it.negative_count() == 0));
+        let bound = if is_provable { ErrorBound::NONE } else { self.error_bound() };
+        let is_vague = !is_provable && self.is_settled() && !bound.is_tight();
         if has_edges && (!islands.groups.is_empty() || is_vague || self.phases.error().is_some()) {
             match self.what_if() {
                 Ok(what_if) => return what_if.base(selection),
@@ -96,11 +100,20 @@ impl Solver {
             (self.network().unwrap_or(&empty), Errors { flow: None, x: absolute, x_kind: kind });
         x.push(0.0);
         if let Some(edges) = &network.edges {
-            // A proof for `A` does not cover the rounding of its sums of weights.
-            errors.x_kind = kind.max(BoundKind::Estimated);
             let (x, r) = (x.as_chunks().0, &mut vec![[0.0]; x.len()]);
-            let measure = || edges.measure([(changes, islands)], x, r, |_, _| {})[0].bound;
-            errors.flow = (edges.negative_count() == 0).then(measure);
+            let residual = edges.measure([(changes, islands)], x, r, |_, _| {})[0].bound;
+            // The solver's bound refers to `A`, whose sums of weights are rounded.
+            let x_error = || mul_up(edges.max_resistance(), residual);
+            errors = match is_provable {
+                true => {
+                    let needs_x = indices.iter().any(|&index| index >= edges.values.len());
+                    let x = if needs_x { x_error() } else { f64::INFINITY };
+                    Errors { flow: Some(residual), x, x_kind: BoundKind::Proven }
+                }
+                false => {
+                    Errors { flow: None, x: absolute.max(x_error()), x_kind: BoundKind::Estimated }
+                }
+            };
         }
         let reading = Reading { network, changes, islands, x: &|node| x[node as usize], errors };
         Ok(indices.into_iter().map(|index| reading.value(index)).collect())

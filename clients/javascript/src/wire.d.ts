@@ -3695,6 +3695,11 @@ export interface components {
              * @description The number of outputs that violate a limit without any case.
              */
             base_violations: number;
+            /**
+             * Format: int64
+             * @description The number of outputs with limits that have no value without any case, because of an island.
+             */
+            base_undetermined: number;
         };
         /** @description A case that is invalid or has no solution. */
         CaseErrorLine: {

@@ -19,6 +19,22 @@ impl From<PyId> for Id {
     }
 }
 
+impl From<Id> for PyId {
+    fn from(id: Id) -> Self {
+        match id {
+            Id::Name(name) => Self::Name(name),
+            Id::Index(index) => Self::Index(index),
+        }
+    }
+}
+
+/// The name, ends, weight, offset and limits of an edge.
+pub type EdgeRow = (String, Option<PyId>, Option<PyId>, f64, f64, Option<f64>, Option<f64>);
+
+pub fn edge_row(Edge { name, from, to, weight, offset, limits }: Edge) -> EdgeRow {
+    (name, from.map(PyId::from), to.map(PyId::from), weight, offset, limits.min, limits.max)
+}
+
 pub fn ids(given: Vec<PyId>) -> Vec<Id> {
     given.into_iter().map(Id::from).collect()
 }

@@ -15,7 +15,7 @@ use weir_solver::{
 
 use crate::edits::{Editor, Edits};
 use crate::factorization::largest_relative_error;
-use crate::network::{Definition, Document, PyId, ids};
+use crate::network::{Definition, Document, EdgeRow, PyId, edge_row, ids};
 use crate::outputs::{Value, Watch};
 use crate::status::Status;
 use crate::what_if::WhatIf;
@@ -90,6 +90,11 @@ impl Solver {
 
     fn labels(&mut self, py: Python<'_>) -> PyResult<Option<Vec<String>>> {
         Ok(self.checked(py)?.network().and_then(Network::labels).map(<[String]>::to_vec))
+    }
+
+    fn edges(&mut self, py: Python<'_>) -> PyResult<Vec<EdgeRow>> {
+        let edges = self.checked(py)?.network().and_then(|network| network.definition().edges);
+        Ok(edges.into_iter().flatten().map(edge_row).collect())
     }
 
     /// Applies edits of edges, outputs or limits.

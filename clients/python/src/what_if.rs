@@ -64,8 +64,14 @@ impl WhatIf {
                 results.extend(self.0.evaluate(batch, &report, cancel)?);
             }
             let base = self.0.base(&OutputSelection::Limited)?;
-            let base_violations = base.iter().filter(|it| it.state == LimitState::Violated).count();
-            Ok(CaseResults { source: Self(Arc::clone(&self.0)), names, results, base_violations })
+            let count = |state| base.iter().filter(|it| it.state == state).count();
+            Ok(CaseResults {
+                source: Self(Arc::clone(&self.0)),
+                names,
+                results,
+                base_violations: count(LimitState::Violated),
+                base_undetermined: count(LimitState::Undetermined),
+            })
         })
     }
 
@@ -119,6 +125,8 @@ pub struct CaseResults {
     results: Vec<Result<CaseResult, Error>>,
     #[pyo3(get)]
     base_violations: usize,
+    #[pyo3(get)]
+    base_undetermined: usize,
 }
 
 #[pymethods]

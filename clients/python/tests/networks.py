@@ -40,7 +40,8 @@ class EdgeTable:
         free = np.delete(np.arange(n), [self.ground, *(nodes[0] for nodes in islands)])
         E, offset = E[:, free], self.offset * is_on
         A = sparse.csc_array(E.T @ sparse.diags_array(self.weight) @ E)
-        flows = self.weight * (E @ splu(A).solve(self.injection[free] - E.T @ offset)) + offset
+        factor = splu(A, permc_spec="MMD_AT_PLUS_A", relax=1, panel_size=1)
+        flows = self.weight * (E @ factor.solve(self.injection[free] - E.T @ offset)) + offset
         imbalances = [self.injection[nodes].sum() for nodes in islands]
         for nodes, imbalance in zip(islands, imbalances):
             if abs(imbalance) > 1e-9:

@@ -65,8 +65,9 @@ def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
 
 def test_outputs_are_readable_beside_an_unbalanced_island(grid: weir.Live) -> None:
     grid.set_edge("spur", weight=0)
-    with pytest.raises(weir.SolveError, match="east|far"):
+    with pytest.raises(weir.SolveError, match="east|far") as caught:
         grid.x
+    assert caught.value.hint.startswith("reconnect the island")
     assert_allclose(values(grid.read_outputs()), GRID.changed("weight", 4, 0).flows(), atol=1e-9)
     assert (grid.outputs["tail"].value, grid.outputs["tail"].state) == (None, "undetermined")
 
@@ -224,7 +225,7 @@ def test_named_network_is_opened_with_its_labels(tmp_path: Path) -> None:
 
 def test_response_without_its_final_line_is_an_error() -> None:
     lines = [
-        json.dumps({"type": "what_if_started", "system_version": 0, "base_violations": 0, "cases": 1}).encode(),
+        b'{"type":"what_if_started","system_version":0,"base_violations":0,"base_undetermined":0,"cases":1}',
         b'{"type":"case","index":0}',
         b'{"type":"what_if_ended","cases":1}',
     ]
@@ -250,6 +251,8 @@ def test_results_convert_to_pandas(grid: weir.Live) -> None:
     results = grid.what_if("each_edge")
     assert results.to_pandas().loc[("L2", "L1"), "value"] == pytest.approx(GRID.changed("weight", 1, 0).flows()[0])
     assert results.summary().island_count.to_dict() == dict(zip(NAMES, [0, 0, 0, 0, 1, 1, 1]))
+    assert results.summary().imbalance["spur"] == pytest.approx(GRID.injection[3:5].sum())
+    assert results.summary().worst_loading["L2"] == results["L2"].outputs["L1"].loading
     assert grid.what_if([]).to_pandas().empty
     found = grid.sensitivities("L2")
     assert found.to_pandas()["rhs", "north"] == found.rhs["north"]
@@ -266,6 +269,65 @@ def test_networkx_graph_has_its_effective_resistance(backend: Backend) -> None:
     assert grid.entries("(2, 2)")[0] == pytest.approx(resistance)
     assert grid.outputs["bypass"].state == "violated"
     assert grid.outputs["bypass"].value == pytest.approx(3 * grid.outputs["(0, 0)-(0, 1)-0"].value)
+
+
+def test_networkx_attributes_must_exist_and_integer_nodes_are_labels() -> None:
+    import networkx
+
+    for argument in ("weight", "injection", "offset", "limit", "edge_name"):
+        with pytest.raises(weir.UnknownName):
+            weir.from_networkx(networkx.path_graph(3), ground=0, **{argument: "susceptance"})
+    with pytest.warns(weir.WeirWarning):
+        path = weir.from_networkx(networkx.path_graph([1, 2, 3]), ground=1)
+    path.add("2", -1)
+    assert_allclose(values(path.read_outputs()), [1, 0], atol=1e-9)
+
+
+def test_mapping_is_not_read_as_its_keys(grid: weir.Live) -> None:
+    for call in (
+        grid.set_limits,
+        grid.read_outputs,
+        grid.watch,
+        lambda given: grid.set_edge(given, weight=0),
+        lambda given: grid.add(given, 1),
+        lambda given: weir.Case().set_edge(given, weight=0),
+        lambda given: weir.Case().add(given, 1),
+    ):
+        with pytest.raises(weir.InvalidSystem):
+            call({"L1": 100})
+    assert grid.outputs["L1"].max == LIMITS[0]
+
+
+def test_screening_reports_limits_that_it_cannot_check(grid: weir.Live) -> None:
+    assert grid.what_if("each_edge").base_undetermined == 0
+    grid.set_edge("spur", weight=0)
+    with pytest.warns(weir.WeirWarning):
+        results = grid.what_if("each_edge")
+    assert results.base_undetermined == 1 and "not checked" in repr(results)
+
+
+def test_violations_that_were_not_counted_are_none(grid: weir.Live) -> None:
+    results = grid.what_if("each_edge", report={"outputs": "all"})
+    assert results.with_violations is None and results["L2"].violations is None
+    assert results.summary().violations.isna().all() and "violations 0" not in str(results["L2"])
+    with pytest.raises(weir.InvalidOption):
+        results.worst()
+    failed, harmless = grid.what_if([weir.Case().set_edge("spurr", weight=0), weir.Case()])
+    assert (failed.violations, harmless.violations) == (None, 0)
+
+
+def test_values_that_were_not_requested_name_the_argument(grid: weir.Live) -> None:
+    with pytest.raises(KeyError, match="largest="):
+        grid.sensitivities("L2", largest=1).rhs["slack"]
+    with pytest.raises(KeyError, match="report="):
+        grid.what_if("each_edge")["L2"].outputs["L4"]
+
+
+def test_edges_are_readable(grid: weir.Live) -> None:
+    grid.set_edge("L2", weight=0)
+    edges = grid.read_edges()
+    assert list(edges) == NAMES and edges["L2"] == ("L2", None, "north", 0, 0, -1.2, 1.2)
+    assert edges["tail"] == weir.Edge("tail", "east", "far", 3, 0.05, -1, 1)
 
 
 def test_optional_packages_are_not_imported() -> None:

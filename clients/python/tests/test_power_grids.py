@@ -11,7 +11,9 @@ from networks import EdgeTable, values
 
 pytestmark = pytest.mark.system
 
-GRIDS = ["case118", "case300", "case1354pegase", "case2869pegase"]
+# The large grids take minutes on a server, which sends millions of values as JSON.
+GRIDS = [(backend, name) for name in ("case118", "case300") for backend in ("in-process", "remote")]
+GRIDS += [("in-process", "case1354pegase"), ("in-process", "case2869pegase")]
 CASES_PER_CALL = 256
 
 
@@ -42,7 +44,7 @@ def pandapower_flows(net: Any) -> dict[str, float]:
     return {name.format(index): flow for name, column in columns.items() for index, flow in column.items()}
 
 
-@pytest.mark.parametrize("name", GRIDS)
+@pytest.mark.parametrize(("backend", "name"), GRIDS, indirect=["backend"])
 def test_all_outages_match_a_factorization_from_scratch(backend: Backend, name: str) -> None:
     net = load(name)
     grid, table = weir.from_pandapower(net, server=None if backend is weir else backend), edge_table(net)
@@ -63,7 +65,7 @@ def test_all_outages_match_a_factorization_from_scratch(backend: Backend, name: 
     print(f"{name}: {bridges} bridges, largest error {largest_error:.1e} per unit, {dict(methods)}")
 
 
-@pytest.mark.parametrize("name", GRIDS)
+@pytest.mark.parametrize(("backend", "name"), GRIDS, indirect=["backend"])
 def test_sample_of_outages_matches_pandapower(backend: Backend, name: str) -> None:
     net = load(name)
     grid = weir.from_pandapower(net, server=None if backend is weir else backend)
@@ -84,6 +86,8 @@ def test_sample_of_outages_matches_pandapower(backend: Backend, name: str) -> No
 def test_adapter_handles_switches_three_windings_and_several_slack_buses() -> None:
     import pandapower
 
+    with pytest.raises(TypeError):
+        weir.from_pandapower("case39.json")
     net = load("example_multivoltage")
     net.line.loc[3, "in_service"] = False
     pandapower.create_ext_grid(net, net.line.to_bus[1], va_degree=2)

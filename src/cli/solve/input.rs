@@ -1,9 +1,9 @@
-//! The input of `weir solve`: matrix and vector files, or the edge table of a resistor network.
+//! The input of `weir solve`: matrix and vector files, or the edge table of a network.
 
 use std::path::Path;
 
 use clap::Args;
-use weir_formats::edge_table::{self, EdgeTable, Injection};
+use weir_formats::edge_table::{self, EdgeTable, EdgeTableError, Injection};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Edge, Id, Options, Undetermined, solve};
 
@@ -12,14 +12,26 @@ use crate::cli::solve::{InputError, SolveArguments};
 use crate::runtime::system_files::{RhsSource, read_system};
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Resistor networks (edge table: .csv with the columns from,to,ohm)")]
+#[command(next_help_heading = "Networks (edge table: .csv)")]
 pub struct NetworkArguments {
-    /// Node of the resistor network to ground at potential 0. May be repeated
+    /// Node to ground at potential 0, such as the slack bus. May be repeated. The table has the
+    /// columns from, to, and either weight (also siemens) or its inverse ohm (also x, reactance).
+    /// Optional columns: name, offset, and limit or min and max
     #[arg(long, value_name = "NODE")]
     pub ground: Vec<String>,
-    /// Current to inject into a node, in amperes. May be repeated
-    #[arg(long, value_name = "NODE=AMPERES", value_parser = parse_injection)]
+    /// Current or power to inject into a node; negative for a load. May be repeated
+    #[arg(long, value_name = "NODE=AMOUNT", value_parser = parse_injection)]
     pub inject: Vec<Injection>,
+}
+
+/// Reads an edge table, and warns about the columns that it ignores.
+pub fn open_table(path: &Path) -> Result<EdgeTable, EdgeTableError> {
+    let table = EdgeTable::open(path)?;
+    if !table.ignored_columns.is_empty() {
+        let columns = table.ignored_columns.join("`, `");
+        errln!("warning: {}: ignored the columns `{columns}`; see --help", path.display());
+    }
+    Ok(table)
 }
 
 fn parse_injection(text: &str) -> Result<Injection, String> {
@@ -66,7 +78,7 @@ impl SolveArguments {
             return Err(InputError::NoInjection);
         }
         let table_error = |source| InputError::Network { path: self.matrix.clone(), source };
-        let table = EdgeTable::open(&self.matrix).map_err(table_error)?;
+        let table = open_table(&self.matrix).map_err(table_error)?;
         let network = table.to_network(ground, inject).map_err(table_error)?;
         let system = network.system().expect("a table has edges");
         let network = Network { table, network, system: system.clone() };

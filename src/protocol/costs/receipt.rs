@@ -73,7 +73,10 @@ impl Receipt {
     }
 
     /// Returns the problem for an update whose labels, edges or outputs do not fit the system.
-    pub fn network_problem(&self, error: &NetworkError) -> Problem {
+    pub fn network_problem(&self, error: &NetworkError, values: CurrentValues) -> Problem {
+        // A suggestion would let a caller who may not read the system enumerate its names.
+        let closest = error.closest.clone().filter(|_| values == CurrentValues::Shown);
+        let error = &NetworkError { closest, ..error.clone() };
         let index = error.index;
         let edit = match error.field {
             NetworkField::Rhs if index < self.additions => format!("/delta_costs/indices/{index}"),

@@ -44,6 +44,8 @@ pub struct Started {
     pub iterative: bool,
     /// The number of outputs that violate a limit without any case.
     pub base_violations: usize,
+    /// The number of outputs with limits that have no value without any case, because of an island.
+    pub base_undetermined: usize,
 }
 
 /// The result of one case. Fields that would be empty or 0 are omitted.

@@ -62,12 +62,14 @@ impl Screening {
             return Err(invalid("/report", expected, found).with_hint(hint));
         }
         let base = what_if.base(&OutputSelection::Limited).map_err(|it| query_problem(&it, ""))?;
+        let count = |state| base.iter().filter(|it| it.state == state).count();
         let started = Started {
             session_id,
             system_version,
             cases: cases.len(),
             iterative: what_if.is_iterative(),
-            base_violations: base.iter().filter(|it| it.state == LimitState::Violated).count(),
+            base_violations: count(LimitState::Violated),
+            base_undetermined: count(LimitState::Undetermined),
         };
         let chunk_cases = chunk_cases(&what_if, values);
         memory_bytes += what_if.memory_bytes()
@@ -182,7 +184,7 @@ fn case_problem(error: &Error, index: usize, additions: (usize, usize)) -> Probl
     let receipt = Receipt { pointer, additions, entry_additions, ..Receipt::default() };
     match error.diagnosis() {
         Diagnosis::Update(errors) => receipt.edit_problem(errors, CurrentValues::Shown),
-        Diagnosis::Network(error) => receipt.network_problem(error),
+        Diagnosis::Network(error) => receipt.network_problem(error, CurrentValues::Shown),
         _ => query_problem(error, &receipt.pointer),
     }
 }

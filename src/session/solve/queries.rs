@@ -62,7 +62,11 @@ impl Solve {
                 QueryResult::Entries(self.query_entries(&request, stopwatch, cancel))
             }
             Query::Probes(sample) => QueryResult::Probes(self.probe(&sample, stopwatch)),
-            Query::Outputs(selection) => QueryResult::Outputs(self.outputs(&selection, stopwatch)),
+            Query::Outputs(selection) => {
+                // The token that the solver was given is cancelled once the session has ended.
+                self.solver.set_cancel_token(cancel.clone());
+                QueryResult::Outputs(self.outputs(&selection, stopwatch))
+            }
             Query::System => QueryResult::System(Box::new(self.copy_system(stopwatch))),
         };
         queries.into_iter().map(run).collect()

@@ -361,7 +361,9 @@ impl SolverExt for Solver {
     }
 
     fn error_for(&self, stop: &StrategyError) -> Error {
-        Error::from_strategy_error(stop, self.options().method).with_labels(self.network())
+        Error::from_strategy_error(stop, self.options().method)
+            .with_undetermined(self.phases.undetermined())
+            .with_labels(self.network())
     }
 
     fn accuracy(&mut self) -> Option<Accuracy> {

@@ -1,11 +1,14 @@
 //! The edges of a network: the system that they define, and the flows and residual of an `x`.
 
+use std::array::from_fn;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use super::Changes;
 use super::islands::Islands;
 use super::names::Names;
-use crate::bounds::rounding::sum_slack;
+use crate::bounds::rounding::{add_up, div_up, sum_slack};
 use crate::sparse::kernel::vectorized;
 use crate::sparse::system::CsrMatrix;
 
@@ -102,6 +105,29 @@ impl Edges {
         self.values.iter().filter(|it| it.weight < 0.0).count()
     }
 
+    /// Returns the resistance `Σ 1/|weight|` of the best path to ground from the most remote node.
+    /// Without negative weights, no entry of `A⁻¹` is larger. Dijkstra's algorithm.
+    pub fn max_resistance(&self) -> f64 {
+        let mut resistances = vec![f64::INFINITY; self.injection.len() + 1];
+        resistances[self.injection.len()] = 0.0;
+        // The bits of non-negative numbers have the same order as their values.
+        let mut queue = BinaryHeap::from([Reverse((0, self.ground()))]);
+        while let Some(Reverse((bits, node))) = queue.pop() {
+            if f64::from_bits(bits) > resistances[node as usize] {
+                continue;
+            }
+            for &(neighbor, edge) in self.topology.adjacent(node) {
+                let weight = self.values[edge as usize].weight.abs();
+                let total = add_up(f64::from_bits(bits), div_up(1.0, weight));
+                if total < resistances[neighbor as usize] {
+                    resistances[neighbor as usize] = total;
+                    queue.push(Reverse((total.to_bits(), neighbor)));
+                }
+            }
+        }
+        resistances.into_iter().fold(0.0, f64::max)
+    }
+
     /// Writes row `node` of `A` after `changes` to `row`, and returns `b[node]`.
     ///
     /// Each value is summed from its edges in a fixed order. Subtracting the old weight instead
@@ -180,7 +206,7 @@ impl Edges {
             },
         );
         let degree = self.topology.max_degree;
-        std::array::from_fn(|lane| {
+        from_fn(|lane| {
             // Each flow enters two sums of at most `degree` terms.
             let (norm, scale) = (norm[lane], 2.0 * scale[lane]);
             let bound = norm + sum_slack(n + degree, norm) + sum_slack(degree + 4, scale);
@@ -203,15 +229,13 @@ fn subtract_flows<const K: usize>(
     scale: &mut [f64; K],
 ) -> [f64; K] {
     let (from, to) = (from as usize, to as usize);
-    let (x_from, x_to, mut r_from, mut r_to) = (x[from], x[to], r[from], r[to]);
-    let mut flows = [0.0; K];
-    for lane in 0..K {
-        flows[lane] = values[lane].flow(x_from[lane], x_to[lane]);
-        scale[lane] += flows[lane].abs() + values[lane].active_offset().abs();
-        r_from[lane] -= flows[lane];
-        r_to[lane] += flows[lane];
-    }
-    (r[from], r[to]) = (r_from, r_to);
+    let (x_from, x_to) = (x[from], x[to]);
+    let flows: [f64; K] = from_fn(|lane| values[lane].flow(x_from[lane], x_to[lane]));
+    *scale = from_fn(|it| scale[it] + (flows[it].abs() + values[it].active_offset().abs()));
+    let old = r[from];
+    r[from] = from_fn(|lane| old[lane] - flows[lane]);
+    let old = r[to];
+    r[to] = from_fn(|lane| old[lane] + flows[lane]);
     flows
 }
 

@@ -3,9 +3,9 @@
 use super::Network;
 use crate::types::network::{Id, NetworkError};
 
-/// Maximum number of names that are compared with an unknown one. They are its neighbors in
-/// alphabetical order.
-const MAX_CANDIDATES: usize = 20_000;
+/// Bounds the search for a similar name, which a single misspelled edit triggers. Each comparison
+/// costs the product of the two lengths.
+const SEARCH_BUDGET: usize = 1 << 19;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Names {
@@ -43,10 +43,12 @@ impl Names {
         self.search(name).ok().map(|rank| self.sorted[rank] as usize)
     }
 
+    /// Iterates over the names, beginning with the alphabetical neighbors of `name`.
     fn candidates(&self, name: &str) -> impl Iterator<Item = &String> + use<'_> {
         let (Ok(rank) | Err(rank)) = self.search(name);
-        let nearby = self.sorted.iter().skip(rank.saturating_sub(MAX_CANDIDATES / 2));
-        nearby.take(MAX_CANDIDATES).map(|&index| &self.list[index as usize])
+        let ranks =
+            (0..self.sorted.len()).flat_map(move |it| [rank + it, rank.wrapping_sub(it + 1)]);
+        ranks.filter_map(|rank| self.sorted.get(rank)).map(|&index| &self.list[index as usize])
     }
 
     pub fn memory_bytes(&self) -> u64 {
@@ -87,14 +89,18 @@ pub(super) fn resolve(
 }
 
 /// Returns the most similar name, if at most half of its characters differ.
-fn closest(name: &str, lists: &[&Names]) -> Option<String> {
-    // The edit distance takes quadratic time, so it is computed for a bounded total length.
-    let mut budget = (1_usize << 24) / name.len().max(1);
+fn closest<'a>(name: &str, lists: &[&'a Names]) -> Option<String> {
     let lowercase = name.to_lowercase();
-    let candidates = lists.iter().flat_map(|names| names.candidates(name));
-    candidates
-        .filter(|known| known.len().abs_diff(name.len()) <= known.len().div_ceil(2))
-        .take_while(|known| budget.checked_sub(known.len()).map(|rest| budget = rest).is_some())
+    let affordable = |names: &&'a Names| {
+        let mut cost = 0;
+        names.candidates(name).take_while(move |known| {
+            cost += (known.len() * name.len()).max(32);
+            cost <= SEARCH_BUDGET
+        })
+    };
+    lists
+        .iter()
+        .flat_map(affordable)
         .map(|known| (strsim::osa_distance(&lowercase, &known.to_lowercase()), known))
         .filter(|(distance, known)| 2 * distance <= known.len().max(2))
         .min()

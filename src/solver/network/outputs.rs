@@ -220,7 +220,18 @@ impl Network {
         match selection {
             OutputSelection::All => Ok(all.collect()),
             OutputSelection::Limited => Ok(all.filter(|&it| self.limits[it].is_set()).collect()),
-            OutputSelection::Listed(ids) => resolve_all(ids, |id| self.output(id)),
+            OutputSelection::Listed(ids) => {
+                let indices = resolve_all(ids, |id| self.output(id))?;
+                // Only repeated names can exceed this, and they would make a short query expensive.
+                let plain = indices.iter().filter(|&&index| index >= self.edge_count());
+                match plain.map(|&index| self.plain_output(index).0.len()).sum() {
+                    0..=Self::MAX_TERMS => Ok(indices),
+                    terms => Err(NetworkError::new(
+                        format!("outputs with at most {} terms in total", Self::MAX_TERMS),
+                        terms,
+                    )),
+                }
+            }
         }
     }
 }

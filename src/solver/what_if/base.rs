@@ -182,13 +182,17 @@ impl Base {
                 }
             },
         );
+        let (mut norm, mut scale) = ([0.0; K], [0.0; K]);
         for (lane, (changes, _)) in cases.iter().enumerate() {
             for row in changes.rows() {
                 let products = self.row_after(changes, row).map(|(col, a)| a * x[col][lane]);
-                r[row][lane] = self.rhs_after(changes, row) - products.sum::<f64>();
+                let (sum, magnitude) =
+                    products.fold((0.0, 0.0), |s, it: f64| (s.0 + it, s.1 + it.abs()));
+                r[row][lane] = self.rhs_after(changes, row) - sum;
+                // The weight of an edited row may no longer be its norm.
+                scale[lane] += self.inverse.row_weights[row] * magnitude;
             }
         }
-        let (mut norm, mut scale) = ([0.0; K], [0.0; K]);
         for ((r, x), weight) in r.iter().zip(x).zip(&self.inverse.row_weights) {
             (0..K).for_each(|lane| norm[lane] += weight * r[lane].abs());
             (0..K).for_each(|lane| scale[lane] += x[lane].abs());

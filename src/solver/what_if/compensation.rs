@@ -61,14 +61,15 @@ impl Compensation {
         let changed = multiply(&z, &inverse, size).into_iter().zip(&z).zip(weights);
         let growth =
             changed.map(|((new, old), weight)| (new - old).abs() / weight).fold(0.0, f64::max);
-        let gain = base.inverse.gain + growth;
-        (gain <= MAX_GROWTH * base.inverse.gain).then_some(Self {
-            unknowns,
-            delta,
-            inverse,
-            source,
-            gain,
-        })
+        let (old, mut gain) = (base.inverse.gain, base.inverse.gain + growth);
+        (gain <= MAX_GROWTH * old).then_some(())?;
+        if !base.network.has_edges() {
+            // In general `A⁻¹` changes by `A⁻¹[:, R] (I + Δ Z)⁻¹ Δ A⁻¹[R, :]`.
+            let core = multiply(&inverse, &delta, size).into_iter().enumerate();
+            let weight = |index: usize| base.inverse.row_weights[unknowns[index / size] as usize];
+            gain = old + old * old * core.map(|(index, it)| weight(index) * it.abs()).sum::<f64>();
+        }
+        Some(Self { unknowns, delta, inverse, source, gain })
     }
 
     /// Adds the solution of the changed system for the right-hand side `r` to `x`, and overwrites

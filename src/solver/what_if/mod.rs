@@ -257,10 +257,8 @@ impl WhatIf {
             r,
             #[inline(always)]
             |edge, flows| {
-                let [low, high] = ranges[edge];
-                let is_suspect = |flow: f64| (flow <= low) | (flow >= high);
-                if flows.iter().fold(false, |any, &flow| any | is_suspect(flow)) {
-                    record(&mut suspects, edge, flows.map(is_suspect));
+                if sign_bits(flows, ranges[edge]).into_iter().fold(-1, |all, it| all & it) >= 0 {
+                    record(&mut suspects, edge, *flows, ranges[edge]);
                 }
             },
         );
@@ -328,7 +326,21 @@ impl WhatIf {
     }
 }
 
+/// Returns a negative number for each flow strictly inside the range. Unlike comparisons, these
+/// integers are combined in vector registers.
+#[inline(always)]
+fn sign_bits<const K: usize>(flows: &[f64; K], [low, high]: [f64; 2]) -> [i64; K] {
+    std::array::from_fn(|it| ((flows[it] - high).to_bits() & (low - flows[it]).to_bits()) as i64)
+}
+
 #[cold]
-fn record<const K: usize>(suspects: &mut [Vec<usize>; K], edge: usize, is_suspect: [bool; K]) {
-    (0..K).filter(|&lane| is_suspect[lane]).for_each(|lane| suspects[lane].push(edge));
+#[inline(never)]
+fn record<const K: usize>(
+    suspects: &mut [Vec<usize>; K],
+    edge: usize,
+    flows: [f64; K],
+    range: [f64; 2],
+) {
+    let lanes = suspects.iter_mut().zip(sign_bits(&flows, range));
+    lanes.filter(|(_, sign)| *sign >= 0).for_each(|(suspects, _)| suspects.push(edge));
 }

@@ -20,7 +20,7 @@ const ERROR_MARGIN: f64 = 256.0;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Report {
     /// The 20 worst violations that are new, or worse by at least 1 % of the limit. They include
-    /// outputs that have become [uncertain](LimitState::Uncertain).
+    /// outputs that have become [uncertain](LimitState::Uncertain), or are so and have worsened.
     Limits,
     /// These outputs.
     Outputs(OutputSelection),
@@ -148,18 +148,29 @@ impl Screen {
         let limits = Some(case.network.limits[index]).filter(|limits| limits.is_set())?;
         let after = case.output(index)?;
         let ([min, max], [low, high]) = (limits.range(), self.accepted_range(case.network, index));
+        let severity = |value: f64| {
+            let (above, below) = (value - max, min - value);
+            let (excess, limit) = if above > below { (above, max) } else { (below, min) };
+            excess
+                / if limit == 0.0 {
+                    (after.bound / WORSENING).max(f64::MIN_POSITIVE)
+                } else {
+                    limit.abs()
+                }
+        };
         let is_new = match after.state(limits) {
             LimitState::Violated => after.value <= low || after.value >= high,
             LimitState::Uncertain => {
-                let was_uncertain = |it: Estimate| it.state(limits) == LimitState::Uncertain;
+                let is_as_before = |it: Estimate| {
+                    it.state(limits) == LimitState::Uncertain
+                        && severity(after.value) < severity(it.value) + WORSENING
+                };
                 (after.value - after.bound <= low || after.value + after.bound >= high)
-                    && !self.before[index].is_some_and(was_uncertain)
+                    && !self.before[index].is_some_and(is_as_before)
             }
             LimitState::Within | LimitState::Undetermined => false,
         };
-        let (above, below) = (after.value - max, min - after.value);
-        let (excess, limit) = if above > below { (above, max) } else { (below, min) };
-        is_new.then(|| excess / limit.abs().max(f64::MIN_POSITIVE))
+        is_new.then(|| severity(after.value))
     }
 
     /// Builds the result of a case. `suspects` are the edges whose flows left their quiet ranges,

@@ -231,6 +231,15 @@ fn island_is_diagnosed_by_label_and_the_rest_keeps_its_flows() {
 }
 
 #[test]
+fn outputs_of_an_ended_solve_with_an_island_are_readable() {
+    let server = TestServer::start();
+    let edges = json!({ "from": [0], "to": [null], "weight": [1] });
+    let session = Session::open(server.address, &json!({ "vector": [1, 0], "edges": edges }));
+    get(server.address, &format!("{}/stream", session.1)).text();
+    assert_eq!(session.get("/outputs")["outputs"][0]["value"], 1.0);
+}
+
+#[test]
 fn invalid_networks_and_updates_are_located() {
     let server = TestServer::start();
     for (path, value, code, pointer) in [

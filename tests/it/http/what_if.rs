@@ -313,3 +313,35 @@ fn command_prints_the_lines_of_the_endpoint_or_the_worst_cases() {
         assert_eq!(run(arguments).0, 2, "{arguments}");
     }
 }
+
+#[test]
+fn command_reports_what_it_could_not_check() {
+    let directory = tempfile::tempdir().unwrap();
+    for (name, text) in [
+        ("limit.csv", "from,to,x,limit\na,b,1,5\nc,d,1,5\n"),
+        ("rating.csv", "from,to,x,rating\na,b,1,5\n"),
+        ("all.json", r#"{"cases": "each_edge", "report": {"outputs": "all"}}"#),
+    ] {
+        std::fs::write(directory.path().join(name), text).unwrap();
+    }
+    let run = |arguments: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        let output = command.args(arguments.split(' ')).current_dir(&directory).output().unwrap();
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    let sound = "what-if limit.csv --ground a --ground c --inject b=-7";
+    let (_, text) = run(sound);
+    assert!(text.contains("-7.0000") && !text.contains("warning") && !text.contains("not counted"));
+    for (arguments, code, expected) in [
+        ("what-if limit.csv --inject b=-1", 2, "--ground"),
+        ("what-if limit.csv --ground a --inject d=-1", 0, "1 undetermined output"),
+        ("what-if limit.csv --ground a --ground c", 0, "all injections are 0"),
+        (&format!("{sound} --cases all.json"), 0, "violations not counted"),
+        ("what-if rating.csv --ground a --inject b=-9", 0, "no edge or output has a limit"),
+        ("what-if rating.csv --ground a --inject b=-9", 0, "`rating`"),
+        ("solve rating.csv --ground a --inject b=-9", 0, "`rating`"),
+    ] {
+        let (found, text) = run(arguments);
+        assert!(found == Some(code) && text.contains(expected), "{arguments}: {text}");
+    }
+}

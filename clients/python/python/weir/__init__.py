@@ -42,7 +42,7 @@ from weir._errors import (
 from weir._feeds import Feed, FeedCursor, FeedInfo
 from weir._live import Entries, Live, Subscription, Verification
 from weir._network import Outputs
-from weir._outputs import Output, OutputValue, OutputValues, Sensitivities, Watch
+from weir._outputs import Edge, Output, OutputValue, OutputValues, Sensitivities, Watch
 from weir._remote import RemoteLive
 from weir._reports import Aggregation
 from weir._scipy import Factorization, SingularMatrix, factorized, splu, spsolve
@@ -58,6 +58,7 @@ __all__ = [
     "CaseResult",
     "Certificate",
     "Closed",
+    "Edge",
     "Entries",
     "Factorization",
     "Feed",

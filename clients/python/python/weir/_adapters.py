@@ -10,8 +10,9 @@ from typing import Any
 import numpy as np
 from weir._api import network
 from weir._arrays import Array
-from weir._errors import InvalidSystem
+from weir._errors import InvalidSystem, warn
 from weir._live import Live
+from weir._names import unknown_name
 from weir._server import Server
 
 WINDINGS = ("hv", "mv", "lv")
@@ -21,15 +22,18 @@ def from_networkx(
     graph: Any,
     *,
     ground: Any,
-    weight: str = "weight",
-    injection: str = "injection",
-    offset: str = "offset",
-    limit: str = "limit",
-    edge_name: str = "name",
+    weight: str | None = None,
+    injection: str | None = None,
+    offset: str | None = None,
+    limit: str | None = None,
+    edge_name: str | None = None,
     server: Server | None = None,
     **options: Any,
 ) -> Live:
     """Open a NetworkX graph as a network. The label of a node is ``str(node)``.
+
+    Refer to an integer node by its label, as in ``grid.add("2", 1)``: a number is the position in ``graph.nodes``.
+    This function warns if the two differ.
 
     Parameters
     ----------
@@ -38,16 +42,29 @@ def from_networkx(
     ground : node or list of nodes
         The nodes whose potential is 0.
     weight, offset, limit, edge_name : str, optional
-        Names of edge attributes. An edge without them has weight 1, offset 0, no limit, and the name ``"u-v"``, or
-        ``"u-v-key"`` in a multigraph.
+        Names of edge attributes, by default ``"weight"``, ``"offset"``, ``"limit"`` and ``"name"``. An edge without
+        them has weight 1, offset 0, no limit, and the name ``"u-v"``, or ``"u-v-key"`` in a multigraph.
     injection : str, optional
-        Name of a node attribute. A node without it has no injection.
+        Name of a node attribute, by default ``"injection"``. A node without it has no injection.
     server : Server, optional
         Where to open the network. By default it is solved in this process.
     **options
         Other arguments of :func:`weir.network` or :meth:`Server.network`.
+
+    Raises
+    ------
+    UnknownName
+        If no edge or node has an attribute that is named explicitly.
     """
     edges = list(graph.edges(data=True, keys=True) if graph.is_multigraph() else graph.edges(data=True))
+    on_edges = {key for edge in edges for key in edge[-1]}
+    weight, offset = _attribute(weight, "weight", on_edges), _attribute(offset, "offset", on_edges)
+    limit, edge_name = _attribute(limit, "limit", on_edges), _attribute(edge_name, "name", on_edges)
+    injection = _attribute(injection, "injection", {key for _, data in graph.nodes(data=True) for key in data})
+    for index, node in enumerate(graph):
+        if isinstance(node, int | np.integer) and node != index:
+            warn(f'node {node} has index {index}; a number is an index, so refer to the node by its label "{node}"')
+            break
     return (network if server is None else server.network)(
         [str(edge[0]) for edge in edges],
         [str(edge[1]) for edge in edges],
@@ -60,6 +77,12 @@ def from_networkx(
         labels=[str(node) for node in graph],
         **options,
     )
+
+
+def _attribute(name: str | None, default: str, present: set[Any]) -> str:
+    if name is not None and name not in present:
+        raise unknown_name(f"an attribute that the graph has as {default}", str(name), map(str, present))
+    return default if name is None else name
 
 
 def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -> Live:
@@ -79,6 +102,8 @@ def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -
 
     Raises
     ------
+    TypeError
+        If `net` is not a pandapower grid.
     InvalidSystem
         If the grid has DC buses.
 
@@ -89,6 +114,9 @@ def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -
     high-voltage side. The limit of a line or transformer is its rating at nominal voltage, scaled by its
     ``max_loading_percent`` if it has one.
     """
+    if not isinstance(net, importlib.import_module("pandapower").pandapowerNet):
+        found = type(net).__name__
+        raise TypeError(f"net: expected a pandapowerNet, found {found}; read a file with pandapower.from_json(path)")
     if len(net.get("bus_dc", ())):
         raise InvalidSystem("grids with DC buses are not supported", "invalid_system", "model DC links as dcline")
     net = copy.deepcopy(net)

@@ -234,6 +234,10 @@ class InProcessBackend:
         with self.lock:
             return self._open_solver().labels()
 
+    def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
+        with self.lock:
+            return self._open_solver().edges(), self.labels()
+
     def edit(self, document: Document) -> None:
         with self.lock:
             self._begin_update().edit({"name": None} | document)
@@ -254,7 +258,7 @@ class InProcessBackend:
         queries, version = self._queries()
         listed = None if isinstance(cases, str) else [{"name": None} | case for case in cases]
         results = queries.evaluate(listed, None if isinstance(report, str) else report)
-        return RawResults(version, results.base_violations, results.totals(), results.case)
+        return RawResults(version, results.base_violations, results.totals(), results.case, results.base_undetermined)
 
     def sensitivities(self, output: Id, largest: int) -> Document:
         queries, version = self._queries()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import numpy as np
@@ -38,12 +38,21 @@ def as_id(item: Any, name: str) -> Id:
     raise InvalidSystem(detail, "invalid_system")
 
 
+def reject_mapping(items: Any, name: str) -> None:
+    """Raise for a mapping, which would be read as its keys and lose its values."""
+    if isinstance(items, Mapping):
+        hint = 'pass the keys and the values separately, as in set_limits(["L1", "L2"], limit=[100, 80])'
+        raise InvalidSystem(f"{name}: expected one item or a list, found a mapping", "invalid_system", hint)
+
+
 def as_ids(items: Any, name: str) -> list[Id]:
+    reject_mapping(items, name)
     return [as_id(item, name) for item in as_list(items)]
 
 
 def as_names(items: Any, name: str) -> list[str]:
     """Convert one string or a collection of strings to a list."""
+    reject_mapping(items, name)
     names = as_list(items)
     for item in names:
         if not isinstance(item, str):

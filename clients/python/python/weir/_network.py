@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, Literal, Protocol
 
-from weir._definition import edge_updates, limit_documents, output_documents
+from weir._definition import GROUND_PREFIX, edge_updates, limit_documents, output_documents
 from weir._errors import InvalidOption
-from weir._names import Id, as_id, as_ids, as_list, as_names, has_labels, unknown_name
+from weir._names import Id, as_id, as_ids, as_list, as_names, has_labels, reject_mapping, unknown_name
 from weir._outputs import (
     Document,
+    Edge,
     Output,
     OutputValue,
     OutputValues,
@@ -26,6 +27,9 @@ class NetworkBackend(Protocol):
     """The part of a backend that deals with names. The solver, not the caller, checks that they exist."""
 
     def labels(self) -> list[str] | None: ...
+
+    def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
+        """Return the fields of each :class:`Edge`, with indices as its ends, and the labels."""
 
     def edit(self, document: Document) -> None:
         """Apply one update, which has either ``edge_updates``, ``outputs`` or ``limits``."""
@@ -83,6 +87,8 @@ class NetworkMethods:
 
     def _without_labels(self, index: Any) -> Any:
         """Replace the labels in a NumPy-style index with their indices."""
+        if isinstance(index, dict):
+            reject_mapping(index, "index")
         if not has_labels(index):
             return index
         items, positions = as_list(index), self._label_positions
@@ -112,6 +118,19 @@ class NetworkMethods:
         """
         if updates := edge_updates(edge, weight, offset):
             self._network.edit({"edge_updates": updates})
+
+    def read_edges(self) -> dict[str, Edge]:
+        """Return the current edges by name. ``pandas.DataFrame(edges.values())`` converts them to a table.
+
+        An edge that is out of service has weight 0, so read its weight before the outage to restore it later.
+        """
+        rows, labels = self._network.edges()
+        nodes: dict[int | None, str] = dict(enumerate(labels or ()))
+        return {
+            name: Edge(name, nodes.get(source, source), nodes.get(target, target), *numbers)
+            for name, source, target, *numbers in rows
+            if not name.startswith(GROUND_PREFIX)
+        }
 
     def set_outputs(self, outputs: Iterable[Output]) -> None:
         """Replace all outputs that are not edges. Any real system can have outputs."""
@@ -192,8 +211,9 @@ class NetworkMethods:
         >>> round(grid.what_if("each_edge")["L1"].outputs["L2"].loading, 6)
         1.5
         """
-        documents = case_documents(cases)
-        return WhatIfResults(self._network.what_if(documents, report_document(report)), isinstance(documents, str))
+        documents, selection = case_documents(cases), report_document(report)
+        raw = self._network.what_if(documents, selection)
+        return WhatIfResults(raw, is_each_edge=isinstance(documents, str), is_counted=selection == "limits")
 
     def sensitivities(self, output: Id, *, largest: int = 10) -> Sensitivities:
         """Compute the derivatives of an output with respect to ``b``, and to the edges or else the entries of ``A``.

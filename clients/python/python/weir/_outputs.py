@@ -7,8 +7,9 @@ import math
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, fields
 from itertools import islice
-from typing import Any, Literal, Protocol
+from typing import Any, Literal, NamedTuple, Protocol, TypeVar
 
+from weir._errors import UnknownName
 from weir._names import Id, unknown_name
 from weir._solve import BoundKind
 
@@ -17,6 +18,7 @@ Document = dict[str, Any]
 """An object of the HTTP API. The extension module reads and returns the same objects."""
 
 MAX_REPR_LINES = 10
+K = TypeVar("K")
 
 
 @dataclass(frozen=True)
@@ -42,6 +44,18 @@ class Output:
     limit: float | None = None
     min: float | None = None
     max: float | None = None
+
+
+class Edge(NamedTuple):
+    """An edge, as returned by :meth:`Live.read_edges`. An end is a label, or else an index, or None for ground."""
+
+    name: str
+    from_: Id | None
+    to: Id | None
+    weight: float
+    offset: float
+    min: float | None
+    max: float | None
 
 
 @dataclass(frozen=True)
@@ -135,6 +149,16 @@ class OutputValues(Mapping[str, OutputValue]):
         return value_table(map(value_row, self._values.values()), [])
 
 
+class ReportedValues(OutputValues):
+    """The values of a what-if case. An output that is not among them may still exist."""
+
+    def __getitem__(self, name: str) -> OutputValue:
+        if name not in self:
+            hint = f'if it exists, select it with what_if(..., report={{"outputs": [{name!r}]}})'
+            raise UnknownName(f"`{name}` is not among the values that this case reports", "unknown_name", hint)
+        return super().__getitem__(name)
+
+
 class Watch:
     """An iterator over changes of outputs, as returned by :meth:`Live.watch`. As a context manager, it calls `stop`."""
 
@@ -162,6 +186,12 @@ class WatchSource(Protocol):
     def states(self) -> Generator[OutputValues]: ...
 
     def stop(self) -> None: ...
+
+
+class _Largest(dict[K, float]):
+    def __missing__(self, key: K) -> float:
+        hint = "if it exists, request more with sensitivities(..., largest=count)"
+        raise UnknownName(f"{key!r} is not among the {len(self):,} largest derivatives", "unknown_name", hint)
 
 
 @dataclass(frozen=True, repr=False)
@@ -204,9 +234,9 @@ class Sensitivities:
 def parse_sensitivities(result: Document) -> Sensitivities:
     return Sensitivities(
         output=OutputValue(*value_row(result["output"])),
-        rhs={item["unknown"]: item["derivative"] for item in result["rhs"]},
-        edges={item["edge"]: item["derivative"] for item in result["edges"]},
-        entries={(item["row"], item["col"]): item["derivative"] for item in result["entries"]},
+        rhs=_Largest({item["unknown"]: item["derivative"] for item in result["rhs"]}),
+        edges=_Largest({item["edge"]: item["derivative"] for item in result["edges"]}),
+        entries=_Largest({(item["row"], item["col"]): item["derivative"] for item in result["entries"]}),
         version=result["system_version"],
     )
 

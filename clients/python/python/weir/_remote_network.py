@@ -28,6 +28,12 @@ class RemoteNetwork:
         labels: list[str] | None = self._session.execute(self._session.download_definition).get("labels")
         return labels
 
+    def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
+        definition = self._session.execute(self._session.download_definition)
+        fields = "name", "from", "to", "weight", "offset", "min", "max"
+        columns = [definition["edges"][field] for field in fields] if "edges" in definition else []
+        return list(zip(*columns)), definition.get("labels")
+
     def edit(self, document: Document) -> None:
         self._session.edit_network(document)
 
@@ -95,8 +101,8 @@ def parse_what_if(lines: list[bytes]) -> RawResults:
         first = last = {"type": "truncated"}
     if last["type"] != "what_if_ended" or last["cases"] != len(lines) - 2:
         raise ConnectionLost("the what-if response ended before all cases were evaluated")
-    version, violations = first["system_version"], first["base_violations"]
-    return RawResults(version, violations, last, lambda index: json.loads(lines[index + 1]))
+    version, violations, undetermined = first["system_version"], first["base_violations"], first["base_undetermined"]
+    return RawResults(version, violations, last, lambda index: json.loads(lines[index + 1]), undetermined)
 
 
 def _name_list(names: list[str]) -> str:

@@ -8,9 +8,9 @@ from functools import cached_property
 from typing import Any, Literal, NamedTuple
 
 from weir._definition import GROUND_PREFIX, edge_updates
-from weir._errors import InvalidOption, WeirError, error_from_problem
+from weir._errors import InvalidOption, WeirError, error_from_problem, warn
 from weir._names import Id, as_ids, is_single, per_item, unknown_name
-from weir._outputs import Document, OutputValues, listing, table, value_row, value_table
+from weir._outputs import Document, OutputValues, ReportedValues, listing, table, value_row, value_table
 
 Report = Literal["limits"] | Mapping[str, Any]
 
@@ -151,8 +151,8 @@ class CaseResult:
         The name of the case or, if it has none, its position.
     outputs : OutputValues
         The values that the report selects. For ``"limits"``, the 20 worst new or worse violations, worst first.
-    violations : int
-        For ``"limits"``, the number of new or worse violations. Otherwise 0.
+    violations : int or None
+        The number of new or worse violations. None if the case failed, or the report is not ``"limits"``.
     islands : tuple of Island
         The first 20 islands.
     island_count : int
@@ -165,7 +165,7 @@ class CaseResult:
 
     name: Id
     outputs: OutputValues
-    violations: int
+    violations: int | None
     islands: tuple[Island, ...]
     island_count: int
     method: str | None
@@ -178,7 +178,8 @@ class CaseResult:
         if self.error is not None:
             return f"{self.name}: failed: {self.error.args[0]}"
         first = next(iter(self.outputs.values()), None)
-        summary = f"{self.name}: violations {self.violations:,}, islands {self.island_count:,}"
+        violations = "" if self.violations is None else f"violations {self.violations:,}, "
+        summary = f"{self.name}: {violations}islands {self.island_count:,}"
         return summary if first is None else f"{summary} ({first})"
 
 
@@ -191,6 +192,7 @@ class RawResults(NamedTuple):
     """The counts ``cases``, ``with_violations``, ``with_islands`` and ``failed``."""
     case: Callable[[int], Document]
     """Decodes one case. Decoding all of them can take longer than solving them."""
+    base_undetermined: int
 
 
 class WhatIfResults:
@@ -204,22 +206,30 @@ class WhatIfResults:
         The version of the system from which all cases start.
     base_violations : int
         The number of outputs that violate a limit without any case.
-    with_violations, with_islands, failed : int
-        The numbers of cases that have new or worse violations, have islands, or failed.
+    base_undetermined : int
+        The number of outputs whose limits cannot be checked, because of an unbalanced island without any case.
+    with_violations : int or None
+        The number of cases that have new or worse violations. None if the report is not ``"limits"``.
+    with_islands, failed : int
+        The numbers of cases that create islands, or failed.
     """
 
-    def __init__(self, raw: RawResults, is_each_edge: bool) -> None:
+    def __init__(self, raw: RawResults, *, is_each_edge: bool, is_counted: bool) -> None:
         self._case, self._count = raw.case, int(raw.totals["cases"])
         self.version, self.base_violations = raw.version, raw.base_violations
-        self.with_violations: int = raw.totals["with_violations"]
+        self.base_undetermined = raw.base_undetermined
+        self.with_violations: int | None = raw.totals["with_violations"] if is_counted else None
         self.with_islands: int = raw.totals["with_islands"]
         self.failed: int = raw.totals["failed"]
         # The edges that hold grounded nodes at 0 come last, and are not the caller's.
         while is_each_edge and self._count and str((last := self[-1]).name).startswith(GROUND_PREFIX):
             self._count -= 1
-            self.with_violations -= last.violations > 0
+            if self.with_violations and last.violations:
+                self.with_violations -= 1
             self.with_islands -= last.island_count > 0
             self.failed -= last.error is not None
+        if self.base_undetermined:
+            warn(f"the base case has an unbalanced island; limits that cannot be checked: {self.base_undetermined:,}")
 
     def __len__(self) -> int:
         return self._count
@@ -236,9 +246,16 @@ class WhatIfResults:
             Island(tuple(island["unknowns"]), island["count"], island["imbalance"], island["balanced"])
             for island in result.get("islands", ())
         )
-        name, violations, island_count, method, error = _summary(index, result)
-        outputs = OutputValues(result.get("values", ()), self.version)
+        name, violations, island_count, method, error = self._summary(index, result)
+        outputs = ReportedValues(result.get("values", ()), self.version)
         return CaseResult(name, outputs, violations, islands, island_count, method, error)
+
+    def _summary(self, index: int, case: Document) -> tuple[Id, int | None, int, str | None, WeirError | None]:
+        problem = case.get("problem")
+        error = error_from_problem(problem, problem["detail"]) if problem else case.get("error")
+        method = None if error is not None else case.get("method", "compensation")
+        violations = None if error is not None or self.with_violations is None else case.get("violations", 0)
+        return _name(index, case), violations, case.get("island_count", 0), method, error
 
     @cached_property
     def _positions(self) -> dict[str, int]:
@@ -249,11 +266,19 @@ class WhatIfResults:
 
     def worst(self, count: int = 10) -> Sequence[CaseResult]:
         """Return up to `count` cases with new or worse violations, by descending loading of their worst output."""
-        ranked = sorted((-_loading(case), index) for index, case in self._documents() if case.get("violations"))
+        if self.with_violations is None:
+            raise InvalidOption("violations were not counted", "invalid_request", 'use report="limits"')
+        ranked = sorted(
+            (-(_loading(case) or 0.0), index) for index, case in self._documents() if case.get("violations")
+        )
         return [self[index] for _, index in ranked[:count]]
 
     def __repr__(self) -> str:
-        counts = f"{self.with_violations:,} with violations, {self.with_islands:,} with islands, {self.failed:,} failed"
+        violations = self.with_violations
+        counts = "violations not counted" if violations is None else f"{violations:,} with violations"
+        counts += f", {self.with_islands:,} with islands, {self.failed:,} failed"
+        if self.base_undetermined:
+            counts += f"; {self.base_undetermined:,} limits not checked because of an island in the base case"
         title = f"weir.WhatIfResults of {len(self):,} cases: {counts}"
         return listing(title, self.worst(), self.with_violations) if self.with_violations else f"<{title}>"
 
@@ -270,9 +295,15 @@ class WhatIfResults:
         return value_table(rows, ["case"])
 
     def summary(self) -> Any:
-        """Return a ``pandas.DataFrame`` with one row per case, indexed by case."""
-        rows = (_summary(index, case) for index, case in self._documents())
-        return table(rows, ["case", "violations", "island_count", "method", "error"]).set_index("case")
+        """Return a ``pandas.DataFrame`` with one row per case, indexed by case.
+
+        ``worst_loading`` is the largest among the reported values, and ``imbalance`` is that of the least balanced
+        island. Either is NaN if there is none. ``violations`` is NaN if they were not counted.
+        """
+        rows = ((*self._summary(index, case), _loading(case), _imbalance(case)) for index, case in self._documents())
+        columns = ["case", "violations", "island_count", "method", "error", "worst_loading", "imbalance"]
+        numbers = dict.fromkeys(("violations", "worst_loading", "imbalance"), float)
+        return table(rows, columns).astype(numbers).set_index("case")
 
 
 def _name(index: int, case: Document) -> Id:
@@ -280,11 +311,9 @@ def _name(index: int, case: Document) -> Id:
     return index if name is None else name
 
 
-def _loading(case: Document) -> float:
-    return max(value.get("loading") or 0.0 for value in case["values"])
+def _loading(case: Document) -> float | None:
+    return max((it["loading"] for it in case.get("values", ()) if it.get("loading") is not None), default=None)
 
 
-def _summary(index: int, case: Document) -> tuple[Id, int, int, str | None, WeirError | None]:
-    error = error_from_problem(case["problem"], case["problem"]["detail"]) if "problem" in case else case.get("error")
-    method = None if error is not None else case.get("method", "compensation")
-    return _name(index, case), case.get("violations", 0), case.get("island_count", 0), method, error
+def _imbalance(case: Document) -> float | None:
+    return max((island["imbalance"] for island in case.get("islands", ())), key=abs, default=None)

@@ -109,6 +109,7 @@ class Live:
     set_edge = _async_method(weir.Live.set_edge)
     set_outputs = _async_method(weir.Live.set_outputs)
     set_limits = _async_method(weir.Live.set_limits)
+    read_edges = _async_method(weir.Live.read_edges)
     read_outputs = _async_method(weir.Live.read_outputs)
     what_if = _async_method(weir.Live.what_if)
     sensitivities = _async_method(weir.Live.sensitivities)

@@ -370,7 +370,7 @@ pub fn session_outcome(
             CostOutcome::Duplicate(system_version, persistence)
         }
         Some(UpdateVerdict::Rejected(errors)) => reject(receipt.edit_problem(&errors, values)),
-        Some(UpdateVerdict::Network(error)) => reject(receipt.network_problem(&error)),
+        Some(UpdateVerdict::Network(error)) => reject(receipt.network_problem(&error, values)),
         Some(UpdateVerdict::KeyConflict { system_version }) => {
             reject(receipt.key_conflict(system_version))
         }

@@ -85,6 +85,9 @@ async fn run(mut call: Call) -> Outcome {
          any case: {base_violations}.",
         system_version.0
     );
+    if let count @ 1.. = started.base_undetermined {
+        let _ = write!(text, " Limits not checked because of an existing island: {count}.");
+    }
     let values = MAX_VALUES / cases.worst.len().max(1);
     cases.worst.iter_mut().for_each(|case| abridge(case, values, &mut text));
     for error in &mut cases.errors {

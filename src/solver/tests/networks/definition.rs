@@ -50,6 +50,25 @@ fn outputs_follow_random_updates_within_their_bounds() {
 }
 
 #[test]
+fn bound_on_a_potential_covers_the_rounding_of_the_matrix() {
+    for seed in 0..200 {
+        let table = match seed {
+            0 => Table::new(&[1.0, 0.0], &[(0, 2, 1e-6), (1, 0, 1e6)]),
+            _ => Table::random(&mut TestRng::seeded(seed), 12.0),
+        };
+        let outputs = vec![Output { terms: vec![(0.into(), 1.0)], ..spread() }];
+        let network = Network::new(NetworkDefinition { outputs, ..table.definition() }).unwrap();
+        let mut solver = Solver::from_network(network, Options::default()).unwrap();
+        if table.islands().is_empty() && solver.settle().is_ok() {
+            let output = solver.outputs(&OutputSelection::All).unwrap().pop().unwrap();
+            let error = exact::error(&table.exact_solution().unwrap()[0], output.value.unwrap());
+            exact::assert_within(&error, output.error_bound, &table);
+            assert_eq!(output.bound_kind, BoundKind::Proven);
+        }
+    }
+}
+
+#[test]
 fn invalid_definitions_name_their_element() {
     type Damage = fn(&mut NetworkDefinition);
     fn edge(definition: &mut NetworkDefinition) -> &mut Edge {

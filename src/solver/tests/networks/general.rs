@@ -45,12 +45,42 @@ fn case_equals_the_exact_solution_of_the_changed_system() {
                 seed,
             );
             assert!(
-                it.error_bound < 1e-8
+                it.error_bound < 1e-6
                     && (it.base.unwrap() - before[it.index].to_f64()).abs() < 1e-12
             );
         }
         assert!(result.values.is_sorted_by_key(|it| -(it.value.unwrap() - it.base.unwrap()).abs()));
     }
+}
+
+#[test]
+fn bound_covers_a_case_that_changes_an_entry_by_orders_of_magnitude() {
+    let (mut a, b) = (vec![vec![1.0, 1.0], vec![0.3, 0.0]], [1000.0, 0.001]);
+    let what_if = snapshot(&a, &b, vec![]);
+    for value in [1e-6, 1e3, 1e6, 1e9] {
+        a[0][0] = value;
+        let (case, x) =
+            (Update::new().set_entry(0, 0, value), exact::solution(&a.concat(), &b).unwrap());
+        for it in evaluate(&what_if, &[case], &Report::LargestMoves(2)).remove(0).values {
+            exact::assert_within(
+                &exact::error(&x[it.index], it.value.unwrap()),
+                it.error_bound,
+                value,
+            );
+        }
+    }
+}
+
+#[test]
+fn repeating_a_large_output_is_rejected() {
+    let (terms, limits) = (vec![(0.into(), 1.0); 1 << 10], Limits::default());
+    let what_if = snapshot(
+        &vec![vec![1.0]],
+        &[1.0],
+        vec![Output { name: "y".into(), terms, offset: 0.0, limits }],
+    );
+    let read = |count| what_if.base(&OutputSelection::Listed(vec!["y".into(); count]));
+    assert!(read(2).is_ok() && read(1025).is_err());
 }
 
 #[test]

@@ -119,8 +119,12 @@ impl Table {
         self.ends.iter().zip(&self.weights).map(|(ends, w)| *w != 0.0 && is_lost[ends[0]]).collect()
     }
 
-    /// Solves for `x` and the flows together, so that no sum of weights is rounded.
     fn exact_flows(&self) -> Option<Vec<Exact>> {
+        Some(self.exact_solution()?.split_off(self.injection.len()))
+    }
+
+    /// Solves for `x` and the flows together, so that no sum of weights is rounded.
+    fn exact_solution(&self) -> Option<Vec<Exact>> {
         let (n, components) = (self.injection.len(), self.components());
         let size = n + self.ends.len();
         let (mut a, mut b) = (vec![0.0; size * size], self.injection.clone());
@@ -134,7 +138,7 @@ impl Table {
             }
         }
         (0..n).filter(|&it| components[it] == it).for_each(|it| a[it * (size + 1)] = 1.0);
-        Some(exact::solution(&a, &b)?.split_off(n))
+        exact::solution(&a, &b)
     }
 
     /// Asserts that `values`, the flows of all edges, are within their bounds of the exact flows.

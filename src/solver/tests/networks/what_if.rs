@@ -42,7 +42,9 @@ fn random_cases_are_accurate_and_need_no_factorization() {
     for_random_cases(200, 2.0, |before, after, case, what_if, result| {
         check_case(before, after, result);
         assert!(result.values.iter().all(|it| it.value.is_none() || it.error_bound < 1e-10));
-        assert_ne!(result.method, CaseMethod::FromScratch, "{before:?} {after:?}");
+        // Without any flow, no residual is small in comparison.
+        let has_flow = result.values.iter().any(|it| it.value.is_some_and(|it| it.abs() > 1e-12));
+        assert!(!has_flow || result.method != CaseMethod::FromScratch, "{before:?} {after:?}");
         assert_eq!(&evaluate(what_if, std::slice::from_ref(case), &ALL)[0], result);
         result.islands.iter().for_each(|it| islands[usize::from(it.is_balanced)] += 1);
     });
@@ -129,6 +131,20 @@ fn negative_weight_makes_the_bounds_estimates_that_still_hold() {
             let values = with_weights(&table, &[(edge, 0.0)]).values;
             assert!(values.iter().all(|it| it.value.is_none() || it.error_bound < 1e-9));
         }
+    }
+}
+
+#[test]
+fn output_that_is_already_uncertain_is_reported_when_it_worsens() {
+    let mut table = Table::new(&[1.0], &[(0, 1, 1.0), (0, 1, 1.0)]);
+    table.limits[1] = Limits::symmetric(0.5);
+    let mut stiff = Table::new(&[1.0, 0.0], &[(0, 1, 1e7), (0, 1, 1e7), (1, 2, 2.0), (1, 2, -1.0)]);
+    stiff.limits[1] = Limits::symmetric(0.8);
+    for table in [table, stiff] {
+        let (what_if, cases) =
+            (table.solver().what_if().unwrap(), [Update::new(), Update::new().set_edge(0, 0.0)]);
+        let results = evaluate(&what_if, &cases, &Report::Limits);
+        assert_eq!([results[0].violations, results[1].violations], [0, 1]);
     }
 }
 

@@ -37,6 +37,23 @@ fn rejected_update_reveals_current_values_only_with_the_read_permission() {
 }
 
 #[test]
+fn rejected_update_suggests_names_only_with_the_read_permission() {
+    let owner = ApiKey::new("owner", "grid", "solve, change");
+    let meter = ApiKey::new("meter", "grid", "change");
+    let server = AuthServer::start(&[&owner, &meter], UNLIMITED);
+    let system = crate::http::networks::grid().to_string();
+    let opened = server.request("POST /api/v1/sessions", Some(&owner.header()), &system).json();
+    let costs = json!({ "indices": ["nort"], "values": [1] });
+    let update = json!({ "session_id": opened["session_id"], "delta_costs": costs }).to_string();
+    for (key, is_revealed) in [(&owner, true), (&meter, false)] {
+        let response =
+            server.request("POST /api/v1/swarm/costs", Some(&key.header()), &update).text();
+        assert!(response.contains("unknown-name"), "{response}");
+        assert_eq!(response.contains("north"), is_revealed, "{response}");
+    }
+}
+
+#[test]
 fn link_holder_sees_no_node_addresses() {
     const KEY: &str = "weir_key-of-the-operator";
     let redis = Redis::start();
