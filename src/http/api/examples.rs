@@ -43,7 +43,7 @@ async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
     Ok(HttpResponse::Ok()
         .content_type("application/json")
         .insert_header(("cache-control", "no-cache"))
-        .body(text))
+        .body(text.trim_end()))
 }
 
 fn file_names() -> [&'static str; FILES.len()] {

@@ -51,6 +51,10 @@ pub struct RhsIndex {
 /// editing one that is not stored creates it. To keep `A` symmetric, edit both `(i, j)` and
 /// `(j, i)` in one update. The number of unknowns is fixed.
 ///
+/// With the feature `serde`, an update needs a self-describing format such as JSON or MessagePack.
+/// For other formats, serialize the parts that [`from_edits`](Self::from_edits) and
+/// [`with_network_edits`](Self::with_network_edits) take.
+///
 /// ```
 /// use weir_solver::Update;
 ///
@@ -63,7 +67,7 @@ pub struct RhsIndex {
 pub struct Update {
     rhs: Vec<Edit<RhsIndex>>,
     entries: Vec<Edit<EntryIndex>>,
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
     network: Option<Box<NetworkEdits>>,
 }
 
