@@ -74,6 +74,10 @@ impl Owner {
         ])
     }
 
+    pub fn address(&self) -> SocketAddr {
+        self.process.address
+    }
+
     /// Returns the `--store` URL for a relay node.
     pub fn store_url(&self) -> String {
         self.redis.address()

@@ -59,6 +59,11 @@ impl Process {
         self.child.id()
     }
 
+    /// Returns the address of the node that runs the sessions, which differs in relayed mode.
+    pub fn owner_address(&self) -> SocketAddr {
+        self.owner.as_ref().map_or(self.address, |owner| owner.address())
+    }
+
     fn spawn(address: SocketAddr, arguments: &[&str], log: Option<&str>) -> Self {
         Self::run(Command::new(env!("CARGO_BIN_EXE_weir")), address, arguments, log)
     }

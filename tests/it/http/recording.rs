@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::http::browser::run_script;
 use crate::http::client::{get, post_json};
+use crate::http::owner::is_relayed;
 use crate::http::process::Process;
 use crate::simulation::latencies::read_with_javascript;
 
@@ -55,7 +56,7 @@ fn server_recording_renders_as_a_report() {
             .text()
             .contains("end")
     );
-    let metrics = get(server.address, "/metrics").text();
+    let metrics = get(server.owner_address(), "/metrics").text();
     server.signal("-TERM");
     assert!(server.wait().unwrap().success());
 
@@ -77,7 +78,10 @@ fn server_recording_renders_as_a_report() {
         ("update_settle", "weir_update_settle_duration_seconds"),
         ("verification", "weir_verification_duration_seconds"),
     ] {
-        let line = format!("{metric}_count {}\n", read[operation]["count"]);
+        // In relayed mode the owner records, but the relay node opens the streams.
+        let count = read[operation]["count"].as_u64().unwrap_or(0);
+        assert_eq!(count == 0, operation == "stream_open" && is_relayed(), "{operation}");
+        let line = format!("{metric}_count {count}\n");
         assert!(metrics.contains(&line), "{line}{metrics}");
     }
 
