@@ -1,7 +1,5 @@
 """Benchmarks the loop of a Python program: change A or b, then read the solution into NumPy.
 
-    apt-get install libsuitesparse-dev
-    pip install ./clients/python pypardiso pandapower
     python benches/loop.py [--list] [PATTERN ...]
 
 Each row compares weir with the fastest alternative, which reuses whatever it can: a factorization,
@@ -15,30 +13,29 @@ weir factorizes once that has paid off, which is normally during the warm-up.
 
 from __future__ import annotations
 
-import os
-
-# Idle BLAS threads spin, which counts as CPU time.
-os.environ.update(MKL_NUM_THREADS="1", OMP_NUM_THREADS="1", OPENBLAS_NUM_THREADS="1")
+import common  # isort: skip
 
 import argparse
 import itertools
 import math
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
 from functools import partial
-from statistics import geometric_mean, mean
+from statistics import mean
 
 import numpy as np
+from common import digits, table
 from peers import systems
-from peers.in_process import TOLERANCE, Cholmod, Klu, Krylov, Pardiso, SuperLU
+from peers.in_process import TOLERANCE, Cholmod, Klu, Krylov, Pardiso, Petsc, SuperLU, has_small_residual, is_symmetric
 from scipy import sparse
 from scipy.sparse import linalg
 
 import weir
 
+SECONDS = 0.4
 MAX_STEPS = 1_000
 MIN_STEPS = {"weir": 48}
 """Steps to take even after the time limit. Other solvers take two."""
@@ -60,9 +57,8 @@ class Step:
 Solver = Callable[[Step], np.ndarray]
 
 
-def has_small_residual(step: Step, x: np.ndarray) -> bool:
-    norms = partial(np.linalg.norm, axis=0)
-    return bool(np.all(norms(step.b - step.A @ x) <= 10 * TOLERANCE * norms(step.b)))
+def solves(step: Step, x: np.ndarray) -> bool:
+    return has_small_residual(step.A, step.b, x)
 
 
 @dataclass
@@ -71,7 +67,7 @@ class Task:
     weir: Solver
     alternatives: dict[str, Solver]
     from_scratch: dict[str, Solver] = field(default_factory=dict)
-    is_correct: Callable[[Step, np.ndarray], bool] = has_small_residual
+    is_correct: Callable[[Step, np.ndarray], bool] = solves
 
 
 # Solvers
@@ -91,14 +87,21 @@ def live(A: sparse.csr_array, b: np.ndarray, read: Callable = lambda system, ste
     return solve
 
 
-def reusing(peer: type, A: sparse.csr_array, b: np.ndarray) -> Solver:
-    solver = peer(A)
-    x = solver.solve(A, b, None) if peer is Krylov else None
+def warm_started(solver: Krylov | Petsc, A: sparse.csr_array, b: np.ndarray) -> Solver:
+    x = solver.solve(A, b, None)
 
     def iterate(step: Step) -> np.ndarray:
         nonlocal x
         x = solver.solve(step.A, step.b, x)
         return x
+
+    return iterate
+
+
+def factorized(peer: type, A: sparse.csr_array) -> Solver:
+    solver = Pardiso(A, is_symmetric(A)) if peer is Pardiso else peer(A)
+    if peer is Cholmod:
+        solver.make_updatable()
 
     def substitute(step: Step) -> np.ndarray:
         if step.changes_matrix and peer is Cholmod:
@@ -107,15 +110,23 @@ def reusing(peer: type, A: sparse.csr_array, b: np.ndarray) -> Solver:
             solver.refactorize(step.A)
         return solver.solve(step.b)
 
-    return iterate if peer is Krylov else substitute
+    return substitute
 
 
-PEER_NAMES = {SuperLU: "splu", Klu: "KLU", Pardiso: "PARDISO", Cholmod: "CHOLMOD", Krylov: "Krylov"}
+DIRECT_NAMES = {SuperLU: "SciPy splu", Klu: "KLU", Pardiso: "PARDISO", Cholmod: "CHOLMOD"}
 DIRECT = (SuperLU, Klu, Pardiso)
 
 
 def alternatives(peers: tuple[type, ...], A: sparse.csr_array, b: np.ndarray) -> dict[str, Solver]:
-    return {PEER_NAMES[peer]: reusing(peer, A, b) for peer in peers}
+    solvers = {DIRECT_NAMES[peer]: factorized(peer, A) for peer in peers if peer in DIRECT_NAMES}
+    if Krylov in peers:
+        symmetric = is_symmetric(A)
+        solvers["SciPy Jacobi"] = warm_started(Krylov(A, symmetric), A, b)
+        solvers["PETSc Jacobi"] = warm_started(Petsc(A, symmetric, "jacobi"), A, b)
+        solvers["PETSc ILU"] = warm_started(Petsc(A, symmetric, "ilu"), A, b)
+    if Petsc in peers:
+        solvers["PETSc hypre"] = warm_started(Petsc(A, is_symmetric(A), "hypre"), A, b)
+    return solvers
 
 
 def from_scratch(peers: tuple[type, ...], A: sparse.csr_array) -> dict[str, Solver]:
@@ -123,8 +134,8 @@ def from_scratch(peers: tuple[type, ...], A: sparse.csr_array) -> dict[str, Solv
     if SuperLU in peers:
         solvers["spsolve"] = lambda step: linalg.spsolve(step.A, step.b)
     if Krylov in peers:
-        krylov = Krylov(A)
-        solvers["cold Krylov"] = lambda step: krylov.solve(step.A, step.b, None)
+        krylov = Krylov(A, is_symmetric(A))
+        solvers["cold SciPy Jacobi"] = lambda step: krylov.solve(step.A, step.b, None)
     return solvers
 
 
@@ -185,7 +196,7 @@ def heat_equation(side: int) -> Task:
     A, b = systems.heat_step(side, 10)
 
     def steps(temperatures: np.ndarray) -> Iterator[Step]:
-        solver, cells = Pardiso(A), np.arange(len(b))
+        solver, cells = Pardiso(A, symmetric=True), np.arange(len(b))
         for step in itertools.count():
             # Without a moving source, the temperatures decay to one mode, which any method solves at once.
             row, col = side * (0.5 + 0.3 * np.array([np.sin(step / 5), np.cos(step / 5)]))
@@ -203,7 +214,7 @@ def local_changes(side: int) -> Task:
 
     def is_correct(step: Step, x: np.ndarray) -> bool:
         if len(x) > 1:
-            return has_small_residual(step, x)
+            return solves(step, x)
         # The influence of a cell falls by a factor of 10 per cell, so a window determines the entry.
         row, offsets = step.rows[0], np.arange(-9, 10)
         window = (row + side * offsets[:, None] + offsets).ravel()
@@ -226,9 +237,9 @@ EDITED_SYSTEMS = {
     "dominant-10k": (partial(systems.dominant, 10_000), (Krylov,), (1, 100)),
     "pagerank-65k": (partial(systems.page_rank, 16), (Krylov,), (1, 100)),
     "resistors-50k": (partial(systems.resistors, 50_000), (Krylov,), (1,)),
-    "poisson2d-90k": (partial(systems.poisson, 300), (*DIRECT, Cholmod), (1, 100)),
-    "convection-250k": (partial(systems.convection, 500), (Pardiso,), (1,)),
-    "poisson2d-1m": (partial(systems.poisson, 1_000), (Pardiso, Cholmod), (1,)),
+    "poisson2d-90k": (partial(systems.poisson, 300), (*DIRECT, Cholmod, Petsc), (1, 100)),
+    "convection-250k": (partial(systems.convection, 500), (Pardiso, Petsc), (1,)),
+    "poisson2d-1m": (partial(systems.poisson, 1_000), (Pardiso, Cholmod, Petsc), (1,)),
 }
 TASKS: dict[str, Callable[[], Task]] = {
     **{
@@ -241,18 +252,17 @@ TASKS: dict[str, Callable[[], Task]] = {
     "grid/splu-1": partial(right_hand_sides, 1),
     "grid/splu-128": partial(right_hand_sides, 128),
     "jacobian/newton": newton_steps,
-    "jacobian/cold": partial(cold_solves, lambda: systems.newton_systems()[0]),
     "heat-10k/step": partial(heat_equation, 100),
     "heat-90k/step": partial(heat_equation, 300),
     "heat-10k/local": partial(local_changes, 100),
     "heat-1m/local": partial(local_changes, 1_000),
     "tiny/spsolve": partial(cold_solves, partial(systems.dominant, 30)),
 }
-AIMS = [
+TARGETS = [
     # weir's time in a row, another time, and the largest acceptable ratio of the two.
-    ("grid/1-of-b", ("grid/1-of-b", "splu"), 1 / 4),
-    ("grid/1-of-A", ("grid/1-of-b", "splu"), 1 / 4),
-    ("grid/splu-128", ("grid/splu-128", "splu"), 1 / 2),
+    ("grid/1-of-b", ("grid/1-of-b", "SciPy splu"), 1 / 4),
+    ("grid/1-of-A", ("grid/1-of-b", "SciPy splu"), 1 / 4),
+    ("grid/splu-128", ("grid/splu-128", "SciPy splu"), 1 / 2),
     ("jacobian/newton", ("jacobian/newton", "spsolve"), 1 / 5),
     ("jacobian/newton", ("jacobian/newton", "KLU"), 2),
     ("heat-1m/local", ("heat-10k/local", "weir"), 2),
@@ -263,8 +273,8 @@ AIMS = [
 # Measurement
 
 
-def measure(task: Task, seconds: float) -> dict[str, float]:
-    """Returns each solver's time per step in milliseconds, or infinity if a peer's answer is wrong."""
+def measure(task: Task, seconds: float) -> dict[str, float | None]:
+    """Returns each solver's time per step in milliseconds, or None if a peer's answer is wrong."""
     active = {"weir": task.weir, **task.alternatives, **task.from_scratch}
     samples: dict[str, list[float]] = {name: [] for name in active}
     for step in itertools.islice(task.steps, MAX_STEPS):
@@ -276,52 +286,54 @@ def measure(task: Task, seconds: float) -> dict[str, float]:
                 if name.startswith("weir"):
                     raise SystemExit(f"{name} returned a wrong answer in step {len(samples[name])}")
                 print(f"{name} returned a wrong answer and is excluded", file=sys.stderr)
-                samples[name] = [math.inf] * 2
-            if sum(samples[name]) > seconds and len(samples[name]) >= MIN_STEPS.get(name, 2):
+                samples[name].clear()
+                del active[name]
+            elif sum(samples[name]) > seconds and len(samples[name]) >= MIN_STEPS.get(name, 2):
                 del active[name]
         if not active:
             break
-    return {name: 1e3 * mean(times[math.ceil(len(times) / 2) :]) for name, times in samples.items()}
+    return {name: 1e3 * mean(ts[math.ceil(len(ts) / 2) :]) if ts else None for name, ts in samples.items()}
 
 
-def digits(value: float) -> str:
-    return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
-
-
-def fastest(times: dict[str, float], solvers: dict[str, Solver]) -> str:
-    name = min(solvers, key=times.__getitem__, default=None)
-    return f"{name} {digits(times[name])}" if name else ""
-
-
-def report(names: list[str], seconds: float, verbose: bool) -> None:
-    print("| task | weir (ms) | fastest alternative (ms) | speedup | from scratch (ms) |\n|---|---|---|---|---|")
-    results, speedups = {}, {}
+def run(names: Iterable[str] = TASKS, seconds: float = SECONDS) -> dict:
+    results = {}
     for name in names:
         task = TASKS[name]()
-        times = results[name] = measure(task, seconds)
-        speedups[name] = min(times[peer] for peer in task.alternatives) / times["weir"]
-        cells = digits(times["weir"]), fastest(times, task.alternatives), digits(speedups[name])
-        print(f"| `{name}` | {' | '.join(cells)} | {fastest(times, task.from_scratch)} |", flush=True)
-        if verbose:
-            print(", ".join(f"{solver} {digits(ms)}" for solver, ms in times.items()), file=sys.stderr)
+        times = measure(task, seconds)
+        print(name, {solver: ms and digits(ms) for solver, ms in times.items()}, file=sys.stderr)
+        results[name] = {
+            "weir": times["weir"],
+            "alternatives": {solver: times[solver] for solver in task.alternatives},
+            "from_scratch": {solver: times[solver] for solver in task.from_scratch},
+        }
         del task
-    if large := [speedup for name, speedup in speedups.items() if name != "tiny/spsolve"]:
-        print(f"\nGeometric mean of the speedups from 1,000 unknowns up: {geometric_mean(large):.3g} (aim: 3)")
-    print("\n| weir in | compared with | ratio of times | aim |\n|---|---|---|---|")
-    for name, (other, solver), limit in AIMS:
+    return results
+
+
+def markdown(results: dict) -> str:
+    rows = [
+        [f"`{name}`", *common.comparison(result), common.fastest_cell(result["from_scratch"])]
+        for name, result in results.items()
+    ]
+    parts = [table(["task", *common.COMPARISON_COLUMNS, "from scratch (ms)"], rows)]
+    if large := [result for name, result in results.items() if name != "tiny/spsolve"]:
+        parts.insert(0, common.summary(large, "tasks of 1,000 unknowns or more") + " The target is 3.")
+    rows = []
+    for name, (other, solver), limit in TARGETS:
         if name in results and other in results:
-            ratio = results[name]["weir"] / results[other][solver]
-            verdict = "met" if ratio <= limit else "missed"
-            print(f"| `{name}` | {solver} in `{other}` | {digits(ratio)} | at most {limit}: {verdict} |")
+            times = results[other] | results[other]["alternatives"] | results[other]["from_scratch"]
+            ratio = results[name]["weir"] / times[solver]
+            verdict = "met" if ratio <= limit else "**missed**"
+            rows.append([f"`{name}`", f"{solver} in `{other}`", digits(ratio), f"at most {limit}: {verdict}"])
+    return "\n\n".join([*parts, table(["weir in", "compared with", "ratio of times", "target"], rows)])
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("patterns", nargs="*", metavar="PATTERN", help="tasks to run, such as grid or '*/1-of-A'")
     parser.add_argument("--list", action="store_true", help="list the selected tasks instead of running them")
-    parser.add_argument("--seconds", type=float, default=0.4, help="CPU time per solver and task (default: 0.4)")
+    parser.add_argument("--seconds", type=float, default=SECONDS, help="CPU time per solver and task")
     parser.add_argument("--update-tolerance", type=float, help="weir's update tolerance; 0 disables it")
-    parser.add_argument("--verbose", action="store_true", help="print the time of every solver")
     arguments = parser.parse_args()
     if arguments.update_tolerance is not None:
         LIVE_OPTIONS["update_tolerance"] = arguments.update_tolerance
@@ -334,7 +346,7 @@ def main() -> None:
     if arguments.list:
         print("\n".join(names))
     else:
-        report(names, arguments.seconds, arguments.verbose)
+        print(markdown(run(names, arguments.seconds)))
 
 
 if __name__ == "__main__":

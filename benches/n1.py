@@ -2,18 +2,16 @@
 
     WEIR_BIN=target/release/weir python benches/n1.py [case1354pegase case9241pegase ...]
 
-Requires Linux, pandapower, lightsim2grid and the package weir. Each contender starts from a loaded grid, and its time
-includes its factorization. weir evaluates all outages with limits, bridges and error bounds, and a server's CPU time is
-added to the client's. The alternatives compute only flows, for a sample of the outages that are not bridges, because
-all flows of all outages would take gigabytes. `error` is the largest error of a flow in MW, over a smaller sample,
-against a factorization from scratch.
+Each contender starts from a loaded grid, and its time includes its factorization. weir evaluates all outages with
+limits, bridges and error bounds, and a server's CPU time is added to the client's. The alternatives compute only flows,
+for a sample of the outages that are not bridges, because all flows of all outages would take gigabytes. `error` is the
+largest error of a flow in MW, over a smaller sample, against a factorization from scratch.
 """
 
-import os
-
-os.environ.update(dict.fromkeys(["OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "RAYON_NUM_THREADS"], "1"))
+import common  # isort: skip
 
 import logging
+import os
 import re
 import subprocess
 import sys
@@ -24,6 +22,7 @@ from contextlib import contextmanager
 import numpy as np
 import pandapower
 import weir
+from common import digits, table
 from lightsim2grid.algorithm import AlgorithmType
 from lightsim2grid.contingencyAnalysis import ContingencyAnalysisCPP
 from lightsim2grid.network import init_from_pandapower
@@ -32,6 +31,7 @@ from scipy import sparse
 from scipy.sparse.linalg import splu
 
 TIMED_OUTAGES, CHECKED_OUTAGES, ROUNDS = 2_000, 30, 3
+CASES = "case1354pegase", "case9241pegase"
 BLOCK = 16
 """Right-hand sides per solve of the rank-one method."""
 
@@ -105,9 +105,8 @@ def running_server():
     command = [os.environ.get("WEIR_BIN", "target/release/weir"), "serve", "--bind", "127.0.0.1:0", "--store", "none"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         try:
-            clock_id = (~process.pid << 3) | 2  # What clock_getcpuclockid returns on Linux.
             with weir.connect(re.search(rb"http://[0-9.:]+", process.stdout.readline())[0].decode()) as server:
-                yield server, lambda: time.process_time() + time.clock_gettime(clock_id)
+                yield server, lambda: time.process_time() + common.cpu_time(process.pid)
         finally:
             process.terminate()
 
@@ -133,16 +132,33 @@ def compare(name, server, total_clock):
             record(label, seconds, len(results), flows)
             record(f"{label} + to_pandas", with_table, len(results), flows)
 
-    print(f"{name}: {len(results):,} outages, {results.with_islands:,} bridges, {results.with_violations:,} overload")
-    print(f"  {'':28}{'µs per outage':>14}{'all outages (s)':>17}{'speedup':>9}{'error':>8}")
-    for label, (seconds, error) in best.items():
-        speedup = best["lightsim2grid DC"][0] / seconds
-        print(f"  {label:28}{1e6 * seconds:14.1f}{seconds * len(results):17.2f}{speedup:9.1f}{error:8.0e}", flush=True)
+    times = {label: 1e3 * seconds * len(results) for label, (seconds, _) in best.items()}
+    return {
+        "outages": len(results),
+        "weir": times["weir in-process"],
+        "alternatives": {label: ms for label, ms in times.items() if not label.startswith("weir")},
+        "variants": {label: ms for label, ms in times.items() if label.startswith("weir")},
+        "errors": {label: error for label, (_, error) in best.items()},
+    }
 
 
-if __name__ == "__main__":
+def run(cases=CASES):
     warnings.filterwarnings("ignore", module="pandapower|lightsim2grid")
     logging.disable(logging.WARNING)
     with running_server() as (client, clock):
-        for case in sys.argv[1:] or ["case9241pegase"]:
-            compare(case, client, clock)
+        return {case: compare(case, client, clock) for case in cases}
+
+
+def markdown(results):
+    rows = []
+    for case, result in results.items():
+        _, best = common.fastest(result["alternatives"])
+        for index, (label, ms) in enumerate((result["variants"] | result["alternatives"]).items()):
+            grid = "" if index else f"`{case}`, {result['outages']:,} outages"
+            speedup = common.speedup_cell(best / ms) if label in result["variants"] else ""
+            rows.append([grid, label, digits(ms), speedup, f"{result['errors'][label]:.0e}"])
+    return table(["grid", "solver", "all outages (ms)", "speedup", "error (MW)"], rows)
+
+
+if __name__ == "__main__":
+    print(markdown(run(sys.argv[1:] or CASES)))

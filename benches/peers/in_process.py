@@ -1,4 +1,4 @@
-"""The alternatives that loop.py compares weir with, each in its fastest form.
+"""The alternatives that cold.py and loop.py compare weir with, each in its fastest form.
 
 A direct solver analyzes and factorizes a CSR matrix when it is created. `refactorize` takes new
 values on the same pattern, and `solve` takes b of shape (n,), or (n, k) in Fortran order.
@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import ctypes
 import ctypes.util
+import functools
 import weakref
-from ctypes import byref, c_int, c_size_t, c_void_p
+from ctypes import byref, c_double, c_int, c_size_t, c_void_p
 
 import numpy as np
 from pypardiso import PyPardisoSolver
@@ -17,6 +18,7 @@ from scipy import sparse
 from scipy.sparse import linalg
 
 TOLERANCE = 1e-8
+MAX_ITERATIONS = 5_000
 COMMON_BYTES = 8192
 """More than the size of SuiteSparse's settings structures, which keep their defaults."""
 
@@ -25,30 +27,91 @@ def is_symmetric(A: sparse.csr_array) -> bool:
     return (A != A.T).nnz == 0
 
 
+def has_small_residual(A: sparse.csr_array, b: np.ndarray, x: np.ndarray) -> bool:
+    norms = functools.partial(np.linalg.norm, axis=0)
+    return bool(np.all(norms(b - A @ x) <= 10 * TOLERANCE * norms(b)))
+
+
+def library_versions() -> dict[str, str]:
+    cholmod, suitesparse, petsc = ((c_int * 3)() for _ in range(3))
+    _load("cholmod").cholmod_version(cholmod)
+    _load("suitesparseconfig").SuiteSparse_version(suitesparse)
+    _load("petsc_real").PetscGetVersionNumber(*(byref(petsc, 4 * part) for part in range(3)), None)
+    versions = {"PETSc": petsc, "CHOLMOD": cholmod, "KLU from SuiteSparse": suitesparse}
+    return {name: ".".join(map(str, version)) for name, version in versions.items()}
+
+
 def _address(array: np.ndarray) -> c_void_p:
     return c_void_p(array.ctypes.data)
 
 
+@functools.cache
 def _load(name: str, *return_pointers: str) -> ctypes.CDLL:
     path = ctypes.util.find_library(name)
     if path is None:
-        raise SystemExit(f"lib{name} is not installed; run apt-get install libsuitesparse-dev")
+        raise SystemExit(f"lib{name} is not installed; see benches/README.md")
     library = ctypes.CDLL(path)
     for function in return_pointers:
         getattr(library, function).restype = c_void_p
     return library
 
 
+@functools.cache
+def _mkl() -> ctypes.CDLL:
+    return PyPardisoSolver().libmkl
+
+
 class Krylov:
     """SciPy's CG or BiCGStab with a Jacobi preconditioner."""
 
-    def __init__(self, A: sparse.csr_array) -> None:
+    def __init__(self, A: sparse.csr_array, symmetric: bool) -> None:
         inverse = 1 / A.diagonal()
-        self.method = linalg.cg if is_symmetric(A) else linalg.bicgstab
+        self.method = linalg.cg if symmetric else linalg.bicgstab
         self.preconditioner = linalg.LinearOperator(A.shape, lambda r: inverse * r, dtype=float)
 
     def solve(self, A: sparse.csr_array, b: np.ndarray, x0: np.ndarray | None) -> np.ndarray:
-        return self.method(A, b, x0=x0, rtol=TOLERANCE, M=self.preconditioner, maxiter=5_000)[0]
+        return self.method(A, b, x0=x0, rtol=TOLERANCE, M=self.preconditioner, maxiter=MAX_ITERATIONS)[0]
+
+
+class Petsc:
+    """PETSc's CG or BiCGStab. It sees changes of `A.data` in place, and reuses its preconditioner."""
+
+    def __init__(self, A: sparse.csr_array, symmetric: bool, preconditioner: str) -> None:
+        self.world, self.order = self._initialize(), A.shape[0]
+        self.matrix, self.ksp, pc = c_void_p(), c_void_p(), c_void_p()
+        arrays = map(_address, (A.indptr, A.indices, A.data))
+        self._call("MatCreateSeqAIJWithArrays", self.world, *A.shape, *arrays, byref(self.matrix))
+        self._call("KSPCreate", self.world, byref(self.ksp))
+        self._call("KSPSetOperators", self.ksp, self.matrix, self.matrix)
+        self._call("KSPSetType", self.ksp, b"cg" if symmetric else b"bcgs")
+        self._call("KSPSetNormType", self.ksp, 2)  # The unpreconditioned residual.
+        self._call("KSPSetTolerances", self.ksp, *map(c_double, (TOLERANCE, 0, 1e10)), MAX_ITERATIONS)
+        self._call("KSPGetPC", self.ksp, byref(pc))
+        self._call("PCSetType", pc, b"icc" if symmetric and preconditioner == "ilu" else preconditioner.encode())
+        weakref.finalize(self, self._call, "KSPDestroy", byref(self.ksp))
+        weakref.finalize(self, self._call, "MatDestroy", byref(self.matrix))
+
+    def solve(self, A: sparse.csr_array, b: np.ndarray, x0: np.ndarray | None) -> np.ndarray:
+        x, vectors = np.empty_like(b) if x0 is None else x0, (c_void_p(), c_void_p())
+        for array, vector in zip((b, x), vectors, strict=True):
+            self._call("VecCreateSeqWithArray", self.world, 1, self.order, _address(array), byref(vector))
+        self._call("KSPSetInitialGuessNonzero", self.ksp, x0 is not None)
+        self._call("KSPSolve", self.ksp, *vectors)
+        for vector in vectors:
+            self._call("VecDestroy", byref(vector))
+        return x
+
+    @staticmethod
+    @functools.cache
+    def _initialize() -> c_void_p:
+        Petsc._call("PetscInitializeNoArguments")
+        Petsc._call("PetscPopSignalHandler")
+        return c_void_p.in_dll(_load("petsc_real"), "PETSC_COMM_WORLD")
+
+    @staticmethod
+    def _call(function: str, *arguments: object) -> None:
+        if error := getattr(_load("petsc_real"), function)(*arguments):
+            raise RuntimeError(f"{function} failed with error {error}")
 
 
 class SuperLU:
@@ -68,10 +131,10 @@ class SuperLU:
 class Pardiso:
     """MKL PARDISO, which refactorizes with phase 22."""
 
-    def __init__(self, A: sparse.csr_array) -> None:
-        self.mkl, self.order = PyPardisoSolver().libmkl, A.shape[0]
+    def __init__(self, A: sparse.csr_array, symmetric: bool) -> None:
+        self.mkl, self.order = _mkl(), A.shape[0]
         positions = sparse.csr_array((np.arange(1, A.nnz + 1), A.indices, A.indptr))
-        self.kind = c_int(-2 if is_symmetric(A) else 11)
+        self.kind = c_int(-2 if symmetric else 11)
         self.pattern = sparse.triu(positions, format="csr") if self.kind.value == -2 else positions
         self.positions = self.pattern.data - 1
         self.values = A.data[self.positions]
@@ -161,12 +224,14 @@ class Cholmod:
         matrix = self._columns(A.indptr, A.indices, A.data, symmetry=1)
         self.factor = c_void_p(self.cholmod.cholmod_analyze(matrix, self.common))
         self.cholmod.cholmod_factorize(matrix, self.factor, self.common)
-        # An updatable factor is simplicial L D Lᵀ with room in its columns.
+        self.workspace = c_void_p(), c_void_p()
+        weakref.finalize(self, self.cholmod.cholmod_free_factor, byref(self.factor), self.common)
+
+    def make_updatable(self) -> None:
+        """Converts the factor to simplicial L D Lᵀ with room in its columns."""
         self.cholmod.cholmod_change_factor(1, 0, 0, 0, 0, self.factor, self.common)
         permutation = _Factor.from_address(self.factor.value).perm
         self.position = np.argsort(np.ctypeslib.as_array(permutation, (self.order,))).astype(np.int32)
-        self.workspace = c_void_p(), c_void_p()
-        weakref.finalize(self, self.cholmod.cholmod_free_factor, byref(self.factor), self.common)
 
     def increase_diagonal(self, rows: np.ndarray, amounts: np.ndarray) -> None:
         arrays = np.arange(len(rows) + 1, dtype=np.int32), self.position[rows], np.sqrt(amounts)

@@ -1,4 +1,4 @@
-"""The systems of loop.py. The generated ones follow the recipes of `weir_solver::gallery`."""
+"""The systems of cold.py and loop.py. The generated ones follow the recipes of `weir_solver::gallery`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ System = tuple[sparse.csr_array, np.ndarray]
 NEWTON_ITERATES = 4
 
 
-def _system(A: sparse.sparray, b: np.ndarray | None = None) -> System:
+def canonical(A: sparse.sparray, b: np.ndarray | None = None) -> System:
     """Returns A in canonical CSR form with 32-bit indices, and b, by default uniform in [−1, 1)."""
     A = sparse.csr_array(A)
     A.sum_duplicates()
@@ -35,20 +35,25 @@ def _stencil(side: int, west: float = 0, south: float = 0) -> sparse.csr_array:
 def power_grid() -> System:
     directory = Path(__file__).parents[2] / "scenarios/systems"
     A, b = (scipy.io.mmread(directory / f"case9241pegase{part}.mtx") for part in ("", "_b"))
-    return _system(A, np.ravel(b))
+    return canonical(A, np.ravel(b))
 
 
 def poisson(side: int) -> System:
-    return _system(_stencil(side))
+    return canonical(_stencil(side))
+
+
+def poisson_3d(side: int) -> System:
+    line = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(side, side))
+    return canonical(sparse.kronsum(_stencil(side), line))
 
 
 def convection(side: int) -> System:
-    return _system(_stencil(side, 50 / (side + 1), 25 / (side + 1)))
+    return canonical(_stencil(side, 50 / (side + 1), 25 / (side + 1)))
 
 
 def heat_step(side: int, time: float) -> System:
     temperatures = np.random.default_rng(1).uniform(1, 2, side**2)
-    return _system(sparse.eye_array(side**2) + time * _stencil(side), temperatures)
+    return canonical(sparse.eye_array(side**2) + time * _stencil(side), temperatures)
 
 
 def dominant(order: int) -> System:
@@ -56,7 +61,7 @@ def dominant(order: int) -> System:
     rows, cols = rng.integers(order, size=(2, 4 * order))
     A = sparse.csr_array((rng.uniform(-1, 1, len(rows)) * (rows != cols), (rows, cols)), (order, order))
     sums = abs(A).sum(axis=1)
-    return _system(A + sparse.diags_array(np.where(sums > 0, sums * rng.uniform(1.05, 2, order), 1)))
+    return canonical(A + sparse.diags_array(np.where(sums > 0, sums * rng.uniform(1.05, 2, order), 1)))
 
 
 def page_rank(scale: int) -> System:
@@ -65,7 +70,7 @@ def page_rank(scale: int) -> System:
     source, target = (bits @ (1 << np.arange(scale)) for bits in np.divmod(quadrants, 2))
     links = sparse.csr_array((source != target, (target, source)), (pages, pages)).astype(float)
     shares = sparse.diags_array(0.85 / np.maximum(links.sum(axis=0), 1))
-    return _system(sparse.eye_array(pages) - links @ shares, np.full(pages, 0.15 / pages))
+    return canonical(sparse.eye_array(pages) - links @ shares, np.full(pages, 0.15 / pages))
 
 
 def resistors(nodes: int) -> System:
@@ -75,7 +80,7 @@ def resistors(nodes: int) -> System:
     weights = sparse.csr_array((rng.integers(64, 16_385, 2 * nodes) / 1024, (start, end)), (nodes, nodes))
     weights += weights.T
     laplacian = sparse.diags_array(weights.sum(axis=1)) - weights
-    return _system(laplacian.tocsr()[1:, 1:], np.r_[np.zeros(nodes - 2), 1.0])
+    return canonical(laplacian.tocsr()[1:, 1:], np.r_[np.zeros(nodes - 2), 1.0])
 
 
 def newton_systems() -> list[System]:
@@ -85,7 +90,7 @@ def newton_systems() -> list[System]:
         _record_newton_systems(cache)
     with np.load(cache) as file:
         return [
-            _system(sparse.csr_array((values, file["indices"], file["indptr"])), b)
+            canonical(sparse.csr_array((values, file["indices"], file["indptr"])), b)
             for values, b in zip(file["values"], file["b"], strict=True)
         ]
 
@@ -98,6 +103,6 @@ def _record_newton_systems(path: Path) -> None:
     with mock.patch.object(newtonpf, "spsolve", wraps=newtonpf.spsolve) as spsolve:
         pandapower.runpp(networks.case9241pegase(), numba=False)
     steps = [call.args[:2] for call in spsolve.call_args_list[:NEWTON_ITERATES]]
-    pattern, _ = _system(sum(abs(J) for J, _ in steps))
+    pattern, _ = canonical(sum(abs(J) for J, _ in steps))
     values = [sparse.csr_array(J)[pattern.tocoo().coords] for J, _ in steps]
     np.savez(path, indptr=pattern.indptr, indices=pattern.indices, values=values, b=[b for _, b in steps])

@@ -5,7 +5,6 @@
 mod harness;
 
 mod entries;
-mod files;
 mod kernels;
 mod methods;
 
@@ -38,14 +37,6 @@ enum Benchmark {
         #[arg(default_values = ["10000", "1000000"])]
         orders: Vec<usize>,
     },
-    /// Write systems as Matrix Market files, for peers.sh
-    Write {
-        folder: PathBuf,
-        #[arg(default_values = ["dominant-10k", "dominant-1m", "poisson2d-1m", "poisson3d-1m", "power-grid", "convection-250k"])]
-        systems: Vec<System>,
-    },
-    /// Solve one file and print a line of JSON, for peers.sh
-    File(files::Arguments),
 }
 
 fn main() {
@@ -60,7 +51,5 @@ fn main() {
         Benchmark::Entries { orders } => {
             single_threaded(|| orders.into_iter().for_each(entries::run));
         }
-        Benchmark::Write { folder, systems } => files::write(&folder, &systems),
-        Benchmark::File(arguments) => files::solve(&arguments),
     }
 }

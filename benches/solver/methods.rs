@@ -103,7 +103,7 @@ fn single_methods() -> impl Iterator<Item = Options> {
     krylov.chain([M::GaussSeidel, M::Jacobi, M::Direct].map(|method| options(method, None)))
 }
 
-pub fn options(method: MethodName, preconditioner: Option<PreconditionerName>) -> Options {
+fn options(method: MethodName, preconditioner: Option<PreconditionerName>) -> Options {
     Options { method, preconditioner, max_iterations: 1_000_000, ..Options::default() }
 }
 
