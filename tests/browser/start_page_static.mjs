@@ -1,22 +1,11 @@
 // Serves the static build of the start page from a subdirectory. Screens the 118-bus grid. On the 9,241-bus grid, drags
 // a load, disconnects a bus and undoes both. With a second argument, it saves screenshots under that prefix.
-import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
-import { extname, join } from 'node:path';
 import { require, withPage } from './chromium.mjs';
+import { serveDirectory } from './static_host.mjs';
 
 const [site, screenshots] = process.argv.slice(2);
-const PREFIX = '/demos/weir/';
-const TYPES = { '.html': 'text/html', '.css': 'text/css', '.js': 'text/javascript' };
-
-const host = createServer(async ({ url }, response) => {
-  const file = url.slice(PREFIX.length) || 'index.html';
-  const body = url.startsWith(PREFIX) && await readFile(join(site, file)).catch(() => {});
-  response.writeHead(body ? 200 : 404, { 'content-type': TYPES[extname(file)] ?? 'application/octet-stream' }).end(body || '');
-}).listen(0, '127.0.0.1').unref();
-await once(host, 'listening');
+const root = await serveDirectory(site);
 
 await withPage(async page => {
   const errors = [], requests_while_editing = [], unknowns = [];
@@ -44,7 +33,7 @@ await withPage(async page => {
     });
   };
 
-  await page.goto(`http://127.0.0.1:${host.address().port}${PREFIX}`);
+  await page.goto(root);
   for (const example of ['ieee118', 'plate', 'europe']) {
     if (unknowns.length) await page.click(`[href="#${example}"]`);
     await page.waitForFunction(example => session?.id === example && picture.values && editor.session, example);

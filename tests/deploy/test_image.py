@@ -5,9 +5,9 @@ import http.client
 import io
 import itertools
 import json
+import os
 import random
 import resource
-import shutil
 import subprocess
 import tarfile
 import time
@@ -26,18 +26,17 @@ LIMIT = 512 << 20
 
 @pytest.fixture(scope="module")
 def image(tmp_path_factory):
-    """Builds the image on a base that has only the C runtime, so that no registry is needed."""
-    context, tag = tmp_path_factory.mktemp("context"), uuid.uuid4().hex
+    """Uses TEST_IMAGE, or builds the image on a base that has only the C runtime, so that no registry is needed."""
+    if "TEST_IMAGE" in os.environ:
+        yield os.environ["TEST_IMAGE"]
+        return
+    tag = uuid.uuid4().hex
     base, name = f"localhost/weir-base:{tag}", f"localhost/weir:{tag}"
     archive = tmp_path_factory.mktemp("base") / "base.tar"
     release = run("sh", "-c", ". /etc/os-release; echo $VERSION_CODENAME").strip()
     run("mmdebstrap", "--variant=extract", "--include=libc6,libgcc-s1", release, archive)
     run(*PODMAN, "import", archive, base)
-    shutil.copytree(ROOT / "deploy", context / "deploy")
-    shutil.copy(ROOT / ".dockerignore", context)
-    run("strip", "-o", context / "weir", WEIR)
-    arguments = ["--build-arg", f"BASE_IMAGE={base}", "--build-arg", "BINARY=weir"]
-    run(*PODMAN, "build", "--format", "docker", "-f", "deploy/Dockerfile", *arguments, "-t", name, ".", cwd=context)
+    run(ROOT / ".ci/build-image", WEIR, name, env=os.environ | {"BASE_IMAGE": base})
     yield name
     run(*PODMAN, "rmi", "--force", name, base)
 
