@@ -49,9 +49,9 @@ class Screening {
     this.showLive();
     $('screening-summary').textContent = 'Screening…';
     const system = await this.session.open(), start = performance.now(), overloading = [], islanding = [];
-    let count = 0, failed = 0, version;
+    let count = 0, failed = 0, unchecked = 0, version;
     for await (const result of system.whatIf('each_edge', { signal })) {
-      [count, version] = [count + 1, result.version];
+      [count, version, unchecked] = [count + 1, result.version, result.baseUndetermined];
       if (result.error) failed++;
       if (result.violations) overloading.push(result);
       if (result.islandCount) islanding.push(result);
@@ -61,6 +61,7 @@ class Screening {
       createElement('strong', {}, `${countOf(count, 'outage')} in ${formatDuration(performance.now() - start)}.`),
       network.hasLimits ? ` With new or worse overloads: ${formatCount(overloading.length)}.` : '',
       ` With\u00a0islands:\u00a0${formatCount(islanding.length)}.`,
+      unchecked ? ` Limits not checked because of an existing island: ${formatCount(unchecked)}.` : '',
       failed ? ` Failed: ${formatCount(failed)}.` : '');
     const overloadRow = ({ name, values: [worst] }) =>
       this.createRow(name, worst.loading ? `${worst.name} at ${formatPercent(worst.loading)}` : `${worst.name} beyond its limit`);

@@ -24,6 +24,7 @@ use weir_solver::{ErrorKind, MethodName, Options, PreconditionerName, Solver, Sw
 
 use crate::cli::duration::parse_duration;
 use crate::cli::{OutputFormat, fail};
+use crate::protocol::byte_size::parse_bytes;
 use crate::runtime::clock::Clock;
 use crate::runtime::system_files::{FileError, read_vector};
 
@@ -110,10 +111,9 @@ struct OptionArguments {
     /// Iterations of gmres between restarts, from 1 to 1000
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().restart)]
     restart: usize,
-    /// Memory limit in MiB for factors, Krylov basis and vectors; a method that needs more is
-    /// rejected
-    #[arg(long, value_name = "MIB", default_value_t = Options::default().max_memory_bytes >> 20)]
-    memory_limit: u64,
+    /// Memory limit for factors, Krylov basis and vectors; a method that needs more is rejected
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, default_value = "4GiB")]
+    max_memory: u64,
     /// File with the initial guess for x [default: zero]
     #[arg(long, value_name = "x0.mtx")]
     initial_guess: Option<PathBuf>,
@@ -161,7 +161,7 @@ impl OptionArguments {
             damping: self.damping,
             sweep: self.sweep,
             restart: self.restart,
-            max_memory_bytes: self.memory_limit.saturating_mul(1 << 20),
+            max_memory_bytes: self.max_memory,
             ..Options::default()
         }
     }
@@ -217,10 +217,7 @@ enum InputError {
 /// Formats option errors, naming each option by its command-line flag.
 fn format_option_errors(errors: &[OptionError]) -> String {
     let messages = errors.iter().map(|error| {
-        let flag = match error.field {
-            "max_memory_bytes" => "memory-limit".to_owned(),
-            field => field.replace('_', "-"),
-        };
+        let flag = error.field.replace('_', "-");
         format!("--{flag} must be {}, found {}", error.expected, error.found)
     });
     messages.collect::<Vec<_>>().join("; ")

@@ -200,11 +200,10 @@ struct Summary<'a> {
 impl Summary<'_> {
     fn print(&self, elapsed: &str) {
         let counts = self.screening.counts();
-        let [violations, islands, failed] =
-            [counts.with_violations, counts.with_islands, counts.failed].map(format_count);
-        let violations = match self.is_counted {
-            true => format!("{violations} with new or worse violations"),
-            false => "violations not counted".to_owned(),
+        let [islands, failed] = [counts.with_islands, counts.failed].map(format_count);
+        let violations = match counts.with_violations.filter(|_| self.is_counted) {
+            Some(count) => format!("{} with new or worse violations", format_count(count)),
+            None => "violations not counted".to_owned(),
         };
         let cases = plural(counts.cases, "case");
         outln!("{cases} in {elapsed}: {violations}, {islands} with islands, {failed} failed");

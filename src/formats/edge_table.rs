@@ -82,7 +82,7 @@ pub struct EdgeTable {
 /// A node name and the current injected into that node, in amperes.
 pub type Injection = (String, f64);
 
-/// Parses an injection of the form `NODE=AMPERES`.
+/// Parses an injection of the form `NODE=AMOUNT`.
 ///
 /// # Errors
 /// Returns a description of the expected form.
@@ -91,7 +91,7 @@ pub fn parse_injection(text: &str) -> Result<Injection, &'static str> {
         let current = current.trim().parse().ok().filter(|current: &f64| current.is_finite())?;
         Some((node.trim().to_owned(), current))
     });
-    parsed.ok_or("a single NODE=AMPERES pair, such as battery=1")
+    parsed.ok_or("a single NODE=AMOUNT pair, such as battery=1")
 }
 
 impl EdgeTable {

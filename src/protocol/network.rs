@@ -23,7 +23,7 @@ pub struct NetworkParts {
     pub edges: Vec<u8>,
     /// The names of the nodes at potential 0.
     pub ground: Vec<Vec<u8>>,
-    /// The injected currents, each as `NODE=AMPERES`.
+    /// The injected currents, each as `NODE=AMOUNT`.
     pub inject: Vec<Vec<u8>>,
 }
 
@@ -77,7 +77,7 @@ fn parse_parts<T>(
     parts.iter().map(parse_part).collect()
 }
 
-/// Returns warnings that say which nodes `x` refers to, and whether its accuracy is limited.
+/// Returns warnings about the nodes that `x` refers to, ignored columns and limited accuracy.
 fn table_warnings(table: &EdgeTable, labels: &[String]) -> impl Iterator<Item = Warning> + use<> {
     let listed = labels.iter().take(MAX_LISTED_NODES);
     let listed = Vec::from_iter(listed.map(|node| format!("{node:.40}"))).join(", ");
@@ -86,12 +86,17 @@ fn table_warnings(table: &EdgeTable, labels: &[String]) -> impl Iterator<Item = 
         "the unknowns are the potentials of the ungrounded nodes, in order of first appearance: \
          {listed}{rest}"
     );
+    let ignored = (!table.ignored_columns.is_empty()).then(|| {
+        let columns = table.ignored_columns.iter().map(|column| format!("`{column:.40}`"));
+        format!("ignored the columns {}", Vec::from_iter(columns).join(", "))
+    });
     let scaling = table.is_badly_scaled().then(|| {
         "the resistances differ by a factor of more than 100,000, so the matrix loses digits; \
          `weir solve` corrects for this"
             .to_owned()
     });
-    [order].into_iter().chain(scaling).map(|detail| Warning { pointer: "edges".to_owned(), detail })
+    let details = [order].into_iter().chain(ignored).chain(scaling);
+    details.map(|detail| Warning { pointer: "edges".to_owned(), detail })
 }
 
 fn part_problem(kind: ProblemKind, part: &str, detail: &str) -> Problem {

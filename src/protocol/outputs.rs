@@ -17,7 +17,7 @@ pub struct OutputJson {
     pub value: Option<f64>,
     /// Bound on the absolute error of `value`; `null` if there is none.
     pub error_bound: Option<f64>,
-    pub bound_kind: BoundKind,
+    pub error_bound_kind: BoundKind,
     pub state: LimitState,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<f64>,
@@ -34,10 +34,11 @@ pub struct OutputJson {
 impl From<OutputValue> for OutputJson {
     fn from(output: OutputValue) -> Self {
         let loading = output.loading();
-        let OutputValue { name, value, error_bound, bound_kind, limits, state, base, .. } = output;
+        let OutputValue { name, value, error_bound, error_bound_kind, limits, state, base, .. } =
+            output;
         let error_bound = error_bound.is_finite().then_some(error_bound);
         let (min, max) = (limits.min, limits.max);
-        Self { name, value, error_bound, bound_kind, state, min, max, loading, base }
+        Self { name, value, error_bound, error_bound_kind, state, min, max, loading, base }
     }
 }
 

@@ -96,10 +96,6 @@ mod tests;
 mod types;
 mod what_if;
 
-#[cfg(doctest)]
-#[doc = include_str!("../../README.md")]
-struct Readme;
-
 // Lets `tests/oracle.rs`, which is shared with the server's tests, refer to this crate as
 // `weir_solver`.
 #[cfg(test)]

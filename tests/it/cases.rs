@@ -139,8 +139,8 @@ fn disconnected_unknown_is_free_and_the_rest_is_solved() {
 #[test]
 fn arrowhead_matrix_solves_in_little_memory_and_by_krylov_methods() {
     let ones = indexed(&[1.0; 1_500]);
-    assert_converges("arrow", &["--memory-limit", "1"], &ones, 1e-9);
-    assert_converges("arrow", &["--memory-limit", "1", "-m", "direct"], &ones, 1e-9);
+    assert_converges("arrow", &["--max-memory", "1MiB"], &ones, 1e-9);
+    assert_converges("arrow", &["--max-memory", "1MiB", "-m", "direct"], &ones, 1e-9);
     for method in ["gmres", "bicgstab"] {
         assert_converges("arrow", &["-m", method], &ones, 1e-6);
         // If the requested preconditioner is the cause of the failure, the hint is to omit it.

@@ -377,7 +377,7 @@ fn option_errors_name_the_flag() {
     assert_input_error(&[&matrix, "--max-iterations", "0"], &["--max-iterations"]);
     assert_input_error(&[&matrix, "--damping", "2.5"], &["--damping", "2.5"]);
     assert_input_error(&[&matrix, "--restart", "0"], &["--restart"]);
-    assert_input_error(&[&matrix, "--memory-limit", "0"], &["--memory-limit"]);
+    assert_input_error(&[&matrix, "--max-memory", "0MiB"], &["--max-memory"]);
     assert_input_error(&[&matrix, "--method", "magic"], &["--method", "hybrid"]);
     assert_input_error(&[&matrix, "--time-budget", "5"], &["--time-budget", "unit"]);
     let missing = files.path("missing/x.mtx");

@@ -213,13 +213,17 @@ export interface CaseResult {
   name?: string;
   /** The version of the system from which all cases start. */
   version: number;
+  /** The number of outputs that violate a limit without any case. */
+  baseViolations: number;
+  /** The number of limits that no case can check, because an island exists without any case. */
+  baseUndetermined: number;
   values: OutputValue[];
-  /** For the report `limits`, the number of violations that are new or worse. */
-  violations: number;
-  /** The first 20 of `islandCount` islands. */
+  /** The number of violations that are new or worse. `null` if the case failed, or the report is not `limits`. */
+  violations: number | null;
+  /** The first 20 of the `islandCount` islands that the case creates or changes. */
   islands: Island[];
   islandCount: number;
-  /** Set if this case is invalid or has no solution. The fields above are then empty. */
+  /** Set if this case is invalid or has no solution. It then has no values or islands, which does not mean it is safe. */
   error?: WeirError;
 }
 
@@ -251,10 +255,13 @@ export interface Live {
   set(index: Index, value: number | Numbers): Promise<void>;
   /** Changes the weight or the offset of an edge. */
   setEdge(edge: Id, change: EdgeChange): Promise<void>;
-  /** Replaces the system with one of any size and sparsity pattern. */
+  /**
+   * Replaces the system with one of any size and sparsity pattern.
+   * @throws {InvalidSystem} if it had labels, edges or outputs when it was opened.
+   */
   replace(A: Matrix, b: Numbers): Promise<void>;
   /**
-      * Returns the solution, including all earlier updates of this object. O(n) besides solving. Later
+   * Returns the solution, including all earlier updates of this object. O(n) besides solving. Later
    * calls wait for it, but on a server for at most 250 ms, after which it can include them.
    * @throws {SolveError} if the current system has none.
    */
@@ -346,7 +353,7 @@ export interface Server {
   solve(A: Matrix, b: Numbers, options?: SolveOptions): Promise<SolveResult>;
   /**
    * Like {@link live}, on this server. A session with a `name` is persistent, and `close` leaves it
-      * running. One without is deleted by `close`. Repeating the call that created a named session
+   * running. One without is deleted by `close`. Repeating the call that created a named session
    * opens it, with all its updates.
    */
   live(A: Matrix, b: Numbers, options?: LiveOptions & Annotations & { name?: string }): Promise<RemoteLive>;

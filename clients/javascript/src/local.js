@@ -4,8 +4,8 @@ import { InvalidSystem, SolveError, closedError, errorFor } from './errors.js';
 import { toEdits, toFollowed, toOptions, toSystem } from './input.js';
 import { latest } from './latest.js';
 import {
-  decodeCase, decodeNetwork, decodeOutputs, decodeSensitivities, hasEdgesError, takeNetwork, toEdgeEdit, toEdgeSystem,
-  toOutputQuery, toSensitivityQuery, toWatch, toWhatIf,
+  decodeCase, decodeNetwork, decodeOutputs, decodeSensitivities, hasEdgesError, networkReplacementError, takeNetwork,
+  toEdgeEdit, toEdgeSystem, toOutputQuery, toSensitivityQuery, toWatch, toWhatIf,
 } from './network.js';
 import { abortable } from './signals.js';
 import { instance, toError } from './wasm.js';
@@ -71,6 +71,7 @@ class LocalLive {
   #tail = Promise.resolve();
   #size;
   #hasEdges;
+  #hasNetwork;
   #isClosed = false;
   /** Callbacks for the next update, or for `close`. */
   #waiting = new Set();
@@ -78,6 +79,7 @@ class LocalLive {
   constructor(system, { options, x0 }, isLive) {
     this.#size = system.size;
     this.#hasEdges = !system.layout;
+    this.#hasNetwork = Boolean(system.network?.labels || system.network?.edges || system.network?.outputs.length);
     this.#opened = instance().then(module => {
       const { id } = sendSystem(module, { type: 'open', options, is_live: isLive }, system, ...x0 ? [x0] : []);
       abandoned.register(this, { module, id }, this);
@@ -115,6 +117,7 @@ class LocalLive {
   }
 
   async replace(A, b) {
+    if (this.#hasNetwork) throw networkReplacementError();
     const system = toLocalSystem(A, b);
     await this.#inOrder(({ module, id }) => {
       sendSystem(module, { type: 'replace', id }, system);
@@ -158,7 +161,7 @@ class LocalLive {
     const { cases, report, signal } = toWhatIf(...given);
     signal?.throwIfAborted();
     // Not abortable, so that a query that has started is always ended.
-    const { query, version } = await this.#query({
+    const { query, ...started } = await this.#query({
       type: 'start_query',
       cases: cases === 'each_edge' ? null : cases.map(({ name, edits }) => ({ name, edits: edits.map(toPlainEdit) })),
       report: report.outputs === 'all' ? { outputs: null } : report,
@@ -168,7 +171,7 @@ class LocalLive {
         for (const { error, ...result } of batch.cases) {
           signal?.throwIfAborted();
           if (this.#isClosed) throw closedError();
-          yield decodeCase({ ...result, index: index++ }, version, error && toError(error));
+          yield decodeCase({ ...result, index: index++ }, started, report, error && toError(error));
         }
       }
     } finally {

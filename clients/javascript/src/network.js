@@ -1,6 +1,6 @@
 // Networks and their queries: checks the caller's input, and converts results from the JSON that both backends return.
 
-import { InvalidOption } from './errors.js';
+import { InvalidOption, InvalidSystem } from './errors.js';
 import { describe, floats, invalid, isId, isIndex, isName, toEdits } from './input.js';
 
 const ID = [isId, 'an index or a name'], NAME = [isName, 'a string'], NUMBER = [Number.isFinite, 'a finite number'];
@@ -9,6 +9,7 @@ const listOf = ([isValid, expected]) => [
   list => (Array.isArray(list) || ArrayBuffer.isView(list)) && Array.from(list).every(isValid),
   `an array in which each element is ${expected}`,
 ];
+const COUNT = [count => isIndex(count) && count > 0, 'a positive integer'];
 const ARRAY = [Array.isArray, 'an array'], ANY = [() => true];
 const NAMES = [list => listOf(NAME)[0](list) && list.length > 0, 'a non-empty array of strings'];
 const SIGNAL = optional([signal => Boolean(signal.throwIfAborted), 'an AbortSignal']);
@@ -92,7 +93,7 @@ function toReport(report) {
   const { outputs, entries, largestMoves } = checked(report, {
     outputs: optional([it => it === 'all' || isIds(it), '"all", or an array of indices and names']),
     entries: optional(listOf(ID)),
-    largestMoves: optional([isIndex, 'a count']),
+    largestMoves: optional(COUNT),
   }, 'report', code);
   if (outputs) return { outputs: outputs === 'all' ? outputs : [...outputs] };
   if (entries) return { entries: [...entries] };
@@ -121,26 +122,32 @@ export function toWatch(given) {
 }
 
 export function toSensitivityQuery(output, given) {
-  const { largest, signal } = checkedOptions(given, { largest: optional([isIndex, 'a count']) });
+  const { largest, signal } = checkedOptions(given, { largest: optional(COUNT) });
   if (!isId(output)) throw invalid('invalid-request', 'output', ID[1], describe(output));
   return { output, largest: largest ?? 10, signal };
 }
 
 export const hasEdgesError = () => new InvalidOption('invalid-request', 'this system is defined by edges', { hint: 'call `readNetwork`' });
 
+export const networkReplacementError = () => new InvalidSystem(
+  'invalid-system', 'a system with labels, edges or outputs cannot be replaced as a whole', { hint: 'open a new system' });
+
 /** Returns a copy of `object` without the fields that are null or undefined. */
 const compact = object => Object.fromEntries(Object.entries(object).filter(([, value]) => value != null));
 
-export const decodeValue = ({ name, value, error_bound, bound_kind, state, min, max, loading, base }) => ({
-  name, value, errorBound: error_bound ?? Infinity, errorBoundKind: bound_kind, state, ...compact({ min, max, loading, base }),
+export const decodeValue = ({ name, value, error_bound, error_bound_kind, state, min, max, loading, base }) => ({
+  name, value, errorBound: error_bound ?? Infinity, errorBoundKind: error_bound_kind, state, ...compact({ min, max, loading, base }),
 });
 
 export const decodeOutputs = ({ system_version, outputs }) => ({ version: system_version, outputs: outputs.map(decodeValue) });
 
-/** `error` is set if the case could not be evaluated. */
-export function decodeCase({ index, name, values = [], violations = 0, islands = [], island_count = 0 }, version, error) {
-  const result = { index, version, values: values.map(decodeValue), violations, islands, islandCount: island_count };
-  return { ...result, ...compact({ name, error }) };
+/** `started` is the first line of the response. `error` is set if the case could not be evaluated. */
+export function decodeCase({ index, name, values = [], violations = 0, islands = [], island_count = 0 }, started, report, error) {
+  return {
+    index, version: started.system_version, baseViolations: started.base_violations, baseUndetermined: started.base_undetermined,
+    values: values.map(decodeValue), violations: report === 'limits' && !error ? violations : null, islands, islandCount: island_count,
+    ...compact({ name, error }),
+  };
 }
 
 export const decodeSensitivities = ({ system_version, output, rhs = [], edges = [], entries = [] }) => ({

@@ -146,11 +146,11 @@ export interface components {
             vector?: string;
             /** @description The `x` to start from, in the same formats as `vector`. The default is zero. */
             initial_guess?: string;
-            /** @description A CSV table of resistors with the columns `from`, `to` and `ohm`, and optionally `name`, `offset`, `min`, `max` and `limit`. The unknowns are the potentials of the ungrounded nodes, in order of first appearance, and are labeled with their names. */
+            /** @description A CSV table with the columns `from`, `to` and either `weight` or its inverse `ohm`, and optionally `name`, `offset`, `min`, `max` and `limit`. The unknowns are the potentials of the ungrounded nodes, in order of first appearance, and are labeled with their names. */
             edges?: string;
             /** @description The nodes of `edges` that are at potential 0, one per part. */
             ground?: string[];
-            /** @description The currents to inject into nodes of `edges`, one `NODE=AMPERES` per part. */
+            /** @description The current or power to inject into nodes of `edges`, one `NODE=AMOUNT` per part. */
             inject?: string[];
             options?: components["schemas"]["Options"];
         } | unknown | unknown;
@@ -1700,7 +1700,7 @@ export interface components {
              * @description Bound on the absolute error of `value`; `null` if there is none.
              */
             error_bound: number | null;
-            bound_kind: components["schemas"]["BoundKind"];
+            error_bound_kind: components["schemas"]["BoundKind"];
             state: components["schemas"]["LimitState"];
             /** Format: double */
             min?: number;
@@ -3725,8 +3725,11 @@ export interface components {
             type: "what_if_ended";
             /** Format: int64 */
             cases: number;
-            /** Format: int64 */
-            with_violations: number;
+            /**
+             * Format: int64
+             * @description Omitted unless the report is `limits`, because no other counts violations.
+             */
+            with_violations?: number;
             /** Format: int64 */
             with_islands: number;
             /** Format: int64 */

@@ -84,6 +84,8 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     await rejects(grid.outputs({ names: ['L9'] }), weir.InvalidSystem, 'unknown-name');
     await rejects(grid.setEdge('L1', { weight: NaN }), weir.InvalidSystem, 'invalid-costs');
     await rejects(grid.set({ row: 0, col: 0 }, 1), weir.InvalidSystem, 'invalid-costs');
+    await rejects(grid.replace(A, b), weir.InvalidSystem, 'invalid-system');
+    await rejects(grid.sensitivities('L1', { largest: 0 }), weir.InvalidOption, 'invalid-request');
     await rejects(grid.readSystem(), weir.InvalidOption, 'invalid-request');
     await rejects(grid.whatIf('each_edge', { report: 'all' }).next(), weir.InvalidOption, 'invalid-request');
     for (const change of [{ to: undefined }, { max: 1 }, { rating: 1 }, { name: '\ud800' }]) {
@@ -101,10 +103,19 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     assert.equal((await grid.read()).version, 0);
   });
 
+  testGrid('screening counts the violations and unchecked limits that exist without any case', async grid => {
+    const counts = async () => (await collect(grid.whatIf([{}]))).map(it => [it.violations, it.baseViolations, it.baseUndetermined]);
+    assert.deepEqual(await counts(), [[0, 0, 0]]);
+    await grid.set('north', 4.2);
+    assert.deepEqual(await counts(), [[0, 1, 0]]);
+    await grid.setEdge('G', { weight: 0 });
+    assert.deepEqual(await counts(), [[0, 0, 3]]);
+  });
+
   testGrid('an invalid case is reported in its place, and a query can be aborted', async grid => {
     const storm = { name: 'storm', setEdge: [['L1', { weight: 1 }]], add: [['north', 1], ['spur', 9]], set: [['spur', 2]] };
     const [invalid, valid] = await collect(grid.whatIf([{ add: [['west', 1]] }, storm], { report: { outputs: 'all' } }));
-    assert.deepEqual([invalid.error.code, valid.index, valid.name], ['unknown-name', 1, 'storm']);
+    assert.deepEqual([invalid.error.code, valid.index, valid.name, valid.violations], ['unknown-name', 1, 'storm', null]);
     assertClose(valuesOf(valid.values), [2, 2, 2, 6, 2]);
     const controller = new AbortController(), results = grid.whatIf('each_edge', { signal: controller.signal });
     await results.next();
@@ -200,7 +211,7 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     assert.deepEqual([[...system.A.values], [...system.A.rowPointers], [...system.b]], [[4, -1, -1, 4], [0, 2, 4], [7, 2]]);
   });
 
-    testLive('later calls do not overtake a read or `close`', laplacian(100), async live => {
+  testLive('later calls do not overtake a read or `close`', laplacian(100), async live => {
     const calls = [live.read().catch(error => error), live.replace(A, b), live.close(), rejects(live.add(0, 1), weir.Closed, 'closed')];
     const [solution] = await Promise.all(calls);
     // A slow server may let the later calls pass.
@@ -302,7 +313,7 @@ test('SublinearSolver takes the fields of an HTTP request', async () => {
     assertClose((await solver.read()).x, [1, 2]);
     await solver.close();
   }
-    const misnamed = { values: [4, 1, 2, 3], rowIndices: [0, 1, 0, 1], colIndices: [0, 0, 1, 1] };
+  const misnamed = { values: [4, 1, 2, 3], rowIndices: [0, 1, 0, 1], colIndices: [0, 0, 1, 1] };
   assert.throws(() => new weir.SublinearSolver(misnamed, 2, 2, b), { code: 'invalid-system' });
   const invalid = new weir.SublinearSolver({ values: [1], row_indices: [5], col_indices: [0] }, 1, 1, [1]);
   await rejects(invalid.read(), weir.InvalidSystem, 'invalid-system');

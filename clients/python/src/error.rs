@@ -26,9 +26,8 @@ pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
         | ErrorKind::Stagnated
         | ErrorKind::PrecisionLimit
         | ErrorKind::MemoryBudget) => ("SolveError", kind.code()),
-        kind @ (ErrorKind::Corrupted | ErrorKind::Cancelled | ErrorKind::Internal) => {
-            ("WeirError", kind.code())
-        }
+        kind @ (ErrorKind::Corrupted | ErrorKind::Cancelled) => ("WeirError", kind.code()),
+        ErrorKind::Internal => ("WeirError", "internal_error"),
     };
     new(py, class, &error.to_string(), reason, error.hint())
 }
@@ -39,7 +38,7 @@ pub fn from_panic(py: Python<'_>, payload: &(dyn Any + Send)) -> PyErr {
         .or_else(|| payload.downcast_ref::<&str>().copied())
         .unwrap_or("unknown cause");
     let hint = "this is a bug in weir; please report it with the system that causes it";
-    new(py, "WeirError", &format!("the solver panicked: {cause}"), "internal", Some(hint))
+    new(py, "WeirError", &format!("the solver panicked: {cause}"), "internal_error", Some(hint))
 }
 
 /// Creates an exception of `class`, a subclass of `WeirError` in `weir._errors`.

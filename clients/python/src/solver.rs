@@ -313,7 +313,13 @@ impl Solver {
     fn checked(&mut self, py: Python<'_>) -> PyResult<&mut weir_solver::Solver> {
         if self.is_poisoned {
             let message = "the system is unusable, because an earlier call panicked";
-            return Err(error::new(py, "WeirError", message, "internal", Some("open it again")));
+            return Err(error::new(
+                py,
+                "WeirError",
+                message,
+                "internal_error",
+                Some("open it again"),
+            ));
         }
         Ok(&mut self.solver)
     }

@@ -50,6 +50,11 @@ impl WhatIf {
         let report = report.map_or(Report::Limits, Report::from);
         let (names, cases): (Vec<_>, Vec<Update>) = match cases {
             Some(cases) => cases.into_iter().map(|it| (it.name.clone(), it.into())).unzip(),
+            None if !self.0.network().has_edges() => {
+                let message = "cases: `each_edge` needs a system that is defined by edges";
+                let hint = Some("list the cases, or open the system with weir.network");
+                return Err(error::new(py, "InvalidOption", message, "invalid_request", hint));
+            }
             None => self.0.each_edge().map(|(name, case)| (Some(name.to_owned()), case)).unzip(),
         };
         let count = call::run(py, |_| self.0.report_length(&report))?.saturating_mul(cases.len());
@@ -63,14 +68,12 @@ impl WhatIf {
             for batch in cases.chunks(CASES_PER_BATCH) {
                 results.extend(self.0.evaluate(batch, &report, cancel)?);
             }
-            let base = self.0.base(&OutputSelection::Limited)?;
-            let count = |state| base.iter().filter(|it| it.state == state).count();
             Ok(CaseResults {
                 source: Self(Arc::clone(&self.0)),
                 names,
                 results,
-                base_violations: count(LimitState::Violated),
-                base_undetermined: count(LimitState::Undetermined),
+                base_violations: self.0.count_base(LimitState::Violated),
+                base_undetermined: self.0.count_base(LimitState::Undetermined),
             })
         })
     }

@@ -127,7 +127,7 @@ def test_system_that_is_in_use_during_a_fork_is_closed_in_the_child() -> None:
 def test_panic_raises_a_weir_error() -> None:
     with pytest.raises(weir.WeirError, match="out of cheese") as raised:
         _native.panic("out of cheese")
-    assert raised.value.reason == "internal"
+    assert raised.value.reason == "internal_error"
 
 
 def test_system_is_unusable_after_a_panic() -> None:

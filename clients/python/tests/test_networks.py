@@ -209,6 +209,8 @@ def test_invalid_definitions_are_rejected(backend: Backend) -> None:
     for cases, report in (("all", "limits"), ("each_edge", "all"), ("each_edge", {"largest_moves": 0})):
         with pytest.raises(weir.InvalidOption):
             backend.network(**valid).what_if(cases, report=report)
+    with pytest.raises(weir.InvalidOption):
+        backend.live([[2]], [1]).what_if("each_edge")
 
 
 def test_named_network_is_opened_with_its_labels(tmp_path: Path) -> None:

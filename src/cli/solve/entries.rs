@@ -101,7 +101,7 @@ fn options(arguments: &SolveArguments) -> EntriesOptions {
         failure_probability: flags.confidence.map_or(0.0, |confidence| 1.0 - confidence),
         seed: flags.seed,
         max_entries: flags.max_touched_entries.unwrap_or(u64::MAX),
-        max_memory_bytes: arguments.options.memory_limit.saturating_mul(1 << 20),
+        max_memory_bytes: arguments.options.max_memory,
     };
     EntriesOptions {
         solver: query,

@@ -255,7 +255,7 @@ impl Report {
                     .to_string()
                     .replace("`max_iterations` or `tolerance`", "--max-iterations or --tolerance")
                     .replace("`max_iterations`", "--max-iterations")
-                    .replace("`max_memory_bytes`", "--memory-limit");
+                    .replace("`max_memory_bytes`", "--max-memory");
                 self.hint = error.hint().map(str::to_owned);
             }
             EndReason::TimeBudget(budget) => {

@@ -75,7 +75,7 @@ fn cleared(name: String) -> OutputJson {
         name,
         value: None,
         error_bound: f64::INFINITY,
-        bound_kind: BoundKind::None,
+        error_bound_kind: BoundKind::None,
         limits: Limits::default(),
         state: LimitState::Within,
         base: None,

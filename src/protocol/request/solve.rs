@@ -89,15 +89,15 @@ pub struct SystemUpload {
     /// The `x` to start from, in the same formats as `vector`. The default is zero.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
     pub initial_guess: Option<String>,
-    /// A CSV table of resistors with the columns `from`, `to` and `ohm`, and optionally `name`,
-    /// `offset`, `min`, `max` and `limit`. The unknowns are the potentials of the ungrounded nodes,
-    /// in order of first appearance, and are labeled with their names.
+    /// A CSV table with the columns `from`, `to` and either `weight` or its inverse `ohm`, and
+    /// optionally `name`, `offset`, `min`, `max` and `limit`. The unknowns are the potentials of
+    /// the ungrounded nodes, in order of first appearance, and are labeled with their names.
     #[schemars(transform = non_null, extend("contentMediaType" = "text/csv"))]
     pub edges: Option<String>,
     /// The nodes of `edges` that are at potential 0, one per part.
     #[schemars(transform = non_null)]
     pub ground: Option<Vec<String>>,
-    /// The currents to inject into nodes of `edges`, one `NODE=AMPERES` per part.
+    /// The current or power to inject into nodes of `edges`, one `NODE=AMOUNT` per part.
     #[schemars(transform = non_null)]
     pub inject: Option<Vec<String>>,
     #[schemars(transform = non_null)]

@@ -149,7 +149,9 @@ pub struct CaseError {
 #[derive(Debug, Clone, Copy, Default, Serialize, JsonSchema)]
 pub struct Counts {
     pub cases: usize,
-    pub with_violations: usize,
+    /// Omitted unless the report is `limits`, because no other counts violations.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub with_violations: Option<usize>,
     pub with_islands: usize,
     pub failed: usize,
 }

@@ -1,7 +1,7 @@
 //! The evaluation of a what-if request, one bounded chunk of cases at a time.
 
 use weir_solver::advanced::Diagnosis;
-use weir_solver::{CancelToken, Error, LimitState, OutputSelection, Report, WhatIf};
+use weir_solver::{CancelToken, Error, LimitState, Report, WhatIf};
 
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::costs::{CurrentValues, Receipt};
@@ -61,20 +61,19 @@ impl Screening {
             let hint = "report `limits`, `largest_moves` or fewer outputs, or split the cases";
             return Err(invalid("/report", expected, found).with_hint(hint));
         }
-        let base = what_if.base(&OutputSelection::Limited).map_err(|it| query_problem(&it, ""))?;
-        let count = |state| base.iter().filter(|it| it.state == state).count();
         let started = Started {
             session_id,
             system_version,
             cases: cases.len(),
             iterative: what_if.is_iterative(),
-            base_violations: count(LimitState::Violated),
-            base_undetermined: count(LimitState::Undetermined),
+            base_violations: what_if.count_base(LimitState::Violated),
+            base_undetermined: what_if.count_base(LimitState::Undetermined),
         };
         let chunk_cases = chunk_cases(&what_if, values);
         memory_bytes += what_if.memory_bytes()
             + BYTES_PER_VALUE * (chunk_cases.min(cases.len()) * values) as u64;
-        let (cases, counts) = (cases.into_iter(), Counts::default());
+        let with_violations = (report == Report::Limits).then_some(0);
+        let (cases, counts) = (cases.into_iter(), Counts { with_violations, ..Counts::default() });
         Ok(Self {
             what_if,
             report,
@@ -128,7 +127,9 @@ impl Screening {
             counts.cases += 1;
             lines.push(match result {
                 Ok(result) => {
-                    counts.with_violations += usize::from(result.violations > 0);
+                    if let Some(count) = &mut counts.with_violations {
+                        *count += usize::from(result.violations > 0);
+                    }
                     counts.with_islands += usize::from(result.island_count > 0);
                     WhatIfLine::Case(CaseLine::new(index, name, result, labels))
                 }

@@ -55,12 +55,12 @@ pub struct OutputValue {
     pub name: String,
     /// `None` if the output depends on an unbalanced island, or on the level of `x` in any island.
     pub value: Option<f64>,
-    /// Bound on the absolute error of `value`. Infinite if `bound_kind` is [`BoundKind::None`].
+    /// Bound on the absolute error of `value`. Infinite if its kind is [`BoundKind::None`].
     ///
     /// For a flow it is proven if no weight is negative, and then refers to the exact solution for
     /// the stored weights, offsets and injections.
     pub error_bound: f64,
-    pub bound_kind: BoundKind,
+    pub error_bound_kind: BoundKind,
     pub limits: Limits,
     pub state: LimitState,
     /// In the result of a what-if case, the value without that case.
@@ -206,7 +206,7 @@ fn describe(index: usize, name: String, limits: Limits, it: Option<Estimate>) ->
         name,
         value: it.map(|it| it.value + 0.0),
         error_bound: it.map_or(f64::INFINITY, |it| it.bound),
-        bound_kind: it.map_or(BoundKind::None, |it| it.kind),
+        error_bound_kind: it.map_or(BoundKind::None, |it| it.kind),
         limits,
         state: it.map_or(LimitState::Undetermined, |it| it.state(limits)),
         base: None,

@@ -12,7 +12,7 @@ use crate::error::{Diagnosis, Error};
 use crate::factorization::{BLOCK_WIDTH, InverseScratch, aligned_block};
 use crate::network::edges::Residual;
 use crate::network::islands::{Islands, Search};
-use crate::network::outputs::{OutputSelection, OutputValue, Reading};
+use crate::network::outputs::{LimitState, OutputSelection, OutputValue, Reading};
 use crate::network::{Changes, Network, check_length};
 use crate::sparse::kernel::vectorized;
 use crate::sparse::system::{CsrMatrix, LinearSystem};
@@ -149,6 +149,13 @@ impl WhatIf {
     pub fn base(&self, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
         let indices = self.network().select(selection)?;
         Ok(self.base.read(|reading| indices.into_iter().map(|it| reading.value(it)).collect()))
+    }
+
+    /// Counts the outputs with limits that are in `state` without any change. No case reports an
+    /// [undetermined](LimitState::Undetermined) one, so its limits are not checked.
+    pub fn count_base(&self, state: LimitState) -> usize {
+        let base = self.base(&OutputSelection::Limited).expect("this selection names no output");
+        base.iter().filter(|output| output.state == state).count()
     }
 
     /// Returns the largest number of values that `report` yields for one case.

@@ -115,30 +115,41 @@ fn archive_cannot_inflate_beyond_the_body_limit() {
     assert_eq!(post_form(&server, SOLVE, &[("matrix", &understated)]).status, 400);
 }
 
-/// Returns the edge table of the README's example.
-pub fn readme_edges() -> &'static str {
-    let (_, rest) = include_str!("../../../README.md").split_once("edges.csv <<END\n").unwrap();
+/// Returns the edge table of the manual's example.
+pub fn example_edges() -> &'static str {
+    let (_, rest) = include_str!("../../../docs/getting-started/command-line.md")
+        .split_once("edges.csv <<END\n")
+        .unwrap();
     rest.split_once("END").unwrap().0
 }
 
 /// The potentials of battery, lamp and motor when 1 A divides between paths of 6 Ω and 4 Ω.
-pub const README_POTENTIALS: [f64; 3] = [2.4, 1.6, 1.8];
+pub const EXAMPLE_POTENTIALS: [f64; 3] = [2.4, 1.6, 1.8];
 
 #[test]
 fn edge_table_is_solved_as_a_resistor_network() {
     let server = TestServer::start();
-    let edges = readme_edges().as_bytes();
+    let edges = example_edges().as_bytes();
     let parts = [("edges", edges), ("ground", b"0"), ("inject", b"battery=1")];
-    check_solved(post_form(&server, SOLVE, &parts), &README_POTENTIALS);
+    check_solved(post_form(&server, SOLVE, &parts), &EXAMPLE_POTENTIALS);
     // With the lamp grounded too, the paths have 2 Ω and 4 Ω.
     let parts = [&parts[..], &[("ground", b"lamp")]].concat();
     check_solved(post_form(&server, SOLVE, &parts), &[4.0 / 3.0, 1.0]);
 }
 
 #[test]
+fn unknown_column_of_an_edge_table_causes_a_warning() {
+    let server = TestServer::start();
+    let edges = &b"from,to,ohm,rating\na,0,2,5"[..];
+    let parts = [("edges", edges), ("ground", b"0"), ("inject", b"a=1")];
+    let opened = post_form(&server, SOLVE, &parts).frames().next().unwrap();
+    assert!(opened["warnings"].to_string().contains("`rating`"), "{opened}");
+}
+
+#[test]
 fn invalid_network_is_rejected_by_part() {
     let server = TestServer::start();
-    let (edges, inject) = (("edges", readme_edges()), ("inject", "battery=1"));
+    let (edges, inject) = (("edges", example_edges()), ("inject", "battery=1"));
     let long = "n".repeat(257);
     for (parts, status, pointer) in [
         (vec![edges], 422, "inject"),

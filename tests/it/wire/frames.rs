@@ -250,7 +250,7 @@ fn bodies() -> Vec<FrameBody> {
                 name: "L2".to_owned(),
                 value: Some(1.0),
                 error_bound: Some(1e-12),
-                bound_kind: BoundKind::Proven,
+                error_bound_kind: BoundKind::Proven,
                 state: weir_solver::LimitState::Violated,
                 min: Some(-0.8),
                 max: Some(0.8),

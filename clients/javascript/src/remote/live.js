@@ -4,7 +4,8 @@ import { closedError } from '../errors.js';
 import { toEdits, toFollowed, toSystem } from '../input.js';
 import { latest } from '../latest.js';
 import {
-  decodeNetwork, decodeSensitivities, hasEdgesError, toEdgeEdit, toOutputQuery, toSensitivityQuery, toWatch, toWhatIf,
+  decodeNetwork, decodeSensitivities, hasEdgesError, networkReplacementError, toEdgeEdit, toOutputQuery, toSensitivityQuery,
+  toWatch, toWhatIf,
 } from '../network.js';
 import { decodeSystem, readNetworkFields } from './encoding.js';
 import { readOutputs, startWhatIf, watchOutputs } from './queries.js';
@@ -46,6 +47,7 @@ export class RemoteLive {
   }
 
   async replace(A, b) {
+    if (this.#session.hasNetwork) throw networkReplacementError();
     const system = toSystem(A, b);
     this.#checkOpen();
     await this.#queue.replace(system);

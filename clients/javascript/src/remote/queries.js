@@ -24,16 +24,16 @@ export async function readOutputs(session, { names, signal }) {
 /** Starts a what-if query, and returns its results. A broken response is not retried, as the system may have changed. */
 export async function startWhatIf(session, { cases, report, signal }) {
   const body = { cases: Array.isArray(cases) ? cases.map(encodeCase) : cases, report };
-  return decodeWhatIf(await session.http.retry(() => session.frames({ body, signal }, '/what-if'), signal));
+  return decodeWhatIf(await session.http.retry(() => session.frames({ body, signal }, '/what-if'), signal), report);
 }
 
-async function* decodeWhatIf(lines) {
-  let version, isComplete = false;
+async function* decodeWhatIf(lines, report) {
+  let started, isComplete = false;
   for await (const line of lines) {
-    if (line.type === 'what_if_started') version = line.system_version;
+    if (line.type === 'what_if_started') started = line;
     else if (line.type === 'what_if_ended') isComplete = true;
-    else if (line.type === 'case') yield decodeCase(line, version);
-    else if (line.type === 'case_error') yield decodeCase(line, version, problemError(line.problem));
+    else if (line.type === 'case') yield decodeCase(line, started, report);
+    else if (line.type === 'case_error') yield decodeCase(line, started, report, problemError(line.problem));
   }
   if (isComplete) return;
   throw new ServerError('incomplete-response', 'the response ended before its last case', { hint: 'repeat the query', retryAfterMs: 0 });

@@ -94,7 +94,7 @@ pub fn value_json(output: &OutputValue) -> Value {
         "name": output.name,
         "value": output.value,
         "error_bound": output.error_bound,
-        "bound_kind": output.bound_kind.as_str(),
+        "error_bound_kind": output.error_bound_kind.as_str(),
         "state": output.state.as_str(),
         "min": output.limits.min,
         "max": output.limits.max,

@@ -116,8 +116,14 @@ impl Systems {
                 self.last_id += 1;
                 let (query, system) = (self.last_id, self.get(id));
                 let screening = Screening::new(system.solver.what_if()?, cases, report)?;
+                let started = json!({
+                    "query": query,
+                    "system_version": system.solver.version(),
+                    "base_violations": screening.snapshot.count_base(LimitState::Violated),
+                    "base_undetermined": screening.snapshot.count_base(LimitState::Undetermined),
+                });
                 system.queries.insert(query, screening);
-                return Ok(json!({"query": query, "version": system.solver.version()}));
+                return Ok(started);
             }
             Request::ContinueQuery { id, query } => {
                 let screening = self.get(id).queries.get_mut(&query).expect("the query is open");

@@ -164,10 +164,6 @@ class Connection:
         except OSError:
             pass  # Already closed.
 
-    def set_timeout(self, seconds: float) -> None:
-        """Set the socket timeout. Its expiry raises :class:`ConnectionLost`, caused by a :class:`TimeoutError`."""
-        self._socket.settimeout(seconds)
-
     def closing_on_error(self, action: Callable[..., T], *args: Any) -> T:
         """Call `action`. If it fails, close the connection and convert I/O errors to :class:`ConnectionLost`."""
         try:

@@ -110,8 +110,8 @@ VALUE_COLUMNS = [field.name for field in fields(OutputValue)]
 def value_row(value: Document) -> tuple[Any, ...]:
     """Return the fields of an :class:`OutputValue`."""
     get, bound = value.get, value["error_bound"]
-    head = value["name"], value["value"], math.inf if bound is None else bound, value["bound_kind"], value["state"]
-    return *head, get("min"), get("max"), get("loading"), get("base")
+    head = value["name"], value["value"], math.inf if bound is None else bound, value["error_bound_kind"]
+    return *head, value["state"], get("min"), get("max"), get("loading"), get("base")
 
 
 class OutputValues(Mapping[str, OutputValue]):

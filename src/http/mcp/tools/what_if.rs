@@ -13,7 +13,7 @@ use crate::http::mcp::schema;
 use crate::http::mcp::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
 use crate::ids::SystemVersion;
 use crate::policy::access::Permission;
-use crate::protocol::what_if::{CaseLine, Counts, WhatIfRequest, WorstCases};
+use crate::protocol::what_if::{CaseLine, Counts, Started, WhatIfRequest, WorstCases};
 
 const MAX_CASES: usize = 10;
 /// The number of values that the listed cases share.
@@ -51,6 +51,7 @@ struct Arguments {
 struct Screened {
     system_version: SystemVersion,
     base_violations: usize,
+    base_undetermined: usize,
     #[serde(flatten)]
     counts: Counts,
     #[serde(flatten)]
@@ -76,16 +77,18 @@ async fn run(mut call: Call) -> Outcome {
         };
         (run, cases) = run.next_chunk(access, collect).await?;
     }
-    let (started, counts) = (run.screening.started(), run.screening.counts());
-    let (system_version, base_violations) = (started.system_version, started.base_violations);
+    let &Started { system_version, base_violations, base_undetermined, .. } =
+        run.screening.started();
+    let counts = run.screening.counts();
     let Counts { cases: total, with_violations, with_islands, failed } = counts;
+    let with_violations = with_violations.map_or("not counted".to_owned(), |it| it.to_string());
     let mut text = format!(
         "Session `{name}`, version {}, unchanged. Cases: {total}; with new or worse violations: \
          {with_violations}; with islands: {with_islands}; failed: {failed}.\nViolations without \
          any case: {base_violations}.",
         system_version.0
     );
-    if let count @ 1.. = started.base_undetermined {
+    if let count @ 1.. = base_undetermined {
         let _ = write!(text, " Limits not checked because of an existing island: {count}.");
     }
     let values = MAX_VALUES / cases.worst.len().max(1);
@@ -94,7 +97,8 @@ async fn run(mut call: Call) -> Outcome {
         error.problem.errors.clear();
         let _ = write!(text, "\nCase {} failed: {}", error.index, describe(&error.problem));
     }
-    Ok(Output::new(text, &Screened { system_version, base_violations, counts, cases }))
+    let screened = Screened { system_version, base_violations, base_undetermined, counts, cases };
+    Ok(Output::new(text, &screened))
 }
 
 /// Truncates the lists of `case`, and appends a line about it to `text`.

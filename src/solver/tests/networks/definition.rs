@@ -63,7 +63,7 @@ fn bound_on_a_potential_covers_the_rounding_of_the_matrix() {
             let output = solver.outputs(&OutputSelection::All).unwrap().pop().unwrap();
             let error = exact::error(&table.exact_solution().unwrap()[0], output.value.unwrap());
             exact::assert_within(&error, output.error_bound, &table);
-            assert_eq!(output.bound_kind, BoundKind::Proven);
+            assert_eq!(output.error_bound_kind, BoundKind::Proven);
         }
     }
 }
@@ -135,7 +135,7 @@ fn matrix_system_takes_labels_outputs_and_limits() {
     solver.settle().unwrap();
     let output = solver.outputs(&OutputSelection::Limited).unwrap().remove(0);
     assert!((output.value.unwrap() - 1.0).abs() <= output.error_bound && output.error_bound < 1e-6);
-    assert_eq!((output.state, output.bound_kind), (LimitState::Violated, BoundKind::Proven));
+    assert_eq!((output.state, output.error_bound_kind), (LimitState::Violated, BoundKind::Proven));
     assert!((output.loading().unwrap() - 2.0).abs() < 1e-6);
     assert!(solver.set_network(two_lines().solver().network().unwrap().clone()).is_err());
 }

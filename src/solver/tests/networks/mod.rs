@@ -152,7 +152,7 @@ impl Table {
             exact::assert_within(&exact::error(&flow, value), output.error_bound, (output, self));
             let is_provable =
                 self.weights.iter().all(|it| *it >= 0.0) || self.weights[output.index] == 0.0;
-            assert_eq!(output.bound_kind == BoundKind::Proven, is_provable, "{self:?}");
+            assert_eq!(output.error_bound_kind == BoundKind::Proven, is_provable, "{self:?}");
         }
     }
 }

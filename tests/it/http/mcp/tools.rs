@@ -74,7 +74,9 @@ fn network_is_screened_and_updated_by_name() {
     let load = |k: usize| json!({ "delta_costs": { "indices": ["town"], "values": [k] } });
     let cases = Vec::from_iter((0..300).map(load));
     let many = json!({ "session_id": "s", "cases": cases, "report": { "outputs": "all" } });
-    let worst = client.ok("what_if", many)["worst"].take();
+    let screened = client.ok("what_if", many);
+    assert!(screened.get("with_violations").is_none() && screened["base_undetermined"] == 0);
+    let worst = &screened["worst"];
     assert_eq!((&worst[0]["index"], worst.as_array().unwrap().len()), (&json!(299), 10));
     client.fails("sensitivities", json!({ "session_id": "s", "output": "spru" }), &["`spur`"]);
 }

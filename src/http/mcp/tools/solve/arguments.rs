@@ -36,14 +36,14 @@ pub struct Arguments {
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     outputs: Option<Value>,
     /// Instead of `matrix`: the path of a Matrix Market, Harwell-Boeing, .npz or .npy file, or of a
-    /// .csv table of resistors (from,to,ohm), below the server's directory.
+    /// .csv table of edges (from,to,weight or ohm), below the server's directory.
     matrix_file: Option<String>,
     /// The path of `b`. By default it is NAME_b.mtx next to NAME.mtx; without that, `b` is all ones.
     vector_file: Option<String>,
     /// For a .csv table: the nodes at potential 0. The others are the unknowns, in order of first
     /// appearance.
     ground: Option<Vec<String>>,
-    /// For a .csv table: the injected currents, each as NODE=AMPERES.
+    /// For a .csv table: the injections, each as NODE=AMOUNT.
     inject: Option<Vec<String>>,
     /// The default, `hybrid`, chooses a method that suits the matrix.
     #[schemars(with = "Option<MethodName>")]
