@@ -8,7 +8,7 @@ import { withPage } from './chromium.mjs';
 const EXPECTED = {
   'authentication': 'operations/authentication.html#authentication',
   'API key': 'operations/authentication.html#api-keys',
-  'rate limit': 'operations/rate-limits.html#rate-limits',
+  'rate limit': 'operations/rate-limits.html#rate-limits-and-quotas',
   'TLS': 'operations/tls.html#tls-and-reverse-proxies',
   'failover': 'operations/clustering.html#failover',
   'high availability': 'operations/clustering.html#high-availability',

@@ -1,5 +1,6 @@
 //! Every field of a workflow is explained, is checked, and takes effect.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
@@ -29,6 +30,29 @@ fn explanation_covers_every_field() {
         assert!(explanation.lines().any(is_explained), "{line}");
     }
     insta::assert_snapshot!(explanation);
+}
+
+#[test]
+fn manual_lists_every_field_with_its_flags() {
+    let manual = include_str!("../../../docs/operations/configuration.md");
+    let (tables, _) = manual.split_once("## What a workflow does not contain").unwrap();
+    let rows = tables.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
+    let rows = BTreeMap::from_iter(rows);
+
+    let explanation = stdout(run_workflow(WORKFLOW, &[]));
+    let mut fields = BTreeSet::new();
+    for (line, effect) in explanation.lines().zip(explanation.lines().skip(1)) {
+        let Some((_, setting)) = line.split_once("  spec.") else { continue };
+        let (path, _) = setting.split_once(':').unwrap();
+        let field = path.split_once("].").map_or(path, |(_, of_agent)| of_agent);
+        let row = rows.get(field).unwrap_or_else(|| panic!("the manual lacks `{field}`"));
+        for flag in effect.split([' ', ',']).filter(|word| word.starts_with("--")) {
+            let is_named = row.split(['`', ' ']).any(|word| word == flag);
+            assert!(is_named, "the manual lacks {flag} for `{field}`");
+        }
+        fields.insert(field);
+    }
+    assert_eq!(fields, rows.into_keys().collect());
 }
 
 /// Each case replaces a text. The error must be on the line that has the comment `#!`.

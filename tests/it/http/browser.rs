@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::http::client::{get, post_json};
-use crate::http::file_formats::{README_POTENTIALS, readme_edges};
+use crate::http::file_formats::{EXAMPLE_POTENTIALS, example_edges};
 use crate::http::process::Process;
 use crate::http::server::TestServer;
 
@@ -267,11 +267,11 @@ fn start_page_lists_named_sessions_and_follows_one_to_its_end() {
 #[test]
 fn start_page_solves_a_dropped_edge_table() {
     let server = TestServer::start();
-    let observed = run_script("start_page_network.mjs", &[&server.url("/"), readme_edges()]);
+    let observed = run_script("start_page_network.mjs", &[&server.url("/"), example_edges()]);
     assert_eq!((&observed["errors"], &observed["focused"]), (&json!([]), &json!("ground")));
     assert!(observed["misspelled"].as_str().unwrap().contains("`battery`"), "{observed}");
     assert!(observed["nodes"].as_str().unwrap().contains("battery, lamp, motor"), "{observed}");
-    for (index, expected) in README_POTENTIALS.into_iter().enumerate() {
+    for (index, expected) in EXAMPLE_POTENTIALS.into_iter().enumerate() {
         assert!((number(&observed["x"][index]) - expected).abs() < 1e-7, "{observed}");
     }
 }

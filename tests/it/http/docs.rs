@@ -2,7 +2,8 @@
 //!
 //! Code blocks marked `sh` or `python` are executed; blocks marked `shell` are not. A `text` block
 //! lists the expected output of the block before it: its lines must appear in order, possibly among
-//! others, and `…` matches any text.
+//! others, and `…` matches any text. A `python` block that does not start with `import` continues
+//! in the interpreter of the one before it.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -22,6 +23,13 @@ const OTHER_DOCUMENTS: [&str; 7] = [
     "SECURITY.md",
     "benches/README.md",
     "deploy/README.md",
+];
+/// Pages that need pandapower, scikit-fem or Matplotlib, which only `.ci/run system` installs.
+const HEAVY_PAGES: [&str; 4] = [
+    "docs/how-to/power-grids.md",
+    "docs/tutorials/heat-equation.md",
+    "docs/tutorials/pagerank.md",
+    "docs/tutorials/power-grid.md",
 ];
 
 /// Start of every script: stops at the first failing command, and replaces `cargo run --release --`
@@ -47,6 +55,12 @@ struct Block {
     text: String,
 }
 
+impl Block {
+    fn continues_python(&self) -> bool {
+        self.language == "python" && !self.text.starts_with("import ")
+    }
+}
+
 fn blocks(document: &str) -> Vec<Block> {
     let mut blocks = vec![];
     let mut lines = document.lines();
@@ -65,7 +79,8 @@ fn check_commands(path: &str, server: &Process) {
     let dir = tempfile::tempdir().unwrap();
     symlink(Path::new(ROOT).join("scenarios"), dir.path().join("scenarios")).unwrap();
     let mut script = SHELL_PRELUDE.to_owned();
-    for Block { language, text } in &blocks {
+    let mut is_in_python = false;
+    for (index, Block { language, text }) in blocks.iter().enumerate() {
         let text = text.replace("127.0.0.1:3000", &server.address.to_string());
         let text =
             text.replace("127.0.0.1:3100", "$CLUSTER").replace(CLUSTER, CLUSTER_ON_FREE_PORTS);
@@ -79,12 +94,23 @@ fn check_commands(path: &str, server: &Process) {
                            PORT=$(head -1 served | grep -o '[0-9]*$')";
             }
             "sh" => script += &text.replace("$HOST:3000", "$HOST:$PORT"),
+            "python" if is_in_python => script += &text,
             "python" => {
-                write!(script, "{PYTHON} - <<'END OF PYTHON'\n{text}\nEND OF PYTHON").unwrap();
+                write!(script, "{PYTHON} - <<'END OF PYTHON'\n{text}").unwrap();
+                is_in_python = true;
             }
             _ => {}
         }
-        write!(script, "\nprintf '{END_OF_BLOCK}'\n").unwrap();
+        let next = blocks[index + 1..].iter().find(|block| block.language != "text");
+        if is_in_python && !next.is_some_and(Block::continues_python) {
+            script += "\nEND OF PYTHON";
+            is_in_python = false;
+        }
+        if is_in_python {
+            write!(script, "\nprint(end='{END_OF_BLOCK}')\n").unwrap();
+        } else {
+            write!(script, "\nprintf '{END_OF_BLOCK}'\n").unwrap();
+        }
     }
     let binary = Path::new(env!("CARGO_BIN_EXE_weir"));
     let system_path = std::env::var("PATH").unwrap();
@@ -107,7 +133,7 @@ fn check_commands(path: &str, server: &Process) {
         );
         let mut lines = printed[index - 1].lines();
         for expected in block.text.lines() {
-            let is_printed = lines.any(|line| matches(line.trim(), expected));
+            let is_printed = lines.any(|line| matches(line.trim(), expected.trim()));
             assert!(
                 is_printed,
                 "{path}: expected the line\n{expected}\nin the output\n{}",
@@ -154,7 +180,26 @@ fn readme_commands_run_in_order() {
 fn manual_commands_run_in_order() {
     let store = tempfile::tempdir().unwrap();
     let server = Process::start(&["--store", store.path().to_str().unwrap()]);
-    pages(MANUAL_DIR).iter().for_each(|page| check_commands(page, &server));
+    for page in pages(MANUAL_DIR).iter().filter(|page| !HEAVY_PAGES.contains(&page.as_str())) {
+        check_commands(page, &server);
+    }
+}
+
+mod heavy {
+    use super::{HEAVY_PAGES, Process, check_commands};
+    use crate::http::browser::run_script;
+
+    #[test]
+    fn pages_with_heavy_packages_run_and_the_dashboard_shows_the_worst_outage() {
+        let store = tempfile::tempdir().unwrap();
+        let server = Process::start(&["--store", store.path().to_str().unwrap()]);
+        for page in HEAVY_PAGES {
+            check_commands(page, &server);
+        }
+        let banner = run_script("power_grid_tutorial.mjs", &[&format!("{}/", server.origin)]);
+        let banner = banner.as_str().unwrap();
+        assert!(["line 26", "line 28", "160"].iter().all(|it| banner.contains(it)), "{banner}");
+    }
 }
 
 /// Returns the anchors that code hosting sites generate from a document's headings.
