@@ -37,8 +37,6 @@ import weir
 
 SECONDS = 0.4
 MAX_STEPS = 1_000
-MIN_STEPS = {"weir": 48}
-"""Steps to take even after the time limit. Other solvers take two."""
 ENTRY_ACCURACY = 1e-6
 LIVE_OPTIONS = {"tolerance": TOLERANCE}
 
@@ -68,6 +66,8 @@ class Task:
     alternatives: dict[str, Solver]
     from_scratch: dict[str, Solver] = field(default_factory=dict)
     is_correct: Callable[[Step, np.ndarray], bool] = solves
+    min_steps: int = 48
+    """Steps that weir takes even after the time limit. Other solvers take two."""
 
 
 # Solvers
@@ -228,7 +228,8 @@ def local_changes(side: int) -> Task:
 
     solver = live(A, b, lambda system, step: system.entries(step.rows, accuracy=ENTRY_ACCURACY).values)
     steps = sparse_changes(A, b, "b", 1)
-    return Task(steps, solver, alternatives(peers, A, b), from_scratch(peers, A), is_correct)
+    # About one update in 700 takes passes over the whole system, and these dominate the mean.
+    return Task(steps, solver, alternatives(peers, A, b), from_scratch(peers, A), is_correct, min_steps=20_000)
 
 
 # The peers that are left out of a system take minutes or exhaust the memory.
@@ -277,7 +278,7 @@ def measure(task: Task, seconds: float) -> dict[str, float | None]:
     """Returns each solver's time per step in milliseconds, or None if a peer's answer is wrong."""
     active = {"weir": task.weir, **task.alternatives, **task.from_scratch}
     samples: dict[str, list[float]] = {name: [] for name in active}
-    for step in itertools.islice(task.steps, MAX_STEPS):
+    for step in itertools.islice(task.steps, max(MAX_STEPS, task.min_steps)):
         for name, solve in list(active.items()):
             started = time.process_time()
             x = solve(step)
@@ -288,7 +289,7 @@ def measure(task: Task, seconds: float) -> dict[str, float | None]:
                 print(f"{name} returned a wrong answer and is excluded", file=sys.stderr)
                 samples[name].clear()
                 del active[name]
-            elif sum(samples[name]) > seconds and len(samples[name]) >= MIN_STEPS.get(name, 2):
+            elif sum(samples[name]) > seconds and len(samples[name]) >= (task.min_steps if name == "weir" else 2):
                 del active[name]
         if not active:
             break
