@@ -1,13 +1,22 @@
-// Checks that the released site links from the manual to the demo, and that the demo solves a power grid.
+// Checks that the released site has no broken links or images, and that its demo solves a power grid.
 //
 // Usage: node tests/browser/site.mjs DIRECTORY
+import { existsSync, readFileSync, readdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { withPage } from './chromium.mjs';
 import { serveDirectory } from './static_host.mjs';
 
-const root = await serveDirectory(process.argv[2]);
+const directory = process.argv[2];
+const root = await serveDirectory(directory);
+
+function missingFiles(page) {
+  const links = readFileSync(join(directory, page), 'utf8').matchAll(/<(?:a|img|link|script) [^>]*?(?:href|src)="([^"#?]+)/g);
+  const local = [...links].map(([, target]) => target).filter(target => !/^(\w+:|\/)/.test(target));
+  return local.filter(target => !existsSync(join(directory, dirname(page), target))).map(target => `${page}: ${target}`);
+}
 
 await withPage(async page => {
-  const errors = [];
+  const errors = readdirSync(directory, { recursive: true }).filter(file => file.endsWith('.html')).flatMap(missingFiles);
   page.on('pageerror', error => errors.push(String(error)));
   page.on('response', response => response.status() >= 400 && errors.push(`${response.status()} ${response.url()}`));
   await page.goto(root);

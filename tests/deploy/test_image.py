@@ -104,7 +104,8 @@ def is_solution(A, b, x, tolerance=2e-8):
 
 def test_image_has_no_shell_and_runs_as_an_ordinary_user(start):
     container = ready(start())
-    assert run(*PODMAN, "top", container.id, "pid", "user").split()[2:] == ["1", "65532"]
+    # The distroless base has a name for this user.
+    assert run(*PODMAN, "top", container.id, "pid", "user").split()[2:] in (["1", "65532"], ["1", "nonroot"])
     exported = subprocess.run([*PODMAN, "export", container.id], capture_output=True, check=True).stdout
     names = tarfile.open(fileobj=io.BytesIO(exported)).getnames()
     assert "usr/local/bin/weir" in names and not [name for name in names if name.endswith(("/sh", "/bash", "/dash"))]
