@@ -19,9 +19,9 @@ export class AuthenticationError extends ServerError { name = 'AuthenticationErr
 export class PermissionDenied extends ServerError { name = 'PermissionDenied'; }
 export class ServerBusy extends ServerError { name = 'ServerBusy'; }
 export class UpdateLost extends ServerError { name = 'UpdateLost'; }
-export class SessionExists extends ServerError { name = 'SessionExists'; }
-export class SessionNotFound extends ServerError { name = 'SessionNotFound'; }
-export class SessionEnded extends ServerError { name = 'SessionEnded'; }
+export class SessionExists extends WeirError { name = 'SessionExists'; }
+export class SessionNotFound extends WeirError { name = 'SessionNotFound'; }
+export class SessionEnded extends WeirError { name = 'SessionEnded'; }
 
 /** The codes that both the local solver and a server report. */
 const SOLVER_CODES = [

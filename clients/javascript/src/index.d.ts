@@ -36,7 +36,10 @@ export interface Abortable {
 export interface SolveOptions extends Abortable {
   /** The initial guess, of length n. */
   x0?: Numbers;
-  /** Default: `hybrid`, which chooses from an analysis of `A`. */
+  /**
+   * Default: `hybrid`, which chooses from an analysis of `A`. If the requested method diverges, stagnates or breaks
+   * down, another one is used.
+   */
   method?: Method;
   preconditioner?: 'none' | 'jacobi' | 'ilu' | 'amg';
   /** The solve has converged when ‖b − A x‖₂ ≤ tolerance · ‖b‖₂. Default: 1e-8. */
@@ -58,6 +61,7 @@ export interface LiveOptions extends SolveOptions {
 
 /** A group of unknowns that a singular matrix leaves undetermined. */
 export interface Undetermined {
+  /** What can be added to the unknowns: the same constant to all, any value, or any multiple of a null vector. */
   freedom: 'constant' | 'arbitrary' | 'vector';
   /** The first 100 of `count` unknowns. */
   unknowns: number[];
@@ -103,7 +107,7 @@ export interface State {
   relativeResidual: number;
   errorBound: number;
   errorBoundKind: BoundKind;
-  /** How the latest updates were worked in, and the time that took. */
+  /** The strategy that applied the latest updates, and the time it took. */
   strategy?: { name: string; elapsedMs: number };
   /** Why this version has no solution. A later update can make the system solvable again. */
   error?: SolveError;
@@ -403,6 +407,7 @@ export class WeirError extends Error {
 }
 /** `A`, `b` or an update is invalid. Nothing was changed. */
 export class InvalidSystem extends WeirError {}
+/** An option is unknown, or has an invalid value. */
 export class InvalidOption extends WeirError {}
 /** The system has no solution, or the solver found none. */
 export class SolveError extends WeirError {
@@ -413,15 +418,20 @@ export class SolveError extends WeirError {
 export class Closed extends WeirError {}
 /** The server is unreachable, or has rejected the request. */
 export class ServerError extends WeirError {}
+/** The API key or token is missing or invalid. */
 export class AuthenticationError extends ServerError {}
+/** The API key or token lacks a permission that the operation requires. */
 export class PermissionDenied extends ServerError {}
 /** The server is overloaded, or a rate limit or quota is exhausted. */
 export class ServerBusy extends ServerError {}
 /** Acknowledged updates were lost in a restart or failover. */
 export class UpdateLost extends ServerError {}
-export class SessionExists extends ServerError {}
-export class SessionNotFound extends ServerError {}
-export class SessionEnded extends ServerError {
+/** The name belongs to a session that was created with a different system or different options. */
+export class SessionExists extends WeirError {}
+/** The server has no live session with this name or ID. */
+export class SessionNotFound extends WeirError {}
+/** The session has ended, so it has no current solution and accepts no updates. */
+export class SessionEnded extends WeirError {
   /** The `reason` of the stream's `end` frame, if it is known. */
   reason?: string;
 }

@@ -141,6 +141,8 @@ def test_sensitivities_match_finite_differences(grid: weir.Live) -> None:
 
 def test_watch_reports_crossings_with_a_dead_band(backend: Backend) -> None:
     line = backend.network([0, 1], [None, None], 1, [0.5, 0], limit=1, edge_names=["limits", "other"])
+    with pytest.raises(weir.InvalidOption):
+        line.watch("other", dead_band=0.25)
     with line.watch(dead_band=0.25) as alerts, line.watch("limits") as readings, ThreadPoolExecutor(1) as thread:
         assert not next(alerts) and next(readings)["limits"].value == pytest.approx(0.5)
         waiting = thread.submit(next, alerts)

@@ -40,8 +40,8 @@ class WeirError(Exception):
     Attributes
     ----------
     reason : str
-        Machine-readable error code, such as ``"singular"``. The server documents its codes at URLs such as
-        ``/problems/singular``.
+        Machine-readable error code, such as ``"invalid_system"``. It is the code of the HTTP API, with underscores
+        instead of hyphens. A few codes, such as ``"time_budget"``, have no HTTP equivalent.
     hint : str or None
         A suggested fix, if one is known.
     """
@@ -54,7 +54,7 @@ class WeirError(Exception):
 
     def __str__(self) -> str:
         message = str(self.args[0])
-        return f"{message}\nHint: {self.hint}" if self.hint else message
+        return f"{message}\nHint: {self.hint}" if self.hint and self.hint not in message else message
 
 
 class InvalidSystem(WeirError, ValueError):

@@ -181,7 +181,8 @@ class Live(NetworkMethods):
     """A linear system whose solution is updated incrementally, as returned by :func:`live` and :func:`network`.
 
     Updates return at once. A read solves all earlier updates together, and its result is cached until the next update.
-    If the unknowns have labels, every method accepts them in place of indices.
+    If the unknowns have labels, every method accepts them in place of indices. ``len(system)`` is the number of
+    unknowns.
 
     Notes
     -----

@@ -238,6 +238,7 @@ class NetworkMethods:
             state has changed.
         dead_band : float, optional
             A violated output stays violated until it is this far inside its limit, in its own units. Default is 0.
+            It cannot be combined with `names`.
 
         Returns
         -------
@@ -254,4 +255,6 @@ class NetworkMethods:
         listed = None if names is None else as_names(names, "names")
         if listed == []:
             raise InvalidOption("names: expected at least one", "invalid_request", "omit names to watch all limits")
+        if listed and dead_band:
+            raise InvalidOption("expected either names or dead_band, found both", "invalid_request")
         return Watch(self._network.watch(listed, float(dead_band)))

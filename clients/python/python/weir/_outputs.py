@@ -47,7 +47,19 @@ class Output:
 
 
 class Edge(NamedTuple):
-    """An edge, as returned by :meth:`Live.read_edges`. An end is a label, or else an index, or None for ground."""
+    """An edge, as returned by :meth:`Live.read_edges`.
+
+    Attributes
+    ----------
+    name : str
+        The name of the edge and of its flow.
+    from_, to : str, int or None
+        The ends. Each is a label, or else an index, or None for ground.
+    weight, offset : float
+        The flow is ``weight * (x[from_] - x[to]) + offset``.
+    min, max : float or None
+        The limits of the flow.
+    """
 
     name: str
     from_: Id | None

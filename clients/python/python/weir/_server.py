@@ -55,7 +55,11 @@ class Server(Client):
         max_memory: int | None = None,
         **unknown_options: NoReturn,
     ) -> Solution:
-        """Solve ``A x = b`` on this server. See :func:`weir.solve`; this method can also raise :class:`ServerError`."""
+        """Solve ``A x = b`` on this server. See :func:`weir.solve`; this method can also raise :class:`ServerError`.
+
+        Unlike :func:`weir.solve`, the server switches methods if the requested one diverges, stagnates or breaks down.
+        :attr:`Solution.method` is the one that succeeded.
+        """
         reject_unknown_options(self.solve, unknown_options)
         options = build_options(
             method, preconditioner, tolerance, max_iterations, time_budget, restart, damping, max_memory

@@ -1,6 +1,8 @@
 """``solve``, ``live``, ``network`` and ``connect`` for ``asyncio``, which run in a thread pool.
 
-Cancelling a task also cancels its solve, in this process or on a server.
+Cancelling a task also cancels its solve, in this process or on a server. The properties of a live system, such as
+``x``, are coroutine methods here. Use ``size()`` for ``len``, ``read_outputs()`` for ``outputs``, and ``states()`` for
+``follow``.
 
 Examples
 --------
