@@ -31,7 +31,7 @@ const TOLERANCE: f64 = 1e-8;
 
 /// Run a short end-to-end demo over HTTP
 ///
-/// Starts an in-process server on a free port, solves two real power grids and a Poisson problem,
+/// Starts an in-process server on a free port, solves two test power grids and a Poisson problem,
 /// and keeps one grid solved through thousands of updates. Shows the matrix analysis and the
 /// convergence, and recomputes each residual from the returned x. Exits with code 0 only if all
 /// checks pass.

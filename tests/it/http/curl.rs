@@ -1,4 +1,4 @@
-//! Tests the server with curl, invoked as in the README.
+//! Tests the server with curl, invoked as in the manual.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
