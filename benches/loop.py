@@ -228,7 +228,7 @@ def local_changes(side: int) -> Task:
 
     solver = live(A, b, lambda system, step: system.entries(step.rows, accuracy=ENTRY_ACCURACY).values)
     steps = sparse_changes(A, b, "b", 1)
-    # About one update in 700 takes passes over the whole system, and these dominate the mean.
+    # Rare updates take passes over the whole system, and dominate the mean.
     return Task(steps, solver, alternatives(peers, A, b), from_scratch(peers, A), is_correct, min_steps=20_000)
 
 
