@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
 use crate::http::client::request;
+use crate::http::owner::is_relayed;
 use crate::http::process::Process;
 use crate::http::systems::poisson;
 use crate::http::websocket::client::upgrade;
@@ -70,7 +71,8 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
     server.signal("-TERM");
     let log_text = log_reader.join().unwrap().unwrap();
     assert!(server.wait().unwrap().success());
-    assert!(log_text.contains("TRACE"), "{log_text}");
+    // The trace events come from the solve, which in relayed mode runs on another node.
+    assert!(log_text.contains(if is_relayed() { "DEBUG" } else { "TRACE" }), "{log_text}");
     outputs.extend([log_text, fs::read_to_string(recording).unwrap()]);
     for secret in [&key.secret, unknown, link] {
         for text in &outputs {
