@@ -58,3 +58,9 @@ test('the reference page is up to date', () => {
   if (process.env.INSTA_UPDATE === 'always') writeFileSync(PAGE, introduction + MARKER + reference());
   else assert.ok(current === reference(), 'javascript.md is out of date; rerun with INSTA_UPDATE=always');
 });
+
+test('the error classes have their declared base classes', () => {
+  const declared = [...SOURCE.matchAll(/^export class (\w+) extends (\w+)/gm)];
+  assert.ok(declared.length > 0);
+  for (const [, name, base] of declared) assert.equal(Object.getPrototypeOf(weir[name]), weir[base] ?? globalThis[base], name);
+});

@@ -182,6 +182,7 @@ def test_unknown_names_have_the_closest_match_and_change_nothing(grid: weir.Live
         with pytest.raises(weir.UnknownName) as caught:
             call()
         assert caught.value.closest == closest
+        assert str(caught.value).count("did you mean") == 1
     for call in (lambda: grid.add((1, 1), 1), lambda: grid.update(np.eye(6)), lambda: grid.replace([[1]], [1])):
         with pytest.raises(weir.InvalidSystem):
             call()

@@ -256,5 +256,6 @@ class NetworkMethods:
         if listed == []:
             raise InvalidOption("names: expected at least one", "invalid_request", "omit names to watch all limits")
         if listed and dead_band:
-            raise InvalidOption("expected either names or dead_band, found both", "invalid_request")
+            hint = "a dead band applies to crossings of limits; omit names to watch those"
+            raise InvalidOption("expected either names or dead_band, found both", "invalid_request", hint)
         return Watch(self._network.watch(listed, float(dead_band)))
