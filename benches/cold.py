@@ -4,7 +4,7 @@
 
 Every solver tries every system in a process of its own, which ends if a solve exceeds the time limit.
 weir and the alternatives within a factor of two of the fastest then run further rounds, interleaved.
-The alternatives are told whether A is symmetric. weir runs with its defaults and has to find out.
+The alternatives are given the symmetry of A. weir runs with its defaults and detects it.
 """
 
 import common  # isort: skip
@@ -33,7 +33,7 @@ LIMIT_SECONDS = 3
 """CPU time after which a solve is stopped."""
 ROUNDS = 2
 REPEAT_SECONDS = 0.15
-"""In each round, a solve is repeated until this much CPU time is spent. The fastest one counts."""
+"""In each round, a solve is repeated until this much CPU time is spent. The fastest time is reported."""
 
 SYSTEMS = {
     "grid": systems.power_grid,
