@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import weakref
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
@@ -17,7 +16,7 @@ from weir._errors import PermissionDenied, SessionGone, SessionNotFound, ended_e
 from weir._http import Buffer
 from weir._local_copy import LocalCopy
 from weir._remote import RemoteLive
-from weir._session import INTERRUPTIONS, UNKNOWN_SIZE, Session, raise_if_ended
+from weir._session import INTERRUPTIONS, UNKNOWN_SIZE, Session, delete_if_exists, raise_if_ended
 from weir._solve import encode_system
 from weir._states import parse_time
 
@@ -141,8 +140,7 @@ def open_existing(server: Client, name: str) -> RemoteLive:
 
 def delete_session(server: Client, name: str) -> None:
     """Implement :meth:`Server.delete`."""
-    with suppress(SessionGone):
-        server.retry(lambda: server.request("DELETE", f"sessions/{quote(name, safe='')}").read())
+    server.retry(partial(delete_if_exists, server, quote(name, safe="")))
 
 
 def _from_status(server: Client, status: dict[str, Any]) -> RemoteLive:

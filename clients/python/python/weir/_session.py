@@ -337,14 +337,9 @@ class Session:
 
     def delete(self) -> None:
         """Delete the session on the server, and close it. A session that no longer exists counts as deleted."""
-
-        def attempt() -> None:
-            with suppress(SessionGone):
-                self.server.request("DELETE", f"sessions/{self._id}").read()
-
         with self.lock:
             if self._id is not None:
-                self.server.retry(attempt)
+                self.server.retry(lambda: delete_if_exists(self.server, str(self._id)))
             self._is_owner = False
             self.close()
 
@@ -482,6 +477,12 @@ class Session:
 def _within_limit(edits: Update, copy: LocalCopy) -> Update:
     """Return `edits` or, if there are too many for one update, a replacement with `copy`, which includes them."""
     return edits if edits.count <= MAX_EDITS else replacement(copy.matrix.array, copy.b)
+
+
+def delete_if_exists(server: Client, session: str) -> None:
+    """Delete a session. An action for `Client.retry`, which would otherwise wait for a missing session to appear."""
+    with suppress(SessionGone):
+        server.request("DELETE", f"sessions/{session}").read()
 
 
 def raise_if_ended(end_reason: str | None) -> None:
