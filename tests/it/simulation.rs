@@ -381,7 +381,7 @@ fn sixteen_sessions_progress_fairly() {
 
 #[test]
 fn hundreds_of_sessions_progress_fairly() {
-    check_fairness(sample_or_full(200, 1_000));
+    check_fairness(sample_or_full(100, 1_000));
 }
 
 #[test]
@@ -692,11 +692,14 @@ fn shipped_scenarios_pass_and_are_deterministic() {
         .collect();
     files.sort();
     assert!(files.len() >= 15, "{files:?}");
-    for path in files {
+    for (index, path) in files.into_iter().enumerate() {
         let text = std::fs::read_to_string(&path).unwrap();
         let stem = path.file_stem().unwrap().to_str().unwrap();
         let seed = if stem == "drift" { DRIFT_SEED } else { 1 };
-        let outcome = run(&text, seed).check_determinism(&run(&text, seed));
+        let mut outcome = run(&text, seed);
+        if sample_or_full(index % 4 == 0, true) {
+            outcome = outcome.check_determinism(&run(&text, seed));
+        }
         assert_eq!(outcome.findings.violations, [], "{stem}");
     }
 }

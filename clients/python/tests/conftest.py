@@ -10,6 +10,13 @@ import weir
 from helpers import Backend, start_server
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    for item in items:
+        if {"server_process", "redis"} & set(item.fixturenames):
+            item.add_marker(pytest.mark.server)
+
+
 @pytest.fixture
 def server_process() -> Iterator[tuple[subprocess.Popen[bytes], str]]:
     """The process and the URL of a server for one test."""
@@ -25,7 +32,7 @@ def server(server_process: tuple[subprocess.Popen[bytes], str]) -> weir.Server:
     return weir.connect(server_process[1])
 
 
-@pytest.fixture(params=["in-process", "remote"])
+@pytest.fixture(params=["in-process", pytest.param("remote", marks=pytest.mark.server)])
 def backend(request: pytest.FixtureRequest) -> Backend:
     """Runs a test twice: with the functions of `weir`, and with the methods of a server."""
     return weir if request.param == "in-process" else request.getfixturevalue("server")

@@ -178,5 +178,6 @@ def _capture(solve: Callable[[], Any]) -> Result:
 
 IN_PROCESS = {"python": via_python, "live": via_live, "update": via_update}
 REMOTE = {f"remote {name}": remotely(interface) for name, interface in IN_PROCESS.items()}
-WITH_OPTIONS = {"cli": via_cli, "http": via_http} | IN_PROCESS | REMOTE
+WITH_SERVER = {"cli": via_cli, "http": via_http} | REMOTE
+WITH_OPTIONS = IN_PROCESS | WITH_SERVER
 DROP_INS = {"spsolve": via_spsolve, "factorized": via_factorized}

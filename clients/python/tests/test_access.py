@@ -17,6 +17,8 @@ import weir
 from helpers import find_binary, wait_until
 from test_process import SLOW_SOLVE
 
+pytestmark = pytest.mark.server
+
 
 class AuthServer:
     """A server that requires authentication, with its access file."""

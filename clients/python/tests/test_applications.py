@@ -20,7 +20,7 @@ def test_pandapower_finds_the_same_power_flow(case: str) -> None:
     def power_flow(module: Any) -> tuple[np.ndarray, int]:
         net = getattr(networks, case)()
         with mock.patch.object(newtonpf, "spsolve", wraps=module.spsolve) as spsolve:
-            pandapower.runpp(net, numba=False)
+            pandapower.runpp(net, numba=False, lightsim2grid=False)
         return net.res_bus[["vm_pu", "va_degree"]].to_numpy(), spsolve.call_count
 
     (found, steps), (expected, expected_steps) = power_flow(weir), power_flow(linalg)

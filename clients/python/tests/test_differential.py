@@ -27,6 +27,7 @@ SIZES = (12, 196, 216, 484, 529, 1728, 2197, 51_000)
 TOO_MUCH_FILL = ("laplacian-3d", "network-random", "network-clusters")
 """The oracle would need minutes to factorize these at the largest size."""
 
+SIDES = "in-process", "remote"
 TOLERANCES = (1e-6, 1e-8, 1e-10, 1e-12, 1e-15)
 
 
@@ -95,7 +96,9 @@ def updates(
     yield "entry", sparse.csr_array(A + change), b
 
 
-def run(tally: Tally, family: str, size: int, tolerances: Iterable[float], method: str = "hybrid") -> None:
+def run(
+    tally: Tally, family: str, size: int, tolerances: Iterable[float], method: str = "hybrid", sides: tuple = SIDES
+) -> None:
     rng = np.random.default_rng(zlib.crc32(f"{family} {size}".encode()))
     A, singular = FAMILIES[family](size, rng), textbook.is_singular(family)
     b = rng.random(A.shape[0]) if rng.random() < 0.5 else rng.standard_normal(A.shape[0])
@@ -106,28 +109,28 @@ def run(tally: Tally, family: str, size: int, tolerances: Iterable[float], metho
         (name, matrix, rhs, (oracle if matrix is A else Oracle(matrix, singular)).solve(rhs))
         for name, matrix, rhs in updates(A, b, singular, rng)
     ]
-    if method == "hybrid":
+    if method == "hybrid" and "in-process" in sides:
         for name, solve in interfaces.DROP_INS.items():
             result = solve(A, b)
             # A drop-in reports no bound. Unless it warns, it must be as accurate as a refined factorization.
             result.bound = np.inf if result.warning else 1e-12 * np.abs(exact).max()
             tally.check(f"{family} {size} {name}", result, exact, singular)
-    for tolerance in tolerances:
+    for tolerance, side in itertools.product(tolerances, sides):
         case, options = f"{family} {size} {method} {tolerance:g}", {"tolerance": tolerance, "method": method}
-        for name in ("cli", "http", "python", "remote python"):
+        for name in ("python",) if side == "in-process" else ("cli", "http", "remote python"):
             tally.check(f"{case} {name}", interfaces.WITH_OPTIONS[name](A, b, **options), exact, singular)
-        for kind, backend in (("live", weir), ("remote live", interfaces.server())):
-            with backend.live(A, b, **options) as system:
-                tally.check(f"{case} {kind}", interfaces.read(system), exact, singular)
-                for name, matrix, rhs, solution in changed:
-                    system.update(matrix, rhs)
-                    tally.check(f"{case} {kind}, {name}", interfaces.read(system), solution, singular)
+        with (weir if side == "in-process" else interfaces.server()).live(A, b, **options) as system:
+            tally.check(f"{case} {side} live", interfaces.read(system), exact, singular)
+            for name, matrix, rhs, solution in changed:
+                system.update(matrix, rhs)
+                tally.check(f"{case} {side} live, {name}", interfaces.read(system), solution, singular)
 
 
-def test_a_sample_of_every_family_matches_the_oracle() -> None:
+@pytest.mark.parametrize("side", ["in-process", pytest.param("remote", marks=pytest.mark.server)])
+def test_a_sample_of_every_family_matches_the_oracle(side: str) -> None:
     tally = Tally()
     for family, size, tolerance in zip(FAMILIES, itertools.cycle(SIZES[:-1]), itertools.cycle(TOLERANCES)):
-        run(tally, family, size, [tolerance])
+        run(tally, family, size, [tolerance], sides=(side,))
     tally.finish()
 
 

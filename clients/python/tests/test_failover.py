@@ -17,6 +17,8 @@ from helpers import ChangingGrid, assert_states_reach, get_json, wait_until
 from test_restarts import SharedServer
 from weir import aio
 
+pytestmark = pytest.mark.server
+
 NGINX_CONFIGURATION = """
 daemon off; master_process off; pid nginx.pid; events {{}}
 http {{

@@ -9,6 +9,8 @@ import scipy.sparse
 import scipy.sparse.linalg
 from helpers import find_binary
 
+pytestmark = pytest.mark.server
+
 FORMATS = ["csr", "csc", "coo", "dia", "bsr"]
 TYPES = ["f8", "f4", ">f8", "i4", "i2", "u1", ">i8"]
 

@@ -216,6 +216,7 @@ def test_invalid_definitions_are_rejected(backend: Backend) -> None:
         backend.live([[2]], [1]).what_if("each_edge")
 
 
+@pytest.mark.server
 def test_named_network_is_opened_with_its_labels(tmp_path: Path) -> None:
     process, url = start_server(str(tmp_path))
     try:

@@ -20,8 +20,11 @@ from scipy.sparse import linalg
 from sweep import sample_or_full
 
 CASES = Path(__file__).parents[3] / "tests/it/cases"
-INTERFACES = interfaces.WITH_OPTIONS | interfaces.DROP_INS
-every_interface = pytest.mark.parametrize("solve", INTERFACES.values(), ids=INTERFACES)
+INTERFACES = {
+    name: pytest.param(solve, id=name, marks=pytest.mark.server if name in interfaces.WITH_SERVER else ())
+    for name, solve in (interfaces.WITH_OPTIONS | interfaces.DROP_INS).items()
+}
+every_interface = pytest.mark.parametrize("solve", INTERFACES.values())
 
 
 def case(name: str) -> tuple[sparse.csr_array, np.ndarray]:
@@ -45,6 +48,7 @@ def test_a_live_system_settles_at_the_rounding_floor_and_drop_ins_return(backend
         np.testing.assert_allclose(x, expected, rtol=1e-9)
 
 
+@pytest.mark.server
 def test_a_leaky_chain_settles_at_the_default_tolerance_and_becomes_idle() -> None:
     opened, change = (json.loads((CASES / f"{name}.json").read_text()) for name in ("spin-live", "spin-live-change"))
     data = opened["matrix"]["data"]
@@ -61,7 +65,7 @@ def test_a_leaky_chain_settles_at_the_default_tolerance_and_becomes_idle() -> No
 
 
 @pytest.mark.parametrize("method", ["hybrid", "direct", "cg", "gmres", "gauss_seidel"])
-@pytest.mark.parametrize("solve", interfaces.WITH_OPTIONS.values(), ids=interfaces.WITH_OPTIONS)
+@pytest.mark.parametrize("solve", [INTERFACES[name] for name in interfaces.WITH_OPTIONS])
 def test_an_unreachable_tolerance_gives_the_best_attainable_accuracy(solve: Any, method: str) -> None:
     A, b = textbook.heat_step(2, 1.0, 400), np.random.default_rng(0).random(400)
     result = solve(A, b, tolerance=1e-30, method=method)

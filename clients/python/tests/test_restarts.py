@@ -16,6 +16,8 @@ import weir
 from helpers import ChangingGrid, find_binary, frames, get_json, only_session, wait_until
 from sweep import sample_or_full
 
+pytestmark = pytest.mark.server
+
 STEPS, KILLS = sample_or_full(120, 500), sample_or_full(6, 25)
 
 

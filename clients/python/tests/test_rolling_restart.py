@@ -18,6 +18,8 @@ from helpers import get_json, wait_until
 from sweep import sample_or_full
 from test_restarts import SharedServer
 
+pytestmark = pytest.mark.server
+
 REPOSITORY = Path(__file__).parents[3]
 ROUNDS = sample_or_full(1, 5)
 SIZE = 8

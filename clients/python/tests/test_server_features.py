@@ -17,6 +17,8 @@ from helpers import find_binary, start_server
 from nacl.signing import SigningKey
 from weir import aio
 
+pytestmark = pytest.mark.server
+
 A, b = np.array([[4.0, 1], [1, 3]]), np.array([1.0, 2])
 
 

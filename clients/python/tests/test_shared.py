@@ -10,6 +10,7 @@ from collections.abc import Callable
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -19,6 +20,8 @@ from scipy import sparse
 from scipy.sparse.linalg import spsolve
 from test_restarts import SharedServer, shared_server  # noqa: F401
 from weir import _http, aio
+
+pytestmark = pytest.mark.server
 
 A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
 
@@ -336,6 +339,12 @@ def test_late_reader_starts_at_the_solution_and_learns_of_a_singular_system(remo
     for _ in range(2):
         remote.delete("late")
     assert "late" not in [session.session_id for session in remote.sessions()]
+
+
+def test_deleting_a_missing_session_is_not_retried(remote: weir.Server) -> None:
+    with mock.patch.object(remote, "request", wraps=remote.request) as request:
+        remote.delete("missing")
+    assert request.call_count == 1
 
 
 def test_states_follow_more_indices_than_fit_in_a_url(remote: weir.Server) -> None:

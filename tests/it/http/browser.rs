@@ -125,18 +125,6 @@ pub fn check_restart(
     }
 }
 
-/// The script fails unless the browser's `x` equals the server's, bit for bit, at each checkpoint.
-#[test]
-fn manual_browser_example_stays_exact_across_dropped_connections() {
-    let observed = run_in_browser(&TestServer::start(), "manual_example.mjs");
-    assert_eq!((&observed["updates"], &observed["cuts"]), (&json!(1000), &json!(10)));
-    assert_eq!(observed["connections"], 11, "{observed}");
-    assert!(observed["gaps"].as_u64() >= Some(2), "long outages exceed the history: {observed}");
-    assert_eq!(observed["sizes"], json!([150, 40, 60, 5]), "replacements resize the copy");
-    assert!(observed["end"].as_str().unwrap().contains("deleted"), "{observed}");
-    assert_eq!(observed["errors"], json!([]));
-}
-
 #[test]
 fn stalled_http2_stream_is_reset_while_others_continue() {
     let server = TestServer::with_config(|_, node| {

@@ -6,11 +6,9 @@ use std::process::Command;
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
 use crate::http::process::Process;
 
-mod heavy {
-    #[test]
-    fn fuzzing_without_authentication_finds_nothing() {
-        super::fuzz(&[], "none");
-    }
+#[test]
+fn fuzzing_without_authentication_finds_nothing() {
+    fuzz(&[], "none");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use crate::http::process::Process;
 use crate::http::server::TestServer;
 use crate::http::swarm::node::eventually;
 use crate::http::websocket::client::Socket;
+use crate::sweep::sample_or_full;
 
 /// Returns a request for a session whose solution is `[first, 1]`.
 pub fn system(name: &str, first: i64, options: Value) -> String {
@@ -298,7 +299,7 @@ fn creation_that_races_with_a_deletion_never_responds_with_404() {
     let server = TestServer::start();
     std::thread::scope(|scope| {
         let creator = scope.spawn(|| {
-            for _ in 0..300 {
+            for _ in 0..sample_or_full(60, 300) {
                 let status = create(server.address, "grid", 0, live()).status;
                 assert!([200, 201, 409].contains(&status), "{status}");
             }

@@ -10,6 +10,7 @@ use socket2::{Domain, Socket, Type};
 use crate::http::client::{Response, get, post_json, request};
 use crate::http::server::TestServer;
 use crate::http::systems::poisson;
+use crate::sweep::sample_or_full;
 
 /// Example 9.1 of the specification, corrected, and with `swarm_enabled` turned off so that the
 /// session ends after the solve.
@@ -139,8 +140,9 @@ fn check_binary(server: &TestServer, location: &str, solution: &Value) {
 #[test]
 fn hundred_concurrent_streams_all_complete() {
     let server = TestServer::start();
+    let iterations = sample_or_full(200, 2_000);
     let options = serde_json::json!({
-        "tolerance": 1e-15, "max_iterations": 2_000, "update_every": 1, "damping": 1e-4,
+        "tolerance": 1e-15, "max_iterations": iterations, "update_every": 1, "damping": 1e-4,
     });
     let body = poisson(4, "jacobi", options);
     std::thread::scope(|scope| {
@@ -155,7 +157,7 @@ fn hundred_concurrent_streams_all_complete() {
         for stream in streams {
             let last = stream.join().unwrap();
             assert_eq!(last["reason"], "max_iterations", "{last}");
-            assert_eq!(last["iterations"], 2_000);
+            assert_eq!(last["iterations"], iterations);
         }
     });
 }

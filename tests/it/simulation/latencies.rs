@@ -12,6 +12,7 @@ use weir::simulation::scenario::Scenario;
 use weir::telemetry::{HistogramError, LatencyHistograms};
 
 use super::{BYZANTINE, SCENARIOS, weir};
+use crate::sweep::sample_or_full;
 
 fn samples(seed: u64) -> Vec<LatencySample> {
     let scenario = Scenario::from_yaml(BYZANTINE).unwrap();
@@ -105,7 +106,7 @@ fn independent_implementation_reads_logs_merged_across_seeds() {
 fn damaged_log_is_rejected_or_loses_whole_histograms() {
     let histograms = LatencyHistograms::from_iter(samples(1));
     let (log, expected) = (histograms.to_log(Duration::from_secs(1)), histograms.summarize());
-    for length in 0..=log.len() {
+    for length in (0..=log.len()).rev().step_by(sample_or_full(23, 1)) {
         let mut read = LatencyHistograms::default();
         let is_ok = read.merge_log(&log[..length]).is_ok();
         for (found, expected) in read.summarize().iter().zip(&expected) {

@@ -11,6 +11,7 @@ use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
 
 use super::{BYZANTINE, CRASH, SCENARIOS, weir};
+use crate::sweep::sample_or_full;
 use crate::wire::reference::check_generated_page;
 
 const PROTOCOLS: [&str; 15] = [
@@ -90,7 +91,7 @@ fn dropping_or_swapping_any_message_changes_the_trace() {
     for name in PROTOCOLS {
         let lines = trace(&scenario(name), 1, None);
         let (expected, text) = (to_text(&lines), |index: usize| to_text(&lines[index..=index]));
-        for index in 0..lines.len() {
+        for index in (0..lines.len()).step_by(sample_or_full(17, 1)) {
             let mut dropped = lines.clone();
             dropped.remove(index);
             assert_ne!(to_text(&dropped), expected, "{name} without {}", text(index));

@@ -1,4 +1,5 @@
 //! The invariant checker detects every seeded bug, and the minimizer reduces the failing run.
+//! The minimizer repeats a run dozens of times, so only the full sweep minimizes every bug.
 
 use weir::policy::invariants::Invariant;
 use weir::runtime::seeded_bug::SeededBug;
@@ -7,6 +8,12 @@ use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
 
 use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
+use crate::sweep::sample_or_full;
+
+/// The bugs that are always minimized: one on a single node, one in a cluster, and one that does not
+/// show in every run.
+const MINIMIZED_SAMPLE: [SeededBug; 3] =
+    [SeededBug::SkipsDeduplication, SeededBug::PropagatesDrain, SeededBug::NondeterministicTiming];
 
 /// Much shorter than `networks.yaml`, which the minimizer would run dozens of times.
 const NETWORK: &str = "
@@ -50,7 +57,7 @@ seeded_bugs! {
     loses_wakeup: LosesWakeup breaks LatencyIsBounded in MIXED_FAULTS at 1;
     leaks_records: LeaksRecords breaks NoLeaks in MIXED_FAULTS at 1;
     reports_relative_residual: ReportsRelativeResidual breaks ResidualsAreTrue in MIXED_FAULTS at 1;
-    reports_solved_as_exact: ReportsSolvedAsExact breaks SolutionsAreCorrect in MIXED_FAULTS at 35;
+    reports_solved_as_exact: ReportsSolvedAsExact breaks SolutionsAreCorrect in MIXED_FAULTS at 55;
     nondeterministic_timing: NondeterministicTiming breaks RunsAreDeterministic in MIXED_FAULTS at 1;
     reports_stale_version: ReportsStaleVersion breaks StatesAreNotStale in MIXED_FAULTS at 1;
     drops_reply: DropsReply breaks RequestsAreAnswered in MIXED_FAULTS at 1;
@@ -96,8 +103,15 @@ fn assert_detected(bug: SeededBug, invariant: Invariant, scenario: &str, known_s
     };
     let mut seeds = [known_seed].into_iter().chain(1..=500);
     let seed = seeds.find(is_detected).expect("some seed exposes the bug");
-    let minimal = minimize(&scenario, seed, Some(bug)).unwrap().unwrap();
-    println!("seed {seed}, minimized in {} runs: {}", minimal.runs, minimal.summary());
+    println!("detected with seed {seed}");
+    if sample_or_full(MINIMIZED_SAMPLE.contains(&bug), true) {
+        assert_minimized(bug, invariant, &scenario, seed);
+    }
+}
+
+fn assert_minimized(bug: SeededBug, invariant: Invariant, scenario: &Scenario, seed: u64) {
+    let minimal = minimize(scenario, seed, Some(bug)).unwrap().unwrap();
+    println!("minimized in {} runs: {}", minimal.runs, minimal.summary());
     assert_eq!(minimal.violation.invariant, invariant);
     assert!(minimal.scenario.faults.len() <= 5);
 

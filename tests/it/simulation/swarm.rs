@@ -51,7 +51,7 @@ fn cluster_invariants_hold_for_requests_at_any_node() {
 #[test]
 fn subscribers_are_exact_under_random_faults() {
     let scenario = Scenario::from_yaml(SUBSCRIBERS).unwrap();
-    for seed in 1..=sample_or_full(15, 300) {
+    for seed in 1..=sample_or_full(4, 300) {
         let findings = runner::run(&scenario, seed).unwrap().findings;
         assert_eq!(findings.violations, [], "seed {seed}");
         assert!(findings.check_counts[&Invariant::SubscribersAreExact] > 100, "seed {seed}");
@@ -84,7 +84,7 @@ fn cluster_invariants_hold_while_systems_are_replaced() {
     // Under interval durability, a failover loses acknowledged replacements.
     for text in [scenario, &scenario.replace("durability: sync", "durability: interval")] {
         let (mut restores, mut sizes) = (0, BTreeSet::new());
-        for seed in 1..=sample_or_full(10, 100) {
+        for seed in 1..=sample_or_full(4, 100) {
             let outcome = run(text, seed);
             assert_eq!(outcome.findings.violations, [], "seed {seed}");
             for (_, frame) in outcome.trace.frames_of("grid") {

@@ -1,12 +1,13 @@
-//! Long browser sessions on the start page: reloads, server restarts, API keys and signed links.
+//! Long browser sessions: reloads, server restarts, dropped connections, API keys and signed links.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::{create_key, number, run_script};
+use super::{create_key, number, run_in_browser, run_script};
 use crate::http::process::Process;
+use crate::http::server::TestServer;
 
 #[test]
 fn start_page_resumes_its_session_and_shows_other_sessions() {
@@ -101,4 +102,16 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
     assert!(program.contains("/costs") && !program.contains("/solution"), "{program}");
     assert_eq!(observed["linked_name"], "grid");
     assert_eq!(observed["key_after_sign_out"], Value::Null);
+}
+
+/// The script fails unless the browser's `x` equals the server's, bit for bit, at each checkpoint.
+#[test]
+fn manual_browser_example_stays_exact_across_dropped_connections() {
+    let observed = run_in_browser(&TestServer::start(), "manual_example.mjs");
+    assert_eq!((&observed["updates"], &observed["cuts"]), (&json!(1000), &json!(10)));
+    assert_eq!(observed["connections"], 11, "{observed}");
+    assert!(observed["gaps"].as_u64() >= Some(2), "long outages exceed the history: {observed}");
+    assert_eq!(observed["sizes"], json!([150, 40, 60, 5]), "replacements resize the copy");
+    assert!(observed["end"].as_str().unwrap().contains("deleted"), "{observed}");
+    assert_eq!(observed["errors"], json!([]));
 }

@@ -122,9 +122,11 @@ fn typescript_client_completes_the_task_through_a_round_robin_proxy() {
     check_over_http(Sdk::TypeScript);
 }
 
-#[test]
-fn python_client_completes_the_task_through_a_round_robin_proxy() {
-    check_over_http(Sdk::Python);
+mod heavy {
+    #[test]
+    fn python_client_completes_the_task_through_a_round_robin_proxy() {
+        super::check_over_http(super::Sdk::Python);
+    }
 }
 
 #[test]

@@ -100,13 +100,6 @@ fn repeated_panics_are_one_alert_that_resolves() {
     check_panics_are_one_alert(100);
 }
 
-mod heavy {
-    #[test]
-    fn ten_thousand_panics_are_one_alert() {
-        super::check_panics_are_one_alert(10_000);
-    }
-}
-
 #[test]
 fn store_outage_is_one_alert_that_resolves_with_it() {
     let (alertmanager, mut redis) = (Alertmanager::start(), Redis::start());
@@ -139,18 +132,6 @@ fn lost_quorum_is_reported_until_a_validator_returns() {
 }
 
 #[test]
-fn lost_quorum_names_its_reason_and_ends_when_there_is_nothing_to_certify() {
-    let (alertmanager, redis, dir) = (Alertmanager::start(), Redis::start(), ValidatorDir::new(2));
-    let owner = dir.start(&redis, 0, &alertmanager.flag());
-    let session = owner.open(&IDENTITY.replace("live", "swarm_enabled"));
-    let description = alertmanager.await_one("quorum_lost")["annotations"]["description"].take();
-    assert!(description.as_str().unwrap().contains("; v1 "), "{description}");
-    let singular = r#"{"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}"#;
-    assert_eq!(post_json(owner.address, &format!("{session}/costs"), singular).status, 200);
-    alertmanager.await_resolution("quorum_lost");
-}
-
-#[test]
 fn expiring_tls_certificate_is_reported_until_it_is_replaced() {
     let (alertmanager, certificate) = (Alertmanager::start(), Certificate::generate());
     let flags = format!("{} {}", alertmanager.flag(), certificate.args().join(" "));
@@ -166,18 +147,42 @@ fn expiring_tls_certificate_is_reported_until_it_is_replaced() {
     alertmanager.await_resolution("tls_certificate_expiring");
 }
 
-#[test]
-fn unresponsive_alertmanager_delays_no_client_and_the_loss_is_counted() {
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let flags = format!("--log-level off --alertmanager http://{}", silent.local_addr().unwrap());
-    let server = start(&flags, &[PANIC_ON_UPDATE, ("WEIR_TEST_ALERT_INTERVAL_MS", "100")]);
-    cause_panic(&server, "first");
-    let _pending_post = silent.accept().unwrap();
-    open(server.address, "second");
-    await_metric(
-        server.address,
-        r#"weir_telemetry_dropped_total{destination="alertmanager"}"#,
-        1.0,
-    );
-    assert!(Scrape::of(server.address).sum("weir_telemetry_export_failures_total") >= 1.0);
+mod heavy {
+    use super::*;
+
+    #[test]
+    fn ten_thousand_panics_are_one_alert() {
+        check_panics_are_one_alert(10_000);
+    }
+
+    #[test]
+    fn lost_quorum_names_its_reason_and_ends_when_there_is_nothing_to_certify() {
+        let (alertmanager, redis, dir) =
+            (Alertmanager::start(), Redis::start(), ValidatorDir::new(2));
+        let owner = dir.start(&redis, 0, &alertmanager.flag());
+        let session = owner.open(&IDENTITY.replace("live", "swarm_enabled"));
+        let description =
+            alertmanager.await_one("quorum_lost")["annotations"]["description"].take();
+        assert!(description.as_str().unwrap().contains("; v1 "), "{description}");
+        let singular = r#"{"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}"#;
+        assert_eq!(post_json(owner.address, &format!("{session}/costs"), singular).status, 200);
+        alertmanager.await_resolution("quorum_lost");
+    }
+
+    #[test]
+    fn unresponsive_alertmanager_delays_no_client_and_the_loss_is_counted() {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let flags =
+            format!("--log-level off --alertmanager http://{}", silent.local_addr().unwrap());
+        let server = start(&flags, &[PANIC_ON_UPDATE, ("WEIR_TEST_ALERT_INTERVAL_MS", "100")]);
+        cause_panic(&server, "first");
+        let _pending_post = silent.accept().unwrap();
+        open(server.address, "second");
+        await_metric(
+            server.address,
+            r#"weir_telemetry_dropped_total{destination="alertmanager"}"#,
+            1.0,
+        );
+        assert!(Scrape::of(server.address).sum("weir_telemetry_export_failures_total") >= 1.0);
+    }
 }

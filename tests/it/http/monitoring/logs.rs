@@ -83,22 +83,6 @@ fn worker_panic_is_logged_with_its_backtrace() {
 }
 
 #[test]
-fn store_outage_and_takeover_are_logged() {
-    let (mut redis, flags) = (Redis::start(), format!("{LONG_LEASE} --log-format json"));
-    let [mut owner, mut other] = [(); 2].map(|()| Node::start(&redis, &flags));
-    other.await_nodes(2);
-    let (mut lines, session) = (log_lines(&mut other.process), open(owner.address, "grid"));
-    owner.drain();
-    other.solution(&session);
-    assert_eq!(next(&mut lines, "session_taken_over", &["session"]), json!(["grid"]));
-    assert_eq!(Scrape::of(other.address).sum("weir_takeovers_total"), 1.0);
-    redis.kill();
-    assert_eq!(next(&mut lines, "store_failing", &["level"]), json!(["ERROR"]));
-    redis.restart();
-    assert_eq!(next(&mut lines, "store_recovered", &["level"]), json!(["INFO"]));
-}
-
-#[test]
 fn level_selects_the_lines_of_the_text_format() {
     for (level, expected) in [("warn", 0), ("info", 1)] {
         let mut server = start(&format!("--log-level {level}"), &[]);
@@ -151,4 +135,24 @@ fn garbage_from_a_stranger_is_not_logged() {
     assert!(BufReader::new(socket).lines().next().unwrap().unwrap().contains("400"));
     server.signal("-TERM");
     assert_eq!(Vec::from_iter(log.lines().map(Result::unwrap)), [""; 0]);
+}
+
+mod heavy {
+    use super::*;
+
+    #[test]
+    fn store_outage_and_takeover_are_logged() {
+        let (mut redis, flags) = (Redis::start(), format!("{LONG_LEASE} --log-format json"));
+        let [mut owner, mut other] = [(); 2].map(|()| Node::start(&redis, &flags));
+        other.await_nodes(2);
+        let (mut lines, session) = (log_lines(&mut other.process), open(owner.address, "grid"));
+        owner.drain();
+        other.solution(&session);
+        assert_eq!(next(&mut lines, "session_taken_over", &["session"]), json!(["grid"]));
+        assert_eq!(Scrape::of(other.address).sum("weir_takeovers_total"), 1.0);
+        redis.kill();
+        assert_eq!(next(&mut lines, "store_failing", &["level"]), json!(["ERROR"]));
+        redis.restart();
+        assert_eq!(next(&mut lines, "store_recovered", &["level"]), json!(["INFO"]));
+    }
 }

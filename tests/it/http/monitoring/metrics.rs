@@ -13,6 +13,7 @@ use crate::http::client::{get, post_json, request};
 use crate::http::swarm::node::eventually;
 use crate::http::systems::{long_running, poisson};
 use crate::http::websocket::client::{Socket, upgrade};
+use crate::sweep::sample_or_full;
 
 /// Returns update `number` of a series in which some are retries and some are invalid.
 fn mixed_update(number: u64) -> Value {
@@ -83,7 +84,7 @@ fn number_of_series_does_not_depend_on_sessions_paths_or_methods() {
         Vec::from_iter(Scrape::of(server.address).0.into_keys())
     };
     let few = series_after(0..10);
-    assert_eq!(few, series_after(10..1_000));
+    assert_eq!(few, series_after(10..sample_or_full(100, 1_000)));
     assert!(few.iter().all(|series| series.starts_with("weir_") && !series.contains("grid")));
 }
 

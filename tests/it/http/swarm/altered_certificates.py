@@ -6,6 +6,7 @@ path of the weir executable.
 
 import json
 import math
+import os
 import random
 import subprocess
 import sys
@@ -16,6 +17,7 @@ import check_certificate
 WEIR = sys.argv[1]
 NAMES = ["certificate", "validators", "solution"]
 TEXTS = [Path(f"{name}.json").read_text() for name in NAMES]
+MUTATIONS, MIN_WELL_FORMED = (1000, 800) if "FULL_SWEEPS" in os.environ else (100, 60)
 rng = random.Random(1)
 
 
@@ -59,7 +61,7 @@ assert output.startswith(b"certified") and b"relative_residual_bound" in output,
 
 # Changing any single value is detected. The mutations cycle through all fields.
 exit_codes = []
-while len(exit_codes) < 1000:
+while len(exit_codes) < MUTATIONS:
     documents = originals()
     all_leaves = list(leaves(dict(zip(NAMES, documents))))
     paths = sorted({leaf[0] for leaf in all_leaves})
@@ -70,7 +72,7 @@ while len(exit_codes) < 1000:
         exit_code, error = run_verifiers(documents)
         assert exit_code in (1, 2) and error, (path, parent[key], exit_code, error)
         exit_codes.append(exit_code)
-assert exit_codes.count(1) > 800, "most mutations should parse and then fail verification"
+assert exit_codes.count(1) > MIN_WELL_FORMED, "most mutations should parse and then fail verification"
 
 # A quorum needs three distinct signers, in any order.
 for signers, is_valid in [((2, 0, 1), True), ((0, 1), False), ((0, 1, 1), False), ((), False)]:

@@ -165,15 +165,6 @@ fn writes_resume_after_the_seed_of_a_redis_cluster_dies() {
     });
 }
 
-#[test]
-fn writes_resume_after_the_only_seed_of_a_redis_cluster_hangs() {
-    let servers = Redis::start_cluster(true);
-    check_under_updates(start_nodes(&servers[0].address()), |_, _| {
-        servers[0].signal("-STOP");
-        await_role(&servers[3], "master");
-    });
-}
-
 /// Returns the request for a live session whose solution is all ones. Its record has about 32 bytes
 /// per unknown.
 fn diagonal_system(order: usize) -> String {
@@ -183,66 +174,9 @@ fn diagonal_system(order: usize) -> String {
     json!({"matrix": matrix, "vector": values, "options": {"live": true}}).to_string()
 }
 
-#[test]
-fn sessions_that_take_longer_than_the_lease_to_write_survive() {
-    const ORDER: usize = 200_000;
-    let redis = Redis::start();
-    let (link, store) = proxy_to(&redis);
-    link.throttle(2e6, Duration::ZERO);
-    let await_stored = || {
-        let has_all = || redis.command(&["KEYS", "weir:session:*:log"]).lines().count() == 3;
-        eventually("all sessions are stored", || has_all().then_some(()));
-    };
-    check_under_updates(start_nodes(&store), |nodes, await_progress| {
-        let large = nodes[0].open(&diagonal_system(ORDER));
-        await_stored();
-        assert!(link.forwarded_bytes() > 5_000_000, "the write takes longer than the lease");
-        redis.command(&["FLUSHALL"]);
-        await_stored();
-        await_progress();
-        assert_eq!(nodes[1].get(&large).json()["owner"], nodes[0].name());
-        let state = nodes[1].get(&format!("{large}/solution?settled=1&indices={}", ORDER - 1));
-        assert_eq!(state.json()["settled"], true);
-    });
-}
-
 /// Opens `count` sessions on `node`, and waits until they are stored.
 fn open_many(node: &Node, count: usize) -> Vec<String> {
     (0..count).map(|_| node.open(IDENTITY)).collect()
-}
-
-#[test]
-fn lost_connection_costs_a_node_with_many_sessions_few_round_trips() {
-    const SESSIONS: usize = 900;
-    let redis = Redis::start();
-    let (link, store) = proxy_to(&redis);
-    let node = Node::with_store(&store, "--durability sync --max-sessions 1000");
-    let sessions = open_many(&node, SESSIONS);
-    link.throttle(f64::INFINITY, Duration::from_micros(1_250));
-    redis.command(&["CONFIG", "RESETSTAT"]);
-    link.break_connections();
-    eventually("the node has verified its sessions", || {
-        (redis.statistic("cmdstat_hmget:calls=") >= SESSIONS).then_some(())
-    });
-    let response = node.retry_on_503(|| node.add(&sessions[0], idempotency_key(1))).json();
-    assert_eq!(response["durability"], "durable", "{response}");
-    assert!(link.round_trips() < SESSIONS as u64 / 4, "{}", link.round_trips());
-    assert!(redis.statistic("cmdstat_hmget:calls=") < 3 * SESSIONS, "it does not verify again");
-}
-
-#[test]
-fn sessions_of_a_drained_node_are_taken_over_without_a_pause() {
-    // With a lease period between batches, this would take longer than `eventually` waits.
-    const SESSIONS: usize = 400;
-    let redis = Redis::start();
-    let flags = "--durability sync --lease 10s --max-sessions 1000";
-    let [mut owner, other] = [(); 2].map(|()| Node::start(&redis, flags));
-    open_many(&owner, SESSIONS);
-    assert_eq!(owner.drain(), Some(0));
-    eventually("all sessions are taken over", || {
-        let health = other.get("/api/v1/health").json();
-        (health["node"]["store"]["restored_sessions"] == SESSIONS).then_some(())
-    });
 }
 
 fn delete(address: SocketAddr, path: &str) -> u16 {
@@ -346,5 +280,75 @@ fn signed_link_works_on_a_node_that_starts_after_redis_was_erased() {
     let (newcomer, url) = (start(), format!("{session}?link={}", link.as_str().unwrap()));
     for node in [&newcomer, &owner] {
         assert_eq!(node.retry_on_503(|| get(node.address, &url)).status, 200);
+    }
+}
+
+mod heavy {
+    use super::*;
+
+    #[test]
+    fn writes_resume_after_the_only_seed_of_a_redis_cluster_hangs() {
+        let servers = Redis::start_cluster(true);
+        check_under_updates(start_nodes(&servers[0].address()), |_, _| {
+            servers[0].signal("-STOP");
+            await_role(&servers[3], "master");
+        });
+    }
+
+    #[test]
+    fn sessions_that_take_longer_than_the_lease_to_write_survive() {
+        const ORDER: usize = 200_000;
+        let redis = Redis::start();
+        let (link, store) = proxy_to(&redis);
+        link.throttle(2e6, Duration::ZERO);
+        let await_stored = || {
+            let has_all = || redis.command(&["KEYS", "weir:session:*:log"]).lines().count() == 3;
+            eventually("all sessions are stored", || has_all().then_some(()));
+        };
+        check_under_updates(start_nodes(&store), |nodes, await_progress| {
+            let large = nodes[0].open(&diagonal_system(ORDER));
+            await_stored();
+            assert!(link.forwarded_bytes() > 5_000_000, "the write takes longer than the lease");
+            redis.command(&["FLUSHALL"]);
+            await_stored();
+            await_progress();
+            assert_eq!(nodes[1].get(&large).json()["owner"], nodes[0].name());
+            let state = nodes[1].get(&format!("{large}/solution?settled=1&indices={}", ORDER - 1));
+            assert_eq!(state.json()["settled"], true);
+        });
+    }
+
+    #[test]
+    fn lost_connection_costs_a_node_with_many_sessions_few_round_trips() {
+        const SESSIONS: usize = 900;
+        let redis = Redis::start();
+        let (link, store) = proxy_to(&redis);
+        let node = Node::with_store(&store, "--durability sync --max-sessions 1000");
+        let sessions = open_many(&node, SESSIONS);
+        link.throttle(f64::INFINITY, Duration::from_micros(1_250));
+        redis.command(&["CONFIG", "RESETSTAT"]);
+        link.break_connections();
+        eventually("the node has verified its sessions", || {
+            (redis.statistic("cmdstat_hmget:calls=") >= SESSIONS).then_some(())
+        });
+        let response = node.retry_on_503(|| node.add(&sessions[0], idempotency_key(1))).json();
+        assert_eq!(response["durability"], "durable", "{response}");
+        assert!(link.round_trips() < SESSIONS as u64 / 4, "{}", link.round_trips());
+        assert!(redis.statistic("cmdstat_hmget:calls=") < 3 * SESSIONS, "it does not verify again");
+    }
+
+    #[test]
+    fn sessions_of_a_drained_node_are_taken_over_without_a_pause() {
+        // With a lease period between batches, this would take longer than `eventually` waits.
+        const SESSIONS: usize = 400;
+        let redis = Redis::start();
+        let flags = "--durability sync --lease 10s --max-sessions 1000";
+        let [mut owner, other] = [(); 2].map(|()| Node::start(&redis, flags));
+        open_many(&owner, SESSIONS);
+        assert_eq!(owner.drain(), Some(0));
+        eventually("all sessions are taken over", || {
+            let health = other.get("/api/v1/health").json();
+            (health["node"]["store"]["restored_sessions"] == SESSIONS).then_some(())
+        });
     }
 }
