@@ -8,6 +8,7 @@ TASKS = [
     # The part of the results, the task, its label, and the system.
     ("loop", "heat-1m/local", "Change b, read one entry of x", "heat equation, 1M unknowns"),
     ("loop", "convection-250k/1-of-A", "Change one entry of A", "convection, 250k unknowns"),
+    ("applications", "pandapower_series", "Run pandapower's power flows", "drop-in, 5k unknowns"),
     ("what_if", "case9241pegase", "Screen all line outages", "power grid, 9k buses"),
     ("loop", "grid/splu-128", "Solve 128 right-hand sides", "power grid, 9k buses"),
     ("cold", "poisson2d-1m", "Solve once", "2D Poisson, 1M unknowns"),
@@ -32,7 +33,8 @@ def svg(results: dict) -> str:
     def position(ratio: float) -> float:
         return LEFT + (RIGHT - LEFT) * math.log(ratio / low) / math.log(high / low)
 
-    wins = [speedup(result) >= 1 for part in ("cold", "loop", "what_if") for result in results[part].values()]
+    parts = "applications", "cold", "loop", "what_if"
+    wins = [speedup(result) >= 1 for part in parts for result in results[part].values()]
     score = f"Of all {len(wins)} benchmarks, weir wins {sum(wins)}."
     bottom, even = TOP + ROW * len(bars), position(1)
     height = bottom + 32

@@ -1,21 +1,20 @@
 """Benchmarks cold solves from Python: CPU time from A and b in memory to x, including all setup.
 
-    python benches/cold.py [SYSTEM ...]
-
 Every solver tries every system in a process of its own, which ends if a solve exceeds the time limit.
 weir and the alternatives within a factor of two of the fastest then run further rounds, interleaved.
-The alternatives are given the symmetry of A. weir runs with its defaults and detects it.
+The alternatives are given the symmetry of A. weir runs with its defaults and detects it. In the rows
+named `…-direct`, only direct solvers compete, and weir is asked for one.
 """
 
 import common  # isort: skip
 
+import argparse
 import contextlib
 import math
 import multiprocessing
 import os
 import signal
 import sys
-import time
 from collections.abc import Callable, Iterable
 from functools import partial
 from multiprocessing.connection import Connection
@@ -31,6 +30,7 @@ import weir
 
 LIMIT_SECONDS = 3
 """CPU time after which a solve is stopped."""
+FAILED = 3
 ROUNDS = 2
 REPEAT_SECONDS = 0.15
 """In each round, a solve is repeated until this much CPU time is spent. The fastest time is reported."""
@@ -41,6 +41,7 @@ SYSTEMS = {
     "dominant-10k": partial(systems.dominant, 10_000),
     "dominant-1m": partial(systems.dominant, 1_000_000),
     "pagerank-65k": partial(systems.page_rank, 16),
+    "communities-65k": partial(systems.communities, 1 << 16),
     "poisson2d-90k": partial(systems.poisson, 300),
     "poisson2d-1m": partial(systems.poisson, 1_000),
     "poisson3d-216k": partial(systems.poisson_3d, 60),
@@ -50,12 +51,18 @@ SYSTEMS = {
     "disc": finite_elements.disc,
     "stokes": finite_elements.stokes,
     "helmholtz": finite_elements.helmholtz,
+    "helmholtz-complex": finite_elements.radiation,
+    "poisson3d-33k-direct": partial(systems.poisson_3d, 32),
+    "convection-90k-direct": partial(systems.convection, 300),
 }
+QUICK = "grid", "jacobian", "dominant-10k", "stokes"
 
 Solver = Callable[[sparse.csr_array, np.ndarray], np.ndarray]
 
 
-def alternatives(symmetric: bool) -> dict[str, Solver]:
+def alternatives(A: sparse.csr_array, method: str) -> dict[str, Solver]:
+    symmetric, is_real = is_symmetric(A), not np.iscomplexobj(A)
+
     def multigrid(setup: Callable) -> Solver:
         return lambda A, b: setup(A).solve(b, tol=TOLERANCE, maxiter=500, accel="cg" if symmetric else "bicgstab")
 
@@ -63,42 +70,47 @@ def alternatives(symmetric: bool) -> dict[str, Solver]:
         return lambda A, b: Petsc(A, symmetric, preconditioner).solve(A, b, None)
 
     symmetry = "symmetric" if symmetric else "nonsymmetric"
-    return ({"CHOLMOD": lambda A, b: Cholmod(A).solve(b)} if symmetric else {}) | {
-        "PARDISO": lambda A, b: Pardiso(A, symmetric).solve(b),
-        "PETSc hypre": petsc("hypre"),
-        "PETSc ILU": petsc("ilu"),
-        "PETSc Jacobi": petsc("jacobi"),
+    cholesky = {
+        "CHOLMOD": lambda A, b: Cholmod(A).solve(b),
+        "PARDISO Cholesky": lambda A, b: Pardiso(A, symmetric, definite=True).solve(b),
+    }
+    preconditioners = ("SOR", "hypre", "ILU", "Jacobi") + (() if symmetric else ("forward SOR",))
+    iterative = {
+        **{f"PETSc {name}": petsc(name) for name in preconditioners},
         "pyamg classical": multigrid(pyamg.ruge_stuben_solver),
         "pyamg aggregation": multigrid(partial(pyamg.smoothed_aggregation_solver, symmetry=symmetry)),
-        "KLU": lambda A, b: Klu(A).solve(b),
         "SciPy Jacobi": lambda A, b: Krylov(A, symmetric).solve(A, b, None),
+    }
+    return {
+        **(cholesky if symmetric and is_real else {}),
+        "PARDISO": lambda A, b: Pardiso(A, symmetric).solve(b),
+        **(iterative if method != "direct" and is_real else {}),
+        "KLU": lambda A, b: Klu(A).solve(b),
         "SciPy splu": lambda A, b: SuperLU(A).solve(b),
         "SciPy spsolve": linalg.spsolve,
     }
 
 
 def send_times(solve: Solver, system: systems.System, parent: Connection) -> None:
-    """Sends None before each solve, and its time in milliseconds afterward."""
+    """Sends None before each solve, and its time in milliseconds afterward. Exits with `FAILED` if one fails."""
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # CHOLMOD prints its warnings.
     solve(*systems.poisson(10))  # Loads the library.
     spent = 0.0
     while spent < REPEAT_SECONDS:
         parent.send(None)
-        started = time.process_time()
         try:
-            x = solve(*system)
-        except ValueError as error:  # pyamg broke down.
+            x, ms = common.timed(solve, *system)
+        except ValueError as error:  # pyamg broke down, or A is not positive definite.
             print(error, file=sys.stderr)
-            return
-        seconds = time.process_time() - started
+            sys.exit(FAILED)
         if not has_small_residual(*system, x):
-            return
-        parent.send(1e3 * seconds)
-        spent += seconds
+            sys.exit(FAILED)
+        parent.send(ms)
+        spent += ms / 1e3
 
 
 def measure(solve: Solver, system: systems.System, limit: float) -> float | None:
-    """Returns the time in milliseconds, or None if the solver is wrong or exceeds `limit` seconds."""
+    """Returns the time in milliseconds, or None if any answer is wrong or the solver exceeds `limit` seconds."""
     receiver, sender = multiprocessing.Pipe(duplex=False)
     process = multiprocessing.get_context("fork").Process(target=send_times, args=(solve, system, sender))
     process.start()
@@ -112,13 +124,13 @@ def measure(solve: Solver, system: systems.System, limit: float) -> float | None
                 deadline = common.cpu_time(process.pid) + limit
         process.kill()
     process.join()
-    if process.exitcode not in (0, -signal.SIGKILL):
+    if process.exitcode not in (0, FAILED, -signal.SIGKILL):
         raise SystemExit(f"a solver crashed with exit code {process.exitcode}")
-    return min(filter(None, messages), default=None)
+    return None if process.exitcode == FAILED else min(filter(None, messages), default=None)
 
 
-def compare(system: systems.System) -> dict:
-    solvers, times = alternatives(is_symmetric(system[0])), {}
+def compare(system: systems.System, method: str) -> dict:
+    solvers, times = alternatives(system[0], method), {}
     for peer, solve in solvers.items():
         # Stop a solver once it has clearly lost, to another of SciPy's if it is SciPy's.
         rivals = [ms for other, ms in times.items() if ms and (is_scipy(other) or not is_scipy(peer))]
@@ -127,7 +139,7 @@ def compare(system: systems.System) -> dict:
     finalists = [peer for peer, ms in times.items() if ms and ms < 2 * best]
     ours = []
     for _ in range(ROUNDS):
-        ours.append(measure(lambda A, b: weir.solve(A, b).x, system, math.inf))
+        ours.append(measure(lambda A, b: weir.solve(A, b, method=method).x, system, math.inf))
         for peer in finalists:
             times[peer] = min(times[peer], measure(solvers[peer], system, LIMIT_SECONDS) or math.inf)
     if None in ours:
@@ -142,8 +154,8 @@ def is_scipy(peer: str) -> bool:
 def run(names: Iterable[str] = SYSTEMS) -> dict:
     results = {}
     for name in names:
-        results[name] = compare(SYSTEMS[name]())
-        print(name, *common.comparison(results[name]), sep="\t", file=sys.stderr)
+        results[name] = compare(SYSTEMS[name](), "direct" if name.endswith("-direct") else "hybrid")
+        common.print_progress(name, {"weir": results[name]["weir"]} | results[name]["alternatives"])
     return results
 
 
@@ -157,7 +169,13 @@ def markdown(results: dict) -> str:
     return common.summary(list(results.values()), "systems") + "\n\n" + common.table(columns, rows)
 
 
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    common.add_row_options(parser)
+    common.add_run_options(parser)
+    arguments = parser.parse_args()
+    common.show(arguments, "cold", run(common.select(arguments, SYSTEMS, QUICK if arguments.quick else ())), markdown)
+
+
 if __name__ == "__main__":
-    if unknown := set(sys.argv[1:]) - set(SYSTEMS):
-        raise SystemExit(f"unknown system {min(unknown)}; choose from {', '.join(SYSTEMS)}")
-    print(markdown(run(sys.argv[1:] or SYSTEMS)))
+    main()

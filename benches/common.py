@@ -1,12 +1,19 @@
-"""Shared by the Python benchmarks: one thread per library, and tables of results.
+"""Shared by the Python benchmarks: one thread per library, the command line, and tables of results.
 
-Import this module before NumPy. A result has weir's time and those of the `alternatives`, in
-milliseconds. A solver that failed has the time None.
+Import this module before NumPy. A result has weir's time, those of the `alternatives`, and perhaps
+those of other `variants` of weir, in milliseconds. A solver that failed or was stopped has the time None.
 """
 
+import argparse
+import json
 import os
+import sys
 import time
+from collections.abc import Callable, Collection
+from fnmatch import fnmatch
+from pathlib import Path
 from statistics import geometric_mean
+from typing import TypeVar
 
 # Idle threads spin, which counts as CPU time. CHOLMOD obeys only OMP_THREAD_LIMIT.
 THREAD_LIMITS = "MKL_NUM_THREADS OMP_NUM_THREADS OMP_THREAD_LIMIT OPENBLAS_NUM_THREADS RAYON_NUM_THREADS"
@@ -15,12 +22,25 @@ os.environ.update(dict.fromkeys(THREAD_LIMITS.split(), "1"))
 # Otherwise PETSc's Open MPI starts a daemon.
 os.environ["OMPI_MCA_ess_singleton_isolated"] = "1"
 
+ROOT = Path(__file__).parents[1]
 COMPARISON_COLUMNS = "weir (ms)", "fastest alternative (ms)", "speedup"
+
+T = TypeVar("T")
+
+
+def timed(function: Callable[..., T], *arguments: object, **options: object) -> tuple[T, float]:
+    """Returns the result of a call and its CPU time in milliseconds."""
+    started = time.process_time()
+    result = function(*arguments, **options)
+    return result, 1e3 * (time.process_time() - started)
 
 
 def cpu_time(pid: int) -> float:
     """Returns the CPU time of another process, in seconds."""
     return time.clock_gettime((~pid << 3) | 2)  # What clock_getcpuclockid returns on Linux.
+
+
+# Tables
 
 
 def digits(value: float) -> str:
@@ -60,3 +80,99 @@ def summary(results: list[dict], noun: str) -> str:
         f"**weir is slower than the fastest alternative in {sum(ratio < 1 for ratio in speedups)} of "
         f"{len(speedups)} {noun}.** The geometric mean of the speedups is {geometric_mean(speedups):.2f}."
     )
+
+
+def print_progress(row: str, times: dict[str, float | None]) -> None:
+    print(f"{row}:", ", ".join(f"{name} {digits(ms) if ms else '–'}" for name, ms in times.items()), file=sys.stderr)
+
+
+def wrong_answers(results: dict) -> list[str]:
+    """Returns a paragraph that names the alternatives whose answers failed the check, if there are any."""
+    cases = [f"{solver} in `{name}`" for name, result in results.items() for solver in result["wrong"]]
+    return [f"Excluded for a wrong answer: {', '.join(cases)}."] if cases else []
+
+
+def changes(stored: dict, results: dict) -> str:
+    """Returns a table of the change of each row. A change of the machine's speed cancels in the speedups."""
+
+    def rows_of(results: dict) -> dict[str, tuple[float, float]]:
+        return {
+            f"`{name}` {variant}".strip(): (ms, fastest(result["alternatives"])[1] / ms)
+            for name, result in results.items()
+            for variant, ms in (result.get("variants") or {"": result["weir"]}).items()
+        }
+
+    before, rows, ratios = rows_of(stored), [], []
+    for name, (ms, ratio) in rows_of(results).items():
+        if name not in before:
+            rows.append([name, digits(ms), "new row", f"{ratio:.2f}", "new row"])
+            continue
+        old_ms, old_ratio = before[name]
+        ratios.append((ms / old_ms, ratio / old_ratio))
+        times, speedups = f"{digits(old_ms)} → {digits(ms)}", f"{old_ratio:.2f} → {ratio:.2f}"
+        rows.append([name, times, f"{ms / old_ms:.2f}", speedups, f"{ratio / old_ratio:.2f}"])
+    if ratios:
+        time_change, speedup_change = (f"{geometric_mean(column):.2f}" for column in zip(*ratios))
+        rows.append(["geometric mean", "", time_change, "", speedup_change])
+    return table(["row", "weir (ms)", "time now / stored", "speedup", "speedup now / stored"], rows)
+
+
+# Command line
+
+
+def read_results(path: str | Path) -> dict:
+    try:
+        results = json.loads(Path(path).read_text())
+        if [changes(results[part], {}) for part in results.keys() & {"applications", "cold", "loop", "what_if"}]:
+            return results
+    except OSError as error:
+        raise argparse.ArgumentTypeError(f"cannot read {path}: {error.strerror}") from None
+    except (AttributeError, LookupError, TypeError, ValueError):
+        pass
+    raise argparse.ArgumentTypeError(f"{path} has no valid results; use benches/results.json or a file from --save")
+
+
+def write_results(path: Path, results: dict) -> None:
+    rounded = json.loads(json.dumps(results), parse_float=lambda number: float(f"{float(number):.4g}"))
+    path.write_text(json.dumps(rounded, indent=1, ensure_ascii=False) + "\n")
+
+
+def output_path(path: str) -> Path:
+    file = Path(path).resolve()
+    if file.is_dir() or not file.parent.is_dir() or not os.access(file.parent, os.W_OK):
+        raise argparse.ArgumentTypeError(f"cannot write {path}; name a file in a writable directory")
+    return file
+
+
+def add_run_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--quick", action="store_true", help="run a representative subset of the rows")
+    parser.add_argument(
+        "--compare", type=read_results, metavar="FILE", help="print each row's change against stored results"
+    )
+    parser.add_argument("--save", type=output_path, metavar="FILE", help="store the results, for a later --compare")
+
+
+def add_row_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("patterns", nargs="*", metavar="PATTERN", help="rows to run: a name, or a pattern with *")
+    parser.add_argument("--list", action="store_true", help="list the selected rows instead of running them")
+
+
+def select(arguments: argparse.Namespace, names: Collection[str], quick: Collection[str] = ()) -> list[str]:
+    """Returns the rows that the command line selects. With --list, prints them and exits."""
+    candidates, selected = [name for name in names if not quick or name in quick], []
+    for pattern in arguments.patterns or ["*"]:
+        matches = [name for name in candidates if fnmatch(name, pattern) or name.startswith(f"{pattern}/")]
+        if not matches:
+            raise SystemExit(f"no row matches {pattern}; choose from {', '.join(candidates)}")
+        selected += [name for name in matches if name not in selected]
+    if arguments.list:
+        print("\n".join(selected))
+        raise SystemExit
+    return selected
+
+
+def show(arguments: argparse.Namespace, part: str, results: dict, markdown: Callable[[dict], str]) -> None:
+    """Prints the results of one part of the report, and applies --save and --compare."""
+    print(changes(arguments.compare.get(part, {}), results) if arguments.compare else markdown(results))
+    if arguments.save:
+        write_results(arguments.save, {part: results})

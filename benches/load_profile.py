@@ -71,3 +71,19 @@ def markdown(results: dict) -> str:
             rows.append([name.lower(), target, *(latency_cell(run[side].get(name)) for side in ("servers", "client"))])
         parts.append(table([f"latency at {load}", "target / maximum, SLA", "servers", "client"], rows))
     return "\n\n".join(parts)
+
+
+def changes(stored: dict, results: dict) -> str:
+    def rows_of(results: dict) -> dict[str, str]:
+        rows = {}
+        for load, run in results.items():
+            rows |= {f"{name} at {load}": f"{row['achieved']:,}" for name, row in run["throughput"].items()}
+            for side in ("servers", "client"):
+                for name, row in run[side].items():
+                    rows[f"{name.lower()} at {load}, {side}: median / p99"] = f"{row['median']} / {row['p99']}"
+        return rows
+
+    before = rows_of(stored)
+    return table(
+        ["row", "stored", "now"], [[name, before.get(name, "–"), now] for name, now in rows_of(results).items()]
+    )

@@ -1,14 +1,13 @@
 """Benchmarks the loop of a Python program: change A or b, then read the solution into NumPy.
 
-    python benches/loop.py [--list] [PATTERN ...]
-
 Each row compares weir with the fastest alternative, which reuses whatever it can: a factorization,
-a symbolic analysis or the previous x. "From scratch" is the fastest solver that reuses nothing,
-weir's included. All solvers run interleaved on the same A and b, and every answer is checked.
+a symbolic analysis or the previous x. All solvers take the same fixed steps, each on its own copy
+of the system, in interleaved rounds. Every answer is checked.
 
-Times are mean CPU times per step, so they include work that is amortized over many steps. The first
-half of each solver's steps is a warm-up. The alternatives are factorized before the first step, and
-weir factorizes once that has paid off, which is normally during the warm-up.
+Times are mean CPU times per step after a warm-up, so they include work that is amortized over many
+steps. The time to open the system, solve it and take the warm-up steps is reported separately.
+"From scratch" is the fastest solver that reuses nothing, weir's included. Its time does not depend
+on the change, so it solves only the last step of each round.
 """
 
 from __future__ import annotations
@@ -18,41 +17,43 @@ import common  # isort: skip
 import argparse
 import itertools
 import math
-import sys
-import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from fnmatch import fnmatch
 from functools import partial
 from statistics import mean
 
 import numpy as np
-from common import digits, table
-from peers import systems
-from peers.in_process import TOLERANCE, Cholmod, Klu, Krylov, Pardiso, Petsc, SuperLU, has_small_residual, is_symmetric
+from common import digits, table, timed
+from peers import changes, systems
+from peers.changes import Step
+from peers.in_process import (
+    TOLERANCE,
+    Cholmod,
+    IncrementalCholmod,
+    Klu,
+    Krylov,
+    Pardiso,
+    Petsc,
+    SuperLU,
+    has_small_residual,
+    is_symmetric,
+)
 from scipy import sparse
 from scipy.sparse import linalg
 
 import weir
 
-SECONDS = 0.4
-MAX_STEPS = 1_000
+ROUNDS = 8
+"""The warm-up and the timed steps each have this many rounds."""
+GRACE_MS = 1_000
+"""An alternative is stopped once it has taken this much longer than twice the fastest, on the same steps."""
 ENTRY_ACCURACY = 1e-6
 LIVE_OPTIONS = {"tolerance": TOLERANCE}
 
-
-@dataclass
-class Step:
-    """The system after a change. If the change is sparse, `amounts` were added in `rows`."""
-
-    A: sparse.csr_array
-    b: np.ndarray
-    changes_matrix: bool = False
-    rows: np.ndarray | None = None
-    amounts: np.ndarray | None = None
-
-
 Solver = Callable[[Step], np.ndarray]
+Opener = Callable[[sparse.csr_array, np.ndarray], Solver]
+"""Solves the initial system, and returns the solver of the steps."""
+Steps = Callable[[sparse.csr_array, np.ndarray], Iterator[Step]]
 
 
 def solves(step: Step, x: np.ndarray) -> bool:
@@ -61,13 +62,14 @@ def solves(step: Step, x: np.ndarray) -> bool:
 
 @dataclass
 class Task:
-    steps: Iterator[Step]
-    weir: Solver
-    alternatives: dict[str, Solver]
+    system: systems.System
+    steps: Steps
+    warm_up_steps: int
+    timed_steps: int
+    weir: Opener
+    alternatives: dict[str, Opener]
     from_scratch: dict[str, Solver] = field(default_factory=dict)
     is_correct: Callable[[Step, np.ndarray], bool] = solves
-    min_steps: int = 48
-    """Steps that weir takes even after the time limit. Other solvers take two."""
 
 
 # Solvers
@@ -78,16 +80,17 @@ def live(A: sparse.csr_array, b: np.ndarray, read: Callable = lambda system, ste
     system.x
 
     def solve(step: Step) -> np.ndarray:
-        if step.rows is None:
+        if step.index is None:
             system.update(step.A if step.changes_matrix else None, step.b)
         else:
-            system.add((step.rows, step.rows) if step.changes_matrix else step.rows, step.amounts)
+            system.add(step.index, step.amounts)
         return read(system, step)
 
     return solve
 
 
-def warm_started(solver: Krylov | Petsc, A: sparse.csr_array, b: np.ndarray) -> Solver:
+def warm_started(create: Callable, A: sparse.csr_array, b: np.ndarray) -> Solver:
+    solver = create(A)
     x = solver.solve(A, b, None)
 
     def iterate(step: Step) -> np.ndarray:
@@ -98,14 +101,13 @@ def warm_started(solver: Krylov | Petsc, A: sparse.csr_array, b: np.ndarray) -> 
     return iterate
 
 
-def factorized(peer: type, A: sparse.csr_array) -> Solver:
-    solver = Pardiso(A, is_symmetric(A)) if peer is Pardiso else peer(A)
-    if peer is Cholmod:
-        solver.make_updatable()
+def factorized(create: Callable, A: sparse.csr_array, b: np.ndarray) -> Solver:
+    solver = create(A)
+    solver.solve(b)
 
     def substitute(step: Step) -> np.ndarray:
-        if step.changes_matrix and peer is Cholmod:
-            solver.increase_diagonal(step.rows, step.amounts)
+        if step.changes_matrix and isinstance(solver, Cholmod):
+            solver.add_branches(*step.branches)
         elif step.changes_matrix:
             solver.refactorize(step.A)
         return solver.solve(step.b)
@@ -113,27 +115,52 @@ def factorized(peer: type, A: sparse.csr_array) -> Solver:
     return substitute
 
 
-DIRECT_NAMES = {SuperLU: "SciPy splu", Klu: "KLU", Pardiso: "PARDISO", Cholmod: "CHOLMOD"}
-DIRECT = (SuperLU, Klu, Pardiso)
+def incremental(A: sparse.csr_array, b: np.ndarray, read: Callable = lambda solver, step: solver.solution()) -> Solver:
+    solver = IncrementalCholmod(A, b)
+    solver.solution()
+
+    def solve(step: Step) -> np.ndarray:
+        if step.changes_matrix:
+            solver.add_branches(*step.branches)
+        else:
+            solver.add_to_rhs(step.index, step.amounts)
+        return read(solver, step)
+
+    return solve
 
 
-def alternatives(peers: tuple[type, ...], A: sparse.csr_array, b: np.ndarray) -> dict[str, Solver]:
-    solvers = {DIRECT_NAMES[peer]: factorized(peer, A) for peer in peers if peer in DIRECT_NAMES}
-    if Krylov in peers:
-        symmetric = is_symmetric(A)
-        solvers["SciPy Jacobi"] = warm_started(Krylov(A, symmetric), A, b)
-        solvers["PETSc Jacobi"] = warm_started(Petsc(A, symmetric, "jacobi"), A, b)
-        solvers["PETSc ILU"] = warm_started(Petsc(A, symmetric, "ilu"), A, b)
-    if Petsc in peers:
-        solvers["PETSc hypre"] = warm_started(Petsc(A, is_symmetric(A), "hypre"), A, b)
-    return solvers
+DIRECT = "KLU", "SciPy splu", "PARDISO"
+DIRECT_DEFINITE = "KLU", "SciPy splu", "PARDISO Cholesky"
+CHOLMOD = "CHOLMOD incremental", "CHOLMOD"
+KRYLOV = "PETSc SOR", "PETSc ILU", "PETSc Jacobi", "SciPy Jacobi"
+KRYLOV_NONSYMMETRIC = "PETSc forward SOR", *KRYLOV
 
 
-def from_scratch(peers: tuple[type, ...], A: sparse.csr_array) -> dict[str, Solver]:
+def alternatives(names: Iterable[str], A: sparse.csr_array) -> dict[str, Opener]:
+    symmetric = is_symmetric(A)
+    openers = {
+        "KLU": partial(factorized, Klu),
+        "SciPy splu": partial(factorized, SuperLU),
+        "PARDISO": partial(factorized, partial(Pardiso, symmetric=symmetric)),
+        "PARDISO Cholesky": partial(factorized, partial(Pardiso, symmetric=True, definite=True)),
+        "CHOLMOD": partial(factorized, lambda A: Cholmod(A).make_updatable()),
+        "CHOLMOD incremental": incremental,
+        "SciPy Jacobi": partial(warm_started, partial(Krylov, symmetric=symmetric)),
+    }
+    for name in ("SOR", "forward SOR", "ILU", "Jacobi", "hypre"):
+        openers[f"PETSc {name}"] = partial(warm_started, partial(Petsc, symmetric=symmetric, preconditioner=name))
+    return {name: openers[name] for name in names}
+
+
+def scipy_spsolve(step: Step) -> np.ndarray:
+    return linalg.spsolve(step.A, step.b)
+
+
+def from_scratch(peers: tuple[str, ...], A: sparse.csr_array) -> dict[str, Solver]:
     solvers: dict[str, Solver] = {"weir.solve": lambda step: weir.solve(step.A, step.b).x}
-    if SuperLU in peers:
-        solvers["spsolve"] = lambda step: linalg.spsolve(step.A, step.b)
-    if Krylov in peers:
+    if "SciPy splu" in peers:
+        solvers["spsolve"] = scipy_spsolve
+    if "SciPy Jacobi" in peers:
         krylov = Krylov(A, is_symmetric(A))
         solvers["cold SciPy Jacobi"] = lambda step: krylov.solve(step.A, step.b, None)
     return solvers
@@ -142,123 +169,143 @@ def from_scratch(peers: tuple[type, ...], A: sparse.csr_array) -> dict[str, Solv
 # Tasks
 
 
-def sparse_changes(A: sparse.csr_array, b: np.ndarray, target: str, count: int) -> Iterator[Step]:
-    """Changes entries of b by about 1% of the largest, or raises diagonal entries by up to 1%."""
-    rng, scale = np.random.default_rng(count), 0.01 * abs(b).max()
-    diagonal = np.flatnonzero(A.tocoo().row == A.indices)
-    while True:
-        rows = rng.choice(len(b), count, replace=False)
-        if target == "b":
-            amounts = scale * rng.standard_normal(count)
-            b[rows] += amounts
-        else:
-            amounts = 0.01 * abs(A.data[diagonal[rows]]) * rng.random(count)
-            A.data[diagonal[rows]] += amounts
-        yield Step(A, b, target == "A", rows, amounts)
+def live_task(system: systems.System, steps: Steps, count: int, peers: tuple[str, ...]) -> Task:
+    return Task(system, steps, count, count, live, alternatives(peers, system[0]), from_scratch(peers, system[0]))
 
 
-def live_task(A: sparse.csr_array, b: np.ndarray, steps: Iterator[Step], peers: tuple[type, ...]) -> Task:
-    return Task(steps, live(A, b), alternatives(peers, A, b), from_scratch(peers, A))
+def edits(name: str, steps: Steps) -> Task:
+    system, count, peers = EDITED_SYSTEMS[name]
+    return live_task(system(), steps, count, peers)
 
 
-def edits(system: Callable[[], systems.System], peers: tuple[type, ...], target: str, count: int) -> Task:
+def line_outages() -> Task:
+    return edits("grid", partial(changes.outages, changes.meshed_lines(systems.power_grid()[0])))
+
+
+def link_edits(name: str, links_per_step: int) -> Task:
+    system, count, peers = EDITED_SYSTEMS[name]
     A, b = system()
-    return live_task(A, b, sparse_changes(A, b, target, count), peers)
+    links = changes.Links(A, links_per_step, 2 * count)
+    task, without_zeros = live_task((links.A, b), links.steps, count, peers), links.A.copy()
+    # Unlike the alternatives, weir does not know which links will appear.
+    without_zeros.eliminate_zeros()
+    task.weir = lambda _, b: live(without_zeros, b)
+    return task
 
 
 def new_loads() -> Task:
-    A, b = systems.power_grid()
-    rng = np.random.default_rng(1)
-    steps = (Step(A, b * rng.uniform(0.9, 1.1, len(b))) for _ in itertools.count())
-    return live_task(A, b, steps, (*DIRECT, Cholmod))
+    return live_task(systems.power_grid(), partial(changes.new_loads, 1), 400, ("CHOLMOD", *DIRECT))
 
 
-def right_hand_sides(count: int) -> Task:
-    A, b = systems.power_grid()
-    rng, peers, factor = np.random.default_rng(1), (*DIRECT, Cholmod), weir.splu(A)
-    steps = (Step(A, (b * rng.uniform(0.9, 1.1, (count, len(b)))).T.squeeze()) for _ in itertools.count())
-    cold: dict[str, Solver] = {"spsolve": lambda step: linalg.spsolve(step.A, step.b)}
-    return Task(steps, lambda step: factor.solve(step.b), alternatives(peers, A, b), cold)
+def right_hand_sides(columns: int, count: int) -> Task:
+    system, steps = systems.power_grid(), partial(changes.new_loads, columns)
+    peers = alternatives(("CHOLMOD", *DIRECT), system[0])
+    return Task(system, steps, count, count, partial(factorized, weir.splu), peers, {"spsolve": scipy_spsolve})
 
 
 def newton_steps() -> Task:
     iterates = systems.newton_systems()
-    steps = itertools.cycle([Step(A, b, changes_matrix=True) for A, b in iterates])
-    return live_task(*iterates[-1], steps, DIRECT)
+    steps = [Step(A, b, changes_matrix=True) for A, b in iterates]
+    return live_task(iterates[-1], lambda A, b: itertools.cycle(steps), 48, DIRECT)
 
 
-def cold_solves(system: Callable[[], systems.System]) -> Task:
-    solvers: dict[str, Solver] = {"spsolve": lambda step: linalg.spsolve(step.A, step.b)}
-    return Task(itertools.repeat(Step(*system())), lambda step: weir.spsolve(step.A, step.b), solvers)
+def tiny_solves() -> Task:
+    def steps(A: sparse.csr_array, b: np.ndarray) -> Iterator[Step]:
+        return itertools.repeat(Step(A, b))
+
+    def drop_in(step: Step) -> np.ndarray:
+        return weir.spsolve(step.A, step.b)
+
+    return Task(systems.dominant(30), steps, 800, 800, lambda A, b: drop_in, {"spsolve": lambda A, b: scipy_spsolve})
 
 
-def heat_equation(side: int) -> Task:
-    A, b = systems.heat_step(side, 10)
-
-    def steps(temperatures: np.ndarray) -> Iterator[Step]:
-        solver, cells = Pardiso(A, symmetric=True), np.arange(len(b))
-        for step in itertools.count():
-            # Without a moving source, the temperatures decay to one mode, which any method solves at once.
-            row, col = side * (0.5 + 0.3 * np.array([np.sin(step / 5), np.cos(step / 5)]))
-            source = np.exp(-((cells // side - row) ** 2 + (cells % side - col) ** 2) / side)
-            temperatures = solver.solve(temperatures) + source
-            yield Step(A, temperatures)
-
-    return live_task(A, b, steps(b), (*DIRECT, Cholmod, Krylov))
+def heat_equation(side: int, count: int) -> Task:
+    system = systems.heat_step(side, 10)
+    steps = list(itertools.islice(changes.heat_steps(side, *system), 2 * count))
+    return live_task(system, lambda A, b: iter(steps), count, ("CHOLMOD", *DIRECT_DEFINITE, *KRYLOV))
 
 
-def local_changes(side: int) -> Task:
+def local_changes(side: int, peers: tuple[str, ...]) -> Task:
     """Changes one entry of b in a short heat step, and reads the same entry of x."""
-    A, b = systems.heat_step(side, 0.1)
-    peers = (Krylov,) if side > 300 else (*DIRECT, Cholmod, Krylov)
+    system, reach = systems.heat_step(side, 0.1), 9
+    # The influence of a cell falls by a factor of 10 per cell, so a window of b determines the entry.
+    # Beyond the boundary, the window sees the odd reflection of b.
+    width = 2 * reach + 1
+    influence = linalg.spsolve(systems.heat_step(width, 0.1)[0], np.eye(width**2)[width**2 // 2]).reshape(width, width)
+    mirror = np.pad(np.pad(np.arange(side), 1), reach - 1, "reflect")
+    sign = np.pad(np.pad(np.ones(side), 1), reach - 1, "reflect", reflect_type="odd")
 
     def is_correct(step: Step, x: np.ndarray) -> bool:
         if len(x) > 1:
             return solves(step, x)
-        # The influence of a cell falls by a factor of 10 per cell, so a window determines the entry.
-        row, offsets = step.rows[0], np.arange(-9, 10)
-        window = (row + side * offsets[:, None] + offsets).ravel()
-        window = window[(window >= 0) & (window < len(b))]
-        cells = A[window].tocoo()
-        local = np.searchsorted(window, cells.col).clip(max=len(window) - 1)
-        values = cells.data * (window[local] == cells.col)
-        block = sparse.csr_array((values, (cells.row, local)), (len(window),) * 2)
-        expected = linalg.spsolve(block, b[window])[window == row]
-        return bool(abs(x - expected) <= 2 * ENTRY_ACCURACY * abs(expected))
+        rows, cols = (slice(start, start + width) for start in divmod(step.index[0], side))
+        expected = sign[rows] @ (influence * step.b[side * mirror[rows, None] + mirror[cols]]) @ sign[cols]
+        return bool(abs(x[0] - expected) <= 2 * ENTRY_ACCURACY * abs(expected))
 
-    solver = live(A, b, lambda system, step: system.entries(step.rows, accuracy=ENTRY_ACCURACY).values)
-    steps = sparse_changes(A, b, "b", 1)
+    ours = partial(live, read=lambda system, step: system.entries(step.index, accuracy=ENTRY_ACCURACY).values)
+    theirs = {"CHOLMOD incremental": partial(incremental, read=lambda solver, step: solver.entry(step.index))}
+    theirs |= alternatives(peers, system[0])
     # Rare updates take passes over the whole system, and dominate the mean.
-    return Task(steps, solver, alternatives(peers, A, b), from_scratch(peers, A), is_correct, min_steps=20_000)
+    steps = partial(changes.entries_of_b, 1), 1_000, 10_000
+    return Task(system, *steps, ours, theirs, from_scratch(peers, system[0]), is_correct)
 
 
-# The peers that are left out of a system take minutes or exhaust the memory.
 EDITED_SYSTEMS = {
-    "grid": (systems.power_grid, (*DIRECT, Cholmod), (1, 100)),
-    "dominant-10k": (partial(systems.dominant, 10_000), (Krylov,), (1, 100)),
-    "pagerank-65k": (partial(systems.page_rank, 16), (Krylov,), (1, 100)),
-    "resistors-50k": (partial(systems.resistors, 50_000), (Krylov,), (1,)),
-    "poisson2d-90k": (partial(systems.poisson, 300), (*DIRECT, Cholmod, Petsc), (1, 100)),
-    "convection-250k": (partial(systems.convection, 500), (Pardiso, Petsc), (1,)),
-    "poisson2d-1m": (partial(systems.poisson, 1_000), (Pardiso, Cholmod, Petsc), (1,)),
+    # The system, the number of timed steps, and the alternatives. The others take minutes or exhaust the memory.
+    "grid": (systems.power_grid, 400, (*CHOLMOD, *DIRECT)),
+    "dominant-10k": (partial(systems.dominant, 10_000), 160, KRYLOV_NONSYMMETRIC),
+    "pagerank-65k": (partial(systems.page_rank, 16), 48, KRYLOV_NONSYMMETRIC),
+    "communities-65k": (partial(systems.communities, 1 << 16), 48, KRYLOV_NONSYMMETRIC),
+    "resistors-50k": (partial(systems.resistors, 50_000), 24, KRYLOV),
+    "poisson2d-90k": (partial(systems.poisson, 300), 48, (*CHOLMOD, *DIRECT_DEFINITE, "PETSc hypre")),
+    "convection-250k": (partial(systems.convection, 500), 24, ("PETSc hypre", "PARDISO")),
+    "poisson2d-1m": (partial(systems.poisson, 1_000), 24, ("CHOLMOD incremental", "PARDISO Cholesky", "PETSc hypre")),
+}
+EDITS_PER_STEP = {
+    "grid": (1, 100),
+    "dominant-10k": (1, 100),
+    "pagerank-65k": (1, 100),
+    "resistors-50k": (1,),
+    "poisson2d-90k": (1, 100),
+    "convection-250k": (1,),
+    "poisson2d-1m": (1,),
 }
 TASKS: dict[str, Callable[[], Task]] = {
     **{
-        f"{name}/{count}-of-{target}": partial(edits, system, peers, target, count)
-        for name, (system, peers, counts) in EDITED_SYSTEMS.items()
-        for target in "bA"
+        f"{name}/{count}-of-{target}": partial(edits, name, partial(change, count))
+        for name, counts in EDITS_PER_STEP.items()
+        for target, change in (("b", changes.entries_of_b), ("A", changes.diagonal_entries))
         for count in counts
     },
+    "pagerank-65k/1-link": partial(link_edits, "pagerank-65k", 1),
+    "pagerank-65k/100-links": partial(link_edits, "pagerank-65k", 100),
+    "communities-65k/1-of-b": partial(edits, "communities-65k", partial(changes.entries_of_b, 1)),
+    "communities-65k/1-link": partial(link_edits, "communities-65k", 1),
+    "communities-65k/100-links": partial(link_edits, "communities-65k", 100),
+    "grid/outage": line_outages,
     "grid/new-b": new_loads,
-    "grid/splu-1": partial(right_hand_sides, 1),
-    "grid/splu-128": partial(right_hand_sides, 128),
+    "grid/splu-1": partial(right_hand_sides, 1, 400),
+    "grid/splu-128": partial(right_hand_sides, 128, 16),
     "jacobian/newton": newton_steps,
-    "heat-10k/step": partial(heat_equation, 100),
-    "heat-90k/step": partial(heat_equation, 300),
-    "heat-10k/local": partial(local_changes, 100),
-    "heat-1m/local": partial(local_changes, 1_000),
-    "tiny/spsolve": partial(cold_solves, partial(systems.dominant, 30)),
+    "heat-10k/step": partial(heat_equation, 100, 160),
+    "heat-90k/step": partial(heat_equation, 300, 48),
+    "heat-10k/local": partial(local_changes, 100, (*DIRECT_DEFINITE, *KRYLOV)),
+    "heat-1m/local": partial(local_changes, 1_000, KRYLOV),
+    "tiny/spsolve": tiny_solves,
 }
+NOT_IN_MEAN = {"heat-10k/local": "reads one entry", "heat-1m/local": "reads one entry", "tiny/spsolve": "30 unknowns"}
+QUICK = (
+    "grid/1-of-b",
+    "grid/outage",
+    "grid/new-b",
+    "dominant-10k/1-of-A",
+    "pagerank-65k/1-link",
+    "resistors-50k/1-of-b",
+    "poisson2d-90k/1-of-A",
+    "jacobian/newton",
+    "heat-10k/step",
+    "heat-10k/local",
+)
 TARGETS = [
     # weir's time in a row, another time, and the largest acceptable ratio of the two.
     ("grid/1-of-b", ("grid/1-of-b", "SciPy splu"), 1 / 4),
@@ -274,80 +321,100 @@ TARGETS = [
 # Measurement
 
 
-def measure(task: Task, seconds: float) -> dict[str, float | None]:
-    """Returns each solver's time per step in milliseconds, or None if a peer's answer is wrong."""
-    active = {"weir": task.weir, **task.alternatives, **task.from_scratch}
-    samples: dict[str, list[float]] = {name: [] for name in active}
-    for step in itertools.islice(task.steps, max(MAX_STEPS, task.min_steps)):
-        for name, solve in list(active.items()):
-            started = time.process_time()
-            x = solve(step)
-            samples[name].append(time.process_time() - started)
-            if not task.is_correct(step, x):
-                if name.startswith("weir"):
-                    raise SystemExit(f"{name} returned a wrong answer in step {len(samples[name])}")
-                print(f"{name} returned a wrong answer and is excluded", file=sys.stderr)
-                samples[name].clear()
-                del active[name]
-            elif sum(samples[name]) > seconds and len(samples[name]) >= (task.min_steps if name == "weir" else 2):
-                del active[name]
+class Run:
+    """The progress of one solver through the steps of a task."""
+
+    def __init__(self, task: Task, opener: Opener) -> None:
+        self.task, self.system = task, [part.copy() for part in task.system]
+        self.steps = task.steps(*self.system)
+        self.solve, self.opening_ms = timed(opener, *self.system)
+        self.times, self.total_ms, self.is_wrong = [], 0.0, False
+
+    def advance(self, count: int, limit_ms: float = math.inf) -> bool:
+        """Takes `count` steps. Returns False as soon as an answer is wrong or all steps exceed the limit."""
+        for _ in range(count):
+            self.step = next(self.steps)
+            x, ms = timed(self.solve, self.step)
+            self.times.append(ms)
+            self.total_ms += ms
+            self.is_wrong = not self.task.is_correct(self.step, x)
+            if self.is_wrong or self.total_ms > limit_ms:
+                return False
+        return True
+
+
+def measure(task: Task) -> dict:
+    ours, active = Run(task, task.weir), {name: Run(task, opener) for name, opener in task.alternatives.items()}
+    cold: dict[str, list[float]] = {name: [] for name in task.from_scratch}
+    wrong = []
+    for count in [task.warm_up_steps // ROUNDS] * ROUNDS + [task.timed_steps // ROUNDS] * ROUNDS:
+        if not ours.advance(count):
+            raise SystemExit(f"weir returned a wrong answer in step {len(ours.times)}")
+        best_ms = math.inf
+        for name in sorted(active, key=lambda name: active[name].total_ms):
+            if active[name].advance(count, GRACE_MS + 2 * best_ms):
+                best_ms = min(best_ms, active[name].total_ms)
+            elif active.pop(name).is_wrong:
+                wrong.append(name)
         if not active:
-            break
-    return {name: 1e3 * mean(ts[math.ceil(len(ts) / 2) :]) if ts else None for name, ts in samples.items()}
+            raise SystemExit(f"no alternative is left; wrong answers from {', '.join(wrong)}")
+        for name, solve in task.from_scratch.items() if len(ours.times) > task.warm_up_steps else ():
+            x, ms = timed(solve, ours.step)
+            if not task.is_correct(ours.step, x):
+                raise SystemExit(f"{name} returned a wrong answer in step {len(ours.times)}")
+            cold[name].append(ms)
+    runs = {"weir": ours, **active}
+    means = {name: mean(run.times[task.warm_up_steps :]) for name, run in runs.items()}
+    return {
+        "steps": {"warm_up": task.warm_up_steps, "timed": task.timed_steps},
+        "weir": means["weir"],
+        "alternatives": {name: means.get(name) for name in task.alternatives},
+        "wrong": wrong,
+        "open": {name: run.opening_ms + sum(run.times[: task.warm_up_steps]) for name, run in runs.items()},
+        "from_scratch": {name: mean(times) for name, times in cold.items()},
+    }
 
 
-def run(names: Iterable[str] = TASKS, seconds: float = SECONDS) -> dict:
+def run(names: Iterable[str] = TASKS) -> dict:
     results = {}
     for name in names:
-        task = TASKS[name]()
-        times = measure(task, seconds)
-        print(name, {solver: ms and digits(ms) for solver, ms in times.items()}, file=sys.stderr)
-        results[name] = {
-            "weir": times["weir"],
-            "alternatives": {solver: times[solver] for solver in task.alternatives},
-            "from_scratch": {solver: times[solver] for solver in task.from_scratch},
-        }
-        del task
+        result = results[name] = measure(TASKS[name]())
+        common.print_progress(name, {"weir": result["weir"]} | result["alternatives"])
     return results
 
 
 def markdown(results: dict) -> str:
-    rows = [
-        [f"`{name}`", *common.comparison(result), common.fastest_cell(result["from_scratch"])]
-        for name, result in results.items()
-    ]
-    parts = [table(["task", *common.COMPARISON_COLUMNS, "from scratch (ms)"], rows)]
-    if large := [result for name, result in results.items() if name != "tiny/spsolve"]:
-        parts.insert(0, common.summary(large, "tasks of 1,000 unknowns or more") + " The target is 3.")
+    rows = []
+    for name, result in results.items():
+        label = f"`{name}` ({NOT_IN_MEAN[name]})" if name in NOT_IN_MEAN else f"`{name}`"
+        opening = (digits(result["open"][solver]) for solver in ("weir", common.fastest(result["alternatives"])[0]))
+        rows.append([label, *common.comparison(result), *opening, common.fastest_cell(result["from_scratch"])])
+    opening_columns = "open and warm up: weir (ms)", "open and warm up: alternative (ms)"
+    parts = [table(["task", *common.COMPARISON_COLUMNS, *opening_columns, "from scratch (ms)"], rows)]
+    if averaged := [result for name, result in results.items() if name not in NOT_IN_MEAN]:
+        parts.insert(0, common.summary(averaged, "tasks that read all of a large `x`") + " The target is 3.")
     rows = []
     for name, (other, solver), limit in TARGETS:
         if name in results and other in results:
             times = results[other] | results[other]["alternatives"] | results[other]["from_scratch"]
-            ratio = results[name]["weir"] / times[solver]
-            verdict = "met" if ratio <= limit else "**missed**"
-            rows.append([f"`{name}`", f"{solver} in `{other}`", digits(ratio), f"at most {limit}: {verdict}"])
-    return "\n\n".join([*parts, table(["weir in", "compared with", "ratio of times", "target"], rows)])
+            cells = ["–", f"at most {limit}: not measured"]
+            if times[solver]:
+                ratio = results[name]["weir"] / times[solver]
+                cells = [digits(ratio), f"at most {limit}: {'met' if ratio <= limit else '**missed**'}"]
+            rows.append([f"`{name}`", f"{solver} in `{other}`", *cells])
+    targets = [table(["weir in", "compared with", "ratio of times", "target"], rows)] if rows else []
+    return "\n\n".join([*parts, *common.wrong_answers(results), *targets])
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("patterns", nargs="*", metavar="PATTERN", help="tasks to run, such as grid or '*/1-of-A'")
-    parser.add_argument("--list", action="store_true", help="list the selected tasks instead of running them")
-    parser.add_argument("--seconds", type=float, default=SECONDS, help="CPU time per solver and task")
+    common.add_row_options(parser)
+    common.add_run_options(parser)
     parser.add_argument("--update-tolerance", type=float, help="weir's update tolerance; 0 disables it")
     arguments = parser.parse_args()
     if arguments.update_tolerance is not None:
         LIVE_OPTIONS["update_tolerance"] = arguments.update_tolerance
-    names = []
-    for pattern in arguments.patterns or ["*"]:
-        matches = [name for name in TASKS if fnmatch(name, pattern) or name.startswith(f"{pattern}/")]
-        if not matches:
-            parser.error(f"no task matches {pattern}; see --list")
-        names += [name for name in matches if name not in names]
-    if arguments.list:
-        print("\n".join(names))
-    else:
-        print(markdown(run(names, arguments.seconds)))
+    common.show(arguments, "loop", run(common.select(arguments, TASKS, QUICK if arguments.quick else ())), markdown)
 
 
 if __name__ == "__main__":

@@ -32,6 +32,7 @@ from scipy.sparse.linalg import splu
 
 TIMED_OUTAGES, CHECKED_OUTAGES, ROUNDS = 2_000, 30, 3
 CASES = "case1354pegase", "case9241pegase"
+SERVER = os.environ.get("WEIR_BIN", common.ROOT / "target/release/weir")
 BLOCK = 16
 """Right-hand sides per solve of the rank-one method."""
 
@@ -102,7 +103,7 @@ def screen(grid, server, clock, checked):
 @contextmanager
 def running_server():
     """Yield a client, and a function that returns the CPU time of this process and the server."""
-    command = [os.environ.get("WEIR_BIN", "target/release/weir"), "serve", "--bind", "127.0.0.1:0", "--store", "none"]
+    command = [SERVER, "serve", "--bind", "127.0.0.1:0", "--store", "none"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         try:
             with weir.connect(re.search(rb"http://[0-9.:]+", process.stdout.readline())[0].decode()) as server:

@@ -1,27 +1,31 @@
 """Runs the benchmarks of docs/reference/benchmarks.md, and regenerates its tables and the README's chart.
 
-The raw results go to benches/results.json. benches/README.md lists the requirements.
+A full run stores its raw results in benches/results.json. With --quick, --compare or --save, the
+repository is left unchanged. The benchmark page lists the requirements.
 """
 
 import argparse
-import json
 import os
 import platform
 import re
+import shlex
+import shutil
 import time
 from datetime import datetime, timezone
 from importlib.metadata import version
 from pathlib import Path
 
 # Each of these imports `common` first, which limits the threads of NumPy.
+import applications
 import chart
 import cold
+import common
 import load_profile
 import loop
 import n1
+from common import ROOT
 from peers.in_process import library_versions
 
-ROOT = Path(__file__).parents[1]
 RESULTS = ROOT / "benches/results.json"
 PAGE = ROOT / "docs/reference/benchmarks.md"
 CHART = ROOT / "docs/images/speed.svg"
@@ -33,12 +37,19 @@ PACKAGES = {
     "PARDISO from MKL": "mkl",
     "lightsim2grid": "lightsim2grid",
 }
+# Applications and cold solves fork, so they run before this process has used any solver.
+PYTHON_PARTS = {"applications": applications, "cold": cold, "loop": loop}
+PARTS = PYTHON_PARTS | {"what_if": n1, "server": load_profile}
 
 
 def run(server_bench: str) -> dict:
+    hints = {n1.SERVER: "run `cargo build --release`", "redis-server": "install it"}
+    for program, hint in (hints | dict.fromkeys(shlex.split(server_bench)[:1], "see --server-bench")).items():
+        if not shutil.which(program):
+            raise SystemExit(f"{program} is missing; {hint}")
     started = time.monotonic()
-    # cold.py forks, so it runs before this process has started any solver's threads.
-    results = {"cold": cold.run(), "loop": loop.run(), "what_if": n1.run(), "server": load_profile.run(server_bench)}
+    results = {name: part.run() for name, part in PYTHON_PARTS.items()}
+    results |= {"what_if": n1.run(), "server": load_profile.run(server_bench)}
     results["setup"] = {
         "date": datetime.now(timezone.utc).date().isoformat(),
         "minutes": round((time.monotonic() - started) / 60),
@@ -60,30 +71,43 @@ def describe(setup: dict) -> str:
 def write_page(results: dict) -> None:
     """Replaces the text between each `<!-- PART -->` and the next `<!-- end -->`."""
     page = PAGE.read_text()
-    for part, markdown in {
-        "setup": describe,
-        "cold": cold.markdown,
-        "loop": loop.markdown,
-        "what_if": n1.markdown,
-        "server": load_profile.markdown,
-    }.items():
+    for part, markdown in ({name: part.markdown for name, part in PARTS.items()} | {"setup": describe}).items():
         before, rest = page.split(f"<!-- {part} -->")
         page = f"{before}<!-- {part} -->\n\n{markdown(results[part])}\n\n{rest[rest.index('<!-- end -->') :]}"
     PAGE.write_text(page)
 
 
+def print_results(results: dict, stored: dict | None) -> None:
+    for name in filter(results.get, PARTS):
+        changes = load_profile.changes if name == "server" else common.changes
+        table = changes(stored.get(name, {}), results[name]) if stored else PARTS[name].markdown(results[name])
+        print(f"## {name}\n\n{table}\n")
+
+
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--redraw", action="store_true", help="use the stored results instead of measuring")
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    common.add_run_options(parser)
+    parser.add_argument("--redraw", action="store_true", help="use benches/results.json instead of measuring")
     parser.add_argument("--server-bench", default=load_profile.COMMAND, metavar="COMMAND", help="default: %(default)s")
     arguments = parser.parse_args()
+    if arguments.redraw and arguments.quick:
+        parser.error("--redraw measures nothing, so it cannot be combined with --quick")
     os.chdir(ROOT)
-    if not arguments.redraw:
-        rounded = json.loads(json.dumps(run(arguments.server_bench)), parse_float=lambda it: float(f"{float(it):.4g}"))
-        RESULTS.write_text(json.dumps(rounded, indent=1, ensure_ascii=False) + "\n")
-    results = json.loads(RESULTS.read_text())
-    write_page(results)
-    CHART.write_text(chart.svg(results))
+    if arguments.redraw:
+        results = common.read_results(RESULTS)
+    elif arguments.quick:
+        results = {name: part.run(part.QUICK) for name, part in PYTHON_PARTS.items()}
+    else:
+        results = run(arguments.server_bench)
+    if arguments.save:
+        common.write_results(arguments.save, results)
+    if arguments.quick or arguments.compare or arguments.save:
+        print_results(results, arguments.compare)
+    else:
+        common.write_results(RESULTS, results)
+        results = common.read_results(RESULTS)  # Rounded, so that --redraw gives the same page.
+        write_page(results)
+        CHART.write_text(chart.svg(results))
 
 
 if __name__ == "__main__":

@@ -60,3 +60,10 @@ def helmholtz() -> System:
     basis = Basis(MeshTri().refined(7), ElementTriP2())
     A = laplace.assemble(basis) - 60.0**2 * mass.assemble(basis)
     return _constrained(A, unit_load.assemble(basis), basis.get_dofs())
+
+
+def radiation() -> System:
+    """Returns the Helmholtz equation with an absorbing boundary, which is complex symmetric."""
+    basis = Basis(MeshTri.init_tensor(*[np.linspace(0, 1, 101)] * 2), ElementTriP2())
+    A = laplace.assemble(basis) - 60.0**2 * mass.assemble(basis) - 60j * mass.assemble(basis.boundary())
+    return canonical((A + A.T) / 2, basis.point_source(np.array([0.3, 0.4])).astype(complex))

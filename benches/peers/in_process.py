@@ -1,7 +1,8 @@
-"""The alternatives that cold.py and loop.py compare weir with, each in its fastest form.
+"""The alternatives that the Python benchmarks compare weir with, each in its fastest form.
 
 A direct solver analyzes and factorizes a CSR matrix when it is created. `refactorize` takes new
 values on the same pattern, and `solve` takes b of shape (n,), or (n, k) in Fortran order.
+A and b have the same type, which may be complex except for CHOLMOD and PETSc.
 """
 
 from __future__ import annotations
@@ -13,18 +14,24 @@ import weakref
 from ctypes import byref, c_double, c_int, c_size_t, c_void_p
 
 import numpy as np
-from pypardiso import PyPardisoSolver
+import pypardiso
 from scipy import sparse
 from scipy.sparse import linalg
 
 TOLERANCE = 1e-8
 MAX_ITERATIONS = 5_000
 COMMON_BYTES = 8192
-"""More than the size of SuiteSparse's settings structures, which keep their defaults."""
+"""More than the size of SuiteSparse's settings structures."""
+KLU_SCALE_OFFSET = 48
+"""The position of `scale` in `klu_common`."""
+SOR_LOCAL_FORWARD_SWEEP = 4
+CHOLMOD_A, CHOLMOD_DLT, CHOLMOD_L = 0, 3, 4
+"""The systems that `cholmod_solve2` solves."""
 
 
 def is_symmetric(A: sparse.csr_array) -> bool:
-    return (A != A.T).nnz == 0
+    """Returns whether A equals its transpose, apart from the rounding errors of its assembly."""
+    return bool(abs(A - A.T).max() <= 1e-14 * abs(A.data).max())
 
 
 def has_small_residual(A: sparse.csr_array, b: np.ndarray, x: np.ndarray) -> bool:
@@ -56,11 +63,6 @@ def _load(name: str, *return_pointers: str) -> ctypes.CDLL:
     return library
 
 
-@functools.cache
-def _mkl() -> ctypes.CDLL:
-    return PyPardisoSolver().libmkl
-
-
 class Krylov:
     """SciPy's CG or BiCGStab with a Jacobi preconditioner."""
 
@@ -87,7 +89,10 @@ class Petsc:
         self._call("KSPSetNormType", self.ksp, 2)  # The unpreconditioned residual.
         self._call("KSPSetTolerances", self.ksp, *map(c_double, (TOLERANCE, 0, 1e10)), MAX_ITERATIONS)
         self._call("KSPGetPC", self.ksp, byref(pc))
-        self._call("PCSetType", pc, b"icc" if symmetric and preconditioner == "ilu" else preconditioner.encode())
+        kind = "ICC" if symmetric and preconditioner == "ILU" else preconditioner.removeprefix("forward ")
+        self._call("PCSetType", pc, kind.lower().encode())
+        if preconditioner == "forward SOR":
+            self._call("PCSORSetSymmetric", pc, SOR_LOCAL_FORWARD_SWEEP)
         weakref.finalize(self, self._call, "KSPDestroy", byref(self.ksp))
         weakref.finalize(self, self._call, "MatDestroy", byref(self.matrix))
 
@@ -129,13 +134,14 @@ class SuperLU:
 
 
 class Pardiso:
-    """MKL PARDISO, which refactorizes with phase 22."""
+    """MKL PARDISO, which refactorizes with phase 22. `definite` selects Cholesky, for a real symmetric A."""
 
-    def __init__(self, A: sparse.csr_array, symmetric: bool) -> None:
-        self.mkl, self.order = _mkl(), A.shape[0]
+    def __init__(self, A: sparse.csr_array, symmetric: bool, definite: bool = False) -> None:
+        self.mkl, self.order = pypardiso.ps.libmkl, A.shape[0]
         positions = sparse.csr_array((np.arange(1, A.nnz + 1), A.indices, A.indptr))
-        self.kind = c_int(-2 if symmetric else 11)
-        self.pattern = sparse.triu(positions, format="csr") if self.kind.value == -2 else positions
+        general, indefinite = (13, 6) if np.iscomplexobj(A) else (11, -2)
+        self.kind = c_int(2 if definite else indefinite if symmetric else general)
+        self.pattern = sparse.triu(positions, format="csr") if symmetric else positions
         self.positions = self.pattern.data - 1
         self.values = A.data[self.positions]
         self.handle, self.settings = np.zeros(64, np.int64), np.zeros(64, np.int32)
@@ -164,29 +170,33 @@ class Pardiso:
             *(_address(b), _address(x), byref(error)),
         )
         if error.value:
-            raise RuntimeError(f"PARDISO failed in phase {phase} with error {error.value}")
+            raise np.linalg.LinAlgError(f"PARDISO failed in phase {phase} with error {error.value}")
         return x
 
 
 class Klu:
-    """KLU, which refactorizes with the previous pivots. It reads CSR as the transpose in CSC."""
+    """KLU without scaling, which refactorizes with the previous pivots. It reads CSR as the transpose in CSC."""
 
     def __init__(self, A: sparse.csr_array) -> None:
-        self.klu, self.order = _load("klu", "klu_analyze", "klu_factor"), A.shape[0]
+        klu, self.order = _load("klu", "klu_analyze", "klu_factor", "klu_z_factor"), A.shape[0]
+        prefix, self.conjugate = ("klu_z", [0]) if np.iscomplexobj(A) else ("klu", [])
+        factor, self._refactor, self._solve, free = (
+            getattr(klu, f"{prefix}_{name}") for name in ("factor", "refactor", "tsolve", "free_numeric")
+        )
         self.common = ctypes.create_string_buffer(COMMON_BYTES)
-        self.klu.klu_defaults(self.common)
+        klu.klu_defaults(self.common)
+        c_int.from_buffer(self.common, KLU_SCALE_OFFSET).value = -1
         arrays = [*map(_address, (A.indptr, A.indices, A.data))]
-        self.symbolic = c_void_p(self.klu.klu_analyze(self.order, *arrays[:2], self.common))
-        self.numeric = c_void_p(self.klu.klu_factor(*arrays, self.symbolic, self.common))
-        weakref.finalize(self, self.klu.klu_free_numeric, byref(self.numeric), self.common)
+        self.symbolic = c_void_p(klu.klu_analyze(self.order, *arrays[:2], self.common))
+        self.numeric = c_void_p(factor(*arrays, self.symbolic, self.common))
+        weakref.finalize(self, free, byref(self.numeric), self.common)
 
     def refactorize(self, A: sparse.csr_array) -> None:
-        arrays = map(_address, (A.indptr, A.indices, A.data))
-        self.klu.klu_refactor(*arrays, self.symbolic, self.numeric, self.common)
+        self._refactor(*map(_address, (A.indptr, A.indices, A.data)), self.symbolic, self.numeric, self.common)
 
     def solve(self, b: np.ndarray) -> np.ndarray:
         x, n = b.copy("F"), self.order
-        self.klu.klu_tsolve(self.symbolic, self.numeric, n, x.size // n, _address(x), self.common)
+        self._solve(self.symbolic, self.numeric, n, x.size // n, _address(x), *self.conjugate, self.common)
         return x
 
 
@@ -214,39 +224,104 @@ class _Factor(ctypes.Structure):
     _fields_ = [*_fields(c_size_t, "n minor"), ("perm", ctypes.POINTER(c_int))]
 
 
+def _dense(values: np.ndarray):
+    n = len(values)
+    return ctypes.pointer(_Dense(n, values.size // n, values.size, n, values.ctypes.data, None, 1, 0))
+
+
 class Cholmod:
-    """CHOLMOD for a symmetric matrix, which updates its factor instead of refactorizing."""
+    """CHOLMOD for a symmetric matrix, which can update its factor instead of refactorizing."""
 
     def __init__(self, A: sparse.csr_array) -> None:
         self.cholmod, self.order = _load("cholmod", "cholmod_analyze"), A.shape[0]
         self.common = ctypes.create_string_buffer(COMMON_BYTES)
         self.cholmod.cholmod_start(self.common)
-        matrix = self._columns(A.indptr, A.indices, A.data, symmetry=1)
-        self.factor = c_void_p(self.cholmod.cholmod_analyze(matrix, self.common))
-        self.cholmod.cholmod_factorize(matrix, self.factor, self.common)
-        self.workspace = c_void_p(), c_void_p()
+        self.factor = c_void_p(self.cholmod.cholmod_analyze(self._columns(A.indptr, A.indices, A.data, 1), self.common))
+        self.refactorize(A)
+        self.workspace = byref(c_void_p()), byref(c_void_p())
         weakref.finalize(self, self.cholmod.cholmod_free_factor, byref(self.factor), self.common)
 
-    def make_updatable(self) -> None:
+    def refactorize(self, A: sparse.csr_array) -> None:
+        self.cholmod.cholmod_factorize(self._columns(A.indptr, A.indices, A.data, 1), self.factor, self.common)
+
+    def make_updatable(self) -> Cholmod:
         """Converts the factor to simplicial L D Lᵀ with room in its columns."""
         self.cholmod.cholmod_change_factor(1, 0, 0, 0, 0, self.factor, self.common)
         permutation = _Factor.from_address(self.factor.value).perm
-        self.position = np.argsort(np.ctypeslib.as_array(permutation, (self.order,))).astype(np.int32)
+        self.position = np.argsort(np.ctypeslib.as_array(permutation, (self.order,)))
+        return self
 
-    def increase_diagonal(self, rows: np.ndarray, amounts: np.ndarray) -> None:
-        arrays = np.arange(len(rows) + 1, dtype=np.int32), self.position[rows], np.sqrt(amounts)
-        self.cholmod.cholmod_updown(1, self._columns(*arrays, symmetry=0), self.factor, self.common)
+    def add_branches(self, ends: np.ndarray, weights: np.ndarray) -> None:
+        """Adds w (eᵢ − eⱼ)(eᵢ − eⱼ)ᵀ for each row (i, j) of `ends`, or w eᵢ eᵢᵀ for each row (i).
+
+        The weights w must all have the same sign.
+        """
+        count, width = ends.shape
+        rows = np.sort(self.position[ends]).astype(np.int32)
+        values = np.sqrt(abs(weights))[:, None] * [1, -1][:width]
+        pointers = np.arange(0, width * count + 1, width, np.int32)
+        self._update(int(weights[0] > 0), self._columns(pointers, rows, values))
 
     def solve(self, b: np.ndarray) -> np.ndarray:
-        x, n = np.empty_like(b), self.order
-        rhs, result = (_Dense(n, b.size // n, b.size, n, v.ctypes.data, None, 1, 0) for v in (b, x))
-        self.cholmod.cholmod_solve2(
-            *(0, self.factor, byref(rhs), None, byref(ctypes.pointer(result)), None),
-            *(*map(byref, self.workspace), self.common),
-        )
+        x = np.empty_like(b)
+        self._substitute(CHOLMOD_A, _dense(b), _dense(x))
         return x
 
-    def _columns(self, pointers: np.ndarray, rows: np.ndarray, values: np.ndarray, symmetry: int):
+    def _update(self, is_update: int, columns) -> None:
+        self.cholmod.cholmod_updown(is_update, columns, self.factor, self.common)
+
+    def _substitute(self, system: int, rhs, result) -> None:
+        self.cholmod.cholmod_solve2(system, self.factor, rhs, None, byref(result), None, *self.workspace, self.common)
+
+    def _columns(self, pointers: np.ndarray, rows: np.ndarray, values: np.ndarray, symmetry: int = 0):
         arrays = pointers.ctypes.data, rows.ctypes.data, None, values.ctypes.data, None
-        sizes = self.order, len(pointers) - 1, len(values)
+        sizes = self.order, len(pointers) - 1, values.size
         return byref(_Sparse(*sizes, *arrays, symmetry, 0, 1, 0, 1, 1))
+
+
+class IncrementalCholmod(Cholmod):
+    """CHOLMOD that keeps y = L⁻¹ P b current, so that only the back substitution remains.
+
+    A sparse change reaches y along paths of the elimination tree: a change of A through
+    `cholmod_updown_solve`, and one of b through the sparse form of `cholmod_solve2`. That form also
+    computes single entries of x.
+    """
+
+    def __init__(self, A: sparse.csr_array, b: np.ndarray) -> None:
+        super().__init__(A)
+        self.make_updatable()
+        self.y, self.delta, self.result = vectors = [np.zeros(self.order) for _ in range(3)]
+        self.dense_y, self.dense_delta, self.dense_result = map(_dense, vectors)
+        self.result[self.position] = b
+        self._substitute(CHOLMOD_L, self.dense_result, self.dense_y)
+        self.count, self.rows = np.zeros(2, np.int32), np.zeros(self.order, np.int32)
+        self.pattern = self._columns(self.count, self.rows, self.delta)
+        self.reach, self.path_workspace = ctypes.POINTER(_Sparse)(), (byref(c_void_p()), byref(c_void_p()))
+
+    def add_to_rhs(self, rows: np.ndarray, amounts: np.ndarray) -> None:
+        positions = self.position[rows]
+        self.delta[positions] = amounts
+        self.paths = self._substitute_on_paths(CHOLMOD_L, self.dense_delta, positions)
+        self.delta[positions] = 0
+        self.y[self.paths] += self.result[self.paths]
+
+    def solution(self) -> np.ndarray:
+        self._substitute(CHOLMOD_DLT, self.dense_y, self.dense_result)
+        return self.result.take(self.position)
+
+    def entry(self, rows: np.ndarray) -> np.ndarray:
+        """Returns the entries of x in the rows that `add_to_rhs` last changed."""
+        self._substitute_on_paths(CHOLMOD_DLT, self.dense_y, self.paths)
+        return self.result[self.position[rows]]
+
+    def _update(self, is_update: int, columns) -> None:
+        self.cholmod.cholmod_updown_solve(is_update, columns, self.factor, self.dense_y, self.dense_delta, self.common)
+
+    def _substitute_on_paths(self, system: int, rhs, positions: np.ndarray) -> np.ndarray:
+        """Solves for the given entries of `rhs`. Returns their paths, the only entries of `result` that are set."""
+        self.count[1], self.rows[: len(positions)] = len(positions), positions
+        outputs = byref(self.dense_result), byref(self.reach), *self.path_workspace
+        self.cholmod.cholmod_solve2(system, self.factor, rhs, self.pattern, *outputs, self.common)
+        reach = self.reach.contents
+        length = c_int.from_address(reach.p + 4).value
+        return np.frombuffer(ctypes.string_at(reach.i, 4 * length), np.int32)

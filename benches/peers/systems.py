@@ -1,8 +1,8 @@
-"""The systems of cold.py and loop.py. The generated ones follow the recipes of `weir_solver::gallery`."""
+"""The systems of cold.py and loop.py. Most generated ones follow the recipes of `weir_solver::gallery`."""
 
 from __future__ import annotations
 
-import tempfile
+import functools
 from pathlib import Path
 from unittest import mock
 
@@ -12,6 +12,7 @@ from scipy import sparse
 
 System = tuple[sparse.csr_array, np.ndarray]
 
+DAMPING = 0.85
 NEWTON_ITERATES = 4
 
 
@@ -21,6 +22,12 @@ def canonical(A: sparse.sparray, b: np.ndarray | None = None) -> System:
     A.sum_duplicates()
     A = sparse.csr_array((A.data, A.indices.astype(np.int32), A.indptr.astype(np.int32)), A.shape)
     return A, np.random.default_rng(1).uniform(-1, 1, A.shape[0]) if b is None else b
+
+
+def on_pattern(A: sparse.sparray, pattern: sparse.csr_array) -> sparse.csr_array:
+    """Returns A with an explicit zero wherever the canonical matrix `pattern` has a further entry."""
+    values = sparse.csr_array(A)[pattern.tocoo().coords]
+    return sparse.csr_array((values, pattern.indices, pattern.indptr), pattern.shape)
 
 
 def _stencil(side: int, west: float = 0, south: float = 0) -> sparse.csr_array:
@@ -64,13 +71,40 @@ def dominant(order: int) -> System:
     return canonical(A + sparse.diags_array(np.where(sums > 0, sums * rng.uniform(1.05, 2, order), 1)))
 
 
+def _page_rank(pages: int, source: np.ndarray, target: np.ndarray) -> System:
+    links = sparse.csr_array((source != target, (target, source)), (pages, pages)).astype(float)
+    shares = sparse.diags_array(DAMPING / np.maximum(links.sum(axis=0), 1))
+    return canonical(sparse.eye_array(pages) - links @ shares, np.full(pages, 0.15 / pages))
+
+
 def page_rank(scale: int) -> System:
     pages = 1 << scale
     quadrants = np.random.default_rng(1).choice(4, (10 * pages, scale), p=[0.57, 0.19, 0.19, 0.05])
-    source, target = (bits @ (1 << np.arange(scale)) for bits in np.divmod(quadrants, 2))
-    links = sparse.csr_array((source != target, (target, source)), (pages, pages)).astype(float)
-    shares = sparse.diags_array(0.85 / np.maximum(links.sum(axis=0), 1))
-    return canonical(sparse.eye_array(pages) - links @ shares, np.full(pages, 0.15 / pages))
+    return _page_rank(pages, *(bits @ (1 << np.arange(scale)) for bits in np.divmod(quadrants, 2)))
+
+
+def communities(pages: int) -> System:
+    """Returns PageRank on a graph like a web crawl, in which a third of the sites link to no other site.
+
+    A fifth of the pages have no links. The others link to the next page of their site, and to further
+    pages, mainly the first ones of a site. A closed site gives the link matrix the eigenvalue 1, and
+    a cycle of pages gives it others around the unit circle. BiCGStab therefore needs about as many
+    iterations as on the crawl cnr-2000, which takes 46.
+    """
+    rng, page = np.random.default_rng(1), np.arange(pages)
+    ends = np.cumsum(3 + rng.lognormal(3, 1.2, pages).astype(int))
+    ends = np.append(ends[ends < pages - 2], pages)
+    site = np.searchsorted(ends, page, "right")
+    size = np.diff(ends, prepend=0)[site]
+    first = ends[site] - size
+    is_closed, links_per_page = (rng.random(len(ends)) < 1 / 3)[site], rng.choice([0.1, 4, 12, 30], len(ends))[site]
+    linking = page[is_closed | (rng.random(pages) < 0.7)]
+    source = np.repeat(linking, rng.geometric(1 / (1 + links_per_page[linking])) - 1)
+    leaves_site = ~is_closed[source] & (rng.random(len(source)) < 0.1)
+    anchor = np.where(leaves_site, rng.integers(pages, size=len(source)), source)
+    target = first[anchor] + (size[anchor] * rng.random(len(source)) ** 2).astype(int)
+    following = first + (page - first + 1) % size
+    return _page_rank(pages, np.append(linking, source), np.append(following[linking], target))
 
 
 def resistors(nodes: int) -> System:
@@ -83,26 +117,16 @@ def resistors(nodes: int) -> System:
     return canonical(laplacian.tocsr()[1:, 1:], np.r_[np.zeros(nodes - 2), 1.0])
 
 
+@functools.cache
 def newton_systems() -> list[System]:
     """Returns the first Newton steps of the AC power flow of case9241pegase, on one pattern."""
-    cache = Path(tempfile.gettempdir()) / "weir-loop-jacobians.npz"
-    if not cache.exists():
-        _record_newton_systems(cache)
-    with np.load(cache) as file:
-        return [
-            canonical(sparse.csr_array((values, file["indices"], file["indptr"])), b)
-            for values, b in zip(file["values"], file["b"], strict=True)
-        ]
-
-
-def _record_newton_systems(path: Path) -> None:
     import pandapower
     from pandapower import networks
     from pandapower.pypower import newtonpf
 
     with mock.patch.object(newtonpf, "spsolve", wraps=newtonpf.spsolve) as spsolve:
-        pandapower.runpp(networks.case9241pegase(), numba=False)
-    steps = [call.args[:2] for call in spsolve.call_args_list[:NEWTON_ITERATES]]
+        # If lightsim2grid is installed, pandapower uses it instead of `spsolve` by default.
+        pandapower.runpp(networks.case9241pegase(), numba=False, lightsim2grid=False)
+    steps = [spsolve.call_args_list[iterate].args[:2] for iterate in range(NEWTON_ITERATES)]
     pattern, _ = canonical(sum(abs(J) for J, _ in steps))
-    values = [sparse.csr_array(J)[pattern.tocoo().coords] for J, _ in steps]
-    np.savez(path, indptr=pattern.indptr, indices=pattern.indices, values=values, b=[b for _, b in steps])
+    return [(on_pattern(J, pattern), b) for J, b in steps]

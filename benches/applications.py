@@ -1,0 +1,199 @@
+"""Benchmarks the sequences of sparse systems that real packages solve, such as pandapower, FiPy and QuTiP.
+
+`record` installs the packages into an environment of their own, runs each workload with SciPy, and
+stores its calls of `spsolve`, `splu` and `factorized`. `replay` repeats those calls with each solver,
+and reports the solver's CPU time, without the rest of the program. Every replay runs in a new
+process, so it starts with empty caches. Every answer is checked.
+"""
+
+from __future__ import annotations
+
+import common  # isort: skip
+
+import argparse
+import functools
+import math
+import multiprocessing
+import os
+import subprocess
+import sys
+import venv
+from collections.abc import Collection
+from concurrent.futures import ProcessPoolExecutor
+from statistics import geometric_mean
+
+from common import ROOT, digits, timed
+from peers import systems
+from peers.in_process import Cholmod, Klu, Pardiso, has_small_residual, is_symmetric
+from peers.sequences import DropIn, Live, PlainPardiso, Reuse
+from scipy.sparse import linalg
+from workloads import recording
+from workloads.programs import WORKLOADS
+
+import weir
+
+ENVIRONMENT = ROOT / ".tools/applications/environment"
+RECORDINGS = ROOT / ".tools/applications/recordings"
+ROUNDS = 3
+REPEAT_MS = 1_500
+"""A solver takes no further round once it has spent this much time. Its fastest round is reported."""
+QUICK = "pandapower_series", "wntr_hydraulics", "fipy_diffusion", "scipy_bdf", "networkx_current_flow"
+
+SOLVERS = {
+    "SciPy": lambda: DropIn(linalg),
+    "pypardiso": PlainPardiso,
+    "CHOLMOD": lambda: Reuse(lambda A, symmetric: Cholmod(A)),
+    "PARDISO Cholesky": lambda: Reuse(functools.partial(Pardiso, definite=True)),
+    "PARDISO": lambda: Reuse(Pardiso),
+    "KLU": lambda: Reuse(lambda A, symmetric: Klu(A)),
+    "drop-in": lambda: DropIn(weir),
+    "live": Live,
+}
+CHOLESKY = "CHOLMOD", "PARDISO Cholesky"
+WITH_REUSE = *CHOLESKY, "PARDISO", "KLU"
+VARIANTS = "drop-in", "live"
+
+
+class WrongAnswer(Exception):
+    pass
+
+
+def record(names: Collection[str]) -> None:
+    python = ENVIRONMENT / "bin/python"
+    if not python.exists():
+        venv.create(ENVIRONMENT, with_pip=True)
+    print(f"installing the packages into {ENVIRONMENT.relative_to(ROOT)}", file=sys.stderr)
+    install = "-m pip install --quiet --no-compile --requirement workloads/requirements.txt".split()
+    if subprocess.run([python, *install], cwd=ROOT / "benches").returncode:
+        raise SystemExit(f"cannot install the packages; delete {ENVIRONMENT}, and try again with Python 3.11")
+    RECORDINGS.mkdir(exist_ok=True)
+    for name in names:
+        print(f"recording {name}", file=sys.stderr)
+        command = [python, "-m", "workloads.recording", name, RECORDINGS / f"{name}.npz"]
+        if subprocess.run(command, cwd=ROOT / "benches").returncode:
+            raise SystemExit(f"cannot record {name}")
+
+
+def require_recordings(names: Collection[str]) -> None:
+    if missing := [name for name in names if not (RECORDINGS / f"{name}.npz").exists()]:
+        raise SystemExit(f"{missing[0]} is not recorded; run `python benches/applications.py record`")
+
+
+@functools.lru_cache(maxsize=1)
+def calls_of(name: str) -> list[recording.Call]:
+    return recording.load(RECORDINGS / f"{name}.npz")
+
+
+def replay(calls: list[recording.Call], solver: DropIn, limit_ms: float = math.inf) -> float | None:
+    """Returns the solver's time for all calls in milliseconds, or None once it exceeds the limit."""
+    last_use = {call.factor: position for position, call in enumerate(calls)}
+    factors, total_ms = {}, 0.0
+    for position, call in enumerate(calls):
+        if call.function == "splu":
+            factors[position], ms = timed(solver.splu, solver.prepare(call.A), **call.options)
+        else:
+            if call.function == "spsolve":
+                x, ms = timed(solver.spsolve, solver.prepare(call.A), call.b.copy("F"), **call.options)
+            else:
+                factor = factors.pop(call.factor) if last_use[call.factor] == position else factors[call.factor]
+                x, ms = timed(factor.solve, call.b.copy("F"))
+            if not has_small_residual(call.A, call.b, x.reshape(call.b.shape)):
+                raise WrongAnswer(f"call {position} has a large residual")
+        total_ms += ms
+        if total_ms > limit_ms:
+            return None
+    return total_ms
+
+
+def replay_in_child(name: str, solver: str, limit_ms: float) -> float | None:
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # CHOLMOD prints its warnings.
+    A, b = systems.poisson(10)
+    replay([recording.Call("spsolve", A, b=b)], SOLVERS[solver]())  # Loads the library.
+    return replay(calls_of(name), SOLVERS[solver](), limit_ms)
+
+
+def measure(name: str, solver: str, limit_ms: float) -> float | None:
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as process:
+        return process.submit(replay_in_child, name, solver, limit_ms).result()
+
+
+def compare(name: str) -> dict:
+    calls = calls_of(name)
+    matrices = {id(call.A): call.A for call in calls}.values()
+    symmetric = all(A.dtype == float and is_symmetric(A) for A in matrices)
+    unsuitable = ("PARDISO",) if symmetric else CHOLESKY  # The symmetric workloads are all positive definite.
+    samples: dict[str, list[float]] = {solver: [] for solver in SOLVERS if solver not in unsuitable}
+    active, wrong = list(samples), []
+    for _ in range(ROUNDS):
+        for solver in list(active):
+            # Only the best solver with reuse is reported, so the others stop once they have clearly lost.
+            best_ms = min((ms for rival in WITH_REUSE for ms in samples.get(rival, ())), default=math.inf)
+            try:
+                ms = measure(name, solver, 2 * best_ms if solver in WITH_REUSE else math.inf)
+            except WrongAnswer as error:
+                if solver in ("SciPy", *VARIANTS):
+                    raise SystemExit(f"{solver} returned a wrong answer in {name}: {error}") from None
+                wrong.append(solver)
+                ms, samples[solver] = None, []
+            samples[solver] += [ms] if ms else []
+            if not ms or sum(samples[solver]) > REPEAT_MS:
+                active.remove(solver)
+    times = {solver: min(rounds, default=None) for solver, rounds in samples.items()}
+    common.print_progress(name, times)
+    return {
+        "unknowns": max(A.shape[0] for A in matrices),
+        "matrices": len(matrices),
+        "solves": sum(call.b is not None for call in calls),
+        "weir": times["drop-in"],
+        "variants": {solver: times[solver] for solver in VARIANTS},
+        "alternatives": {solver: ms for solver, ms in times.items() if solver not in VARIANTS},
+        "wrong": wrong,
+    }
+
+
+def run(names: Collection[str] = WORKLOADS) -> dict:
+    require_recordings(names)
+    return {name: compare(name) for name in names}
+
+
+def markdown(results: dict) -> str:
+    rows, speedups = [], []
+    for name, result in results.items():
+        times = result["alternatives"] | result["variants"]
+        reuse = {solver: times.get(solver) for solver in WITH_REUSE}
+        columns = [times["SciPy"], times["pypardiso"], min(filter(None, reuse.values()), default=None)]
+        columns += [times[solver] for solver in VARIANTS]
+        speedups.append([ms and times["SciPy"] / ms for ms in columns])
+        cells = [digits(ms) if ms else "–" for ms in columns]
+        cells[2] = common.fastest_cell(reuse)
+        cells[3:] = [f"**{cell}**" if ms > times["SciPy"] else cell for cell, ms in zip(cells[3:], columns[3:])]
+        rows.append([f"`{name}`", *(f"{result[key]:,}" for key in ("unknowns", "matrices", "solves")), *cells])
+    means = [[*filter(None, column)] for column in zip(*speedups)]
+    means = [f"{geometric_mean(column):.2f}" if column else "–" for column in means]
+    rows.append(["speedup over SciPy, geometric mean", "", "", "", *means])
+    solvers = "SciPy (ms)", "pypardiso (ms)", "best with reuse (ms)", "weir's drop-ins (ms)", "`weir.live` (ms)"
+    live = geometric_mean(common.speedup(result | {"weir": result["variants"]["live"]}) for result in results.values())
+    summary = (
+        f"{common.summary(list(results.values()), 'workloads')} That is for the drop-ins; `weir.live` has {live:.2f}."
+    )
+    table = common.table(["workload", "unknowns", "matrices", "solves", *solvers], rows)
+    return "\n\n".join([summary, table, *common.wrong_answers(results)])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    commands = parser.add_subparsers(dest="command", required=True)
+    common.add_row_options(commands.add_parser("record", help="install the packages, and record the workloads"))
+    replaying = commands.add_parser("replay", help="time the solvers on the recordings")
+    common.add_row_options(replaying)
+    common.add_run_options(replaying)
+    arguments = parser.parse_args()
+    if arguments.command == "record":
+        record(common.select(arguments, WORKLOADS))
+    else:
+        names = common.select(arguments, WORKLOADS, QUICK if arguments.quick else ())
+        common.show(arguments, "applications", run(names), markdown)
+
+
+if __name__ == "__main__":
+    main()

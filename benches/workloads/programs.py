@@ -1,0 +1,425 @@
+"""Workloads of real packages that solve sequences of sparse systems.
+
+Each function prepares its input, and returns a function that runs the application and returns its
+result. The grids, the water network and the pose graph come with the packages in requirements.txt.
+The other inputs are generated.
+"""
+
+from importlib import resources
+from unittest import mock
+
+import numpy as np
+from scipy import sparse
+from scipy.sparse import linalg
+
+WORKLOADS = {}
+
+
+def workload(function):
+    WORKLOADS[function.__name__] = function
+    return function
+
+
+@workload
+def pandapower_series():
+    """AC power flow of 2,869 buses for 24 hours, each started from the previous one."""
+    import pandapower as pp
+    from pandapower.networks import case2869pegase
+
+    net = case2869pegase()
+    pp.runpp(net, lightsim2grid=False)  # Compiles the Numba functions.
+
+    def run():
+        random, voltages = np.random.default_rng(0), []
+        for hour in range(24):
+            level = 0.95 + 0.05 * np.cos(hour * np.pi / 12)
+            net.load["scaling"] = level * random.normal(1, 0.01, len(net.load))
+            net.gen["scaling"] = net.sgen["scaling"] = level
+            pp.runpp(net, init="results" if hour else "dc", lightsim2grid=False)
+            voltages.append(net.res_bus.vm_pu.to_numpy().copy())
+        return voltages
+
+    return run
+
+
+@workload
+def pandapower_outages():
+    """AC contingency analysis of 30 lines in a grid of 1,354 buses."""
+    import pandapower as pp
+    from pandapower.contingency import run_contingency
+    from pandapower.networks import case1354pegase
+
+    net = case1354pegase()
+    pp.runpp(net, lightsim2grid=False)
+    cases = {"line": {"index": net.line.index[::59].to_numpy()}}
+    return lambda: run_contingency(net, cases, write_to_net=False, lightsim2grid=False)["bus"]["min_vm_pu"]
+
+
+@workload
+def pypsa_snapshots():
+    """AC power flow of 1,354 buses for 24 snapshots."""
+    import pandas
+    import pypsa
+    from pandapower.converter.pypower import to_ppc
+    from pandapower.networks import case1354pegase
+
+    case, network = to_ppc(case1354pegase(), init="flat"), pypsa.Network()
+    tables = {"bus": case["bus"][:, :13], "gen": case["gen"][:, :21], "branch": case["branch"][:, :13].real}
+    network.import_from_pypower_ppc({"version": "2", "baseMVA": case["baseMVA"], **tables}, overwrite_zero_s_nom=1e3)
+    network.set_snapshots(range(24))
+    levels = np.random.default_rng(0).normal(1, 0.02, (24, len(network.loads)))
+    network.loads_t.p_set = pandas.DataFrame(levels, network.snapshots, network.loads.index) * network.loads.p_set
+
+    def run():
+        assert network.pf()["converged"].all(axis=None)
+        return network.buses_t.v_mag_pu.to_numpy().copy()
+
+    return run
+
+
+@workload
+def wntr_hydraulics():
+    """Pressure-driven hydraulics of a water network of 959 junctions for 12 hours."""
+    import wntr
+
+    def run():
+        network = wntr.network.WaterNetworkModel(str(resources.files("wntr") / "library/networks/ky4.inp"))
+        network.options.time.duration = 12 * 3600
+        network.options.hydraulic.demand_model = "PDD"
+        return wntr.sim.WNTRSimulator(network).run_sim(convergence_error=True).node["head"].to_numpy()
+
+    return run
+
+
+@workload
+def fipy_diffusion():
+    """30 implicit steps of diffusion on 120 × 120 cells. FiPy factorizes the same matrix in each."""
+    import fipy
+
+    mesh = fipy.Grid2D(nx=120, ny=120)
+
+    def run():
+        u = fipy.CellVariable(mesh=mesh, value=0.0)
+        u.constrain(1.0, mesh.facesLeft)
+        equation = fipy.TransientTerm() == fipy.DiffusionTerm(1.0)
+        for _ in range(30):
+            equation.solve(u, dt=10.0, solver=fipy.LinearLUSolver())
+        return u.value
+
+    return run
+
+
+@workload
+def fipy_cahn_hilliard():
+    """20 growing steps of phase separation on 60 × 60 cells, as two coupled equations."""
+    import fipy
+
+    mesh = fipy.Grid2D(nx=60, ny=60, dx=0.25, dy=0.25)
+
+    def run():
+        phi = fipy.CellVariable(mesh=mesh, value=np.random.default_rng(0).normal(0.5, 0.1, 3600))
+        mu = fipy.CellVariable(mesh=mesh)
+        slope, curvature = phi * (1 - phi) * (1 - 2 * phi), 1 - 6 * phi * (1 - phi)
+        transport = fipy.TransientTerm(var=phi) == fipy.DiffusionTerm(1.0, var=mu)
+        potential = fipy.ImplicitSourceTerm(1.0, var=mu) == (
+            fipy.ImplicitSourceTerm(curvature, var=phi) - curvature * phi + slope - fipy.DiffusionTerm(1.0, var=phi)
+        )
+        equations = transport & potential
+        for step in range(20):
+            equations.solve(dt=0.01 * 1.4**step, solver=fipy.LinearLUSolver())
+        return phi.value
+
+    return run
+
+
+@workload
+def skfem_navier_stokes():
+    """Newton's method with continuation for a lid-driven cavity: a saddle point system."""
+    import skfem
+    from skfem.helpers import ddot, div, dot, grad, mul
+
+    velocity = skfem.Basis(skfem.MeshTri().refined(5), skfem.ElementVector(skfem.ElementTriP2()))
+    pressure = velocity.with_element(skfem.ElementTriP1())
+    viscous = skfem.BilinearForm(lambda u, v, _: ddot(grad(u), grad(v))).assemble(velocity)
+    B = skfem.BilinearForm(lambda u, q, _: -div(u) * q).assemble(velocity, pressure)
+    convection = skfem.BilinearForm(lambda u, v, w: dot(mul(grad(u), w.flow) + mul(grad(w.flow), u), v))
+    fixed, n = np.append(velocity.get_dofs().all(), velocity.N), velocity.N
+
+    def run():
+        x = np.zeros(n + pressure.N)
+        x[velocity.get_dofs(lambda point: point[1] == 1).all("u^1")] = 1
+        for reynolds in np.repeat([100, 400], 4):
+            C = convection.assemble(velocity, flow=x[:n])
+            J = sparse.bmat([[viscous / reynolds + C, B.T], [B, None]], "csr")
+            residual = J @ x - np.append(C @ x[:n] / 2, pressure.zeros())
+            x -= skfem.solve(*skfem.condense(J, residual, D=fixed))
+        return x
+
+    return run
+
+
+@workload
+def skfem_obstacle():
+    """An active set method for a membrane on an obstacle. A few rows change in each step."""
+    import skfem
+    from skfem.models import laplace, unit_load
+
+    basis = skfem.Basis(skfem.MeshTri().refined(7), skfem.ElementTriP1())
+    K, load = laplace.assemble(basis), -10 * unit_load.assemble(basis)
+    boundary, floor = basis.get_dofs().all(), -0.2 - 0.1 * basis.doflocs[0]
+
+    def run():
+        contact = np.zeros(basis.N, bool)
+        while True:
+            fixed = np.union1d(boundary, np.flatnonzero(contact))
+            u = skfem.solve(*skfem.enforce(K, load, x=np.where(contact, floor, 0), D=fixed))
+            previous, contact = contact, np.where(contact, K @ u - load > 0, u < floor)
+            if np.array_equal(previous, contact):
+                return u
+
+    return run
+
+
+def brusselator(method):
+    from scipy.integrate import solve_ivp
+
+    n = 40
+    ring = sparse.diags([1, 1, -2, 1, 1], [1 - n, -1, 0, 1, n - 1], (n, n), dtype=float)
+    L = (0.02 * n**2 * sparse.kronsum(ring, ring)).tocsr()
+    x, y = np.mgrid[0 : 1 : n * 1j, 0 : 1 : n * 1j].reshape(2, -1)
+    start = np.append(22 * (y * (1 - y)) ** 1.5, 27 * (x * (1 - x)) ** 1.5)
+
+    def rate(_, state):
+        u, v = state.reshape(2, -1)
+        return np.append(1 + u * u * v - 4.4 * u + L @ u, 3.4 * u - u * u * v + L @ v)
+
+    def jacobian(_, state):
+        u, v = state.reshape(2, -1)
+        uv, uu = 2 * u * v, sparse.diags(u * u)
+        return sparse.bmat([[L + sparse.diags(uv - 4.4), uu], [sparse.diags(3.4 - uv), L - uu]], "csc")
+
+    return lambda: solve_ivp(rate, (0, 6), start, method, jac=jacobian).y[:, -1]
+
+
+@workload
+def scipy_bdf():
+    """A reaction-diffusion system on 40 × 40 points, integrated by BDF."""
+    return brusselator("BDF")
+
+
+@workload
+def scipy_radau():
+    """The same by Radau, which alternates between a real and a complex matrix."""
+    return brusselator("Radau")
+
+
+@workload
+def scipy_interior_point():
+    """A production plan over 150 periods, by SciPy's interior point method on the normal equations."""
+    from scipy.optimize import linprog
+
+    random, periods, products = np.random.default_rng(0), 150, 20
+    n = periods * products
+    stock = sparse.kron(sparse.eye(periods, k=-1) - sparse.eye(periods), sparse.eye(products))
+    usage = sparse.random(5, products, 0.5, random_state=0)
+    machines = sparse.kron(sparse.eye(periods), usage)
+    problem = {
+        "c": np.append(random.uniform(1, 3, n), np.full(n, 0.1)),
+        "A_eq": sparse.hstack([sparse.eye(n), stock]),
+        "b_eq": random.uniform(0, 10, n) * (np.arange(n) >= 3 * products),
+        "A_ub": sparse.hstack([machines, sparse.csr_matrix(machines.shape)]),
+        "b_ub": 5.5 * machines @ np.ones(n),
+    }
+    options = {"sparse": True, "presolve": False}
+    return lambda: linprog(**problem, method="interior-point", options=options).fun
+
+
+@workload
+def pymoto_topology():
+    """30 steps of SIMP topology optimization of a cantilever of 100 × 50 elements."""
+    with mock.patch("matplotlib.use"):  # pyMOTO selects a backend that needs a display.
+        import pymoto
+
+    domain = pymoto.VoxelDomain(100, 50)
+    clamped = domain.get_dofnumber(domain.nodes[0, :], ndof=2).ravel()
+    force = np.zeros(2 * domain.nnodes)
+    force[2 * domain.nodes[-1, 25] + 1] = 1
+
+    def run():
+        density = pymoto.Signal("density", np.full(domain.nel, 0.5))
+        with pymoto.Network() as network:
+            filtered = pymoto.DensityFilter(domain, radius=2)(density)
+            stiffness = pymoto.MathExpression("1e-9 + inp0^3")(filtered)
+            K = pymoto.AssembleStiffness(domain, bc=clamped)(stiffness)
+            u = pymoto.LinSolve(solver=pymoto.solvers.SolverSparseLU())(K, force)
+            compliance = pymoto.EinSum("i,i->")(u, force)
+        pymoto.minimize_oc(density, compliance, network, maxit=30, verbosity=0)
+        return density.state
+
+    return run
+
+
+@workload
+def bw2calc_monte_carlo():
+    """15 samples of a life cycle assessment. The supply chain is generated: 8,000 products, a few used by most."""
+    import bw2calc
+    import bw_processing as bwp
+
+    random, n = np.random.default_rng(0), 8000
+    consumers = np.repeat(np.arange(n), 10)
+    nearby = (consumers + random.integers(1, 30, consumers.size)).clip(max=n - 1)
+    suppliers = np.where(random.random(consumers.size) < 0.5, nearby, random.zipf(1.5, consumers.size) * 37 % n)
+    products, amounts = np.arange(n), random.lognormal(-4.5, 1.5, consumers.size).clip(max=0.3)
+    package = bwp.create_datapackage()
+
+    def add(matrix, rows, columns, values, **more):
+        indices = np.array(list(zip(rows, columns)), bwp.INDICES_DTYPE)
+        package.add_persistent_vector(matrix=matrix, indices_array=indices, data_array=values, **more)
+
+    lognormal = np.array([(2, np.log(a), 0.2, np.nan, np.nan, np.nan, False) for a in amounts], bwp.UNCERTAINTY_DTYPE)
+    inputs = {"flip_array": np.ones(amounts.size, bool), "distributions_array": lognormal}
+    add("technosphere_matrix", products, products, np.ones(n))
+    add("technosphere_matrix", suppliers, consumers, amounts, **inputs)
+    add("biosphere_matrix", np.full(n, n), products, random.random(n))
+    add("characterization_matrix", [n], [n], np.ones(1))
+
+    def run():
+        lca = bw2calc.LCA({5: 1}, data_objs=[package], use_distributions=True, seed_override=1)
+        lca.lci()
+        lca.lcia()
+        return [lca.score for _ in zip(range(14), lca)]
+
+    return run
+
+
+@workload
+def openpnm_clogging():
+    """Flow through 18³ pores while the five busiest throats clog in each of 15 steps. Entries are near 1e-14."""
+    import openpnm
+
+    network = openpnm.network.Cubic([18, 18, 18], spacing=1e-4)
+    phase = openpnm.phase.Phase(network=network)
+
+    def run():
+        phase["throat.hydraulic_conductance"] = np.random.default_rng(0).lognormal(-32, 1.5, network.Nt)
+        rates = []
+        for _ in range(15):
+            flow = openpnm.algorithms.StokesFlow(network=network, phase=phase)
+            flow.set_value_BC(network.pores("left"), 2e5)
+            flow.set_value_BC(network.pores("right"), 1e5)
+            flow.run(solver=openpnm.solvers.ScipySpsolve())
+            rates.append(flow.rate(pores=network.pores("left"))[0])
+            busiest = np.argsort(flow.rate(throats=network.Ts, mode="single"))[-5:]
+            phase["throat.hydraulic_conductance"][busiest] *= 1e-3
+        return rates
+
+    return run
+
+
+@workload
+def qutip_sweep():
+    """Steady states of a driven cavity with an atom for 15 detunings: complex systems."""
+    import qutip
+
+    a, atom = qutip.destroy(30) & qutip.qeye(2), qutip.qeye(30) & qutip.destroy(2)
+    coupling = a.dag() * atom + atom.dag() * a + 0.6 * (a + a.dag())
+
+    def photons(detuning):
+        H = detuning * (a.dag() * a + atom.dag() * atom) + coupling
+        return qutip.expect(a.dag() * a, qutip.steadystate(H, [0.6 * a, 0.3 * atom], solver="spsolve"))
+
+    return lambda: [photons(detuning) for detuning in np.linspace(-2, 2, 15)]
+
+
+@workload
+def pybaselines_whittaker():
+    """The baseline of an image of 80 × 80 pixels by reweighted smoothing. Only the diagonal changes."""
+    from pybaselines import Baseline2D
+
+    x, y = np.mgrid[0:1:80j, 0:1:80j]
+    image = 5 * np.exp(-200 * ((x - 0.4) ** 2 + (y - 0.6) ** 2)) + np.sin(2 * x + y)
+    image += np.random.default_rng(0).normal(0, 0.05, image.shape)
+    return lambda: Baseline2D().arpls(image, lam=1e4, num_eigens=None, max_iter=15)[0]
+
+
+@workload
+def graphslam_growing():
+    """A pose graph that grows from 500 to 800 poses, with one Gauss-Newton step after every 25."""
+    from graphslam.edge.edge_odometry import EdgeOdometry
+    from graphslam.graph import Graph
+    from graphslam.pose.se2 import PoseSE2
+    from graphslam.vertex import Vertex
+
+    lines = map(str.split, (resources.files("gtsam") / "Data/w10000.graph").read_text().splitlines())
+    rows = [(int(f[1]), int(f[2]), [*map(float, f[3:6])]) for f in lines if f and f[0] == "EDGE2"]
+    edges = [(i, j, PoseSE2(z[:2], z[2])) for i, j, z in rows if max(i, j) < 800]
+    odometry = {max(i, j): z if i < j else z.inverse for i, j, z in edges if abs(i - j) == 1}
+
+    def run():
+        vertices = [Vertex(0, PoseSE2.identity())]
+        for size in range(500, 801, 25):
+            for i in range(len(vertices), size):
+                vertices.append(Vertex(i, vertices[-1].pose + odometry[i]))
+            known = [EdgeOdometry([i, j], np.eye(3), z) for i, j, z in edges if max(i, j) < size]
+            Graph(known, vertices).optimize(max_iter=1, verbose=False)
+        return [vertex.pose.position for vertex in vertices]
+
+    return run
+
+
+@workload
+def networkx_current_flow():
+    """Current-flow closeness in a graph of 1,500 nodes: one factorization, and a solve for each node."""
+    import networkx as nx
+
+    graph = nx.convert_node_labels_to_integers(nx.grid_2d_graph(30, 50))
+    return lambda: [value for _, value in sorted(nx.current_flow_closeness_centrality(graph).items())]
+
+
+@workload
+def quantecon_policies():
+    """Policy iteration for saving under income risk, with 10,500 states. Fewer rows change in each step."""
+    import quantecon
+
+    income, assets, moves = quantecon.markov.tauchen(7, 0.9, 0.1), np.linspace(0, 20, 1500), np.arange(-20, 21, 2)
+    now, level, move = (grid.ravel() for grid in np.meshgrid(np.arange(1500), np.arange(7), moves, indexing="ij"))
+    allowed = (now + move >= 0) & (now + move < 1500)
+    now, level, later = now[allowed], level[allowed], (now + move)[allowed]
+    utility = np.log(1.03 * assets[now] + np.exp(income.state_values[level]) - assets[later])
+    targets = (7 * later[:, None] + np.arange(7)).ravel()
+    Q = sparse.csr_matrix((income.P[level].ravel(), targets, 7 * np.arange(now.size + 1)))
+    states, actions = 7 * now + level, (move[allowed] + 20) // 2
+
+    def run():
+        return quantecon.markov.DiscreteDP(utility, Q, 0.96, states, actions).solve("policy_iteration").v
+
+    run()  # Compiles the Numba functions.
+    return run
+
+
+@workload
+def simpeg_resistivity():
+    """Five steps of gradient descent for a 3-D resistivity survey with ten sources."""
+    import discretize
+    import pymatsolver
+    from simpeg import maps
+    from simpeg.electromagnetics.static import resistivity as dc
+
+    widths = [(5, 4, -1.5), (5, 14), (5, 4, 1.5)]
+    mesh = discretize.TensorMesh([widths, widths, [(5, 4, -1.5), (5, 10)]], "CCN")
+    line = np.c_[np.linspace(-30, 30, 13), np.zeros((13, 2))]
+    receivers = [dc.receivers.Dipole(line[i + 2 : -1], line[i + 3 :]) for i in range(10)]
+    sources = [dc.sources.Dipole([receiver], line[i], line[i + 1]) for i, receiver in enumerate(receivers)]
+
+    def run():
+        solver = pymatsolver.wrap_direct(linalg.splu, factorize=True)
+        simulation = dc.Simulation3DNodal(mesh, survey=dc.Survey(sources), sigmaMap=maps.ExpMap(mesh), solver=solver)
+        model = np.full(mesh.n_cells, -4.0)
+        observed = simulation.dpred(model + (np.linalg.norm(mesh.cell_centers - [0, 0, -15], axis=1) < 12))
+        for _ in range(5):
+            fields = simulation.fields(model)
+            gradient = simulation.Jtvec(model, (simulation.dpred(model, fields) - observed) / observed**2, fields)
+            model = model - 0.1 * gradient / abs(gradient).max()
+        return model
+
+    return run

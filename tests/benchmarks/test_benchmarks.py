@@ -1,0 +1,183 @@
+"""Tests that the Python benchmarks measure what they claim. No test asserts a speed."""
+
+import itertools
+import json
+import subprocess
+import sys
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import applications
+import cold
+import common
+import loop
+import networkx
+import numpy as np
+import pytest
+from peers import changes, systems
+from peers.in_process import Cholmod, Klu, Pardiso
+from peers.sequences import DropIn, Reuse
+from scipy import sparse
+from scipy.sparse import linalg
+from workloads import recording
+
+
+def script(*arguments: object) -> str:
+    command = [sys.executable, *map(str, arguments)]
+    return subprocess.run(command, cwd=common.ROOT / "benches", check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def small_task(**alternatives: loop.Opener) -> loop.Task:
+    return loop.Task(systems.poisson(8), partial(changes.diagonal_entries, 2), 8, 16, loop.live, alternatives)
+
+
+def stale(A: sparse.csr_array, b: np.ndarray) -> loop.Solver:
+    x = linalg.spsolve(A, b)
+    return lambda step: x
+
+
+def test_newton_systems_are_recorded_although_lightsim2grid_is_installed() -> None:
+    import lightsim2grid  # noqa: F401
+
+    (first, first_mismatch), *_, (last, last_mismatch) = systems.newton_systems()
+    assert np.array_equal(first.indices, last.indices) and not np.array_equal(first.data, last.data)
+    assert abs(last_mismatch).max() < 0.1 * abs(first_mismatch).max()
+
+
+def test_bicgstab_needs_at_least_40_iterations_on_the_graph_with_communities() -> None:
+    iterates = []
+    _, status = linalg.bicgstab(*systems.communities(1 << 16), rtol=1e-8, callback=iterates.append)
+    assert status == 0 and len(iterates) >= 40
+
+
+@pytest.mark.parametrize("count", [1, 20])
+def test_link_edits_give_the_page_rank_of_the_edited_graph(count: int) -> None:
+    A, b = systems.communities(300)
+    links = changes.Links(A, count, 6)
+    A, replica, growth = links.A.copy(), links.A.toarray(), []
+    for step in links.steps(A, b):
+        before = replica != 0
+        np.add.at(replica, step.index, step.amounts)
+        growth += list(((replica != 0).astype(int) - before)[(replica != 0) != before])
+        graph = networkx.from_numpy_array((replica.T < 0).astype(int), create_using=networkx.DiGraph)
+        ranks, x = networkx.pagerank(graph, tol=1e-14, max_iter=1_000), linalg.spsolve(step.A, step.b)
+        np.testing.assert_allclose(x / x.sum(), [ranks[page] for page in range(300)], rtol=1e-8)
+    assert growth.count(1) == growth.count(-1) == 3 * count
+
+
+def test_a_line_goes_out_and_comes_back() -> None:
+    original, b = systems.power_grid()
+    steps = changes.outages(changes.meshed_lines(original), original.copy(), b)
+    for _ in range(20):
+        assert next(steps).A.count_nonzero() == original.nnz - 2
+        assert abs(next(steps).A - original).max() <= 1e-15 * abs(original).max()
+
+
+@pytest.mark.parametrize("name", ["grid/outage", "grid/100-of-b", "grid/100-of-A", "heat-10k/local"])
+def test_every_alternative_follows_the_steps(name: str) -> None:
+    task = loop.TASKS[name]()
+    for solver, opener in task.alternatives.items():
+        assert loop.Run(task, opener).advance(10), solver
+
+
+def test_all_solvers_take_the_same_steps() -> None:
+    seen = {"weir": [], "peer": []}
+
+    def observed(name: str, A: sparse.csr_array, b: np.ndarray) -> loop.Solver:
+        return lambda step: seen[name].append(step.A.data.tolist()) or loop.scipy_spsolve(step)
+
+    task = small_task(peer=partial(observed, "peer"))
+    task.weir = partial(observed, "weir")
+    result = loop.measure(task)
+    assert seen["weir"] == seen["peer"] and len(set(map(tuple, seen["weir"]))) == 24
+    assert result["open"].keys() == seen.keys()
+
+
+def test_a_wrong_alternative_is_excluded_and_named() -> None:
+    result = loop.measure(small_task(KLU=partial(loop.factorized, Klu), stale=stale))
+    assert result["alternatives"]["stale"] is None and result["wrong"] == ["stale"]
+    assert "stale in `row`" in loop.markdown({"row": result})
+
+
+@pytest.mark.parametrize(
+    "create", [partial(small_task, KLU=partial(loop.factorized, Klu)), loop.TASKS["heat-10k/local"]]
+)
+def test_a_wrong_answer_of_weir_ends_the_benchmark(create: partial) -> None:
+    task = create()
+    is_local = task.is_correct is not loop.solves
+    task.weir = (lambda A, b: lambda step: stale(*task.system)(step)[step.index]) if is_local else stale
+    with pytest.raises(SystemExit, match="wrong answer"):
+        loop.measure(task)
+
+
+def test_rows_that_read_one_entry_are_not_in_the_geometric_mean() -> None:
+    def result(ms: float) -> dict:
+        return {"weir": 1, "alternatives": {"KLU": ms}, "open": {"weir": 1, "KLU": 1}, "from_scratch": {}, "wrong": []}
+
+    assert "speedups is 2.00" in loop.markdown({"grid/new-b": result(2), "heat-1m/local": result(200)})
+
+
+@pytest.mark.parametrize("transpose_weight", [1, 0.5])
+def test_direct_alternatives_solve_complex_systems(transpose_weight: float) -> None:
+    A, b = systems.poisson(6)
+    upper = sparse.triu(A, 1) * (1 + 0.5j)
+    A, b = systems.canonical(upper + transpose_weight * upper.T + 4j * sparse.eye_array(36), b * (1 - 2j))
+    for solve in cold.alternatives(A, "direct").values():
+        np.testing.assert_allclose(solve(A, b), np.linalg.solve(A.toarray(), b))
+
+
+@pytest.fixture
+def calls(tmp_path: Path) -> list[recording.Call]:
+    """Records SciPy's BDF integrator, which imports `splu` by name and needs no other package."""
+    script("-m", "workloads.recording", "scipy_bdf", tmp_path / "calls.npz")
+    return recording.load(tmp_path / "calls.npz")
+
+
+def test_every_solver_replays_a_recording(calls: list[recording.Call]) -> None:
+    for solver in applications.SOLVERS.keys() - applications.CHOLESKY:
+        assert applications.replay(calls[:20], applications.SOLVERS[solver]()) > 0
+
+
+def test_a_cold_solver_that_is_right_only_once_has_no_time() -> None:
+    system, solves = systems.poisson(4), itertools.count()
+    # The first solve is of another system, and loads the library.
+    assert cold.measure(lambda A, b: linalg.spsolve(A, b) * (next(solves) < 2), system, 60) is None
+    assert cold.measure(linalg.spsolve, system, 60) > 0
+
+
+def test_a_replay_checks_its_last_answer(calls: list[recording.Call]) -> None:
+    solves, last = itertools.count(1), sum(call.function == "solve" for call in calls)
+
+    def splu(A: sparse.spmatrix) -> SimpleNamespace:
+        factor = linalg.splu(A)
+        return SimpleNamespace(solve=lambda b: factor.solve(b) * (1 + 1e-6 * (next(solves) == last)))
+
+    with pytest.raises(applications.WrongAnswer, match=f"call {len(calls) - 1} "):
+        applications.replay(calls, DropIn(SimpleNamespace(splu=splu, spsolve=None)))
+
+
+@pytest.mark.parametrize("create", [Klu, Cholmod, partial(Pardiso, symmetric=True, definite=True)])
+def test_reuse_analyzes_each_pattern_once(create: type) -> None:
+    (small, b), (large, c), analyzed = systems.poisson(3), systems.poisson(4), []
+    sequence = [(small, b), (large, c), (2 * small, b), (small, 1j * b), (3 * large, c)]
+    solver = Reuse(lambda A, symmetric: analyzed.append(A.shape[0]) or create(A))
+    applications.replay([recording.Call("spsolve", A, b=rhs) for A, rhs in sequence], solver)
+    assert analyzed == [9, 16]
+
+
+def test_compare_prints_the_change_of_each_row(tmp_path: Path) -> None:
+    stored = tmp_path / "stored.json"
+    stored.write_text(json.dumps({"loop": {"tiny/spsolve": {"weir": 4_000, "alternatives": {"spsolve": 1_000}}}}))
+    output = script("loop.py", "tiny", "grid/splu-1", "--compare", stored, "--save", tmp_path / "new.json")
+    assert "| `tiny/spsolve` | 4,000 → " in output and "| 0.25 → " in output and "new row" in output
+    assert list(json.loads((tmp_path / "new.json").read_text())["loop"]) == ["tiny/spsolve", "grid/splu-1"]
+
+
+def test_the_page_shows_the_stored_results_of_every_row() -> None:
+    import report
+
+    results, page = common.read_results(report.RESULTS), report.PAGE.read_text()
+    rows = {"applications": applications.WORKLOADS, "cold": cold.SYSTEMS, "loop": loop.TASKS}
+    assert {part: list(results[part]) for part in rows} == {part: list(names) for part, names in rows.items()}
+    assert all(module.markdown(results[part]) in page for part, module in report.PARTS.items())
