@@ -14,7 +14,6 @@ import argparse
 import functools
 import math
 import multiprocessing
-import os
 import subprocess
 import sys
 import venv
@@ -37,7 +36,7 @@ RECORDINGS = ROOT / ".tools/applications/recordings"
 ROUNDS = 3
 REPEAT_MS = 1_500
 """A solver takes no further round once it has spent this much time. Its fastest round is reported."""
-QUICK = "pandapower_series", "wntr_hydraulics", "fipy_diffusion", "scipy_bdf", "networkx_current_flow"
+QUICK = "pandapower_series", "fipy_diffusion", "scipy_bdf", "networkx_current_flow"
 
 SOLVERS = {
     "SciPy": lambda: DropIn(linalg),
@@ -106,7 +105,6 @@ def replay(calls: list[recording.Call], solver: DropIn, limit_ms: float = math.i
 
 
 def replay_in_child(name: str, solver: str, limit_ms: float) -> float | None:
-    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # CHOLMOD prints its warnings.
     A, b = systems.poisson(10)
     replay([recording.Call("spsolve", A, b=b)], SOLVERS[solver]())  # Loads the library.
     return replay(calls_of(name), SOLVERS[solver](), limit_ms)
@@ -139,7 +137,7 @@ def compare(name: str) -> dict:
             if not ms or sum(samples[solver]) > REPEAT_MS:
                 active.remove(solver)
     times = {solver: min(rounds, default=None) for solver, rounds in samples.items()}
-    common.print_progress(name, times)
+    common.print_progress(name, {f"weir {it}" if it in VARIANTS else it: ms for it, ms in times.items()})
     return {
         "unknowns": max(A.shape[0] for A in matrices),
         "matrices": len(matrices),
@@ -183,8 +181,10 @@ def markdown(results: dict) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(dest="command", required=True)
-    common.add_row_options(commands.add_parser("record", help="install the packages, and record the workloads"))
-    replaying = commands.add_parser("replay", help="time the solvers on the recordings")
+    text = "install the packages and record the workloads, in .tools/applications (3 GB)"
+    common.add_row_options(commands.add_parser("record", help=text, description=text))
+    text = "time the solvers on the recordings of `record`"
+    replaying = commands.add_parser("replay", help=text, description=text)
     common.add_row_options(replaying)
     common.add_run_options(replaying)
     arguments = parser.parse_args()

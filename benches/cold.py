@@ -15,6 +15,7 @@ import multiprocessing
 import os
 import signal
 import sys
+import warnings
 from collections.abc import Callable, Iterable
 from functools import partial
 from multiprocessing.connection import Connection
@@ -55,7 +56,7 @@ SYSTEMS = {
     "poisson3d-33k-direct": partial(systems.poisson_3d, 32),
     "convection-90k-direct": partial(systems.convection, 300),
 }
-QUICK = "grid", "jacobian", "dominant-10k", "stokes"
+QUICK = "grid", "jacobian", "dominant-10k", "pagerank-65k"
 
 Solver = Callable[[sparse.csr_array, np.ndarray], np.ndarray]
 
@@ -93,15 +94,16 @@ def alternatives(A: sparse.csr_array, method: str) -> dict[str, Solver]:
 
 def send_times(solve: Solver, system: systems.System, parent: Connection) -> None:
     """Sends None before each solve, and its time in milliseconds afterward. Exits with `FAILED` if one fails."""
-    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # CHOLMOD prints its warnings.
+    # Some alternatives do not suit the system, and print that.
+    os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+    warnings.showwarning = lambda *_: None
     solve(*systems.poisson(10))  # Loads the library.
     spent = 0.0
     while spent < REPEAT_SECONDS:
         parent.send(None)
         try:
             x, ms = common.timed(solve, *system)
-        except ValueError as error:  # pyamg broke down, or A is not positive definite.
-            print(error, file=sys.stderr)
+        except ValueError:  # pyamg broke down, or A is not positive definite.
             sys.exit(FAILED)
         if not has_small_residual(*system, x):
             sys.exit(FAILED)
@@ -143,7 +145,7 @@ def compare(system: systems.System, method: str) -> dict:
         for peer in finalists:
             times[peer] = min(times[peer], measure(solvers[peer], system, LIMIT_SECONDS) or math.inf)
     if None in ours:
-        raise SystemExit("weir failed or returned a wrong answer")
+        raise SystemExit("weir failed or returned a wrong answer; call weir.solve on this system to see why")
     return {"unknowns": len(system[1]), "weir": min(ours), "alternatives": times}
 
 

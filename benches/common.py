@@ -83,7 +83,9 @@ def summary(results: list[dict], noun: str) -> str:
 
 
 def print_progress(row: str, times: dict[str, float | None]) -> None:
-    print(f"{row}:", ", ".join(f"{name} {digits(ms) if ms else '–'}" for name, ms in times.items()), file=sys.stderr)
+    measured = ", ".join(f"{name} {digits(ms)}" for name, ms in times.items() if ms)
+    others = ", ".join(name for name, ms in times.items() if not ms)
+    print(f"{row} (ms): {measured}{others and '; too slow or failed: '}{others}", file=sys.stderr)
 
 
 def wrong_answers(results: dict) -> list[str]:
@@ -114,7 +116,8 @@ def changes(stored: dict, results: dict) -> str:
     if ratios:
         time_change, speedup_change = (f"{geometric_mean(column):.2f}" for column in zip(*ratios))
         rows.append(["geometric mean", "", time_change, "", speedup_change])
-    return table(["row", "weir (ms)", "time now / stored", "speedup", "speedup now / stored"], rows)
+    columns = "time ratio (lower is better)", "speedup over the fastest alternative", "speedup ratio (higher is better)"
+    return table(["row", "weir (ms)", *columns], rows)
 
 
 # Command line
@@ -163,7 +166,8 @@ def select(arguments: argparse.Namespace, names: Collection[str], quick: Collect
     for pattern in arguments.patterns or ["*"]:
         matches = [name for name in candidates if fnmatch(name, pattern) or name.startswith(f"{pattern}/")]
         if not matches:
-            raise SystemExit(f"no row matches {pattern}; choose from {', '.join(candidates)}")
+            choices = ", ".join(candidates)
+            raise SystemExit(f"no row{' of --quick' if quick else ''} matches {pattern}; use * or one of: {choices}")
         selected += [name for name in matches if name not in selected]
     if arguments.list:
         print("\n".join(selected))

@@ -10,11 +10,12 @@ largest error of a flow in MW, over a smaller sample, against a factorization fr
 
 import common  # isort: skip
 
+import argparse
 import logging
 import os
 import re
+import shutil
 import subprocess
-import sys
 import time
 import warnings
 from contextlib import contextmanager
@@ -162,4 +163,9 @@ def markdown(results):
 
 
 if __name__ == "__main__":
-    print(markdown(run(sys.argv[1:] or CASES)))
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("cases", nargs="*", default=CASES, help="grids of pandapower.networks")
+    cases = parser.parse_args().cases
+    if not shutil.which(SERVER):
+        parser.error(f"{SERVER} is missing; run `cargo build --release`")
+    print(markdown(run(cases)))

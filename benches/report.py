@@ -78,7 +78,7 @@ def write_page(results: dict) -> None:
 
 
 def print_results(results: dict, stored: dict | None) -> None:
-    for name in filter(results.get, PARTS):
+    for name in filter(results.get, ["server", "what_if", *PYTHON_PARTS]):
         changes = load_profile.changes if name == "server" else common.changes
         table = changes(stored.get(name, {}), results[name]) if stored else PARTS[name].markdown(results[name])
         print(f"## {name}\n\n{table}\n")
@@ -87,8 +87,10 @@ def print_results(results: dict, stored: dict | None) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     common.add_run_options(parser)
-    parser.add_argument("--redraw", action="store_true", help="use benches/results.json instead of measuring")
-    parser.add_argument("--server-bench", default=load_profile.COMMAND, metavar="COMMAND", help="default: %(default)s")
+    parser.add_argument("--redraw", action="store_true", help="rewrite the page from benches/results.json")
+    parser.add_argument(
+        "--server-bench", default=load_profile.COMMAND, metavar="COMMAND", help="runs the server benchmark: %(default)s"
+    )
     arguments = parser.parse_args()
     if arguments.redraw and arguments.quick:
         parser.error("--redraw measures nothing, so it cannot be combined with --quick")
