@@ -36,7 +36,7 @@ RECORDINGS = ROOT / ".tools/applications/recordings"
 ROUNDS = 3
 REPEAT_MS = 1_500
 """A solver takes no further round once it has spent this much time. Its fastest round is reported."""
-QUICK = "pandapower_series", "fipy_diffusion", "scipy_bdf", "networkx_current_flow"
+QUICK = "pandapower_series", "fipy_diffusion", "networkx_current_flow"
 
 SOLVERS = {
     "SciPy": lambda: DropIn(linalg),

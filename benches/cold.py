@@ -56,7 +56,7 @@ SYSTEMS = {
     "poisson3d-33k-direct": partial(systems.poisson_3d, 32),
     "convection-90k-direct": partial(systems.convection, 300),
 }
-QUICK = "grid", "jacobian", "dominant-10k", "pagerank-65k"
+QUICK = "grid", "jacobian", "dominant-10k"
 
 Solver = Callable[[sparse.csr_array, np.ndarray], np.ndarray]
 

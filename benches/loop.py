@@ -299,12 +299,9 @@ QUICK = (
     "grid/outage",
     "grid/new-b",
     "dominant-10k/1-of-A",
-    "pagerank-65k/1-link",
-    "resistors-50k/1-of-b",
-    "poisson2d-90k/1-of-A",
+    "pagerank-65k/1-of-b",
     "jacobian/newton",
     "heat-10k/step",
-    "heat-10k/local",
 )
 TARGETS = [
     # weir's time in a row, another time, and the largest acceptable ratio of the two.
