@@ -2,9 +2,7 @@
 //! solves.
 
 use std::hint::black_box;
-use std::time::Instant;
 
-use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt, Strategy};
 use weir_solver::{Options, Solver, Update, solve};
 
@@ -25,34 +23,19 @@ pub struct Incremental {
 }
 
 impl Incremental {
+    /// Runs the initial solve and the switch to live mode up front, so that neither is timed.
     pub fn new(system: &LinearSystem, options: &Options) -> Self {
-        Self::with_config(system, options, |_| {})
+        let solver = Solver::new(system.matrix(), system.rhs(), options.clone());
+        let mut solver = solver.expect("a valid system");
+        let settled =
+            solver.settle().and_then(|()| solver.go_live()).and_then(|()| solver.settle());
+        settled.expect("solvable");
+        Self { solver, reads_bound: false }
     }
 
     /// Creates a solver that also computes the error bound after each update.
     pub fn with_error_bound(system: &LinearSystem, options: &Options) -> Self {
         Self { reads_bound: true, ..Self::new(system, options) }
-    }
-
-    /// Creates a solver whose planner uses a real clock.
-    pub fn with_real_clock(system: &LinearSystem, options: &Options) -> Self {
-        let start = Instant::now();
-        Self::with_config(system, options, |solver| solver.set_clock(move || start.elapsed()))
-    }
-
-    /// Runs the initial solve and the switch to live mode up front, so that neither is timed.
-    fn with_config(
-        system: &LinearSystem,
-        options: &Options,
-        configure: impl FnOnce(&mut Solver),
-    ) -> Self {
-        let solver = Solver::new(system.matrix(), system.rhs(), options.clone());
-        let mut solver = solver.expect("a valid system");
-        configure(&mut solver);
-        let settled =
-            solver.settle().and_then(|()| solver.go_live()).and_then(|()| solver.settle());
-        settled.expect("solvable");
-        Self { solver, reads_bound: false }
     }
 }
 
@@ -63,7 +46,7 @@ impl UpdateSolver for Incremental {
         if self.reads_bound {
             black_box(self.solver.error_bound());
         }
-        let stats = self.solver.take_work_stats();
+        let stats = std::mem::take(&mut self.solver.activity().work);
         // Work without a strategy is a full solve, either for `x` or for a correction to it.
         stats.strategy.map(Strategy::as_str).or((!stats.elapsed.is_zero()).then_some("full solve"))
     }
@@ -95,9 +78,8 @@ impl Restart {
 impl UpdateSolver for Restart {
     fn solve_update(&mut self, _: &Update, current: &UpdateGenerator) -> Option<&'static str> {
         let system = LinearSystem::new(current.a.clone(), current.b.clone()).expect("valid");
-        let analysis = Analysis::new(&system);
         let guess = self.is_warm.then(|| std::mem::take(&mut self.x));
-        let solver = Solver::with_analysis(system, analysis, guess, Options::default(), Mode::Once);
+        let solver = Solver::open(system, None, guess, Options::default(), Mode::Once);
         let mut solver = solver.expect("a valid system");
         solver.settle().expect("solvable");
         self.x = solver.x();

@@ -26,13 +26,6 @@ enum Benchmark {
         #[command(flatten)]
         workload: Workload,
     },
-    /// The planner's default time model compared with a real clock
-    Planner {
-        #[arg(default_values = ["dominant-10k", "power-grid", "pagerank-65k", "poisson2d-90k"])]
-        systems: Vec<System>,
-        #[command(flatten)]
-        workload: Workload,
-    },
     /// Updates of symmetric systems compared with faer's LDLᵀ factorization
     Faer {
         #[arg(default_values = ["power-grid", "poisson2d-90k"])]
@@ -63,14 +56,6 @@ fn main() {
                     ),
                     ("warm restart", Box::new(Restart::warm(system))),
                     ("solve from scratch", Box::new(Restart::cold())),
-                ]
-            });
-        }
-        Benchmark::Planner { systems, workload } => {
-            compare(&systems, [Target::Rhs, Target::Matrix], &workload, |system, options| {
-                vec![
-                    ("real clock", Box::new(Incremental::with_real_clock(system, options))),
-                    ("default model", Box::new(Incremental::new(system, options))),
                 ]
             });
         }

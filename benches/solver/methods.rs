@@ -86,7 +86,7 @@ fn compare(system: &LinearSystem, factor: u32) -> Vec<(String, Duration)> {
             PreconditionerName::None => chosen.method.to_string(),
             preconditioner => format!("{} {preconditioner}", chosen.method),
         };
-        let name = format!("{prefix}{method}, {} iterations", solver.iteration());
+        let name = format!("{prefix}{method}, {} iterations", solver.iterations());
         let run = move || solve(system, analysis, &options, None).expect("it converged before").0;
         Some((time, Contender::new(name, run)))
     };
@@ -117,7 +117,7 @@ fn solve(
     let (system, analysis) = (system.clone(), analysis.clone());
     let start = ProcessTime::now();
     let mut solver =
-        Solver::with_analysis(system, analysis, None, options.clone(), Mode::Once).ok()?;
+        Solver::open(system, Some(analysis), None, options.clone(), Mode::Once).ok()?;
     while let (Some(limit), Some(next)) = (limit, solver.next()) {
         let predicted = Duration::from_secs_f64(next.work.flops as f64 / FLOPS_PER_SECOND);
         if start.elapsed() + predicted > limit {

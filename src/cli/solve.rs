@@ -270,7 +270,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
     let analysis = Analysis::new(&system);
     timing.analyze = timing.lap();
     let mut report = Report::new(&arguments.matrix, &rhs, &system, &analysis, &options);
-    match Solver::with_analysis(system, analysis, guess, options, Mode::Once) {
+    match Solver::open(system, Some(analysis), guess, options, Mode::Once) {
         Ok(mut solver) => {
             timing.setup = timing.lap();
             let mut display = ProgressDisplay::start(&mut solver, &clock);

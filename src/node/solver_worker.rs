@@ -73,7 +73,7 @@ impl SolverWorker {
                 Ok((solve, report)) => Event::QuantumDone {
                     session,
                     worker,
-                    iteration: solve.solver().iteration(),
+                    iteration: solve.solver().iterations(),
                     updates: report.reports.len() as u64,
                     elapsed: report.elapsed,
                     state: solve.last_state(report),

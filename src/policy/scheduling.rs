@@ -140,20 +140,12 @@ impl QuantumBudget {
     /// Returns whether the quantum must end after `elapsed`.
     ///
     /// It ends after `fair_share` if it has results to report (`must_report`) or if other jobs or
-    /// edits are waiting, and otherwise after `UNCONTENDED_FACTOR` times that. Queued edits are
-    /// ignored if `defers_edits`, given their number, returns that they would be deferred anyway.
-    pub fn is_exhausted(
-        &self,
-        elapsed: Duration,
-        must_report: bool,
-        defers_edits: impl FnOnce(usize) -> bool,
-    ) -> bool {
+    /// edits are waiting, and otherwise after `UNCONTENDED_FACTOR` times that.
+    pub fn is_exhausted(&self, elapsed: Duration, must_report: bool) -> bool {
         if elapsed < self.fair_share {
             return false;
         }
-        let edits = self.edits.count();
-        let is_uncontended =
-            !must_report && self.queue.count() == 0 && (edits == 0 || defers_edits(edits));
+        let is_uncontended = !must_report && self.queue.count() == 0 && self.edits.count() == 0;
         !is_uncontended || elapsed >= UNCONTENDED_FACTOR * self.fair_share
     }
 }
@@ -192,8 +184,7 @@ mod tests {
         let lane = Lane::Short;
         let budget =
             QuantumBudget { fair_share: MS, queue: queue.clone(), edits: edits.clone(), lane };
-        let is_exhausted =
-            |elapsed, must_report| budget.is_exhausted(elapsed, must_report, |edits| edits > 8);
+        let is_exhausted = |elapsed, must_report| budget.is_exhausted(elapsed, must_report);
         assert!(!is_exhausted(MS / 2, true));
         assert!(is_exhausted(MS, true) && !is_exhausted(MS, false));
         assert!(is_exhausted(4 * MS, false));
@@ -205,8 +196,6 @@ mod tests {
         queue.set(0);
         edits.set(8);
         assert!(is_exhausted(MS, false), "queued edits can be applied");
-        edits.set(9);
-        assert!(!is_exhausted(MS, false), "queued edits are deferred anyway");
     }
 
     #[test]

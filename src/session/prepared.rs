@@ -32,8 +32,8 @@ impl PreparedSession {
         stream: StreamOptions,
     ) -> Result<Self, Error> {
         let mode = if stream.live { Mode::Live } else { Mode::Once };
-        let solver = Solver::with_analysis(system, analysis, initial_guess, options, mode)?;
-        Ok(Self { solver: Box::new(solver), stream, warnings: vec![] })
+        let solver = open(system, analysis, initial_guess, options, mode)?;
+        Ok(Self { solver, stream, warnings: vec![] })
     }
 
     /// Attaches the system's labels, edges and outputs, if it has any.
@@ -60,19 +60,31 @@ impl PreparedSession {
         stream: StreamOptions,
     ) -> Result<Self, Error> {
         let analysis = Analysis::new(&system);
-        let open = |system, analysis, x, options| {
-            Solver::with_analysis(system, analysis, Some(x), options, Mode::Restored).map(Box::new)
-        };
-        let error = match open(system.clone(), analysis.clone(), x.clone(), options.clone()) {
+        let restore =
+            |system, analysis, x, options| open(system, analysis, Some(x), options, Mode::Restored);
+        let error = match restore(system.clone(), analysis.clone(), x.clone(), options.clone()) {
             Ok(solver) => return Ok(Self { solver, stream, warnings: vec![] }),
             Err(error) => error,
         };
         let pointer = "/method".to_owned();
         let detail = format!("falling back to `hybrid`: {error}");
         let options = Options { method: MethodName::Hybrid, preconditioner: None, ..options };
-        let solver = open(system, analysis, x, options)?;
+        let solver = restore(system, analysis, x, options)?;
         Ok(Self { solver, stream, warnings: vec![Warning { pointer, detail }] })
     }
+}
+
+/// Creates a solver that detects corrupted memory. The analysis is for the `session_opened` frame.
+fn open(
+    system: LinearSystem,
+    analysis: Analysis,
+    initial_guess: Option<Vec<f64>>,
+    options: Options,
+    mode: Mode,
+) -> Result<Box<Solver>, Error> {
+    let mut solver = Solver::open(system, Some(analysis), initial_guess, options, mode)?;
+    solver.enable_verification();
+    Ok(Box::new(solver))
 }
 
 impl TryFrom<PreparedSolve> for PreparedSession {

@@ -12,12 +12,12 @@ mod report;
 mod stored_size;
 mod updates;
 
+use std::mem::take;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use weir_solver::advanced::{
-    ChangeTracker, Mode, Outcome, PartialXLimit, SetupJob, SolverExt, StepReport, StopReason,
-    StrategyError, Work,
+    ChangeTracker, Mode, Outcome, PartialXLimit, SetupJob, SolverExt, StepReport, StopReason, Work,
 };
 use weir_solver::{Accuracy, CancelToken, Error, Options, Solver};
 
@@ -186,7 +186,9 @@ impl Solve {
     pub fn settled_version(&self) -> Option<SystemVersion> {
         match self.solver.is_settled() {
             true => Some(self.system_version()),
-            false => self.solver.settlement().map(|settlement| SystemVersion(settlement.version)),
+            false => {
+                self.solver.state().settlement.map(|settlement| SystemVersion(settlement.version))
+            }
         }
     }
 
@@ -197,7 +199,7 @@ impl Solve {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        let keys = if self.solver.is_live() { self.accepted.memory_bytes() } else { 0 };
+        let keys = if self.solver.state().is_live { self.accepted.memory_bytes() } else { 0 };
         self.solver.memory_bytes()
             + keys
             + self.reports.memory_bytes()
@@ -213,9 +215,10 @@ impl Solve {
 
     /// Returns whether the next step is a setup or an iteration.
     pub fn stage(&self) -> Stage {
-        match self.solver.is_live() {
+        let state = self.solver.state();
+        match state.is_live {
             true if self.solver.next().is_some_and(|next| next.is_setup) => Stage::Setup,
-            false if !self.solver.is_detaching() => self.stage,
+            false if !state.is_detaching => self.stage,
             true | false => Stage::Iterating,
         }
     }
@@ -223,7 +226,7 @@ impl Solve {
     /// Returns whether the solver has a step to take or a changed `x` to publish, even if no
     /// further update arrives.
     pub fn has_work(&self) -> bool {
-        self.has_unpublished_state && self.solver.is_live() || self.solver.next().is_some()
+        self.has_unpublished_state && self.solver.state().is_live || self.solver.next().is_some()
     }
 
     /// Returns the number of floating-point operations since the session was opened or last
@@ -309,7 +312,8 @@ impl Solve {
                 self.step_loop((lane, has_output), budget, stopwatch, cancel, &mut reports)
             }
         };
-        let (residual_gap, elapsed) = (self.solver.take_gap(), stopwatch.elapsed());
+        let (residual_gap, elapsed) =
+            (take(&mut self.solver.activity().residual_gap), stopwatch.elapsed());
         QuantumReport {
             verdicts,
             accepted,
@@ -342,9 +346,8 @@ impl Solve {
             if let StepOutcome::Ended(outcome) = step {
                 return Some(outcome);
             }
-            let should_defer = |edits| self.solver.should_defer(edits);
             let has_output = has_output || !reports.is_empty();
-            let is_exhausted = budget.is_exhausted(stopwatch.elapsed(), has_output, should_defer)
+            let is_exhausted = budget.is_exhausted(stopwatch.elapsed(), has_output)
                 || reports.len() >= MAX_REPORTS;
             let is_done =
                 step == StepOutcome::Settled || !self.has_work() || self.setup_job.is_some();
@@ -366,7 +369,7 @@ impl Solve {
     }
 
     fn step(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) -> StepOutcome {
-        if self.solver.is_live() {
+        if self.solver.state().is_live {
             return self.step_live(stopwatch, reports);
         }
         let step = self.solver.advance(stopwatch);
@@ -381,8 +384,8 @@ impl Solve {
             return StepOutcome::Continue;
         }
         let step = self.solver.advance(stopwatch);
-        let has_run_ended = self.solver.take_run_ended();
-        let is_solved = self.solver.settlement().is_some();
+        let has_run_ended = take(&mut self.solver.activity().has_run_ended);
+        let is_solved = self.solver.state().settlement.is_some();
         let has_moved =
             matches!(step, StepReport::Settled(_) | StepReport::Advanced { has_moved: true, .. });
         self.has_unpublished_state |= has_run_ended;
@@ -428,7 +431,7 @@ impl Solve {
                 self.record_setup(preparation, elapsed, reports);
             }
             StepReport::Detached(setup_job) => self.setup_job = Some(setup_job),
-            StepReport::Idle if self.has_unpublished_state && self.solver.is_live() => {
+            StepReport::Idle if self.has_unpublished_state && self.solver.state().is_live => {
                 self.publish(None, stopwatch, reports);
             }
             StepReport::Idle => {}
@@ -443,7 +446,7 @@ impl Solve {
             StepReport::Switched { switch, .. } => {
                 self.stage = Stage::Setup;
                 let preconditioner = self.solver.selection().preconditioner;
-                let iteration = self.solver.iteration();
+                let iteration = self.solver.iterations();
                 reports.push(Report::Switched { switch, preconditioner, iteration });
             }
             StepReport::Finished { outcome, .. } => {
@@ -454,9 +457,9 @@ impl Solve {
                 self.record_work(work);
                 self.has_unpublished_state = true;
             }
-            StepReport::Stuck(stop) => {
+            StepReport::Stuck(error) => {
                 self.publish(None, stopwatch, reports);
-                reports.push(Report::Stuck(self.solver.error_for(&stop)));
+                reports.push(Report::Stuck(error));
             }
         }
         None
@@ -465,7 +468,7 @@ impl Solve {
     fn waits_for_update(&self, reason: &StopReason) -> bool {
         let is_corrupted = matches!(reason, StopReason::Corrupted { .. });
         // Ending would delete a durable session only because it was restored with less memory.
-        let is_restored_short_of_memory = self.solver.mode() == Mode::Restored
+        let is_restored_short_of_memory = self.solver.state().mode == Mode::Restored
             && matches!(reason, StopReason::OutOfMemoryBudget { .. });
         reason.is_fixable_by_update()
             || self.is_persistent && !is_corrupted
@@ -483,13 +486,12 @@ impl Solve {
     ) -> Option<Outcome> {
         let outcome = self.verify_outcome(outcome, stopwatch, reports);
         self.publish_final(stopwatch, reports);
-        let is_live_mode = self.solver.mode() != Mode::Once;
+        let is_live_mode = self.solver.state().mode != Mode::Once;
         match &outcome {
             Outcome::Converged { .. } if is_live_mode => self.go_live(),
             Outcome::Stopped(reason) if is_live_mode && self.waits_for_update(reason) => {
-                let stop = StrategyError::Method(reason.clone());
-                reports.push(Report::Stuck(self.solver.error_for(&stop)));
                 self.go_live();
+                reports.extend(self.solver.error().map(Report::Stuck));
                 return None;
             }
             Outcome::Converged { .. } | Outcome::Stopped(_) => self.error = self.solver.error(),
@@ -501,7 +503,7 @@ impl Solve {
 #[cfg(test)]
 mod tests {
     use weir_solver::advanced::LinearSystem;
-    use weir_solver::advanced::analysis::Analysis;
+
     use weir_solver::{Change, MethodName, Options, Update, gallery};
 
     use super::*;
@@ -537,13 +539,11 @@ mod tests {
         let mut rhs = vec![0.0; n];
         weir_solver::advanced::Rows::from_matrix(&matrix).product(&vec![1.0; n], &mut rhs);
         let system = LinearSystem::new(matrix, rhs).unwrap();
-        let analysis = Analysis::new(&system);
         let options =
             Options { method: MethodName::Jacobi, update_tolerance: 0.0, ..Options::default() };
         let mut guess = vec![1.0; n];
         guess[n / 2] += 1e-6;
-        let solver =
-            Solver::with_analysis(system, analysis, Some(guess), options, Mode::Live).unwrap();
+        let solver = Solver::open(system, None, Some(guess), options, Mode::Live).unwrap();
         let every = UpdateEvery::Auto;
         let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), every);
         let clock = Clock::system();
@@ -557,17 +557,17 @@ mod tests {
         assert_eq!((solve.lane(), solve.solver().is_settled()), (Lane::Short, true));
         let mut update = Update::default();
         update.edit_rhs(0, Change::Add(5.0), None);
-        let before = solve.solver().iteration();
+        let before = solve.solver().iterations();
         let report = run(&mut solve, vec![SourcedUpdate::new(update, None)], lane);
         assert_eq!((report.verdicts.len(), report.accepted.updates), (1, 1));
         assert_eq!(
-            (solve.solver().iteration(), &report.reports),
+            (solve.solver().iterations(), &report.reports),
             (before, &vec![]),
             "the first lane takes no step"
         );
         assert_eq!((solve.lane(), solve.solver().is_settled()), (next, false));
         run(&mut solve, vec![], next);
-        assert!(solve.solver().iteration() > before, "the next lane takes the step");
+        assert!(solve.solver().iterations() > before, "the next lane takes the step");
     }
 
     /// Applies local changes to a heat step with `side`² unknowns, and checks each published state
@@ -576,8 +576,7 @@ mod tests {
     fn local_change_cost(side: usize, changes: u32) -> (Duration, u32) {
         let system = gallery::heat_step(side, 0.05, 1).unwrap();
         let (matrix, mut b) = system.clone().into_parts();
-        let analysis = Analysis::new(&system);
-        let solver = Solver::with_analysis(system, analysis, None, Options::default(), Mode::Live);
+        let solver = Solver::open(system, None, None, Options::default(), Mode::Live);
         let mut solve = Solve::new(solver.unwrap(), PartialXLimit::AtMost(4), UpdateEvery::Auto);
         let clock = Clock::simulated(&Timeline::default(), Timestamp { unix_microseconds: 0 });
         let (mut x, mut product) = (vec![0.0; b.len()], vec![0.0; b.len()]);
@@ -591,8 +590,7 @@ mod tests {
             b[row] += 0.5;
             let (mut updates, mut last) = (vec![SourcedUpdate::new(update, None)], None);
             while !updates.is_empty() || solve.has_work() {
-                let input =
-                    QuantumInput { updates: std::mem::take(&mut updates), ..Default::default() };
+                let input = QuantumInput { updates: take(&mut updates), ..Default::default() };
                 let report = run_quantum(&clock, &mut solve, input, Lane::Short);
                 elapsed += report.elapsed * u32::from(change >= WARM_UP);
                 for report in report.reports {
@@ -608,7 +606,10 @@ mod tests {
                 weir_solver::advanced::Rows::from_matrix(&matrix).product(&x, &mut product);
                 let squares = b.iter().zip(&product).map(|(b, product)| (b - product).powi(2));
                 let (found, claimed) = (squares.sum::<f64>().sqrt(), last.unwrap().residual_norm);
-                assert!(found <= claimed * 1.001 && claimed <= solve.solver().residual_threshold());
+                assert!(
+                    found <= claimed * 1.001
+                        && claimed <= solve.solver().state().residual_threshold
+                );
             }
         }
         (elapsed / changes, measured)
@@ -628,48 +629,11 @@ mod tests {
         assert_deferred_to(Lane::Short, Lane::Inline, 200);
     }
 
-    #[test]
-    fn large_update_is_deferred_until_current_run_settles() {
-        let n = 50_000;
-        let system = gallery::diagonally_dominant(n, 250_000, 1).unwrap();
-        let analysis = Analysis::new(&system);
-        let options = Options { update_tolerance: 0.0, ..Options::default() };
-        let solver = Solver::with_analysis(system, analysis, None, options, Mode::Live).unwrap();
-        let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
-        let clock = Clock::simulated(&Timeline::default(), Timestamp { unix_microseconds: 0 });
-        let charged = WorkCost::Charged { picoseconds_per_nonzero: 1_000 };
-        let cancel = CancelToken::new();
-        // Each quantum takes a single step, which is less than a full run.
-        let (queue, edits) = (QueueLength::default(), QueueLength::default());
-        queue.set(1);
-        let budget =
-            QuantumBudget { fair_share: Duration::from_nanos(1), queue, edits, lane: Lane::Short };
-        let run = |solve: &mut Solve, updates| {
-            let mut stopwatch = Stopwatch::start(&clock, charged);
-            let input = QuantumInput { updates, ..QuantumInput::default() };
-            solve.run(input, &budget, &mut stopwatch, &cancel)
-        };
-        while solve.has_work() {
-            run(&mut solve, vec![]);
-        }
-        assert!(!solve.solver().should_defer(1_000), "no run is in progress");
-        let mut update = Update::default();
-        (0..n).for_each(|row| update.edit_rhs(row, Change::Add(1e-3), None));
-        run(&mut solve, vec![SourcedUpdate::new(update, None)]);
-        assert!(!solve.solver().is_settled(), "one step does not settle the system");
-        assert!(solve.solver().should_defer(8) && !solve.solver().should_defer(7));
-        while !solve.solver().is_settled() {
-            run(&mut solve, vec![]);
-        }
-        assert!(!solve.solver().should_defer(1_000), "a settled system defers nothing");
-    }
-
     #[tokio::test]
     async fn updates_do_not_wait_for_cold_solve_setup() {
         let system = gallery::poisson_2d(200, 1).unwrap();
-        let analysis = Analysis::new(&system);
         let options = Options { method: MethodName::Direct, ..Options::default() };
-        let solver = Solver::with_analysis(system, analysis, None, options, Mode::Live).unwrap();
+        let solver = Solver::open(system, None, None, options, Mode::Live).unwrap();
         let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
         let clock = Clock::system();
         let run = |solve: &mut Solve, updates| {
@@ -700,12 +664,10 @@ mod tests {
         let clock = Clock::system();
         for entries in [ORDER, 25_000, 40_000, 60_000, 100_000, 140_000] {
             let system = gallery::diagonally_dominant(ORDER, entries, 3).unwrap();
-            let analysis = Analysis::new(&system);
             let method = MethodName::GaussSeidel;
             let options = Options { method, ..Options::default() };
             let mut nonzeros = system.nonzeros();
-            let solver =
-                Solver::with_analysis(system, analysis, None, options, Mode::Live).unwrap();
+            let solver = Solver::open(system, None, None, options, Mode::Live).unwrap();
             let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
             // Runs until no work remains and no setup is in flight.
             let run_until_idle = |solve: &mut Solve| loop {
@@ -756,9 +718,7 @@ mod tests {
     fn update_is_rejected_when_idempotency_table_is_full() {
         const BATCH: usize = 1 << 16;
         let system = gallery::diagonally_dominant(10, 50, 1).unwrap();
-        let analysis = Analysis::new(&system);
-        let solver =
-            Solver::with_analysis(system, analysis, None, Options::default(), Mode::Live).unwrap();
+        let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
         let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
         let clock = Clock::system();
         let keyed = |id: usize| {

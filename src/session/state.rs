@@ -434,14 +434,14 @@ impl State {
         self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
         self.convergence.set_threshold(self.summary.residual_threshold);
         self.published.system_version = solve.system_version();
-        let iterations = solve.solver().iteration().saturating_sub(self.progress.iteration);
-        self.progress.iteration = solve.solver().iteration();
+        let iterations = solve.solver().iterations().saturating_sub(self.progress.iteration);
+        self.progress.iteration = solve.solver().iterations();
         self.progress.settled_version = solve.settled_version();
         self.run_costs.record(solve.flops() - self.progress.flops, solve.solver().is_settled());
         self.progress.flops = solve.flops();
         // An early update can make the solver live before its cold solve has finished.
         self.has_solved |= solve.solver().is_settled();
-        let growth_means_divergence = solve.solver().growth_means_divergence();
+        let growth_means_divergence = solve.solver().state().growth_means_divergence;
         self.lifecycle = Lifecycle::Local(solve);
         self.observe(&report, growth_means_divergence);
         self.complete_queries(&mut report, is_ending);
@@ -469,14 +469,12 @@ impl State {
         self.x_cache.invalidate();
         let Some(solve) = self.lifecycle.take_solve() else { return };
         if !solve.is_retired() {
-            self.report_memory(
-                solve.memory_bytes() + solve.solver().next_step_bytes() + self.auxiliary_bytes(),
-            );
+            let step_bytes = solve.solver().next().map_or(0, |next| next.bytes);
+            self.report_memory(solve.memory_bytes() + step_bytes + self.auxiliary_bytes());
         }
         // Queries that arrived before a replacement must see the old system.
-        let must_wait = solve.solver().should_defer(self.log.pending_edits())
-            || self.log.is_replacement_next()
-                && self.queries.has_ready(self.log.batches_dispatched());
+        let must_wait =
+            self.log.is_replacement_next() && self.queries.has_ready(self.log.batches_dispatched());
         let mut updates = if must_wait { vec![] } else { self.log.dispatch() };
         let mut lane = solve.lane();
         for replacement in updates.iter_mut().flat_map(|update| &mut update.replacement) {

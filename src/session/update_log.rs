@@ -183,10 +183,6 @@ impl UpdateLog {
         self.pending.is_empty()
     }
 
-    pub fn pending_edits(&self) -> usize {
-        self.pending_edits
-    }
-
     /// Returns a gauge of the pending edits that other threads can read.
     pub fn pending_edits_gauge(&self) -> QueueLength {
         self.pending_edits_gauge.clone()

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use crate::advanced::Activity;
 use crate::analysis::Analysis;
 use crate::cold::{ColdSolve, Selection};
 use crate::error::{Diagnosis, Error};
@@ -52,6 +53,7 @@ pub(crate) struct Phases {
     pub initial_version: u64,
     /// The iterations that the solvers of earlier, replaced systems completed.
     pub earlier_iterations: u64,
+    pub activity: Activity,
 }
 
 impl Phases {
@@ -82,6 +84,7 @@ impl Phases {
             mode,
             initial_version: 0,
             earlier_iterations: 0,
+            activity: Activity::default(),
         }
     }
 
@@ -120,11 +123,14 @@ impl Phases {
         match self.get() {
             Phase::Cold(cold) if cold.outcome().is_some() || cold.is_awaiting_setup() => None,
             Phase::Cold(cold) if self.will_detach() => {
-                Some(NextStep { work: copy_work(cold), is_setup: false })
+                let bytes = cold.next_step_bytes() + cold.snapshot_bytes();
+                Some(NextStep { work: copy_work(cold), is_setup: false, bytes })
             }
-            Phase::Cold(cold) => {
-                Some(NextStep { work: cold.next_step_work(), is_setup: !cold.is_ready() })
-            }
+            Phase::Cold(cold) => Some(NextStep {
+                work: cold.next_step_work(),
+                is_setup: !cold.is_ready(),
+                bytes: cold.next_step_bytes(),
+            }),
             Phase::Live(live) => live.next(),
         }
     }

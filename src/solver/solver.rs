@@ -2,9 +2,9 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::analysis::Analysis;
+use crate::cold::Selection;
 use crate::error::{Diagnosis, Error};
 use crate::factorization::{BlockSolution, Factorization};
 use crate::live::solve::StepReport;
@@ -19,7 +19,7 @@ use crate::types::network::NetworkField;
 use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::Outcome;
-use crate::types::timer::{Clock, StepTimer, Timer};
+use crate::types::timer::{StepTimer, Timer};
 use crate::types::update::Update;
 use crate::what_if::Inverse;
 
@@ -96,9 +96,8 @@ pub enum Status {
 /// relaxation, a factor update, or a warm-started iterative method.
 ///
 /// A solver owns all its data and is `Send` and `Sync`. It starts no threads, but large products
-/// use the rayon thread pool if the `rayon` feature is enabled. Unless
-/// [`set_clock`](Self::set_clock) is called, the same sequence of calls gives bit-identical results
-/// on any number of threads.
+/// use the rayon thread pool if the `rayon` feature is enabled. The same sequence of calls gives
+/// bit-identical results on any number of threads.
 ///
 /// Methods that read results take `&mut self` because they may compute and cache a residual or a
 /// bound. [`SolverExt`](crate::advanced::SolverExt) has further methods, for example to see which
@@ -106,7 +105,6 @@ pub enum Status {
 pub struct Solver {
     pub(crate) phases: Phases,
     pub(crate) cancel: CancelToken,
-    clock: Option<Clock>,
     /// The factorization for block solves, with the version of the matrix that it belongs to.
     pub(crate) factorization: Option<(u64, Factorization)>,
     pub(crate) network: Option<Network>,
@@ -171,7 +169,7 @@ impl Solver {
 
     fn from_phases(phases: Phases) -> Self {
         let cancel = CancelToken::new();
-        Self { phases, cancel, clock: None, factorization: None, network: None, inverse: None }
+        Self { phases, cancel, factorization: None, network: None, inverse: None }
     }
 
     /// Returns a live solver for another `system`, as the next version. It starts from `x`, padded
@@ -352,7 +350,7 @@ impl Solver {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn step(&mut self, budget: u64) -> Result<Status, Error> {
-        let mut timer = StepTimer::start(self.clock.as_ref());
+        let mut timer = StepTimer::default();
         self.phases.replan();
         while self.phases.next().is_some() {
             if self.cancel.is_cancelled() {
@@ -441,6 +439,66 @@ impl Solver {
         Solution { x: self.x(), residual_norm, accuracy, method, iterations }
     }
 
+    /// Returns the error bound and accuracy warnings for `x`, or `None` while the initial solve
+    /// from scratch is running.
+    pub fn accuracy(&mut self) -> Option<Accuracy> {
+        self.phases.accuracy()
+    }
+
+    /// Returns the entries of `x` at `indices`, skipping those that are out of range.
+    pub fn x_at(&mut self, indices: &[u32]) -> Vec<f64> {
+        let order = self.order();
+        let rows = indices.iter().map(|&index| index as usize).filter(|&row| row < order);
+        match self.phases.get_mut() {
+            Phase::Cold(cold) => {
+                let x = cold.solution();
+                rows.map(|row| x[row]).collect()
+            }
+            Phase::Live(live) => rows.map(|row| live.state().system().x(row)).collect(),
+        }
+    }
+
+    /// Returns the current method and preconditioner, with the reasons for the choice.
+    pub fn selection(&self) -> &Selection {
+        self.phases.selection()
+    }
+
+    /// Returns the total number of iterations so far, over all methods.
+    pub fn iterations(&self) -> u64 {
+        self.phases.iteration()
+    }
+
+    /// Returns the number of stored entries of `A`.
+    pub fn nonzeros(&self) -> usize {
+        match self.phases.get() {
+            Phase::Cold(cold) => cold.system().nonzeros(),
+            Phase::Live(live) => live.state().nonzeros(),
+        }
+    }
+
+    /// Returns `A[row, col]`, which is 0 if it is not stored.
+    ///
+    /// # Panics
+    /// May panic if an index is out of range.
+    pub fn matrix_entry(&self, row: usize, col: usize) -> f64 {
+        match self.phases.get() {
+            Phase::Cold(cold) => cold.system().rows().value_at(row, col as u32),
+            Phase::Live(live) => live.state().system().matrix().value(row, col),
+        }
+    }
+
+    /// Returns the solver's memory usage in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        let block_solves = self.factorization.as_ref().map_or(0, |(_, it)| it.memory_bytes());
+        let queries = self.inverse.as_ref().map_or(0, |it| it.memory_bytes());
+        let network = self.network().map_or(0, Network::memory_bytes);
+        let own = match self.phases.get() {
+            Phase::Cold(cold) => cold.memory_bytes(),
+            Phase::Live(live) => live.state().memory_bytes(),
+        };
+        own + block_solves + queries + network
+    }
+
     /// Returns n, the number of unknowns.
     pub fn order(&self) -> usize {
         self.rhs().len()
@@ -486,25 +544,6 @@ impl Solver {
             Phase::Live(live) => live.state_mut().set_cancel_token(token.clone()),
         }
         self.cancel = token;
-    }
-
-    /// Sets a clock, so that the planner compares strategies by measured time instead of by the
-    /// number of matrix entries they touch.
-    ///
-    /// `now` returns the time since any fixed instant. The choice of strategy, and therefore the
-    /// last digits of `x`, then depend on timing. On graphs with hubs, such as PageRank, updates
-    /// were up to twice as fast with a clock.
-    ///
-    /// # Examples
-    /// ```
-    /// # let a = weir_solver::Matrix::from_triplets(1, [(0, 0, 1.0)]);
-    /// # let mut solver = weir_solver::Solver::new(a, [1.0], Default::default())?;
-    /// let start = std::time::Instant::now();
-    /// solver.set_clock(move || start.elapsed());
-    /// # Ok::<(), weir_solver::Error>(())
-    /// ```
-    pub fn set_clock(&mut self, now: impl Fn() -> Duration + Send + Sync + 'static) {
-        self.clock = Some(Box::new(now));
     }
 }
 

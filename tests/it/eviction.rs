@@ -21,7 +21,6 @@ use weir::runtime::storage::Storage;
 use weir::session::messages::{OpenError, SessionError};
 use weir::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
-use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 
@@ -32,9 +31,7 @@ fn system(order: usize, seed: u64) -> LinearSystem {
 }
 
 fn live_session(system: LinearSystem) -> NewSession {
-    let analysis = Analysis::new(&system);
-    let solver =
-        Solver::with_analysis(system, analysis, None, Options::default(), Mode::Live).unwrap();
+    let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
     NewSession {
         solver: Box::new(solver),
         stream: StreamOptions { live: true, ..StreamOptions::default() },

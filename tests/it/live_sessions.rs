@@ -11,7 +11,6 @@ use weir::runtime::config::NodeConfig;
 use weir::session::messages::SessionError;
 use weir::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
-use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{EditError, LinearSystem, Mode, PartialXLimit, SolverExt};
 use weir_solver::{BoundKind, Change, MethodName, Options, Solver, Update, gallery};
 
@@ -37,8 +36,7 @@ impl DenseOracle {
 
 pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
     let options = Options { method, tolerance: TOLERANCE, ..Options::default() };
-    let analysis = Analysis::new(&system);
-    let solver = Solver::with_analysis(system, analysis, None, options, Mode::Live).unwrap();
+    let solver = Solver::open(system, None, None, options, Mode::Live).unwrap();
     let stream = StreamOptions {
         live: true,
         max_x_partial_entries: PartialXLimit::All,

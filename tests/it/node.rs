@@ -13,14 +13,12 @@ use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::clock::Clock;
 use weir::runtime::config::NodeConfig;
 use weir::stream::frame_channel::ClientSocket;
-use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, PartialXLimit, SolverExt};
 use weir_solver::{MethodName, Options, Solver, gallery};
 
 fn solver(side: usize, options: Options) -> Box<Solver> {
     let system = gallery::poisson_2d(side, 3).unwrap();
-    let analysis = Analysis::new(&system);
-    Box::new(Solver::with_analysis(system, analysis, None, options, Mode::Once).unwrap())
+    Box::new(Solver::open(system, None, None, options, Mode::Once).unwrap())
 }
 
 fn subscribed_session(side: usize, method: MethodName, stream: StreamOptions) -> NewSession {
@@ -217,10 +215,7 @@ async fn assert_stream_consistent(
     let values = dense.concat();
     let system =
         LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs.to_vec()).unwrap();
-    let analysis = Analysis::new(&system);
-    let solver =
-        Solver::with_analysis(system, analysis, guess.clone(), options.clone(), Mode::Once)
-            .unwrap();
+    let solver = Solver::open(system, None, guess.clone(), options.clone(), Mode::Once).unwrap();
     let stream =
         StreamOptions { max_x_partial_entries: PartialXLimit::All, ..StreamOptions::default() };
     let request = NewSession {
@@ -369,10 +364,8 @@ async fn deleting_session_cancels_its_factorization() {
     let node = Node::launch(&config, NodeId::default());
     // The factorization needs more than 10¹² operations, which takes at least 15 s.
     let system = gallery::diagonally_dominant(16_000, 80_000, 1).unwrap();
-    let analysis = Analysis::new(&system);
     let options = Options { method: MethodName::Direct, ..Options::default() };
-    let solver =
-        Box::new(Solver::with_analysis(system, analysis, None, options, Mode::Once).unwrap());
+    let solver = Box::new(Solver::open(system, None, None, options, Mode::Once).unwrap());
     let stream = StreamOptions::default();
     let request =
         NewSession { solver, stream, warnings: vec![], subscriber: Some(ClientSocket::default()) };

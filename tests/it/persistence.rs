@@ -14,7 +14,6 @@ use weir::runtime::storage::Storage;
 use weir::session::messages::UpdateVerdicts;
 use weir::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
-use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 
@@ -45,9 +44,7 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
 
     let system = gallery::diagonally_dominant(100, 500, 2).unwrap();
     let mut rhs = system.rhs().to_vec();
-    let analysis = Analysis::new(&system);
-    let solver =
-        Solver::with_analysis(system, analysis, None, Options::default(), Mode::Live).unwrap();
+    let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
     let opened = node.open(NewSession {
         solver: Box::new(solver),
         stream: StreamOptions { live: true, ..StreamOptions::default() },

@@ -12,7 +12,6 @@ use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::config::NodeConfig;
 use weir::session::solve::SourcedUpdate;
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
-use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 
@@ -27,10 +26,8 @@ fn launch_node(max_history_bytes: usize) -> Node {
 /// Opens a session without a subscriber.
 async fn open(node: &Node, stream: StreamOptions) -> SessionId {
     let system = gallery::poisson_2d(SIDE, 3).unwrap();
-    let analysis = Analysis::new(&system);
     let options = Options { tolerance: 1e-9, ..Options::default() };
-    let solver =
-        Box::new(Solver::with_analysis(system, analysis, None, options, Mode::Live).unwrap());
+    let solver = Box::new(Solver::open(system, None, None, options, Mode::Live).unwrap());
     let request = NewSession { solver, stream, warnings: vec![], subscriber: None };
     node.open(request).await.unwrap().session
 }

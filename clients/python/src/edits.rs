@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use weir_solver::advanced::SolverExt;
 use weir_solver::{Change, Error, Solver, Update};
 
 /// Relative rounding error assumed for a value that is a sum of a few terms, as a diagonal entry

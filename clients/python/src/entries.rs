@@ -1,9 +1,9 @@
 //! Reading single entries of `x`, and verifying single rows.
 
+use weir_solver::advanced::SolverExt;
 use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, Deadline, EntryMethod, EntryOptions,
 };
-use weir_solver::advanced::{Claim, SolverExt};
 use weir_solver::{CancelToken, Error, Solver};
 
 /// An entry of `x` with the bound on its absolute error.
@@ -53,9 +53,9 @@ pub fn read(
 /// Recomputes the residuals of distinct `rows` of a settled system. Returns whether they confirm
 /// the solution, and the faulty ones.
 pub fn verify(solver: &mut Solver, rows: &[usize]) -> (bool, Vec<usize>) {
-    let claim = Claim::of(solver);
+    let (claim, probe) = solver.probe();
     let (mut norm, mut rounding, mut faulty) = (0.0_f64, 0.0_f64, vec![]);
-    for probed in rows.iter().copied().map(solver.probe()) {
+    for probed in rows.iter().copied().map(probe) {
         (norm, rounding) = (norm.hypot(probed.residual), rounding.hypot(probed.rounding_bound()));
         if !(claim.allows_row(&probed) && probed.is_tracked && probed.is_intact) {
             faulty.push(probed.row);

@@ -6,7 +6,6 @@ use std::time::Instant;
 use numpy::{PyArray1, PyReadonlyArray1};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
-use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
 use weir_solver::{
@@ -54,8 +53,7 @@ impl Solver {
         let mode = if is_live { Mode::Live } else { Mode::Once };
         let solver = call::run(a.py(), |_| {
             let system = matrix.into_system(b).map_err(Diagnosis::System)?;
-            let analysis = Analysis::new(&system);
-            weir_solver::Solver::with_analysis(system, analysis, x0, options, mode)
+            weir_solver::Solver::open(system, None, x0, options, mode)
         })?;
         Ok(Self::wrap(solver))
     }
@@ -214,7 +212,9 @@ impl Solver {
 
     /// Returns the strategy that last worked on an update since the previous call.
     fn take_strategy(&mut self, py: Python<'_>) -> PyResult<Option<&'static str>> {
-        Ok(self.checked(py)?.take_work_stats().strategy.map(|strategy| strategy.as_str()))
+        Ok(std::mem::take(&mut self.checked(py)?.activity().work)
+            .strategy
+            .map(|strategy| strategy.as_str()))
     }
 
     fn rhs<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
@@ -288,9 +288,7 @@ impl Solver {
 }
 
 impl Solver {
-    fn wrap(mut solver: weir_solver::Solver) -> Self {
-        let start = now();
-        solver.set_clock(move || start.elapsed());
+    fn wrap(solver: weir_solver::Solver) -> Self {
         Self { solver, editor: Editor::default(), is_poisoned: false }
     }
 

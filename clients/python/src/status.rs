@@ -23,7 +23,7 @@ impl Status {
     /// Measures the residual, in O(nnz) at most.
     pub fn of(solver: &mut Solver) -> Self {
         let (residual_norm, bound) = (solver.residual_norm(), solver.error_bound());
-        let (rhs_norm, selection) = (solver.rhs_norm(), solver.selection());
+        let (rhs_norm, selection) = (solver.state().rhs_norm, solver.selection());
         Self {
             is_settled: solver.is_settled(),
             nonzeros: solver.nonzeros(),
@@ -38,7 +38,7 @@ impl Status {
             method: selection.method.as_str(),
             preconditioner: selection.preconditioner.as_str(),
             reasons: selection.reasons.clone(),
-            iterations: solver.iteration(),
+            iterations: solver.iterations(),
         }
     }
 }

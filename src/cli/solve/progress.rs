@@ -54,7 +54,7 @@ impl ProgressDisplay {
     /// Shows the solve's progress bar on standard error, or hides it if that is not a terminal.
     pub fn start(solver: &mut Solver, clock: &Clock) -> Self {
         let residual_norm = solver.residual_norm();
-        let threshold = solver.residual_threshold();
+        let threshold = solver.state().residual_threshold;
         let mut convergence = ConvergenceTracker::new(threshold);
         convergence.observe(Measurement::new(0, residual_norm));
         let bar = match std::io::stderr().is_terminal() {
@@ -68,7 +68,7 @@ impl ProgressDisplay {
             bar,
             decades: Decades::new(residual_norm, threshold),
             convergence,
-            rhs_norm: solver.rhs_norm(),
+            rhs_norm: solver.state().rhs_norm,
             clock: clock.clone(),
             last_drawn: clock.now(),
         }

@@ -202,13 +202,13 @@ impl Report {
     /// Records the outcome of the solve, with the final residual and error bound.
     pub fn record_run(&mut self, outcome: &RunOutcome, solver: &mut Solver) {
         let residual_norm = solver.residual_norm();
-        let rhs_norm = solver.rhs_norm();
+        let rhs_norm = solver.state().rhs_norm;
         self.method = solver.selection().method.as_str();
         self.preconditioner = Some(solver.selection().preconditioner.as_str());
         self.reasons.clone_from(&solver.selection().reasons);
         self.preparations.clone_from(&outcome.preparations);
         self.changes = outcome.switches.iter().map(describe_switch).collect();
-        self.iterations = solver.iteration();
+        self.iterations = solver.iterations();
         self.residual_norm = Some(residual_norm);
         self.relative_residual =
             Some(if rhs_norm > 0.0 { residual_norm / rhs_norm } else { residual_norm });

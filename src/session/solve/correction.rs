@@ -27,7 +27,7 @@ impl Solve {
             Ok(corrected) => corrected,
             Err(reason) => return Some(reason),
         };
-        let iteration = self.solver.iteration();
+        let iteration = self.solver.iterations();
         reports.push(Report::Corrected { correction, corrected, iteration });
         self.publish(None, stopwatch, reports);
         None
@@ -45,13 +45,11 @@ impl Solve {
             return outcome;
         }
         let result = self.probe(&RowSample::All, stopwatch);
-        let faults = result.verdict.faults;
+        let is_corrupted = result.verdict.faults.corrupted > 0;
         reports.push(Report::Verified(result));
-        match faults.first_row {
-            Some(first_row) if faults.corrupted > 0 => {
-                self.solver.revoke(StopReason::Corrupted { rows: faults.corrupted, first_row })
-            }
-            _ => outcome,
+        if is_corrupted && let Err(reason) = self.solver.correct(Correction::Repair) {
+            return Outcome::Stopped(reason);
         }
+        outcome
     }
 }

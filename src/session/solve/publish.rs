@@ -32,7 +32,8 @@ impl Solve {
     }
 
     fn notify_observer(&mut self) {
-        if let Some((session, observer)) = self.observer.as_ref().filter(|_| self.solver.is_live())
+        if let Some((session, observer)) =
+            self.observer.as_ref().filter(|_| self.solver.state().is_live)
         {
             observer.observe_state(*session, self.system_version(), &self.solver.x());
         }
@@ -75,7 +76,7 @@ impl Solve {
     /// too, because a solver that stops may revert to its best iterate.
     pub(super) fn publish_final(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) {
         let (residual_norm, _) = self.residual_and_accuracy();
-        let current = LastPublished { iteration: self.solver.iteration(), residual_norm };
+        let current = LastPublished { iteration: self.solver.iterations(), residual_norm };
         if self.last_published != Some(current) {
             self.publish(None, stopwatch, reports);
         }
@@ -86,7 +87,7 @@ impl Solve {
     pub(super) fn publish_work(&self, progress: Option<Progress>) -> Work {
         let is_measured = progress.is_some_and(|progress| progress.is_true_residual);
         let pass = Work { nonzeros: self.solver.order() as u64, flops: 0 };
-        if is_measured { pass } else { pass + self.solver.publish_work() }
+        if is_measured { pass } else { pass + self.solver.state().publish_work }
     }
 
     /// Returns the bounds to publish in place of a measurement, unless one is due or required.
@@ -111,11 +112,16 @@ impl Solve {
         let solver = &mut self.solver;
         let known_norm = measured.map(|it| it.residual_norm).or(bounds.map(|it| it.residual_norm));
         let residual_norm = known_norm.unwrap_or_else(|| solver.residual_norm());
-        let live = solver.is_live().then(|| {
+        let live = solver.state().is_live.then(|| {
             let error_bound = bounds.map_or_else(|| solver.error_bound(), |it| it.error_bound);
-            solver.take_run_ended();
-            let (is_settled, settlement) = (solver.is_settled(), solver.settlement());
-            LiveReport { work_stats: solver.take_work_stats(), error_bound, is_settled, settlement }
+            solver.activity().has_run_ended = false;
+            let (is_settled, settlement) = (solver.is_settled(), solver.state().settlement);
+            LiveReport {
+                work_stats: std::mem::take(&mut solver.activity().work),
+                error_bound,
+                is_settled,
+                settlement,
+            }
         });
         let changes = solver.take_changes(&mut self.changes);
         let work =
@@ -126,7 +132,7 @@ impl Solve {
         let iterations = u32::try_from(self.since_publish.iterations).unwrap_or(u32::MAX).max(1);
         let elapsed = live.map_or(self.time_since_publish, |live| live.work_stats.elapsed);
         reports.push(Report::State(StateReport {
-            iteration: self.solver.iteration(),
+            iteration: self.solver.iterations(),
             residual_norm,
             residual_is_bound: bounds.is_some(),
             changes,
@@ -135,10 +141,9 @@ impl Solve {
             live,
         }));
         self.last_published =
-            Some(LastPublished { iteration: self.solver.iteration(), residual_norm });
+            Some(LastPublished { iteration: self.solver.iterations(), residual_norm });
         self.since_publish = SincePublished::default();
         self.time_since_publish = Duration::ZERO;
         self.has_unpublished_state = false;
-        self.solver.replan();
     }
 }

@@ -44,8 +44,7 @@ impl Solve {
             Query::Outputs(_) | Query::System => self.copy_work(),
         });
         let nonzeros = reads.sum();
-        let entries_work =
-            if entries == 0 { Work::default() } else { self.solver.entry_query_work(entries) };
+        let entries_work = self.solver.state().entry_query_work * entries as u64;
         scheduling::lane_for_step(entries_work + Work { nonzeros, flops: 2 * nonzeros })
     }
 
@@ -110,9 +109,9 @@ impl Solve {
     /// Recomputes the residuals of the sampled rows and checks the state against them.
     pub(super) fn probe(&mut self, sample: &RowSample, stopwatch: &mut Stopwatch) -> ProbeResult {
         let started = stopwatch.elapsed();
-        let (system_version, iteration) = (self.system_version(), self.solver.iteration());
-        let claim = Claim::of(&mut self.solver);
-        let verdict = evaluate_sample(&claim, sample, self.solver.probe());
+        let (system_version, iteration) = (self.system_version(), self.solver.iterations());
+        let (claim, probe) = self.solver.probe();
+        let verdict = evaluate_sample(&claim, sample, probe);
         let nonzeros = probe_work(verdict.rows, self.size());
         stopwatch.lap(Work { nonzeros, flops: 2 * nonzeros });
         let elapsed = stopwatch.elapsed().saturating_sub(started);

@@ -117,8 +117,8 @@ impl Solve {
         if let Some(network) = network {
             solver.set_network(Arc::unwrap_or_clone(network))?;
         }
+        solver.enable_verification();
         solver.limit_memory(spare(solver.memory_bytes())?);
-        solver.replan();
         Ok(solver)
     }
 }

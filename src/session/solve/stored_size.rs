@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Weak;
 
-use weir_solver::advanced::{LinearSystem, SolverExt};
+use weir_solver::advanced::LinearSystem;
 use weir_solver::{Change, Network, Update};
 
 use crate::policy::stored_bytes::{StoredBytes, checkpoint_bytes, network_bytes};

@@ -61,8 +61,7 @@ impl Solve {
         };
         let verdicts = updates.into_iter().map(apply_one).collect();
         self.record_stored_size();
-        let accepted = self.solver.take_update_stats();
-        self.solver.replan();
+        let accepted = std::mem::take(&mut self.solver.activity().updates);
         self.has_unpublished_state |= accepted.updates > 0;
         stopwatch.lap(work);
         AppliedBatch { verdicts, accepted, is_replaced }

@@ -180,7 +180,7 @@ impl State {
         if certification.coordinator_wants_state && !certification.coordinator_has_state {
             (certification.coordinator_wants_state, certification.coordinator_has_state) =
                 (false, true);
-            let residual_norm = match solve.solver().settlement() {
+            let residual_norm = match solve.solver().state().settlement {
                 Some(settlement) => settlement.residual_norm,
                 None => solve.residual_and_accuracy().0,
             };

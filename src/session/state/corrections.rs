@@ -53,7 +53,7 @@ impl Corrections {
         let drift = self.pending.take()?;
         let is_allowed = solve.solver().options().auto_correction && !solve.is_retired();
         let correction = match is_allowed {
-            true => self.corrector.decide(drift, solve.solver().available_corrections(), now),
+            true => self.corrector.decide(drift, solve.solver().state().corrections, now),
             false => None,
         };
         self.in_flight = correction.and(Some(drift));

@@ -74,14 +74,14 @@ impl State {
         Some(SolutionState {
             undetermined_labels: labels.collect(),
             system_version: solve.system_version(),
-            iteration: solve.solver().iteration(),
+            iteration: solve.solver().iterations(),
             residual_norm,
             relative_residual: self.summary.relative(residual_norm),
             residual_is_bound: bounds.is_some(),
             converged: solve.solver().is_settled(),
             accuracy,
             x: match indices {
-                Some(indices) => Arc::new(solve.solver_mut().select_x(indices)),
+                Some(indices) => Arc::new(solve.solver_mut().x_at(indices)),
                 None => self.x_cache.get_or_insert_with(|| solve.solver_mut().x()),
             },
         })

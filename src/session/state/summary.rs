@@ -39,14 +39,14 @@ pub struct Summary {
 impl Summary {
     pub fn new(solver: &Solver) -> Self {
         Self {
-            analysis: Arc::new(solver.analysis().expect("a new solver is not live").clone()),
+            analysis: Arc::new(solver.analysis().clone()),
             unknowns: solver.order(),
             nonzeros: solver.nonzeros(),
             network: solver.network().map(Into::into),
             labels: UnknownLabels::new(solver),
             tolerance: solver.options().tolerance,
-            rhs_norm: solver.rhs_norm(),
-            residual_threshold: solver.residual_threshold(),
+            rhs_norm: solver.state().rhs_norm,
+            residual_threshold: solver.state().residual_threshold,
             max_iterations: solver.options().max_iterations,
             method_requested: solver.options().method,
             method: solver.selection().method,
@@ -60,8 +60,8 @@ impl Summary {
     pub fn refresh(&mut self, solve: &Solve) {
         self.method = solve.solver().selection().method;
         self.preconditioner = solve.solver().selection().preconditioner;
-        self.rhs_norm = solve.solver().rhs_norm();
-        self.residual_threshold = solve.solver().residual_threshold();
+        self.rhs_norm = solve.solver().state().rhs_norm;
+        self.residual_threshold = solve.solver().state().residual_threshold;
         self.nonzeros = solve.solver().nonzeros();
         self.unknowns = solve.solver().order();
         self.network = solve.solver().network().map(Into::into);

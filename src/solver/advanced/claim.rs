@@ -1,7 +1,5 @@
 //! The limits against which a solution is verified.
 
-use crate::advanced::solver_ext::SolverExt;
-use crate::solver::Solver;
 use crate::sparse::convergence::row_limit;
 use crate::types::probe::RowProbe;
 
@@ -27,17 +25,6 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Returns what `solver` asserts about its current `x`.
-    pub fn of(solver: &mut Solver) -> Self {
-        Self {
-            order: solver.order(),
-            residual_threshold: solver.residual_threshold(),
-            tolerance: solver.options().tolerance,
-            x_max: solver.x_max(),
-            is_settled: solver.is_settled(),
-        }
-    }
-
     /// Returns whether a settled system can have this row residual. False for NaN.
     pub fn allows_row(&self, probed: &RowProbe) -> bool {
         let row_tolerance = row_limit(probed.norm, probed.rhs, self.x_max, self.tolerance);

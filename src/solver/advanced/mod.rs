@@ -13,18 +13,17 @@
 mod change_tracker;
 mod claim;
 mod solver_ext;
+mod state;
 
 pub use change_tracker::{ChangeTracker, ChangedEntries, PartialXLimit};
 pub use claim::Claim;
 pub use solver_ext::SolverExt;
+pub use state::{Activity, SolverState};
 
 pub use crate::bounds::replica::{Replica, ResidualBounds};
 pub use crate::cold::Selection;
-pub use crate::direct::updatable::FactorizationError;
 pub use crate::error::Diagnosis;
-pub use crate::live::report::{
-    LiveStartError, RelaxationEnd, RelaxationFailure, Settlement, Strategy, StrategyError,
-};
+pub use crate::live::report::{LiveStartError, Settlement, Strategy};
 pub use crate::live::solve::{NextStep, StepReport, UpdateStats, WorkStats};
 pub use crate::live::state::{SetupJob, SetupResult, TrackedBounds};
 pub use crate::live::system::LiveSystemError;

@@ -4,22 +4,21 @@
 use std::time::Duration;
 
 use crate::advanced::change_tracker::{ChangeTracker, ChangedEntries};
+use crate::advanced::claim::Claim;
+use crate::advanced::state::{Activity, SolverState};
 use crate::analysis::Analysis;
-use crate::cold::Selection;
 use crate::entries::{Deadline, EntryOptions};
 use crate::error::Error;
-use crate::live::report::{Settlement, StrategyError};
-use crate::live::solve::{NextStep, StepReport, UpdateStats, WorkStats};
+use crate::live::solve::{NextStep, StepReport};
 use crate::live::state::{LiveEntrySolver, SetupResult, TrackedBounds};
 use crate::phase::{Mode, Phase};
 use crate::solver::Solver;
 use crate::sparse::kernel;
 use crate::sparse::system::{CsrMatrix, LinearSystem};
-use crate::types::accuracy::Accuracy;
-use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
+use crate::types::correction::{Correction, CorrectionReport};
 use crate::types::memory_fault::MemoryFault;
 use crate::types::options::Options;
-use crate::types::outcome::{Outcome, StopReason, Work};
+use crate::types::outcome::{StopReason, Work};
 use crate::types::probe::RowProbe;
 use crate::types::timer::Timer;
 
@@ -54,13 +53,14 @@ macro_rules! either {
 /// itself, to report progress and to run *setups* (building a factorization or preconditioner) on
 /// other threads.
 pub trait SolverExt: Sized {
-    /// Creates a solver for a system that the caller has already analyzed.
+    /// Creates a solver for a validated system. A caller that has analyzed the system passes the
+    /// `analysis`, so that it is not computed again.
     ///
     /// # Errors
     /// Same as [`Solver::with_initial_guess`].
-    fn with_analysis(
+    fn open(
         system: LinearSystem,
-        analysis: Analysis,
+        analysis: Option<Analysis>,
         initial_guess: Option<Vec<f64>>,
         options: Options,
         mode: Mode,
@@ -74,16 +74,16 @@ pub trait SolverExt: Sized {
     /// Same as [`Solver::new`].
     fn successor(&mut self, system: LinearSystem, options: Options) -> Result<Self, Error>;
 
-    /// Returns whether the solver was created for a single solve, for a system that will be
-    /// updated, or to resume from a stored `x`.
-    fn mode(&self) -> Mode;
-
     /// Numbers the versions of the system from `version` instead of 0. Call it before the first
     /// step or update.
     fn set_initial_version(&mut self, version: u64);
 
     /// Lowers the memory limit for factorizations to `max_bytes`. Call it before the first step.
     fn limit_memory(&mut self, max_bytes: u64);
+
+    /// Starts maintaining a checksum of each row of `A` and `b`, so that [`probe`](Self::probe) and
+    /// [`correct`](Self::correct) detect corrupted memory. O(nnz).
+    fn enable_verification(&mut self);
 
     /// Returns the initial guess if the solver discarded it and started from zero instead. Later
     /// calls return `None`.
@@ -96,10 +96,6 @@ pub trait SolverExt: Sized {
     /// there is nothing to do until the next update or the next
     /// [`install_setup`](Self::install_setup).
     fn next(&self) -> Option<NextStep>;
-
-    /// Recomputes the prediction that [`next`](Self::next) returns. Call it after a batch of
-    /// updates or after measuring the residual. Does nothing before the solver is live.
-    fn replan(&mut self);
 
     /// Performs one unit of solver work, such as a setup, an iteration or a slice of relaxation,
     /// and reports it to `timer`. The caller must check the cancel token between calls.
@@ -118,10 +114,6 @@ pub trait SolverExt: Sized {
         timer: &mut dyn Timer,
     ) -> StepReport;
 
-    /// Returns whether a cold solve is about to hand a setup to the caller as a background job
-    /// ([`StepReport::Detached`]), or is waiting for the result of one.
-    fn is_detaching(&self) -> bool;
-
     /// Converts the cold solve, finished or not, into a live solve, which accepts updates. The
     /// first call takes O(nnz).
     ///
@@ -129,15 +121,6 @@ pub trait SolverExt: Sized {
     /// Fails only in [`Mode::Once`], for a system that had to be scaled or has too many nonzeros
     /// for a live solve.
     fn go_live(&mut self) -> Result<(), Error>;
-
-    /// Returns whether the solver has left its initial solve from scratch for the live phase, in
-    /// which it keeps `x` solved as updates arrive.
-    fn is_live(&self) -> bool;
-
-    /// Returns whether the caller should hold back a batch of `edits` pending edits while the
-    /// current version is being solved. Otherwise a steady stream of updates could prevent every
-    /// solve from finishing. Only large batches are deferred, and only for a limited time.
-    fn should_defer(&self, edits: usize) -> bool;
 
     /// Frees the memory that is needed only for further solving. The solver can still be read, but
     /// must not be stepped.
@@ -147,28 +130,12 @@ pub trait SolverExt: Sized {
     /// may spend up to about 10 ms trying other methods to produce a hint.
     fn error(&self) -> Option<Error>;
 
-    /// Converts the failure in a [`StepReport::Stuck`] into an [`Error`] with a hint.
-    fn error_for(&self, stop: &StrategyError) -> Error;
+    /// Returns the properties that a caller needs to schedule and report the solver's work. O(1).
+    fn state(&self) -> SolverState;
 
-    /// Returns the error bound and accuracy warnings for `x`, or `None` while the initial solve
-    /// from scratch is running.
-    fn accuracy(&mut self) -> Option<Accuracy>;
-
-    /// Returns the latest version of the system that `x` is known to solve. Always `None` before
-    /// the solver is live.
-    fn settlement(&self) -> Option<Settlement>;
-
-    /// Returns whether, since the last call, a live solver has finished running an iterative method
-    /// and replaced `x` with the result.
-    fn take_run_ended(&mut self) -> bool;
-
-    /// Returns how many updates were applied since the last call, and how many entries of `A` and
-    /// `b` they edited.
-    fn take_update_stats(&mut self) -> UpdateStats;
-
-    /// Returns the time spent, the matrix entries touched and the last strategy used by a live
-    /// solver to solve updates since the last call.
-    fn take_work_stats(&mut self) -> WorkStats;
+    /// Returns the counters that the solver accumulates. Read and reset one with
+    /// [`std::mem::take`].
+    fn activity(&mut self) -> &mut Activity;
 
     /// Returns the entries of `x` that changed since `tracker` last saw it: the largest changes
     /// during a cold solve, and all of them in a live solve. Use only one tracker per solver.
@@ -182,46 +149,9 @@ pub trait SolverExt: Sized {
     /// current; use [`Solver::residual_norm`] and [`Solver::error_bound`] then.
     fn tracked_bounds(&mut self) -> Option<TrackedBounds>;
 
-    /// Returns the entries of `x` at `indices`, skipping those that are out of range.
-    fn select_x(&mut self, indices: &[u32]) -> Vec<f64>;
-
-    /// Returns the predicted work of calling [`Solver::residual_norm`] and [`Solver::error_bound`].
-    fn publish_work(&self) -> Work;
-
-    /// Returns the properties found in `A`, such as symmetry and definiteness, or `None` once the
-    /// solver is live (accepting updates).
-    fn analysis(&self) -> Option<&Analysis>;
-
-    /// Returns the current method and preconditioner, with the reasons for the choice.
-    fn selection(&self) -> &Selection;
-
-    /// Returns the total number of iterations so far, over all methods.
-    fn iteration(&self) -> u64;
-
-    /// Returns the number of stored entries of `A`.
-    fn nonzeros(&self) -> usize;
-
-    /// Returns `A[row, col]`, which is 0 if it is not stored.
-    ///
-    /// # Panics
-    /// May panic if an index is out of range.
-    fn matrix_entry(&self, row: usize, col: usize) -> f64;
-
-    /// Returns `‖b‖₂`.
-    fn rhs_norm(&self) -> f64;
-
-    /// Returns the largest residual norm at which the system is considered solved.
-    fn residual_threshold(&self) -> f64;
-
-    /// Returns the value of `‖x‖∞` that scales the per-row convergence test. Before the solver is
-    /// live, it is exact and takes O(n); afterward it is a lower bound and takes O(1).
-    fn x_max(&mut self) -> f64;
-
-    /// Returns the solver's memory usage in bytes.
-    fn memory_bytes(&self) -> u64;
-
-    /// Returns the additional memory, in bytes, that the next unit of work is predicted to need.
-    fn next_step_bytes(&self) -> u64;
+    /// Returns the properties of the current `A`, such as symmetry and definiteness. The first call
+    /// after `A` has changed takes O(nnz).
+    fn analysis(&self) -> &Analysis;
 
     /// Returns a solver that computes single entries of `x` to the accuracy that `options`
     /// requests, starting from the current `x`. Makes this solver live.
@@ -234,35 +164,19 @@ pub trait SolverExt: Sized {
         deadline: Deadline<'a>,
     ) -> Result<LiveEntrySolver<'a>, Error>;
 
-    /// Returns the predicted work of a query for the given number of entries of `x`.
-    fn entry_query_work(&self, entries: usize) -> Work;
-
-    /// Returns a function that recomputes the residual of one row from the stored system,
-    /// independently of any cached value. The function panics for a row that is out of range.
-    fn probe(&mut self) -> Box<dyn Fn(usize) -> RowProbe + '_>;
-
-    /// Returns the largest gap, since the last call, between the incrementally tracked residual and
-    /// the residual recomputed from `b − A x`, net of rounding errors. The gap is relative to the
-    /// tracked norm in a cold solve, and to the residual threshold in a live solve.
-    fn take_gap(&mut self) -> f64;
-
-    /// Returns whether a growing residual norm means that the current method diverges.
-    fn growth_means_divergence(&self) -> bool;
-
-    /// Returns which remedies for a stagnating or diverging solve would have an effect now:
-    /// damping, preconditioning or switching the method.
-    fn available_corrections(&self) -> AvailableCorrections;
+    /// Returns what the solver asserts about its `x`, and a function that recomputes the residual
+    /// of one row from the stored system, independently of any cached value. The function panics
+    /// for a row that is out of range.
+    fn probe(&mut self) -> (Claim, Box<dyn Fn(usize) -> RowProbe + '_>);
 
     /// Applies a remedy, such as damping or a restart, to a solve that drifts, stagnates or
     /// diverges. Returns `None` if a cold solve has already finished.
     ///
     /// # Errors
     /// Returns [`StopReason::Corrupted`] if the stored system is corrupted and cannot be repaired.
+    /// The solver has then failed with that error. [`Correction::Repair`] checks for this even
+    /// after a cold solve has finished.
     fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason>;
-
-    /// Marks a cold solve that failed verification as stopped with `reason`, and returns the new
-    /// outcome. A live solver is left unchanged, and the result is `Outcome::Stopped(reason)`.
-    fn revoke(&mut self, reason: StopReason) -> Outcome;
 
     /// Silently corrupts one stored value of `x`, `A` or `b`, so that a simulation can test whether
     /// the corruption is detected.
@@ -272,22 +186,19 @@ pub trait SolverExt: Sized {
 // Hidden so that the documentation of `Solver` lists only the high-level API.
 #[doc(hidden)]
 impl SolverExt for Solver {
-    fn with_analysis(
+    fn open(
         system: LinearSystem,
-        analysis: Analysis,
+        analysis: Option<Analysis>,
         initial_guess: Option<Vec<f64>>,
         options: Options,
         mode: Mode,
     ) -> Result<Self, Error> {
+        let analysis = analysis.unwrap_or_else(|| Analysis::new(&system));
         Self::from_analysis(system, analysis, initial_guess, options, mode)
     }
 
     fn successor(&mut self, system: LinearSystem, options: Options) -> Result<Self, Error> {
         self.succeed(system, options)
-    }
-
-    fn mode(&self) -> Mode {
-        self.phases.mode
     }
 
     fn set_initial_version(&mut self, version: u64) {
@@ -296,7 +207,10 @@ impl SolverExt for Solver {
 
     fn limit_memory(&mut self, max_bytes: u64) {
         either!(mut self, phase => phase.limit_memory(max_bytes));
+        self.phases.replan();
     }
+
+    fn enable_verification(&mut self) {}
 
     fn take_replaced_guess(&mut self) -> Option<Vec<f64>> {
         let Phase::Cold(cold) = self.phases.get_mut() else { return None };
@@ -314,12 +228,8 @@ impl SolverExt for Solver {
         self.phases.next()
     }
 
-    fn replan(&mut self) {
-        self.phases.replan();
-    }
-
     fn advance(&mut self, timer: &mut dyn Timer) -> StepReport {
-        self.phases.advance(timer)
+        self.phases.advance(timer).with_labels(self.network())
     }
 
     fn install_setup(
@@ -328,24 +238,11 @@ impl SolverExt for Solver {
         elapsed: Duration,
         timer: &mut dyn Timer,
     ) -> StepReport {
-        self.phases.install_setup(setup, elapsed, timer)
-    }
-
-    fn is_detaching(&self) -> bool {
-        self.phases.will_detach()
-            || matches!(self.phases.get(), Phase::Cold(cold) if cold.is_awaiting_setup())
+        self.phases.install_setup(setup, elapsed, timer).with_labels(self.network())
     }
 
     fn go_live(&mut self) -> Result<(), Error> {
         self.phases.go_live().map(drop)
-    }
-
-    fn is_live(&self) -> bool {
-        matches!(self.phases.get(), Phase::Live(_))
-    }
-
-    fn should_defer(&self, edits: usize) -> bool {
-        matches!(self.phases.get(), Phase::Live(live) if live.should_defer(edits))
     }
 
     fn release_workspace(&mut self) {
@@ -360,44 +257,49 @@ impl SolverExt for Solver {
         self.phases.error().map(|error| error.with_labels(self.network()))
     }
 
-    fn error_for(&self, stop: &StrategyError) -> Error {
-        Error::from_strategy_error(stop, self.options().method)
-            .with_undetermined(self.phases.undetermined())
-            .with_labels(self.network())
+    fn state(&self) -> SolverState {
+        let (cold, live) = match self.phases.get() {
+            Phase::Cold(cold) => (Some(cold), None),
+            Phase::Live(live) => (None, Some(live.state())),
+        };
+        let going_live = Work { nonzeros: 4 * self.nonzeros() as u64, flops: 0 };
+        SolverState {
+            mode: self.phases.mode,
+            is_live: live.is_some(),
+            is_detaching: self.phases.will_detach()
+                || cold.is_some_and(|it| it.is_awaiting_setup()),
+            settlement: live.and_then(|live| live.settlement()),
+            rhs_norm: either!(self, phase => phase.rhs_norm()),
+            residual_threshold: either!(self, phase => phase.residual_threshold()),
+            publish_work: either!(self, phase => phase.publish_work()),
+            entry_query_work: live.map_or(going_live, |live| live.entry_query_work(1)),
+            // The residual of a live system grows with every update.
+            growth_means_divergence: cold.is_some_and(|cold| cold.growth_means_divergence()),
+            corrections: either!(self, phase => phase.available_corrections()),
+        }
     }
 
-    fn accuracy(&mut self) -> Option<Accuracy> {
-        self.phases.accuracy()
-    }
-
-    fn settlement(&self) -> Option<Settlement> {
-        let Phase::Live(live) = self.phases.get() else { return None };
-        live.state().settlement()
-    }
-
-    fn take_run_ended(&mut self) -> bool {
-        let Phase::Live(live) = self.phases.get_mut() else { return false };
-        live.take_run_ended()
-    }
-
-    fn take_update_stats(&mut self) -> UpdateStats {
-        let Phase::Live(live) = self.phases.get_mut() else { return UpdateStats::default() };
-        live.take_update_stats()
-    }
-
-    fn take_work_stats(&mut self) -> WorkStats {
-        let Phase::Live(live) = self.phases.get_mut() else { return WorkStats::default() };
-        live.take_work_stats()
+    fn activity(&mut self) -> &mut Activity {
+        let mut activity = self.phases.activity;
+        let gap = match self.phases.get_mut() {
+            Phase::Cold(cold) => cold.take_gap(),
+            Phase::Live(live) => live.drain_activity(&mut activity),
+        };
+        activity.residual_gap = activity.residual_gap.max(gap);
+        self.phases.activity = activity;
+        &mut self.phases.activity
     }
 
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries {
-        match self.phases.get_mut() {
+        let changes = match self.phases.get_mut() {
             Phase::Cold(cold) => tracker.take_largest(cold.solution().iter().copied()),
             Phase::Live(live) => match live.state_mut().take_moved_rows() {
                 Some(rows) => tracker.take_among(rows, |row| live.state().system().x(row)),
                 None => tracker.take_all(live.state().solution()),
             },
-        }
+        };
+        self.phases.replan();
+        changes
     }
 
     fn tracked_bounds(&mut self) -> Option<TrackedBounds> {
@@ -405,78 +307,10 @@ impl SolverExt for Solver {
         live.state_mut().tracked_bounds()
     }
 
-    fn select_x(&mut self, indices: &[u32]) -> Vec<f64> {
-        let order = self.order();
-        let rows = indices.iter().map(|&index| index as usize).filter(|&row| row < order);
-        match self.phases.get_mut() {
-            Phase::Cold(cold) => {
-                let x = cold.solution();
-                rows.map(|row| x[row]).collect()
-            }
-            Phase::Live(live) => rows.map(|row| live.state().system().x(row)).collect(),
-        }
-    }
-
-    fn publish_work(&self) -> Work {
-        either!(self, phase => phase.publish_work())
-    }
-
-    fn analysis(&self) -> Option<&Analysis> {
-        let Phase::Cold(cold) = self.phases.get() else { return None };
-        Some(cold.analysis())
-    }
-
-    fn selection(&self) -> &Selection {
-        self.phases.selection()
-    }
-
-    fn iteration(&self) -> u64 {
-        self.phases.iteration()
-    }
-
-    fn nonzeros(&self) -> usize {
+    fn analysis(&self) -> &Analysis {
         match self.phases.get() {
-            Phase::Cold(cold) => cold.system().nonzeros(),
-            Phase::Live(live) => live.state().nonzeros(),
-        }
-    }
-
-    fn matrix_entry(&self, row: usize, col: usize) -> f64 {
-        match self.phases.get() {
-            Phase::Cold(cold) => cold.system().rows().value_at(row, col as u32),
-            Phase::Live(live) => live.state().system().matrix().value(row, col),
-        }
-    }
-
-    fn rhs_norm(&self) -> f64 {
-        either!(self, phase => phase.rhs_norm())
-    }
-
-    fn residual_threshold(&self) -> f64 {
-        either!(self, phase => phase.residual_threshold())
-    }
-
-    fn x_max(&mut self) -> f64 {
-        match self.phases.get_mut() {
-            Phase::Cold(cold) => kernel::max_abs(cold.solution()),
-            Phase::Live(live) => live.state().x_max(),
-        }
-    }
-
-    fn memory_bytes(&self) -> u64 {
-        let block_solves = self.factorization.as_ref().map_or(0, |(_, it)| it.memory_bytes());
-        let queries = self.inverse.as_ref().map_or(0, |it| it.memory_bytes());
-        let network = self.network().map_or(0, crate::Network::memory_bytes);
-        either!(self, phase => phase.memory_bytes()) + block_solves + queries + network
-    }
-
-    fn next_step_bytes(&self) -> u64 {
-        match self.phases.get() {
-            Phase::Cold(cold) if self.phases.will_detach() => {
-                cold.next_step_bytes() + cold.snapshot_bytes()
-            }
-            Phase::Cold(cold) => cold.next_step_bytes(),
-            Phase::Live(live) => live.state().next_step_bytes(),
+            Phase::Cold(cold) => cold.analysis(),
+            Phase::Live(live) => live.analysis(),
         }
     }
 
@@ -488,49 +322,31 @@ impl SolverExt for Solver {
         Ok(self.phases.go_live()?.state_mut().entry_solver(options, deadline))
     }
 
-    fn entry_query_work(&self, entries: usize) -> Work {
-        match self.phases.get() {
-            // The cost is dominated by the conversion to a live solve.
-            Phase::Cold(_) => Work { nonzeros: 4 * self.nonzeros() as u64, flops: 0 },
-            Phase::Live(live) => live.state().entry_query_work(entries),
-        }
-    }
-
-    fn probe(&mut self) -> Box<dyn Fn(usize) -> RowProbe + '_> {
+    fn probe(&mut self) -> (Claim, Box<dyn Fn(usize) -> RowProbe + '_>) {
+        let (order, tolerance) = (self.order(), self.options().tolerance);
+        let (residual_threshold, is_settled) = (self.state().residual_threshold, self.is_settled());
+        let claim = |x_max| Claim { order, residual_threshold, tolerance, x_max, is_settled };
         match self.phases.get_mut() {
-            Phase::Cold(cold) => Box::new(cold.probe()),
-            Phase::Live(live) => Box::new(|row| live.state().system().probe(row)),
+            Phase::Cold(cold) => (claim(kernel::max_abs(cold.solution())), Box::new(cold.probe())),
+            Phase::Live(live) => {
+                (claim(live.state().x_max()), Box::new(|row| live.state().system().probe(row)))
+            }
         }
-    }
-
-    fn take_gap(&mut self) -> f64 {
-        either!(mut self, phase => phase.take_gap())
-    }
-
-    fn growth_means_divergence(&self) -> bool {
-        // The residual of a live system grows with every update.
-        matches!(self.phases.get(), Phase::Cold(cold) if cold.growth_means_divergence())
-    }
-
-    fn available_corrections(&self) -> AvailableCorrections {
-        either!(self, phase => phase.available_corrections())
     }
 
     fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason> {
         match self.phases.get_mut() {
-            Phase::Cold(cold) if cold.outcome().is_some() => Ok(None),
+            Phase::Cold(cold) if cold.outcome().is_some() => {
+                let corruption = (correction == Correction::Repair).then(|| cold.find_corruption());
+                let Some(reason) = corruption.flatten() else { return Ok(None) };
+                cold.revoke(reason.clone());
+                Err(reason)
+            }
             Phase::Cold(cold) => {
                 let report = cold.correct(correction);
                 report.map(Some).inspect_err(|reason| drop(cold.revoke(reason.clone())))
             }
             Phase::Live(live) => live.correct(correction).map(Some),
-        }
-    }
-
-    fn revoke(&mut self, reason: StopReason) -> Outcome {
-        match self.phases.get_mut() {
-            Phase::Cold(cold) => cold.revoke(reason),
-            Phase::Live(_) => Outcome::Stopped(reason),
         }
     }
 

@@ -82,6 +82,7 @@ pub enum WorkEnd {
 
 /// Why a strategy cannot settle the current system.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[expect(unnameable_types, reason = "callers see only its message")]
 pub enum StrategyError {
     /// The last solver method left to try stopped without converging, for example because it
     /// stagnated or reached the iteration limit.
@@ -118,6 +119,7 @@ pub enum StrategyError {
 /// A [`RelaxationEnd`], such as divergence or a zero diagonal entry, wrapped so that it displays as
 /// an error message.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[expect(unnameable_types, reason = "callers see only its message")]
 pub struct RelaxationFailure(pub RelaxationEnd);
 
 impl fmt::Display for RelaxationFailure {
@@ -171,6 +173,7 @@ pub struct Settlement {
 
 /// Why relaxation ended. In every case, `(x, r)` and the set of active rows remain valid.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[expect(unnameable_types, reason = "callers see only its message")]
 pub enum RelaxationEnd {
     /// The residual of every row is below the threshold, so nothing is left to relax.
     Settled,

@@ -1,15 +1,20 @@
 //! The live loop: collects cost estimates, lets the planner choose a strategy, runs one piece of
 //! work, and reports its duration back to the planner.
 
+use std::mem::take;
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use crate::advanced::Activity;
+use crate::analysis::Analysis;
 use crate::cold::ColdSolve;
-use crate::live::planner::deferral::Deferral;
+use crate::error::Error;
 use crate::live::planner::{self, Plan, Planner};
 use crate::live::report::{
     CostEstimate, LiveStartError, Strategy, StrategyError, WorkEnd, WorkReport,
 };
 use crate::live::state::{FallbackStep, LiveState, SetupJob, SetupResult};
+use crate::network::Network;
 use crate::types::correction::{Correction, CorrectionReport};
 use crate::types::outcome::{MethodSwitch, Outcome, Preparation, Progress, StopReason, Work};
 use crate::types::timer::Timer;
@@ -24,7 +29,7 @@ const SLICE_ENTRIES: u64 = 1 << 17;
 pub(crate) struct LiveSolve {
     state: LiveState,
     planner: Planner,
-    deferral: Deferral,
+    analysis: OnceLock<Box<Analysis>>,
     update_stats: UpdateStats,
     work_stats: WorkStats,
     /// The error with which the solver gave up on the current version of the system. Cleared by the
@@ -32,7 +37,7 @@ pub(crate) struct LiveSolve {
     stop: Option<StrategyError>,
     /// The latest failure of a strategy. A failure of the warm-started method takes precedence.
     failure: Option<(Strategy, StrategyError)>,
-    /// Whether an iterative run has replaced `x` since the last call of `take_run_ended`.
+    /// Whether an iterative run has replaced `x` since the last `drain_activity`.
     has_run_ended: bool,
     /// The planner's choice of the next strategy, with the cost estimates behind it, cached until
     /// the system or the solver's state changes.
@@ -83,6 +88,8 @@ pub struct NextStep {
     pub work: Work,
     /// Whether the step is a setup, whose duration is bounded only by the size of the system.
     pub is_setup: bool,
+    /// The additional memory that the step is predicted to need.
+    pub bytes: u64,
 }
 
 /// What one step of the solver did: for example, built a preconditioner, iterated, settled the
@@ -108,7 +115,14 @@ pub enum StepReport {
     /// A live solve has settled the current version or an earlier one.
     Settled(Work),
     /// No strategy settles the current version, or an earlier one that was still being solved.
-    Stuck(StrategyError),
+    Stuck(Error),
+}
+
+impl StepReport {
+    pub(crate) fn with_labels(self, network: Option<&Network>) -> Self {
+        let Self::Stuck(error) = self else { return self };
+        Self::Stuck(error.with_labels(network))
+    }
 }
 
 impl LiveSolve {
@@ -123,7 +137,7 @@ impl LiveSolve {
         let mut solve = Self {
             state,
             planner: Planner::default(),
-            deferral: Deferral::default(),
+            analysis: OnceLock::new(),
             update_stats: UpdateStats::default(),
             work_stats: WorkStats::default(),
             stop,
@@ -149,16 +163,23 @@ impl LiveSolve {
         self.stop.as_ref()
     }
 
-    pub fn take_run_ended(&mut self) -> bool {
-        std::mem::take(&mut self.has_run_ended)
+    pub fn analysis(&self) -> &Analysis {
+        self.analysis.get_or_init(|| Box::new(Analysis::new(&self.state.system().to_system())))
     }
 
-    pub fn take_update_stats(&mut self) -> UpdateStats {
-        std::mem::take(&mut self.update_stats)
-    }
-
-    pub fn take_work_stats(&mut self) -> WorkStats {
-        std::mem::take(&mut self.work_stats)
+    /// Moves the counters into `activity`, and returns the residual gap.
+    pub fn drain_activity(&mut self, activity: &mut Activity) -> f64 {
+        let (updates, work) = (take(&mut self.update_stats), take(&mut self.work_stats));
+        activity.updates.updates += updates.updates;
+        activity.updates.costs += updates.costs;
+        activity.updates.entries += updates.entries;
+        activity.updates.new_entries += updates.new_entries;
+        activity.work.strategy = work.strategy.or(activity.work.strategy);
+        activity.work.predicted = work.predicted.max(activity.work.predicted);
+        activity.work.elapsed += work.elapsed;
+        activity.work.touched_entries += work.touched_entries;
+        activity.has_run_ended |= take(&mut self.has_run_ended);
+        self.state.take_gap()
     }
 
     /// Applies an update. Strategies that failed on the previous version may be tried again.
@@ -173,6 +194,8 @@ impl LiveSolve {
         self.update_stats.new_entries +=
             applied.entries.iter().filter(|it| it.is_new).count() as u64;
         (self.stop, self.failure) = (None, None);
+        self.analysis.take();
+        self.replan();
         Ok(())
     }
 
@@ -187,6 +210,8 @@ impl LiveSolve {
         self.update_stats.costs += rhs.map_or(0, <[f64]>::len) as u64;
         self.update_stats.entries += entries as u64;
         (self.stop, self.failure) = (None, None);
+        self.analysis.take();
+        self.replan();
     }
 
     /// Applies a correction for drift. Strategies that failed may be tried again.
@@ -205,7 +230,7 @@ impl LiveSolve {
     /// Returns the predicted cost of the solver's next step as of the last
     /// [`replan`](Self::replan), or `None` if there is nothing to do.
     pub fn next(&self) -> Option<NextStep> {
-        self.next
+        self.next.map(|next| NextStep { bytes: self.state.next_step_bytes(), ..next })
     }
 
     pub fn replan(&mut self) {
@@ -246,7 +271,7 @@ impl LiveSolve {
         }
         if self.state.needs_cold_solve() {
             let (work, is_setup) = self.state.next_cold_work();
-            return Some(NextStep { work, is_setup });
+            return Some(NextStep { work, is_setup, bytes: 0 });
         }
         let decision = self.decide();
         let next = self.first_step(&decision);
@@ -258,17 +283,17 @@ impl LiveSolve {
         let Some(plan) = &decision.plan else {
             let work = self.snapshot_work();
             let has_work = self.wants_proof() || self.is_stuck();
-            return has_work.then_some(NextStep { work, is_setup: false });
+            return has_work.then_some(NextStep { work, is_setup: false, bytes: 0 });
         };
         let chosen =
             decision.estimates.iter().find(|estimate| estimate.strategy == plan.strategy)?;
         Some(match chosen.setup.nonzeros {
-            0 => NextStep { work: chosen.step, is_setup: false },
+            0 => NextStep { work: chosen.step, is_setup: false, bytes: 0 },
             // Only the snapshot is taken in the foreground.
             _ if self.is_background(plan, chosen) => {
-                NextStep { work: self.snapshot_work(), is_setup: false }
+                NextStep { work: self.snapshot_work(), is_setup: false, bytes: 0 }
             }
-            _ => NextStep { work: chosen.setup, is_setup: true },
+            _ => NextStep { work: chosen.setup, is_setup: true, bytes: 0 },
         })
     }
 
@@ -279,13 +304,6 @@ impl LiveSolve {
             let estimates = self.cost_estimates();
             Decision { plan: self.planner.choose(&estimates), estimates }
         })
-    }
-
-    /// Returns whether a batch of `edits` pending edits should wait until the current run has
-    /// settled the system.
-    pub fn should_defer(&self, edits: usize) -> bool {
-        self.next.is_some_and(|next| !next.is_setup)
-            && self.deferral.should_defer(self.state.version(), edits)
     }
 
     /// Returns the cost estimates of the available strategies. Only one long setup runs at a time.
@@ -352,9 +370,6 @@ impl LiveSolve {
         let elapsed = timer.lap(result.work);
         self.planner.record(&plan, &result, elapsed);
         if !was_settled {
-            let predicted = plan.predicted.saturating_sub(plan.setup);
-            let is_settled = result.end == WorkEnd::Settled;
-            self.deferral.record_work(self.state.version(), predicted, elapsed, is_settled);
             self.work_stats.strategy = Some(plan.strategy);
             self.work_stats.predicted = self.work_stats.predicted.max(plan.predicted);
             self.work_stats.elapsed += elapsed;
@@ -391,7 +406,7 @@ impl LiveSolve {
             }
             // The solve was for an earlier version. The current version gets its own.
             FallbackStep::Stopped(reason) if self.state.needs_cold_solve() => {
-                StepReport::Stuck(StrategyError::Method(reason))
+                self.stuck(&StrategyError::Method(reason))
             }
             FallbackStep::Stopped(reason) => self.stop_with(StrategyError::Method(reason)),
             FallbackStep::Rejected(error) => self.stop_with(StrategyError::Rejected(error)),
@@ -400,7 +415,12 @@ impl LiveSolve {
 
     fn stop_with(&mut self, stop: StrategyError) -> StepReport {
         self.stop = Some(stop.clone());
-        StepReport::Stuck(stop)
+        self.stuck(&stop)
+    }
+
+    fn stuck(&self, stop: &StrategyError) -> StepReport {
+        let error = Error::from_strategy_error(stop, self.state.options().method);
+        StepReport::Stuck(error.with_undetermined(self.state.undetermined()))
     }
 
     fn install(&mut self, setup: SetupResult, elapsed: Duration) -> StepReport {

@@ -1,8 +1,5 @@
 //! Tests of the high-level API, using only public items.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-
 use proptest::prelude::*;
 use weir_solver::advanced::SolverExt;
 use weir_solver::{
@@ -11,7 +8,7 @@ use weir_solver::{
 };
 
 use super::error_bounds::exact;
-use super::oracle::{Dense, TestRng, dense_solution, residual_norm, to_dense};
+use super::oracle::{Dense, TestRng, dense_solution, to_dense};
 
 fn triplets(a: &Dense) -> Matrix {
     let entries = (0..a.len()).flat_map(|i| (0..a.len()).map(move |j| (i, j, a[i][j])));
@@ -173,45 +170,6 @@ fn stepping_across_threads_is_bit_identical_to_settle() {
     }
 }
 
-/// The clock is read after every unit of work, so the clock callback can cancel at an exact point.
-#[test]
-fn solve_resumes_after_cancellation_at_any_point() {
-    for clock_reads in 0..24 {
-        let (mut solver, token) = (poisson(110, MethodName::Hybrid), CancelToken::new());
-        let (count, canceller) = (AtomicU64::new(0), token.clone());
-        solver.set_cancel_token(token.clone());
-        solver.set_clock(move || {
-            let count = count.fetch_add(1, Ordering::Relaxed);
-            if count == clock_reads {
-                canceller.cancel();
-            }
-            Duration::from_millis(count)
-        });
-        let mut kinds = vec![];
-        for row in 0..24 {
-            if let Err(error) = solver.settle() {
-                kinds.push(error.kind());
-                token.reset();
-                solver.settle().unwrap();
-            }
-            // The token may have been cancelled during the last unit of work, in which case
-            // `settle` succeeds.
-            if token.is_cancelled() {
-                kinds.push(ErrorKind::Cancelled);
-                token.reset();
-            }
-            let system =
-                weir_solver::advanced::LinearSystem::new(solver.matrix(), solver.rhs().to_vec());
-            assert!(residual_norm(&system.unwrap(), &solver.x()) < 1e-6);
-            if !kinds.is_empty() {
-                break;
-            }
-            solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
-        }
-        assert_eq!(kinds, [ErrorKind::Cancelled], "cancelled after {clock_reads} clock reads");
-    }
-}
-
 #[test]
 fn cancelled_solver_does_no_work() {
     let (mut solver, token) = (poisson(30, MethodName::Cg), CancelToken::new());
@@ -313,17 +271,6 @@ fn noop_update_stays_settled_at_rounding_floor() {
     }
 }
 
-#[test]
-fn clock_jumps_are_tolerated() {
-    let (mut solver, clock_reads) = (poisson(4, MethodName::Hybrid), AtomicU64::new(0));
-    let times = [Duration::ZERO, Duration::MAX];
-    solver.set_clock(move || times[clock_reads.fetch_add(1, Ordering::Relaxed) as usize % 2]);
-    for row in 0..16 {
-        solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
-        solver.settle().unwrap();
-    }
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
@@ -371,7 +318,7 @@ fn small_update_next_to_a_large_row_is_resolved_without_a_correction_solve() {
         b[row] += 1e-5;
         solver.apply(&Update::new().set_rhs(row, b[row])).unwrap();
         solver.settle().unwrap();
-        assert!(solver.take_work_stats().strategy.is_some(), "row {row}");
+        assert!(std::mem::take(&mut solver.activity().work).strategy.is_some(), "row {row}");
         let (x, mut residual) = (solver.x(), b.clone());
         entries.iter().for_each(|&(row, col, a)| residual[row] -= a * x[col]);
         assert!(residual.iter().all(|r| r.abs() <= 1e-11), "row {row}");

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use crate::advanced::analysis::Analysis;
 use crate::advanced::{
-    EditError, LinearSystem, MethodError, SolverExt, StepReport, Strategy, StrategyError, Timer,
-    Work,
+    EditError, LinearSystem, MethodError, SolverExt, StepReport, Strategy, Timer, Work,
 };
 use crate::cold::ColdSolve;
+use crate::live::report::StrategyError;
 use crate::live::report::WorkEnd;
 use crate::tests::support::{
     Dense, LiveSolver, TestRng, dense_solution, power_grid, system_from_dense,
@@ -423,7 +423,7 @@ fn check_indefinite_grid(name: &str, steps: usize) {
         }
         live.apply(&update).unwrap();
         assert_eq!(live.settle(), None, "{name}, step {step}");
-        match live.0.take_work_stats().strategy {
+        match std::mem::take(&mut live.0.activity().work).strategy {
             Some(Strategy::FactorUpdate) => by_factor_update += 1,
             Some(Strategy::Relaxation | Strategy::Iteration) | None => by_others += 1,
         }
@@ -453,7 +453,7 @@ fn hub_exceeding_push_budget_falls_back_to_other_strategy() {
         live.apply(&update).unwrap();
         assert_eq!(live.settle(), None, "step {step}");
         assert!(live.measure() <= live.residual_threshold());
-        touched.push(live.0.take_work_stats().touched_entries);
+        touched.push(std::mem::take(&mut live.0.activity().work).touched_entries);
     }
     // After the first updates, the planner should have learned to skip push, except for an
     // occasional retry.

@@ -68,7 +68,7 @@ fn random_replacements_are_solved_within_their_bounds() {
                 assert!((x - exact).abs() <= allowed + 1e-13 * size, "seed {seed}, {version}");
             }
             assert!(bound.absolute < 1e-3 * size, "seed {seed}, version {version}: {bound}");
-            let probe = solver.probe();
+            let (_, probe) = solver.probe();
             assert!(
                 (0..n).all(|row| probe(row).is_intact && probe(row).is_tracked),
                 "seed {seed}, version {version}"
@@ -116,8 +116,7 @@ fn bulk_change_that_ungrounds_a_network_is_diagnosed() {
 
 /// Runs until `x` is settled. Returns the number of setups, and the strategy and its work.
 fn settle(solver: &mut Solver) -> (usize, Option<Strategy>, u64) {
-    let (mut timer, mut setups) = (StepTimer::start(None), 0);
-    solver.replan();
+    let (mut timer, mut setups) = (StepTimer::default(), 0);
     while !solver.is_settled() {
         let mut report = solver.advance(&mut timer);
         if let StepReport::Detached(job) = report {
@@ -125,7 +124,7 @@ fn settle(solver: &mut Solver) -> (usize, Option<Strategy>, u64) {
         }
         setups += usize::from(matches!(report, StepReport::Prepared { .. }));
     }
-    let stats = solver.take_work_stats();
+    let stats = std::mem::take(&mut solver.activity().work);
     (setups, stats.strategy, stats.touched_entries)
 }
 

@@ -4,8 +4,9 @@ use std::ops::{Deref, DerefMut};
 
 pub use super::oracle::*;
 use crate::advanced::analysis::Analysis;
-use crate::advanced::{Diagnosis, LinearSystem, MethodError, Outcome, StrategyError, UpdateError};
+use crate::advanced::{Diagnosis, LinearSystem, MethodError, Outcome, UpdateError};
 use crate::cold::ColdSolve;
+use crate::live::report::StrategyError;
 use crate::live::state::LiveState;
 use crate::live::system::AppliedUpdate;
 use crate::phase::Phase;

@@ -49,14 +49,13 @@ impl Systems {
                     None => Ok(network.as_ref().and_then(Network::system).expect("it has edges")),
                 };
                 let system = system.map_err(|errors| Error::from(Diagnosis::System(errors)))?;
-                let (analysis, guess) = (Analysis::new(&system), input.floats.pop_front());
+                let guess = input.floats.pop_front();
                 let mode = if is_live { Mode::Live } else { Mode::Once };
-                let mut solver = Solver::with_analysis(system, analysis, guess, options, mode)?;
+                let mut solver = Solver::open(system, None, guess, options, mode)?;
                 if let Some(network) = network {
                     solver.set_network(network)?;
                 }
                 solver.limit_memory(free_bytes);
-                solver.set_clock(clock);
                 self.last_id += 1;
                 let system = System { solver, strategy: None, queries: BTreeMap::new() };
                 self.open.insert(self.last_id, system);
@@ -169,7 +168,7 @@ impl System {
                 (false, _) => solver.step(1),
             };
         }
-        let work = solver.take_work_stats();
+        let work = std::mem::take(&mut solver.activity().work);
         let earlier = self.strategy.map_or(Duration::ZERO, |(_, elapsed)| elapsed);
         self.strategy =
             work.strategy.map(|it| (it.as_str(), earlier + work.elapsed)).or(self.strategy);
@@ -199,9 +198,9 @@ impl System {
     fn state(&mut self, indices: Option<Vec<u32>>, output: &mut Arrays) -> Value {
         let solver = &mut self.solver;
         let (residual, bound, rhs_norm) =
-            (solver.residual_norm(), solver.error_bound(), solver.rhs_norm());
+            (solver.residual_norm(), solver.error_bound(), solver.state().rhs_norm);
         output.floats.push_back(match indices {
-            Some(indices) => solver.select_x(&indices),
+            Some(indices) => solver.x_at(&indices),
             None => solver.x(),
         });
         let has_failed = !solver.is_settled() && solver.next().is_none();
@@ -209,7 +208,7 @@ impl System {
             "size": solver.order(),
             "version": solver.version(),
             "converged": solver.is_settled(),
-            "iteration": solver.iteration(),
+            "iteration": solver.iterations(),
             "residualNorm": residual,
             "relativeResidual": if rhs_norm > 0.0 { residual / rhs_norm } else { residual },
             "errorBound": bound.absolute,

@@ -5,6 +5,7 @@ use crate::types::decimal::{ByteSize, Decimal};
 /// An error from planning or computing a factorization. A failed refactorization leaves the
 /// previous factor intact.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[expect(unnameable_types, reason = "callers see only its message")]
 pub enum FactorizationError {
     #[error("an updatable factor would need {}, but the limit is {}", ByteSize(*needed_bytes), ByteSize(*limit_bytes))]
     OutOfMemoryBudget { needed_bytes: u64, limit_bytes: u64 },

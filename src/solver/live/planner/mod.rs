@@ -6,7 +6,6 @@
 
 mod budget;
 mod calibration;
-pub(crate) mod deferral;
 
 use std::time::Duration;
 

@@ -11,8 +11,7 @@ use crate::{Change, Options, Update};
 
 /// Runs the solver until it is idle, and returns the number of setups.
 fn setups_until_idle(live: &mut LiveSolver) -> usize {
-    let (solver, mut timer) = (&mut live.0, StepTimer::start(None));
-    solver.replan();
+    let (solver, mut timer) = (&mut live.0, StepTimer::default());
     let mut setups = 0;
     while solver.next().is_some() {
         let step = match solver.advance(&mut timer) {

@@ -54,7 +54,6 @@ struct Session {
 impl Session {
     fn step(&mut self, rng: &mut TestRng) {
         let solver = &mut self.live.0;
-        solver.replan();
         let is_waiting = solver.next().is_none();
         if let Some((job, _)) =
             self.pending.take_if(|(_, steps_left)| *steps_left == 0 || is_waiting)
