@@ -20,7 +20,7 @@ use crate::policy::roster::MAX_ROSTER_SIZE;
 pub const MAX_AGENTS: usize = 64;
 /// Maximum magnitude of a reported value. The sum over all agents is still a valid entry of `b`, so
 /// aggregation cannot fail.
-pub const MAX_REPORTED_VALUE: f64 = 1e28;
+pub const MAX_REPORTED_VALUE: f64 = 1e98;
 const _: () = assert!(MAX_AGENTS as f64 * MAX_REPORTED_VALUE < MAX_VALUE);
 /// Maximum number of agents whose latest report timestamp is remembered. It exceeds the roster
 /// size, so no agent is dropped on a server that requires signatures.

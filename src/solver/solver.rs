@@ -120,7 +120,7 @@ impl Solver {
     ///
     /// # Errors
     /// Fails if the input or options are invalid, the method is unsuitable for `A`, or the largest
-    /// entry of `A` or of `b` has a magnitude outside the range 1e-30 to 1e30. [`solve`] accepts
+    /// entry of `A` or of `b` has a magnitude outside the range 1e-100 to 1e100. [`solve`] accepts
     /// such a system by scaling it.
     pub fn new(
         a: impl Into<Matrix>,
@@ -206,7 +206,7 @@ impl Solver {
     ///
     /// # Errors
     /// Returns [`ErrorKind::InvalidUpdate`](crate::ErrorKind::InvalidUpdate) for an index out of
-    /// range, a value that is not finite or exceeds 1e30, a failed compare-and-set, or too many new
+    /// range, a value that is not finite or exceeds 1e100, a failed compare-and-set, or too many new
     /// entries (`A` may grow to 4 nnz + 64 n entries, within the memory limit). The system is then
     /// unchanged.
     pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
@@ -223,7 +223,7 @@ impl Solver {
     /// outputs, n cannot change.
     ///
     /// # Errors
-    /// Fails if `a` or `b` is invalid, their sizes differ, or a value exceeds 1e30. The system is
+    /// Fails if `a` or `b` is invalid, their sizes differ, or a value exceeds 1e100. The system is
     /// then unchanged.
     pub fn replace(&mut self, a: Option<Matrix>, b: Option<&[f64]>) -> Result<u64, Error> {
         self.replace_and_count(a, b).map(|_| self.version())

@@ -109,13 +109,13 @@ def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
         for invalid in (A * [np.nan, 1, 1], np.full((3, 3), np.inf)):
             with pytest.raises(weir.InvalidSystem, match=r"A\[0, 0\]"):
                 system.update(invalid, 2 * b)
-        for larger_b in (None, b, [1, 2, 3, np.nan], [1, 2, 3, 1e31]):
+        for larger_b in (None, b, [1, 2, 3, np.nan], [1, 2, 3, 1e101]):
             with pytest.raises(weir.InvalidSystem):
                 system.update(np.eye(4), larger_b)
         with pytest.raises(weir.InvalidSystem, match="shape"):
             system.update(np.eye(2), [1, 2])
         with pytest.raises(weir.InvalidSystem):
-            system.add(([0, 1], [0, 1]), [1, 1e31])
+            system.add(([0, 1], [0, 1]), [1, 1e101])
         found_A, found_b = system.read_system()
         assert found_A.toarray().tolist() == A.tolist() and found_b.tolist() == b.tolist()
         assert next(system.states()).version == 0
@@ -125,9 +125,9 @@ def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
 def test_rejected_update_is_rolled_back(backend: Backend) -> None:
     with backend.live(A, b) as system:
         with pytest.raises(weir.InvalidSystem):
-            system.set(0, 1e31)
+            system.set(0, 1e101)
         with pytest.raises(weir.InvalidSystem):
-            system.update(A + 1, b + [0, 0, 1e31])
+            system.update(A + 1, b + [0, 0, 1e101])
         assert system.update(A, b) == 0
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
 
@@ -394,7 +394,7 @@ def test_replaced_private_system_is_reopened_after_a_loss(server: weir.Server) -
     with server.live(np.eye(2), [1, 1]) as system:
         system.replace(sparse.csc_array(A), b)
         with pytest.raises(weir.InvalidSystem):
-            system.replace(np.eye(4), np.full(4, 1e31))
+            system.replace(np.eye(4), np.full(4, 1e101))
         server.request("DELETE", f"sessions/{only_session(server.url)}").read()
         system.add(-1, 1)
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b + [0, 0, 1]), atol=1e-7)
@@ -425,6 +425,14 @@ def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x(backend
             assert raised.value.reason == "singular"
             switch(neighbors, lines)
             np.testing.assert_allclose(system.x, before, atol=1e-6)
+
+
+def test_a_penalty_of_1e40_fixes_an_unknown(backend: Backend) -> None:
+    with backend.live([[1e40, -1, 0], [-1, 2, -1], [0, -1, 2]], [3e40, 0, 0]) as system:
+        np.testing.assert_allclose(system.x, [3, 2, 1], rtol=1e-6)
+        system.add((2, 2), 1e40)
+        system.add(2, 5e40)
+        np.testing.assert_allclose(system.x, [3, 4, 5], rtol=1e-6)
 
 
 def test_rounding_threshold_depends_only_on_additions_to_the_same_entry(backend: Backend) -> None:

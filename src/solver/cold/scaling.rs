@@ -5,8 +5,8 @@ use crate::sparse::kernel;
 use crate::sparse::system::Rows;
 
 /// No scaling is applied if the binary exponent of the largest entry is within ± this value. The
-/// square of a product of two such numbers is well within the range of f64.
-const MAX_UNSCALED_EXPONENT: i32 = 100;
+/// square of such a number is well within the range of f64.
+const MAX_UNSCALED_EXPONENT: i32 = 332;
 
 /// The scaling `Â = A 2⁻ᵃ`, `b̂ = b 2⁻ᵇ`. The solution of `Â x̂ = b̂` gives `x = x̂ 2ᵇ⁻ᵃ` and
 /// `r = r̂ 2ᵇ`.

@@ -152,7 +152,7 @@ impl fmt::Display for RelaxationFailure {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum LiveStartError {
     /// The values are so large or so small that their squares could overflow or underflow.
-    #[error("a live system requires magnitudes between 1e-30 and 1e30; rescale `A` and `b`")]
+    #[error("a live system requires magnitudes between 1e-100 and 1e100; rescale `A` and `b`")]
     Magnitude,
     #[error(transparent)]
     TooManyEntries(#[from] EditError),

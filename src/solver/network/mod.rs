@@ -82,7 +82,7 @@ impl Network {
     ///
     /// # Errors
     /// Fails if a name is empty, too long or repeated, a label or index does not exist, an edge has
-    /// the same node at both ends, a length is wrong, a value is not finite or exceeds 1e30, or a
+    /// the same node at both ends, a length is wrong, a value is not finite or exceeds 1e100, or a
     /// lower limit exceeds the upper one.
     pub fn new(definition: NetworkDefinition) -> Result<Self, Error> {
         let NetworkDefinition { order, labels, edges, injection, outputs } = definition;

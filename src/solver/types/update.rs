@@ -8,7 +8,7 @@ use crate::types::network::{Coordinate, Id, Limits, NetworkEdits, Output, Output
 pub const MAX_ERRORS: usize = 64;
 
 /// Maximum magnitude of an entry of `A` or `b` in a system that accepts updates.
-pub const MAX_VALUE: f64 = 1e30;
+pub const MAX_VALUE: f64 = 1e100;
 
 /// Whether an edit replaces an entry of `A` or `b` or adds to it. See [`Update::edit_rhs`].
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -295,7 +295,7 @@ impl Update {
     ///
     /// Edits of the same value are merged where that is possible without knowing the system. The
     /// result is rejected if one of the updates would be, except where only an intermediate value
-    /// overflows or exceeds 1e30.
+    /// overflows or exceeds 1e100.
     ///
     /// O(m log m) for m edits. The edits of the result are sorted by position, unless some use
     /// labels.

@@ -296,7 +296,7 @@ fn matrix_additions_precede_assignments_and_errors_point_at_them() {
         (
             json!([0, 0, 2]),
             json!([0, 2, 0]),
-            json!([1e31, 1, 1]),
+            json!([1e101, 1, 1]),
             &[
                 "/delta_matrix/values/0",
                 "/delta_matrix/cols/1",

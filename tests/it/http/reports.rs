@@ -170,7 +170,7 @@ fn invalid_report_is_rejected_by_field_and_changes_nothing() {
         ("type", json!("cost_update"), "422 invalid-request", ""),
         ("local_costs", Value::Null, "422 invalid-request", ""),
         ("local_costs", costs(1, json!("NaN")), "422 invalid-request", "/values/1"),
-        ("local_costs", costs(1, json!(1e29)), "422 invalid-costs", "/values/1"),
+        ("local_costs", costs(1, json!(1e99)), "422 invalid-costs", "/values/1"),
         ("local_costs", costs(2, json!(1)), "422 invalid-costs", "/indices/1"),
         ("local_costs", costs(0, json!(1)), "422 invalid-costs", "/indices/1"),
         ("delta_costs", costs(1, json!(1)), "422 invalid-request", ""),

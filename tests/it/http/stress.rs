@@ -144,7 +144,7 @@ fn temporarily_singular_session_survives_restart() {
     let (status, problem) = post_update(
         server.address,
         &sessions[0],
-        &json!({"rhs_updates": [{"index": 0, "new_value": 1e31}]}),
+        &json!({"rhs_updates": [{"index": 0, "new_value": 1e101}]}),
     );
     assert_eq!(
         (status, &problem["errors"][0]["pointer"]),

@@ -225,7 +225,7 @@ fn update_with_one_invalid_change_is_rejected_atomically() {
         "/matrix_updates/1/old_value",
     ];
     assert_eq!(pointers(&problem), expected);
-    let huge = json!({"delta_costs": {"indices": [0, 0], "values": [1e30, 1e30]}});
+    let huge = json!({"delta_costs": {"indices": [0, 0], "values": [1e100, 1e100]}});
     let problem = post_rejected(&server, &path, &huge.to_string(), 422, "invalid-costs");
     assert_eq!(pointers(&problem), ["/delta_costs/values/1"]);
     oracle.check(&server, &session, 0);

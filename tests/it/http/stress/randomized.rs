@@ -74,9 +74,9 @@ fn random_value(rng: &mut TestRng) -> f64 {
     match rng.below(16) {
         0 | 1 => 0.0,
         2 => 1e-200,
-        3 => 1e30,
-        4 => -1e30,
-        5 => 1e31,
+        3 => 1e100,
+        4 => -1e100,
+        5 => 1e101,
         _ => rng.eighths() * [-1.0, 1.0][rng.below(2)],
     }
 }
@@ -114,7 +114,7 @@ impl SessionModel {
             let current = if col == ORDER { &mut rhs[row] } else { &mut matrix[row][col] };
             if col == ORDER && rng.below(2) == 0 {
                 *current += new;
-                too_large += usize::from(current.abs() > 1e30);
+                too_large += usize::from(current.abs() > 1e100);
                 rows.push(row);
                 values.push(new);
                 continue;
@@ -126,7 +126,7 @@ impl SessionModel {
             };
             match old {
                 Some(old) if old != *current => stale += 1,
-                _ => too_large += usize::from(new.abs() > 1e30),
+                _ => too_large += usize::from(new.abs() > 1e100),
             }
             *current = new;
             match col {
