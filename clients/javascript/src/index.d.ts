@@ -55,7 +55,7 @@ export interface SolveOptions extends Abortable {
 }
 
 export interface LiveOptions extends SolveOptions {
-  /** How precisely an update is resolved relative to its own size; 0 for not at all. Default: 1e-6. */
+  /** How precisely an update is resolved relative to its own size; 0 for not at all. Default: 1e-4. */
   updateTolerance?: number;
 }
 

@@ -175,8 +175,8 @@ export interface components {
              */
             tolerance?: number | null;
             /**
-             * @description A second tolerance for live sessions, so that small updates are not lost below `tolerance`. After an update, each row's residual must be at most this fraction of the mean absolute change that the update made to the residuals of the rows it touched, or as small as rounding errors allow. 0 disables this criterion: updates are then cheaper, but those below `tolerance` do not change `x`.
-             * @default 0.000001
+             * @description A second tolerance for live sessions, so that small updates are not lost below `tolerance`. Each row that an update reaches is solved until its residual is at most this fraction of the update's mean size, or as small as rounding errors allow. 0 disables this criterion: updates are then cheaper, but those below `tolerance` do not change `x`.
+             * @default 0.0001
              */
             update_tolerance?: number | null;
             /**

@@ -215,10 +215,9 @@ pub struct Options {
     #[schemars(extend("default" = defaults().solve.tolerance))]
     pub tolerance: Option<f64>,
     /// A second tolerance for live sessions, so that small updates are not lost below `tolerance`.
-    /// After an update, each row's residual must be at most this fraction of the mean absolute
-    /// change that the update made to the residuals of the rows it touched, or as small as rounding
-    /// errors allow. 0 disables this criterion: updates are then cheaper, but those below
-    /// `tolerance` do not change `x`.
+    /// Each row that an update reaches is solved until its residual is at most this fraction of the
+    /// update's mean size, or as small as rounding errors allow. 0 disables this criterion: updates
+    /// are then cheaper, but those below `tolerance` do not change `x`.
     #[schemars(range(min = 0), extend("exclusiveMaximum" = 1))]
     #[schemars(extend("default" = defaults().solve.update_tolerance))]
     pub update_tolerance: Option<f64>,

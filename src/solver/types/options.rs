@@ -153,14 +153,14 @@ pub struct Options {
     /// and the residual of each row is small relative to the scale of that row. Default: 1e-8.
     pub tolerance: f64,
     /// A second tolerance for a [`Solver`](crate::Solver), so that small updates are not lost below
-    /// `tolerance`. After an update, the residual of every row is at most this fraction of the
-    /// update's size: the mean absolute change that it made to the residuals of the rows it
-    /// touched. In `[0, 1)`; 0 disables it. Default: 1e-6.
+    /// `tolerance`. In `[0, 1)`; 0 disables it. Default: 1e-4.
     ///
-    /// If an update is so small that this limit approaches the rounding errors of the system, it
-    /// needs a step of extra-precise refinement. Without a factorization, that costs about as much
-    /// as a solve from scratch. Use 0 if `tolerance` alone is accurate enough; time stepping
-    /// usually needs the default.
+    /// `x` always meets `tolerance`. In addition, every update is resolved to four digits of its
+    /// own size, by default, in every row that it reaches. An edited row is always relaxed, and a
+    /// reached row until its residual is at most this fraction of the update's mean size, or at the
+    /// rounding floor. Replacing `b` or `A` reaches every row.
+    ///
+    /// Use 0 if `tolerance` alone is accurate enough; time stepping usually needs the default.
     pub update_tolerance: f64,
     /// Maximum number of iterations, at least 1. Default: 10,000.
     pub max_iterations: u64,
@@ -183,7 +183,7 @@ impl Default for Options {
             method: MethodName::Hybrid,
             preconditioner: None,
             tolerance: 1e-8,
-            update_tolerance: 1e-6,
+            update_tolerance: 1e-4,
             max_iterations: 10_000,
             damping: 1.0,
             sweep: Sweep::Forward,

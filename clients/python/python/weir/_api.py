@@ -111,7 +111,7 @@ def live(
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
     tolerance: float = 1e-8,
-    update_tolerance: float = 1e-6,
+    update_tolerance: float = 1e-4,
     max_iterations: int | None = None,
     restart: int | None = None,
     damping: float | None = None,
@@ -133,10 +133,10 @@ def live(
     x0, method, preconditioner, tolerance, max_iterations, restart, damping, max_memory : optional
         See :func:`weir.solve`.
     update_tolerance : float, optional
-        Tolerance relative to the size of an update, in [0, 1). After an update, the residual of each row is at most
-        this fraction of the update's mean absolute change, or at the rounding floor. This prevents time stepping from
-        losing small increments. 0 disables the criterion: updates are then cheaper, and those below
-        ``tolerance * norm(b)`` do not change ``x``. Default is 1e-6.
+        Tolerance relative to the size of an update, in [0, 1). ``x`` always meets `tolerance`. In addition, each row
+        that an update reaches is solved until its residual is at most this fraction of the update's mean size, or at
+        the rounding floor. This prevents time stepping from losing small increments. 0 disables the criterion: updates
+        are then cheaper, and those below ``tolerance * norm(b)`` do not change ``x``. Default is 1e-4.
 
     Returns
     -------
@@ -189,7 +189,7 @@ def network(
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
     tolerance: float = 1e-8,
-    update_tolerance: float = 1e-6,
+    update_tolerance: float = 1e-4,
     max_iterations: int | None = None,
     max_memory: int | None = None,
     **unknown_options: NoReturn,
