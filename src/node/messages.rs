@@ -9,7 +9,6 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use tokio::sync::oneshot;
 use weir_solver::Solver;
-use weir_solver::advanced::SolverExt;
 
 use crate::ids::{SessionId, SessionName, WorkerId};
 use crate::policy::access::Tenant;

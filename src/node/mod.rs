@@ -36,7 +36,6 @@ use std::time::Duration;
 use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context};
 use futures_util::future::{LocalBoxFuture, OptionFuture, join};
 use tokio::sync::Semaphore;
-use weir_solver::advanced::SolverExt;
 
 use crate::ids::{NodeId, SessionId, SystemVersion, WorkerId};
 pub use crate::node::agents::AgentError;

@@ -9,7 +9,6 @@ use actix::{Context, Handler};
 use rand::RngExt;
 use tokio::sync::oneshot;
 use weir_solver::MethodName;
-use weir_solver::advanced::SolverExt;
 
 use crate::ids::SessionId;
 use crate::node::messages::{OpenFailure, OpenSession};

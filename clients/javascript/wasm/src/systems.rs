@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
 use weir_solver::{Error, LimitState, Network, OutputSelection, Solver, Status};
 
