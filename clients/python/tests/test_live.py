@@ -136,7 +136,7 @@ def test_oversized_update_is_atomic(backend: Backend, monkeypatch: pytest.Monkey
     monkeypatch.setattr("weir._session.MAX_EDITS", 4)
     steps = ChangingGrid(seed=4, side=5)
     with backend.live(steps.A, steps.b) as system:
-        invalid = np.r_[steps.b[:-1], 1e40]
+        invalid = np.r_[steps.b[:-1], 1e110]
         for change in (lambda: system.update(2 * steps.A, invalid), lambda: system.add(slice(None), invalid)):
             with pytest.raises(weir.InvalidSystem):
                 change()
