@@ -104,6 +104,13 @@ def test_mistaken_arguments_have_a_hint(backend: Backend) -> None:
             assert hint in raised.value.hint
 
 
+def test_a_linear_operator_is_rejected_with_a_hint(backend: Backend) -> None:
+    for call in (backend.solve, backend.live, weir.spsolve, lambda A, _: weir.splu(A)):
+        with pytest.raises(weir.InvalidSystem, match="LinearOperator") as raised:
+            call(aslinearoperator(A), b)
+        assert "sparse matrix" in str(raised.value.hint)
+
+
 def test_errors_name_the_python_argument(backend: Backend) -> None:
     for name, value in [("max_memory", 0), ("max_memory", -1), ("preconditioner", aslinearoperator(A))]:
         with pytest.raises(weir.InvalidOption, match=rf"^`?{name}\b"):

@@ -102,3 +102,11 @@ def test_adapter_handles_switches_three_windings_and_several_slack_buses() -> No
         loadings = net[f"res_{element}"].loading_percent.drop(3, errors="ignore")
         found = [100 * outputs[f"{element} {index}"].loading for index in loadings.index]
         np.testing.assert_allclose(found, loadings, rtol=0.05, atol=1e-6)
+
+
+def test_a_grid_in_place_of_a_matrix_is_rejected_with_a_hint(backend: Backend) -> None:
+    net = load("case9")
+    for call in (backend.solve, backend.live, weir.spsolve):
+        with pytest.raises(weir.InvalidSystem) as raised:
+            call(net, np.ones(9))
+        assert "weir.from_pandapower" in str(raised.value.hint)

@@ -48,6 +48,7 @@ def as_compressed(A: Any, dtype: type = np.float64) -> Any:
 def _compressed(A: Any, dtype: type = np.float64) -> Any:
     """Like `as_compressed`, but without checking a sparse matrix for non-finite entries."""
     if not sparse.issparse(A):
+        _check_has_entries(A)
         A = sparse.csr_array(as_floats(A, "A", 2, dtype))
     if A.ndim != 2 or A.shape[0] != A.shape[1]:
         raise InvalidSystem(f"expected A to be a square matrix, found shape {A.shape}", "invalid_system")
@@ -61,6 +62,17 @@ def _compressed(A: Any, dtype: type = np.float64) -> Any:
     if not is_compressed:
         return A.tocsr()
     return type(A)((A.data[: A.nnz], A.indices[: A.nnz], A.indptr), shape=A.shape) if _has_unused_storage(A) else A
+
+
+def _check_has_entries(A: Any) -> None:
+    """Reject objects that other libraries accept in place of a matrix. Their packages are not imported."""
+    classes = {base.__name__ for base in type(A).__mro__}
+    if "LinearOperator" in classes:
+        detail = "A is a LinearOperator, but weir needs the entries of the matrix"
+        raise InvalidSystem(detail, "invalid_system", "build a sparse matrix, such as a scipy.sparse.csr_array")
+    if "pandapowerNet" in classes:
+        detail = "expected A to be a matrix, found a pandapower grid"
+        raise InvalidSystem(detail, "invalid_system", "open the grid with weir.from_pandapower(net)")
 
 
 def _has_unused_storage(A: Any) -> bool:
