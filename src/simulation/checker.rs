@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use weir_solver::advanced::Edit;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{BoundKind, Change, ErrorBound, Update};
 
@@ -81,7 +82,9 @@ impl ReferenceModel {
         }
         for edit in update.entries() {
             let current = self.entries.entry((edit.position.row, edit.position.col)).or_default();
-            *current = new_value(edit.change, *current);
+            // The solver's rule decides whether a sum cancels to exactly 0.
+            let edit = Edit { old_value: None, ..*edit };
+            *current = edit.apply_to(*current).expect("the update was accepted");
         }
     }
 

@@ -197,6 +197,13 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     await assert.rejects(backend.solve(A, b, { signal: AbortSignal.abort() }), { name: 'AbortError' });
   });
 
+  testLive('an entry of A that cancels becomes exactly 0', [[[4, 0.1], [0, 2]], [0, 2]], async live => {
+    live.add({ row: 0, col: 1 }, 0.2);
+    live.add({ row: 0, col: 1 }, -0.3);
+    const system = await live.readSystem();
+    assert.deepEqual([...system.A.values].filter(value => value !== 0), [4, 2]);
+  });
+
   testLive('updates apply in order without being awaited', [A, b], async live => {
     const values = [2];
     live.set(0, 5);

@@ -9,10 +9,10 @@ use pyo3::types::{PyDict, PyTuple};
 use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
 use weir_solver::{
-    CancelToken, Error, Freedom, Network, Orientation, OutputSelection, Undetermined,
+    CancelToken, Change, Error, Freedom, Network, Orientation, OutputSelection, Undetermined,
 };
 
-use crate::edits::{Editor, Edits};
+use crate::edits::Edits;
 use crate::factorization::largest_relative_error;
 use crate::network::{Definition, Document, EdgeRow, PyId, edge_row, ids};
 use crate::outputs::{Value, Watch};
@@ -32,7 +32,6 @@ type Reading<'py> = (Vector<'py>, f64, &'static str, bool, Vec<UndeterminedField
 #[pyclass(module = "weir._native")]
 pub struct Solver {
     solver: weir_solver::Solver,
-    editor: Editor,
     /// Whether a call has panicked, and may have left the solver inconsistent.
     is_poisoned: bool,
 }
@@ -134,7 +133,7 @@ impl Solver {
         cols: Option<PyReadonlyArray1<'_, i64>>,
     ) -> PyResult<()> {
         let edits = to_edits(&values, &rows, cols.as_ref())?;
-        self.run(values.py(), |this, _| this.editor.add(&mut this.solver, &edits))
+        self.run(values.py(), |this, _| this.solver.apply(&edits.to_additions()).map(drop))
     }
 
     /// Sets entries of `A` or, without `cols`, of `b`.
@@ -146,7 +145,7 @@ impl Solver {
         cols: Option<PyReadonlyArray1<'_, i64>>,
     ) -> PyResult<()> {
         let edits = to_edits(&values, &rows, cols.as_ref())?;
-        self.run(values.py(), |this, _| this.editor.set(&mut this.solver, &edits))
+        self.run(values.py(), |this, _| this.solver.apply(&edits.to_update(Change::Set)).map(drop))
     }
 
     /// Assigns `A`, `b` or both, of any size, and returns the number of entries that differed.
@@ -159,14 +158,7 @@ impl Solver {
         // `b` is copied, because another thread could change it after the solver has validated it.
         let b = b.as_ref().map(arrays::vector).transpose()?;
         let matrix = a.map(arrays::matrix).transpose()?;
-        self.run(py, |this, _| {
-            let has_matrix = matrix.is_some();
-            let count = this.solver.replace_and_count(matrix, b.as_deref())?;
-            if has_matrix {
-                this.editor.clear();
-            }
-            Ok(count)
-        })
+        self.run(py, |this, _| this.solver.replace_and_count(matrix, b.as_deref()))
     }
 
     /// Solves for about `seconds` at most, and returns whether `x` is settled.
@@ -289,7 +281,7 @@ impl Solver {
 
 impl Solver {
     fn wrap(solver: weir_solver::Solver) -> Self {
-        Self { solver, editor: Editor::default(), is_poisoned: false }
+        Self { solver, is_poisoned: false }
     }
 
     /// Runs `work` as [`call::run`] does, with the token of this call set in the solver.

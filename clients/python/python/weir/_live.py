@@ -236,9 +236,8 @@ class Live(NetworkMethods):
 
         Notes
         -----
-        An entry of ``A`` that cancels to within its rounding error becomes exactly 0, except in a shared system on a
-        server. There, concurrent additions by several clients all take effect, and an entry is removed by setting it
-        to 0. A shared system accepts at most 1,048,576 entries per call.
+        An entry of ``A`` that cancels to within its rounding error becomes exactly 0. In a shared system, concurrent
+        additions by several clients all take effect, and a call accepts at most 1,048,576 entries.
         """
         with self._backend.lock:
             self._backend.add(*self._resolve_entries(index, value))

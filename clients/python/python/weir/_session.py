@@ -157,7 +157,12 @@ class Session:
             return str(self.name)
 
     def add(self, coords: Coords, values: Vector) -> None:
-        self._edit(len(values), lambda copy: increment_update(coords, copy.add(coords, values) if copy else values))
+        def edit(copy: LocalCopy | None) -> Update:
+            if copy:
+                copy.add(coords, values)
+            return increment_update(coords, values)
+
+        self._edit(len(values), edit)
 
     def set(self, coords: Coords, values: Vector) -> None:
         def edit(copy: LocalCopy | None) -> Update:
