@@ -10,7 +10,7 @@ use crate::generator::UpdateGenerator;
 
 /// A contender that solves the system again after each update.
 pub trait UpdateSolver {
-    /// Solves `current`, the system after `update`. Returns the planner's last strategy, if any.
+    /// Solves `current`, the system after `update`. Returns the last strategy, if any.
     fn solve_update(&mut self, update: &Update, current: &UpdateGenerator) -> Option<&'static str>;
 
     fn x(&mut self) -> Vec<f64>;

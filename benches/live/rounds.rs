@@ -62,7 +62,7 @@ impl Run {
         self.times.iter().sum()
     }
 
-    /// Returns the mean time over the second half of the updates. The planner calibrates during the
+    /// Returns the mean time over the second half of the updates. Setups are repaid during the
     /// first half.
     pub fn steady_mean(&self) -> Duration {
         let steady = &self.times[self.times.len() / 2..];

@@ -28,7 +28,7 @@ pub struct Arguments {
     rate: u64,
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Warm-up time in seconds, during which frame histories fill and planners calibrate
+    /// Warm-up time in seconds, during which frame histories fill and solvers set up
     #[arg(long, default_value_t = 15)]
     warm_up: u64,
 }

@@ -33,7 +33,7 @@ pub fn run(name: System, rate: u64, seconds: u64) {
     println!("system {name}: {:.0} updates per second", per_second(&paced));
     println!("  server CPU: {:.0} % of a core", 100.0 * cpu.div_duration_f64(paced.duration));
     println!("  acknowledgement: {}", percentiles(&paced.latencies(&paced.acknowledged)));
-    // Skip the first quarter, during which the planner calibrates.
+    // Skip the first quarter, during which the solver builds its setups.
     println!("  staleness: {}", percentiles(&paced.latencies(&solved.0)[count / 4..]));
     println!("  without pacing: {:.0} updates per second", per_second(&storm(None)));
 }

@@ -10,8 +10,9 @@ use weir_solver::advanced::ByteSize;
 use crate::policy::tenant_quota::{QuotaError, QuotaKind};
 
 /// Number of length-n vectors that a session may hold besides the system, `x` and the residual: the
-/// subscribers' view, the published state, the best state and a pending change in `x`.
-pub const SESSION_VECTORS: u64 = 4;
+/// subscribers' view, the published state, a pending change in `x`, and the five vectors of an
+/// iteration on a correction.
+pub const SESSION_VECTORS: u64 = 8;
 
 /// The session counts and memory usage of a node, or of one tenant on it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

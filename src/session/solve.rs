@@ -411,8 +411,8 @@ impl Solve {
         reports: &mut Vec<Report>,
     ) -> Option<Outcome> {
         let step = match result {
-            Ok(setup) => self.solver.install_setup(Ok(*setup), elapsed, stopwatch),
-            Err(failure) => self.solver.install_setup(Err(&failure.message), elapsed, stopwatch),
+            Ok(setup) => self.solver.install_setup(Ok(*setup), elapsed),
+            Err(failure) => self.solver.install_setup(Err(&failure.message), elapsed),
         };
         self.record_step(step, stopwatch, reports)
     }
@@ -452,8 +452,8 @@ impl Solve {
             StepReport::Finished { outcome, .. } => {
                 return self.finish(outcome, stopwatch, reports);
             }
-            StepReport::Advanced { work, has_moved: false } => self.record_work(work),
-            StepReport::Advanced { work, has_moved: true } | StepReport::Settled(work) => {
+            StepReport::Advanced { work, has_moved: false, .. } => self.record_work(work),
+            StepReport::Advanced { work, has_moved: true, .. } | StepReport::Settled(work) => {
                 self.record_work(work);
                 self.has_unpublished_state = true;
             }

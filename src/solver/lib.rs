@@ -56,10 +56,10 @@
 //!
 //! # Error bounds
 //!
-//! A bound is [proven](BoundKind::Proven) if `A` is strictly diagonally dominant by rows. Once a
-//! [`Solver`] has been updated, it also searches for a proof for other H-matrices, such as grounded
-//! networks. Otherwise the bound is [estimated](BoundKind::Estimated). A proven bound can be much
-//! larger than the estimate for the same `x`.
+//! A bound is [proven](BoundKind::Proven) if `A` is strictly diagonally dominant by rows or by
+//! columns. Once a [`Solver`] has been updated, it also searches for a proof for other H-matrices,
+//! such as grounded networks. Otherwise the bound is [estimated](BoundKind::Estimated). A proven
+//! bound can be much larger than the estimate for the same `x`.
 //!
 //! # Features
 //!
@@ -74,23 +74,19 @@
 pub mod advanced;
 pub mod gallery;
 
+mod accuracy;
 mod analysis;
-mod bounds;
-mod cold;
-mod direct;
+mod diagnose;
+mod driver;
 mod entries;
 mod error;
+mod factor;
 mod factorization;
-mod hint;
-mod live;
-mod method;
+mod iterative;
 mod network;
-mod phase;
-mod preconditioner;
-mod queries;
-mod replacement;
 mod solver;
 mod sparse;
+mod system;
 #[cfg(test)]
 mod tests;
 mod types;

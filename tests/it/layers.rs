@@ -23,8 +23,7 @@ const LEVELS: [&[&str]; 13] = [
 ];
 
 /// Folders whose files are also checked for import cycles.
-const GROUPS: [&str; 5] =
-    ["solver::live", "http::api", "http::middleware", "http::request", "http::transport"];
+const GROUPS: [&str; 4] = ["http::api", "http::middleware", "http::request", "http::transport"];
 
 /// External crates and modules that each pure layer must not use.
 const BANNED_IMPORTS: [(&str, &[&str]); 3] = [
@@ -91,14 +90,8 @@ fn layers_have_no_import_cycles() {
         let is_crate = ["solver", "formats"].contains(&source.layer.as_str());
         let prefix =
             if is_crate { "crate::".to_owned() } else { format!("crate::{}::", source.layer) };
-        // The one allowed cycle: method selection searches for a bound, and that search solves a
-        // system.
-        let is_allowed =
-            |imported: &str| source.path.ends_with("solver/bounds/search.rs") && imported == "cold";
         let imported = names_after(code, &prefix).into_iter();
-        let others = imported
-            .filter(|imported| **imported != module && !is_allowed(imported))
-            .map(str::to_owned);
+        let others = imported.filter(|imported| **imported != module).map(str::to_owned);
         graph.entry((source.layer.clone(), module.clone())).or_default().extend(others);
         // In the `GROUPS` folders, also check the imports between files.
         let folder = format!("{}::{module}", source.layer);

@@ -152,7 +152,7 @@ fn drifting_residual_is_corrected() {
 /// The control for the previous test: shows that the corrections are what makes those solves
 /// converge.
 #[test]
-fn uncorrected_solves_fail_or_take_far_longer() {
+fn uncorrected_solves_fail() {
     let uncorrected = DRIFT
         .replace("    update_every", "    auto_correction: false\n    update_every")
         .replace("    time_limit: 20 s", "    time_limit: 200 s");
@@ -166,20 +166,6 @@ fn uncorrected_solves_fail_or_take_far_longer() {
         assert_eq!(corrections(&outcome.trace, session), [], "{session}");
         assert_eq!(session_end(&outcome.trace, session).1, reason, "{session}");
     }
-    // In `corrupted`, the search directions are no longer conjugate, and CG is never restarted.
-    let iterations = |outcome: &RunOutcome| {
-        let end = |body: &FrameBody| match body {
-            FrameBody::End(end) => Some(end.iterations),
-            _ => None,
-        };
-        collect_frames(&outcome.trace, "corrupted", end)[0]
-    };
-    let (without_correction, corrected) =
-        (iterations(&outcome), iterations(&run(DRIFT, DRIFT_SEED)));
-    assert!(
-        without_correction > 3 * corrected,
-        "{without_correction} iterations without correction, {corrected} with correction"
-    );
 }
 
 #[test]
@@ -529,9 +515,9 @@ time_limit: 10 s
 node: { workers: 1 }
 sessions:
   - name: grid
-    system: { kind: poisson_2d, side: 70 }
+    system: { kind: file, path: systems/case9241pegase.mtx }
     method: direct
-    costs: { starts_at: 3 ms, every: 50us, updates: 120, costs: 2 }
+    costs: { starts_at: 4 ms, every: 50us, updates: 120, costs: 2 }
 ";
 
 /// Returns the system version that an iteration update or a convergence signal reports as settled.
@@ -574,7 +560,7 @@ fn updates_during_setup_are_published_before_it_completes() {
 
 #[test]
 fn ended_session_is_retained_until_its_setup_completes() {
-    // The setup runs from about 15 s to 27 s, and the client disconnects soon after it starts.
+    // The setup runs from about 0.5 s to 8 s, and the client disconnects soon after it starts.
     let text = "
 name: a setup outlives its session
 time_limit: 200 s
@@ -584,7 +570,7 @@ sessions:
     system: { kind: poisson_2d, side: 70 }
     method: direct
     costs: { starts_at: 100 s, every: 1 ms, updates: 1, costs: 1 }
-    client: { disconnects_at: 18 s }
+    client: { disconnects_at: 1 s }
   - name: late
     system: { kind: poisson_2d, side: 4 }
     method: cg

@@ -27,7 +27,6 @@ pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
         | ErrorKind::PrecisionLimit
         | ErrorKind::MemoryBudget) => ("SolveError", kind.code()),
         kind @ (ErrorKind::Corrupted | ErrorKind::Cancelled) => ("WeirError", kind.code()),
-        ErrorKind::Internal => ("WeirError", "internal_error"),
     };
     new(py, class, &error.to_string(), reason, error.hint())
 }

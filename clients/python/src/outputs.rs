@@ -56,9 +56,9 @@ impl Value {
 
 /// Solves as far as possible, and returns outputs. Their bounds also hold if the solve has failed.
 pub fn read(solver: &mut Solver, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
-    use ErrorKind::{Cancelled, Corrupted, Internal};
+    use ErrorKind::{Cancelled, Corrupted};
     match solver.settle() {
-        Err(error) if matches!(error.kind(), Cancelled | Corrupted | Internal) => Err(error),
+        Err(error) if matches!(error.kind(), Cancelled | Corrupted) => Err(error),
         _ => solver.outputs(selection),
     }
 }

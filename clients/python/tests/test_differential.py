@@ -21,7 +21,7 @@ from scipy.sparse import linalg
 from textbook import EPS, FAMILIES, Oracle
 
 SIZES = (12, 196, 216, 484, 529, 1728, 2197, 51_000)
-"""On both sides of the planner's thresholds: 200 (always direct), 500 (errors measured by a factorization), 2,000
+"""On both sides of the solver's thresholds: 200 (always direct), 500 (errors measured by a factorization), 2,000
 (multigrid), 32,768 (cheaper bounds) and 50,000 (separator estimate)."""
 
 TOO_MUCH_FILL = ("laplacian-3d", "network-random", "network-clusters")

@@ -83,6 +83,7 @@ pub fn drive(
                 observer.on_switch(&switch);
                 outcome.switches.push(switch);
             }
+            StepReport::Advanced { elapsed, .. } => outcome.iterate += elapsed,
             StepReport::Finished { elapsed, .. } => {
                 outcome.iterate += elapsed;
                 break solver.error().map_or(EndReason::Converged, EndReason::Stopped);

@@ -203,7 +203,7 @@ impl ProblemKind {
             ErrorKind::PrecisionLimit => Self::PrecisionLimit,
             ErrorKind::MemoryBudget => Self::MemoryBudget,
             ErrorKind::Corrupted => Self::Corrupted,
-            ErrorKind::Cancelled | ErrorKind::Internal => Self::Internal,
+            ErrorKind::Cancelled => Self::Internal,
         }
     }
 

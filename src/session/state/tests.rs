@@ -239,6 +239,12 @@ fn grid(side: usize) -> LinearSystem {
     gallery::poisson_2d(side, 1).unwrap()
 }
 
+/// Returns an H-matrix whose proof takes a search, because its off-diagonal entries are positive.
+fn grid_without_proof() -> LinearSystem {
+    let (a, b) = grid(30).into_parts();
+    LinearSystem::new(a.map(|value| value.abs()), b).unwrap()
+}
+
 #[test]
 fn worker_panic_releases_session_memory() {
     let session = TestSession::with_system(grid(4), true);
@@ -258,7 +264,7 @@ fn updates_from_disconnected_sender_are_skipped() {
 
 #[test]
 fn updates_apply_during_and_after_failed_background_setup() {
-    let mut session = TestSession::with_system(grid(30), false);
+    let mut session = TestSession::with_system(grid_without_proof(), false);
     assert_eq!(session.setups.len(), 1, "the search for a scaling vector runs in the background");
     for row in 0..6 {
         session.add_to(row);
@@ -295,7 +301,7 @@ fn cold_solve_continues_after_setup_completes_or_fails() {
 
 #[test]
 fn ended_session_accounts_for_setup_memory_until_it_completes() {
-    let mut session = TestSession::with_system(grid(30), false);
+    let mut session = TestSession::with_system(grid_without_proof(), false);
     let (reply_to, _stopped) = oneshot::channel();
     session.dispatch([Input::Stop { reason: EndReason::Deleted, reply_to }]);
     let ended = session.ended.take().expect("the session has ended");

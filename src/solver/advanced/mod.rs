@@ -18,17 +18,15 @@ mod state;
 pub use change_tracker::{ChangeTracker, ChangedEntries, PartialXLimit};
 pub use claim::Claim;
 pub use solver_ext::SolverExt;
-pub use state::{Activity, SolverState};
+pub use state::{SolverState, StepReport};
 
-pub use crate::bounds::replica::{Replica, ResidualBounds};
-pub use crate::cold::Selection;
+pub use crate::accuracy::replica::{Replica, ResidualBounds};
+pub use crate::driver::{
+    Activity, LiveStartError, Mode, NextStep, Selection, Settlement, SetupJob, SetupResult,
+    Strategy, TrackedBounds, UpdateStats, WorkStats,
+};
 pub use crate::error::Diagnosis;
-pub use crate::live::report::{LiveStartError, Settlement, Strategy};
-pub use crate::live::solve::{NextStep, StepReport, UpdateStats, WorkStats};
-pub use crate::live::state::{SetupJob, SetupResult, TrackedBounds};
-pub use crate::live::system::LiveSystemError;
 pub use crate::network::{ReplayError, replay};
-pub use crate::phase::Mode;
 pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::system::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
 pub use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
@@ -55,11 +53,11 @@ pub mod analysis {
 
 /// Computes single entries of `x`, with error bounds, by local push and random walks.
 pub mod entries {
+    pub use crate::entries::LiveEntrySolver;
     pub use crate::entries::{
         AccuracyTarget, BoundKind, Deadline, EntryMethod, EntryOptions, EntryOutcome,
         EntryQueryError, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
     };
-    pub use crate::live::state::LiveEntrySolver;
 }
 
 /// The random number helpers that [`gallery`](crate::gallery) uses. A given seed produces the same

@@ -3,47 +3,19 @@
 
 use std::time::Duration;
 
-use crate::advanced::change_tracker::{ChangeTracker, ChangedEntries};
-use crate::advanced::claim::Claim;
-use crate::advanced::state::{Activity, SolverState};
+use super::{ChangeTracker, ChangedEntries, Claim, SolverState, StepReport};
 use crate::analysis::Analysis;
-use crate::entries::{Deadline, EntryOptions};
+use crate::driver::{Activity, Mode, NextStep, SetupResult, TrackedBounds};
+use crate::entries::{Deadline, EntryOptions, LiveEntrySolver};
 use crate::error::Error;
-use crate::live::solve::{NextStep, StepReport};
-use crate::live::state::{LiveEntrySolver, SetupResult, TrackedBounds};
-use crate::phase::{Mode, Phase};
 use crate::solver::Solver;
-use crate::sparse::kernel;
 use crate::sparse::system::{CsrMatrix, LinearSystem};
 use crate::types::correction::{Correction, CorrectionReport};
 use crate::types::memory_fault::MemoryFault;
 use crate::types::options::Options;
-use crate::types::outcome::{StopReason, Work};
+use crate::types::outcome::StopReason;
 use crate::types::probe::RowProbe;
 use crate::types::timer::Timer;
-
-/// Evaluates the same expression on the cold solve or on the live state, depending on the current
-/// phase.
-macro_rules! either {
-    (mut $solver:ident, $phase:ident => $value:expr) => {
-        match $solver.phases.get_mut() {
-            Phase::Cold($phase) => $value,
-            Phase::Live(live) => {
-                let $phase = live.state_mut();
-                $value
-            }
-        }
-    };
-    ($solver:ident, $phase:ident => $value:expr) => {
-        match $solver.phases.get() {
-            Phase::Cold($phase) => $value,
-            Phase::Live(live) => {
-                let $phase = live.state();
-                $value
-            }
-        }
-    };
-}
 
 /// Fine-grained control of a [`Solver`].
 ///
@@ -107,15 +79,10 @@ pub trait SolverExt: Sized {
     ///
     /// # Panics
     /// May panic if `setup` is not the result of the outstanding job.
-    fn install_setup(
-        &mut self,
-        setup: Result<SetupResult, &str>,
-        elapsed: Duration,
-        timer: &mut dyn Timer,
-    ) -> StepReport;
+    fn install_setup(&mut self, setup: Result<SetupResult, &str>, elapsed: Duration) -> StepReport;
 
-    /// Converts the cold solve, finished or not, into a live solve, which accepts updates. The
-    /// first call takes O(nnz).
+    /// Converts the cold solve, finished or not, into a live solve, which accepts updates. O(1), or
+    /// O(nnz) with verification.
     ///
     /// # Errors
     /// Fails only in [`Mode::Once`], for a system that had to be scaled or has too many nonzeros
@@ -193,7 +160,6 @@ impl SolverExt for Solver {
         options: Options,
         mode: Mode,
     ) -> Result<Self, Error> {
-        let analysis = analysis.unwrap_or_else(|| Analysis::new(&system));
         Self::from_analysis(system, analysis, initial_guess, options, mode)
     }
 
@@ -202,116 +168,88 @@ impl SolverExt for Solver {
     }
 
     fn set_initial_version(&mut self, version: u64) {
-        self.phases.initial_version = version;
+        self.driver.start_at(version, self.iterations());
     }
 
     fn limit_memory(&mut self, max_bytes: u64) {
-        either!(mut self, phase => phase.limit_memory(max_bytes));
-        self.phases.replan();
+        self.driver.limit_memory(max_bytes);
     }
 
-    fn enable_verification(&mut self) {}
+    fn enable_verification(&mut self) {
+        self.driver.enable_verification();
+    }
 
     fn take_replaced_guess(&mut self) -> Option<Vec<f64>> {
-        let Phase::Cold(cold) = self.phases.get_mut() else { return None };
-        cold.take_replaced_guess()
+        self.driver.take_replaced_guess()
     }
 
     fn into_parts(self) -> (CsrMatrix, Vec<f64>) {
-        match self.phases.into_phase() {
-            Phase::Cold(cold) => cold.into_system().into_parts(),
-            Phase::Live(live) => live.state().system().to_system().into_parts(),
-        }
+        self.driver.into_system().into_parts()
     }
 
     fn next(&self) -> Option<NextStep> {
-        self.phases.next()
+        self.driver.next(true)
     }
 
     fn advance(&mut self, timer: &mut dyn Timer) -> StepReport {
-        self.phases.advance(timer).with_labels(self.network())
+        let (step, elapsed) = self.timed_step(true, timer);
+        StepReport::new(step, elapsed, self)
     }
 
-    fn install_setup(
-        &mut self,
-        setup: Result<SetupResult, &str>,
-        elapsed: Duration,
-        timer: &mut dyn Timer,
-    ) -> StepReport {
-        self.phases.install_setup(setup, elapsed, timer).with_labels(self.network())
+    fn install_setup(&mut self, setup: Result<SetupResult, &str>, elapsed: Duration) -> StepReport {
+        StepReport::new(self.driver.complete(setup), elapsed, self)
     }
 
     fn go_live(&mut self) -> Result<(), Error> {
-        self.phases.go_live().map(drop)
+        self.live_driver().map(drop)
     }
 
     fn release_workspace(&mut self) {
-        self.inverse = None;
-        match self.phases.get_mut() {
-            Phase::Cold(cold) => cold.release_workspace(),
-            Phase::Live(live) => live.release_workspace(),
-        }
+        (self.factorization, self.inverse) = (None, None);
+        self.driver.release_workspace();
     }
 
     fn error(&self) -> Option<Error> {
-        self.phases.error().map(|error| error.with_labels(self.network()))
+        self.last_error()
     }
 
     fn state(&self) -> SolverState {
-        let (cold, live) = match self.phases.get() {
-            Phase::Cold(cold) => (Some(cold), None),
-            Phase::Live(live) => (None, Some(live.state())),
-        };
-        let going_live = Work { nonzeros: 4 * self.nonzeros() as u64, flops: 0 };
+        let (driver, is_live) = (&self.driver, self.driver.is_live());
         SolverState {
-            mode: self.phases.mode,
-            is_live: live.is_some(),
-            is_detaching: self.phases.will_detach()
-                || cold.is_some_and(|it| it.is_awaiting_setup()),
-            settlement: live.and_then(|live| live.settlement()),
-            rhs_norm: either!(self, phase => phase.rhs_norm()),
-            residual_threshold: either!(self, phase => phase.residual_threshold()),
-            publish_work: either!(self, phase => phase.publish_work()),
-            entry_query_work: live.map_or(going_live, |live| live.entry_query_work(1)),
-            // The residual of a live system grows with every update.
-            growth_means_divergence: cold.is_some_and(|cold| cold.growth_means_divergence()),
-            corrections: either!(self, phase => phase.available_corrections()),
+            mode: driver.mode(),
+            is_live,
+            is_detaching: !is_live && driver.is_detaching(),
+            settlement: driver.settlement().filter(|_| is_live),
+            rhs_norm: driver.rhs_norm(),
+            residual_threshold: driver.residual_threshold(),
+            publish_work: driver.publish_work(),
+            entry_query_work: LiveEntrySolver::predicted_work(driver),
+            growth_means_divergence: driver.growth_means_divergence(),
+            corrections: driver.available_corrections(),
         }
     }
 
     fn activity(&mut self) -> &mut Activity {
-        let mut activity = self.phases.activity;
-        let gap = match self.phases.get_mut() {
-            Phase::Cold(cold) => cold.take_gap(),
-            Phase::Live(live) => live.drain_activity(&mut activity),
-        };
-        activity.residual_gap = activity.residual_gap.max(gap);
-        self.phases.activity = activity;
-        &mut self.phases.activity
+        &mut self.driver.activity
     }
 
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries {
-        let changes = match self.phases.get_mut() {
-            Phase::Cold(cold) => tracker.take_largest(cold.solution().iter().copied()),
-            Phase::Live(live) => match live.state_mut().take_moved_rows() {
-                Some(rows) => tracker.take_among(rows, |row| live.state().system().x(row)),
-                None => tracker.take_all(live.state().solution()),
-            },
-        };
-        self.phases.replan();
-        changes
+        if !self.driver.is_live() {
+            return tracker.take_largest(self.driver.x().iter().copied());
+        }
+        let (moved, x) = (self.driver.take_moved_rows(), self.driver.x());
+        match moved {
+            Some(rows) => tracker.take_among(rows, |row| x[row]),
+            None => tracker.take_all(x.iter().copied()),
+        }
     }
 
     fn tracked_bounds(&mut self) -> Option<TrackedBounds> {
-        let Phase::Live(live) = self.phases.get_mut() else { return None };
-        live.state_mut().tracked_bounds()
+        self.driver.tracked_bounds()
     }
 
     fn analysis(&self) -> &Analysis {
-        match self.phases.get() {
-            Phase::Cold(cold) => cold.analysis(),
-            Phase::Live(live) => live.analysis(),
-        }
+        self.driver.analysis()
     }
 
     fn entry_solver<'a>(
@@ -319,38 +257,21 @@ impl SolverExt for Solver {
         options: EntryOptions,
         deadline: Deadline<'a>,
     ) -> Result<LiveEntrySolver<'a>, Error> {
-        Ok(self.phases.go_live()?.state_mut().entry_solver(options, deadline))
+        Ok(LiveEntrySolver::new(self.live_driver()?, options, deadline))
     }
 
     fn probe(&mut self) -> (Claim, Box<dyn Fn(usize) -> RowProbe + '_>) {
-        let (order, tolerance) = (self.order(), self.options().tolerance);
-        let (residual_threshold, is_settled) = (self.state().residual_threshold, self.is_settled());
-        let claim = |x_max| Claim { order, residual_threshold, tolerance, x_max, is_settled };
-        match self.phases.get_mut() {
-            Phase::Cold(cold) => (claim(kernel::max_abs(cold.solution())), Box::new(cold.probe())),
-            Phase::Live(live) => {
-                (claim(live.state().x_max()), Box::new(|row| live.state().system().probe(row)))
-            }
-        }
+        let (order, residual_threshold) = (self.order(), self.driver.residual_threshold());
+        let (tolerance, is_settled) = (self.options().tolerance, self.is_settled());
+        let (x_max, probe) = self.driver.probe();
+        (Claim { order, residual_threshold, tolerance, x_max, is_settled }, Box::new(probe))
     }
 
     fn correct(&mut self, correction: Correction) -> Result<Option<CorrectionReport>, StopReason> {
-        match self.phases.get_mut() {
-            Phase::Cold(cold) if cold.outcome().is_some() => {
-                let corruption = (correction == Correction::Repair).then(|| cold.find_corruption());
-                let Some(reason) = corruption.flatten() else { return Ok(None) };
-                cold.revoke(reason.clone());
-                Err(reason)
-            }
-            Phase::Cold(cold) => {
-                let report = cold.correct(correction);
-                report.map(Some).inspect_err(|reason| drop(cold.revoke(reason.clone())))
-            }
-            Phase::Live(live) => live.correct(correction).map(Some),
-        }
+        self.driver.correct(correction)
     }
 
     fn inject_fault(&mut self, fault: MemoryFault) {
-        either!(mut self, phase => phase.inject_fault(fault));
+        self.driver.inject_fault(fault);
     }
 }

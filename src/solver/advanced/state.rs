@@ -1,10 +1,12 @@
-//! What a solver reports to the caller that schedules it: its state and its counters.
+//! What a solver reports to the caller that schedules it.
 
-use crate::live::report::Settlement;
-use crate::live::solve::{UpdateStats, WorkStats};
-use crate::phase::Mode;
+use std::time::Duration;
+
+use crate::driver::{Failure, Mode, Settlement, SetupJob, Step};
+use crate::error::Error;
+use crate::solver::Solver;
 use crate::types::correction::AvailableCorrections;
-use crate::types::outcome::Work;
+use crate::types::outcome::{MethodSwitch, Outcome, Preparation, Progress, Work};
 
 /// The properties of a solver that a caller needs to schedule and report its work.
 #[derive(Debug, Clone, Copy)]
@@ -32,16 +34,52 @@ pub struct SolverState {
     pub corrections: AvailableCorrections,
 }
 
-/// What a solver has done. Each field accumulates until the caller resets it.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Activity {
-    pub updates: UpdateStats,
-    pub work: WorkStats,
-    /// Whether a live solver has finished running an iterative method and replaced `x` with the
-    /// result.
-    pub has_run_ended: bool,
-    /// The largest gap between the incrementally tracked residual and the residual recomputed from
-    /// `b − A x`, net of rounding errors. It is relative to the tracked norm in a cold solve, and to
-    /// the residual threshold in a live solve.
-    pub residual_gap: f64,
+/// What one step of the solver did: for example, built a preconditioner, iterated, settled the
+/// system, got stuck, or had nothing to do.
+#[derive(Debug)]
+pub enum StepReport {
+    /// A preconditioner, factorization or proof was set up.
+    Prepared { preparation: Preparation, elapsed: Duration },
+    /// A long setup was detached. Run the job on any thread, and pass its result to
+    /// [`install_setup`](crate::advanced::SolverExt::install_setup).
+    Detached(Box<SetupJob>),
+    /// There is nothing to do until the next update arrives or a detached setup completes.
+    Idle,
+    /// A solve from scratch did one iteration. Holds its progress and the time taken.
+    Iterated { progress: Progress, elapsed: Duration },
+    /// A solve from scratch gave up on its current method and continues with another.
+    Switched { switch: MethodSwitch, elapsed: Duration },
+    /// A solve from scratch has ended, by converging or by stopping for the reason in `outcome`.
+    Finished { outcome: Outcome, elapsed: Duration },
+    /// The solver did work without settling the system. `has_moved` is whether `x` may have
+    /// changed: an iterative method changes it only at the end of its run.
+    Advanced { work: Work, has_moved: bool, elapsed: Duration },
+    /// A live solve has settled the current version or an earlier one.
+    Settled(Work),
+    /// No strategy settles the current version, or an earlier one that was still being solved.
+    Stuck(Error),
+}
+
+impl StepReport {
+    pub(super) fn new(step: Step, elapsed: Duration, solver: &Solver) -> Self {
+        let (work, is_live) = (step.work(), solver.driver.is_live());
+        match step {
+            Step::Idle => Self::Idle,
+            Step::Prepared(preparation) => Self::Prepared { preparation, elapsed },
+            Step::Detached(job, _) => Self::Detached(job),
+            Step::Iterated(progress) if !is_live => Self::Iterated { progress, elapsed },
+            Step::Switched(switch, _) if !is_live => Self::Switched { switch, elapsed },
+            Step::Settled(residual_norm, _) if !is_live => {
+                Self::Finished { outcome: Outcome::Converged { residual_norm }, elapsed }
+            }
+            Step::Failed(Failure::Stopped(reason, _), _) if !is_live => {
+                Self::Finished { outcome: Outcome::Stopped(reason), elapsed }
+            }
+            Step::Iterated(_) | Step::Continued(_) | Step::Switched(..) => {
+                Self::Advanced { work, has_moved: is_live && solver.driver.is_x_moving(), elapsed }
+            }
+            Step::Settled(..) => Self::Settled(work),
+            Step::Failed(failure, _) => Self::Stuck(solver.error_for(&failure)),
+        }
+    }
 }

@@ -6,7 +6,7 @@
 //! to values and ignore explicit zeros. If a diagonal entry and the off-diagonal sum of its row or
 //! column differ only by rounding error, they are treated as equal when theorems are applied.
 
-mod columns;
+pub(crate) mod columns;
 pub mod definiteness;
 pub mod dominance;
 mod graph;
@@ -368,6 +368,12 @@ fn h_matrix_proof(
         }
         (Kind::Weak | Kind::None, Kind::Weak | Kind::None) => None,
     }
+}
+
+/// Returns whether `A` is symmetric up to rounding. One pass over `A`, or O(1) for most matrices
+/// that are not.
+pub(crate) fn is_symmetric(rows: Rows) -> bool {
+    symmetry::looks_symmetric(rows) && symmetry::scan(rows).0.holds_up_to_rounding()
 }
 
 #[cfg(test)]

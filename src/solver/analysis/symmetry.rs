@@ -59,8 +59,7 @@ pub(crate) fn scan(rows: Rows<'_>) -> (Symmetry, Components) {
     (scan.symmetry, components)
 }
 
-/// Guesses from the first few entries whether `A` is symmetric. The guess affects only the order of
-/// work, not the results.
+/// Returns whether the first few entries of `A` are symmetric up to rounding.
 pub(crate) fn looks_symmetric(rows: Rows<'_>) -> bool {
     const SAMPLE_SIZE: usize = 64;
     let entries = (0..rows.count()).flat_map(|row| {
@@ -68,8 +67,8 @@ pub(crate) fn looks_symmetric(rows: Rows<'_>) -> bool {
         cols.iter().zip(values).map(move |(&col, &value)| (row, col as usize, value))
     });
     entries.take(SAMPLE_SIZE).all(|(row, col, value)| {
-        let (cols, values) = rows.row(col);
-        cols.binary_search(&(row as u32)).is_ok_and(|k| values[k] == value)
+        let mirrored = rows.value_at(col, row as u32);
+        (value - mirrored).abs() <= SYMMETRY_ROUNDING * value.abs().max(mirrored.abs())
     })
 }
 

@@ -1,8 +1,8 @@
 //! Correction of one entry of `x` by the dual (adjoint) solution. If `Aᵀ z = e_i`, the error of
 //! `x_i` is `zᵀ r`.
 
-use crate::bounds::componentwise::Residual;
-use crate::bounds::rounding::{add_up, mul_up, sum_slack};
+use crate::accuracy::Residual;
+use crate::accuracy::rounding::{add_up, mul_up, sum_slack};
 use crate::entries::EntrySource;
 
 /// An entry `x_i` of an approximate solution, improved by adding `zᵀ r` (where `Aᵀ z ≈ e_i` and

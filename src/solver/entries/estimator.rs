@@ -4,7 +4,7 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
-use crate::bounds::rounding::add_up;
+use crate::accuracy::rounding::add_up;
 use crate::entries::push::{BackwardPush, PushBounds, PushStop, PushWorkspace};
 use crate::entries::walk::{WalkSample, WalkStats, walk};
 use crate::entries::{AccuracyTarget, EntryEstimate, EntryOutcome, EntryQuery, EntrySource};

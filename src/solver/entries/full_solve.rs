@@ -2,13 +2,13 @@
 //! meets the accuracy target and enforces the work budget.
 
 use crate::analysis::Analysis;
-use crate::cold::ColdSolve;
+use crate::driver::{Driver, Mode};
 use crate::entries::solver::{BoundKind, EntryOptions, EntryResult, EntrySolveError};
 use crate::entries::{AccuracyTarget, Deadline, EntryMethod, EntryOutcome};
 use crate::sparse::system::LinearSystem;
 use crate::types::accuracy::{self, ErrorBound};
 use crate::types::options::{MethodName, Options};
-use crate::types::outcome::{Outcome, Step, StopReason};
+use crate::types::outcome::StopReason;
 
 /// Ratio of the solve's tolerance to the relative accuracy target. It is small because an entry may
 /// be much smaller than `‖x‖∞`, and the error much larger than the residual.
@@ -32,7 +32,7 @@ pub(super) struct Budget<'a> {
 /// local estimation does not apply or is too expensive.
 #[derive(Debug)]
 pub(super) struct FullSolve {
-    solve: ColdSolve,
+    solve: Driver,
     x: Vec<f64>,
     /// Error bound that applies to every entry of `x`.
     bound: ErrorBound,
@@ -65,17 +65,13 @@ impl FullSolve {
             ..default
         };
         budget.charge(Analysis::PASSES * system.nonzeros() as u64);
-        let analysis = Analysis::new(&system);
-        Self::run(ColdSolve::new(system, analysis, None, solve_options)?, 1, budget)
+
+        Self::run(Driver::new(system, None, None, solve_options, Mode::Once)?, 1, budget)
     }
 
-    fn run(
-        mut solve: ColdSolve,
-        rounds: u32,
-        budget: &mut Budget,
-    ) -> Result<Self, EntrySolveError> {
+    fn run(mut solve: Driver, rounds: u32, budget: &mut Budget) -> Result<Self, EntrySolveError> {
         let outcome = budget.drive(&mut solve)?;
-        budget.charge(solve.system().nonzeros() as u64);
+        budget.charge(solve.nonzeros() as u64);
         // Estimated bounds are unreliable for an unfinished solve, so only a proven bound is
         // reported.
         let is_unfinished = matches!(outcome, EntryOutcome::OverBudget | EntryOutcome::OutOfTime);
@@ -83,7 +79,7 @@ impl FullSolve {
             bound if is_unfinished && bound.kind != accuracy::BoundKind::Proven => ErrorBound::NONE,
             bound => bound,
         };
-        let x = solve.solution().to_vec();
+        let x = solve.x().to_vec();
         Ok(Self { solve, x, bound, outcome, rounds })
     }
 
@@ -120,8 +116,9 @@ impl FullSolve {
         }
         self.rounds += 1;
         let options = Options { tolerance, ..options.clone() };
-        let (system, analysis) = (self.solve.system().clone(), self.solve.analysis().clone());
-        let solve = ColdSolve::new(system, analysis, Some(self.x.clone()), options);
+
+        let solve =
+            Driver::new(self.solve.to_system(), None, Some(self.x.clone()), options, Mode::Once);
         let refined = solve.map_err(EntrySolveError::from);
         let refined = refined.and_then(|solve| Self::run(solve, self.rounds, budget));
         match refined {
@@ -145,9 +142,10 @@ impl FullSolve {
         let summary = format!(
             "solved the whole system with {} (iterations: {})",
             selection.method,
-            self.solve.iteration()
+            self.solve.iterations()
         );
-        let undetermined = self.solve.undetermined().iter().filter(|part| part.may_contain(entry));
+        let undetermined =
+            self.solve.singularity().undetermined.iter().filter(|part| part.may_contain(entry));
         EntryResult {
             entry,
             value: is_known.then_some(self.x[entry]),
@@ -174,22 +172,14 @@ impl Budget<'_> {
     }
 
     /// Steps `solve` until it finishes or the budget or the time runs out.
-    fn drive(&mut self, solve: &mut ColdSolve) -> Result<EntryOutcome, StopReason> {
-        loop {
-            let work = solve.next_step_work().nonzeros;
-            match () {
-                () if !self.deadline.has_time_left() => return Ok(EntryOutcome::OutOfTime),
-                () if work > self.entries => return Ok(EntryOutcome::OverBudget),
-                () => self.charge(work),
-            }
-            match solve.step() {
-                Step::Finished(Outcome::Converged { .. }) => return Ok(EntryOutcome::Reached),
-                Step::Finished(Outcome::Stopped(StopReason::PrecisionLimit { .. })) => {
-                    return Ok(EntryOutcome::PrecisionLimit);
-                }
-                Step::Finished(Outcome::Stopped(reason)) => return Err(reason),
-                Step::Prepared(_) | Step::Iterated(_) | Step::Switched(_) => {}
-            }
+    fn drive(&mut self, solve: &mut Driver) -> Result<EntryOutcome, StopReason> {
+        let has_ended = solve.run_within(&mut self.entries, || self.deadline.has_time_left());
+        match solve.stop_reason() {
+            Some(StopReason::PrecisionLimit { .. }) => Ok(EntryOutcome::PrecisionLimit),
+            Some(reason) => Err(reason.clone()),
+            None if has_ended => Ok(EntryOutcome::Reached),
+            None if self.deadline.has_time_left() => Ok(EntryOutcome::OverBudget),
+            None => Ok(EntryOutcome::OutOfTime),
         }
     }
 }

@@ -11,6 +11,7 @@ mod accuracy;
 mod dual;
 mod estimator;
 mod full_solve;
+mod live;
 mod push;
 mod solver;
 mod source;
@@ -18,13 +19,14 @@ mod walk;
 
 pub use accuracy::{AccuracyTarget, Deadline};
 pub(crate) use dual::correct_entry;
+pub use live::LiveEntrySolver;
 pub use push::PushWorkspace;
 pub use solver::{
     BoundKind, EntryMethod, EntryOptions, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
 };
 pub use source::{Basis, CsrSource, EntrySource};
 
-use crate::bounds::scaling_vector::ScalingVector;
+use crate::accuracy::scaling_vector::ScalingVector;
 
 /// A query for the entry `x*_i` of the solution of `A x* = b`, with an accuracy target and a
 /// budget.
@@ -35,8 +37,7 @@ pub struct EntryQuery<'a, S = CsrSource<'a>> {
     /// rows. They bound the influence of the rows that the query does not visit.
     pub scaling: &'a ScalingVector,
     /// Upper bound on `max_k |b − A x|_k / w_k` for the known `x`, or for `x = 0` if there is none.
-    /// `w` is that of `scaling`. See
-    /// [`quotient_max`](crate::bounds::ComponentwiseBound::quotient_max).
+    /// `w` is that of `scaling`.
     pub quotient: f64,
     pub entry: usize,
     pub accuracy: AccuracyTarget,

@@ -3,7 +3,7 @@
 //! and a bound on its rounding error. This module orders the pushes, and the caller decides when to
 //! stop.
 
-use crate::bounds::rounding::{add_up, mul_up, sum_slack};
+use crate::accuracy::rounding::{add_up, mul_up, sum_slack};
 use crate::entries::{EntryQuery, EntrySource};
 
 /// A row is pushed if its weight exceeds this fraction of the mean over all touched rows. The

@@ -2,10 +2,9 @@
 //! if the rows are diagonally dominant by a margin. Otherwise, or if pushing exhausts its budget,
 //! solves the whole system once (`full_solve`).
 
+use crate::accuracy::ScalingVector;
+use crate::accuracy::rounding::div_up;
 use crate::analysis::Analysis;
-use crate::bounds::ScalingVector;
-use crate::bounds::rounding::div_up;
-use crate::bounds::search::min_relative_gap;
 use crate::entries::full_solve::{Budget, FullSolve};
 use crate::entries::{
     AccuracyTarget, Basis, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery,
@@ -341,7 +340,7 @@ impl PushContext {
     fn new(system: &LinearSystem) -> Option<Self> {
         let rows = system.rows();
         let scaling = ScalingVector::verify(rows, vec![1.0; system.order()]).ok()?;
-        let relative_gap = min_relative_gap(rows, &scaling);
+        let relative_gap = scaling.min_relative_gap(rows);
         let quotients = system.rhs().iter().zip(scaling.w()).map(|(b, w)| div_up(b.abs(), *w));
         let quotient = quotients.fold(0.0, f64::max);
         if relative_gap < MIN_RELATIVE_GAP || !quotient.is_finite() {

@@ -1,7 +1,7 @@
 //! The data that pushes and walks read: the rows of `A`, and either the right-hand side or the
 //! residual of a known `x`.
 
-use crate::bounds::componentwise::Residual;
+use crate::accuracy::Residual;
 use crate::sparse::system::Rows;
 
 /// Row-by-row read access to an n × n matrix `A` and its right-hand side (or the residual of a

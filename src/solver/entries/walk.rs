@@ -4,7 +4,7 @@
 
 use rand_chacha::ChaCha8Rng;
 
-use crate::bounds::rounding::sum_slack;
+use crate::accuracy::rounding::sum_slack;
 use crate::entries::{EntryQuery, EntrySource};
 use crate::sparse::random::uniform;
 

@@ -1,39 +1,36 @@
 //! [`Factorization`]: solves with a fixed matrix, for many right-hand sides and for its transpose.
 
-mod factor;
 mod operator;
-mod sparse_vectors;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use crate::analysis::Analysis;
-use crate::cold::ColdSolve;
-use crate::direct::updatable::FactorUpdatePlan;
+use crate::driver::{AlternativeMethod, Driver, Mode};
 use crate::error::{Diagnosis, Error};
+use crate::factor::{Factor, FactorError, FactorOptions};
 use crate::sparse::assembly::check_values;
 use crate::sparse::huge_pages;
 use crate::sparse::input::Matrix;
-use crate::sparse::system::{CsrMatrix, LinearSystem, SystemError, SystemField};
+use crate::sparse::system::{CsrMatrix, LinearSystem, Rows, SystemError, SystemField};
 use crate::types::accuracy::ErrorBound;
 use crate::types::cancel::CancelToken;
 use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
-use crate::types::outcome::{Outcome, StopReason};
+use crate::types::outcome::StopReason;
 
-pub(crate) use factor::BLOCK_WIDTH;
-use factor::Factor;
 use operator::Operator;
-pub(crate) use sparse_vectors::InverseScratch;
 
-/// The tolerance of the iteration that replaces a factor that does not fit in memory.
+/// Number of right-hand sides that share one pass over a factor.
+pub(crate) const BLOCK_WIDTH: usize = 8;
+
+/// The tolerance of the iteration that takes the place of a factor.
 const ITERATIVE_TOLERANCE: f64 = 1e-12;
 
 /// A factorization of a fixed matrix `A`, which solves `A X = B` and `Aᵀ X = B`.
 ///
-/// It does not pivot if a test shows that to be safe, and otherwise uses LLᵀ, LDLᵀ or LU with
-/// partial pivoting. Each solution is checked against its residual. If it appears to have fewer
-/// than 12 correct digits, it is refined with residuals in twice the working precision. Solves take
-/// `&self`, so threads can share one factorization, and a result does not depend on earlier solves.
+/// It does not pivot if a test shows that to be safe, and otherwise uses LU with partial pivoting.
+/// Each solution is checked against its residual. If it appears to have fewer than 12 correct
+/// digits, it is refined with residuals in twice the working precision. Solves take `&self`, so
+/// threads can share one factorization, and a result does not depend on earlier solves.
 ///
 /// # Examples
 /// ```
@@ -43,17 +40,23 @@ const ITERATIVE_TOLERANCE: f64 = 1e-12;
 /// let cancel = CancelToken::new();
 /// let factorization = Factorization::new(a, &Options::default(), &cancel)?;
 /// let two_columns = [3.0, 4.0, 4.0, 8.0];
-/// assert_eq!(factorization.solve(&two_columns, Orientation::Normal, &cancel)?.x, [1.0, 1.0, 1.0, 2.0]);
-/// assert_eq!(factorization.solve(&[2.0, 5.0], Orientation::Transposed, &cancel)?.x, [1.0, 1.0]);
+/// assert_eq!(factorization.solve(&two_columns, Orientation::Normal, &cancel)?.x, [1.0, 1.0, 1.0,
+/// 2.0]); assert_eq!(factorization.solve(&[2.0, 5.0], Orientation::Transposed, &cancel)?.x, [1.0,
+/// 1.0]);
 /// # Ok::<(), weir_solver::Error>(())
 /// ```
 #[derive(Debug)]
 pub struct Factorization {
-    /// `None` if the factor does not fit in memory, or n = 0.
-    factor: Option<Factor>,
-    normal: Operator,
-    transposed: OnceLock<Operator>,
+    inverse: Inverse,
     max_memory_bytes: u64,
+}
+
+#[derive(Debug)]
+enum Inverse {
+    /// The factor may be shared with a solver, which copies it before it changes it.
+    Direct { factor: Arc<Factor>, normal: Box<Operator>, transposed: OnceLock<Box<Operator>> },
+    /// A factor would be too large, or n = 0.
+    Iterative(CsrMatrix),
 }
 
 /// The solutions for k right-hand sides.
@@ -66,7 +69,7 @@ pub struct BlockSolution {
     pub residual_norms: Vec<f64>,
     /// The bound on the error of each entry, for each solution.
     pub error_bounds: Vec<ErrorBound>,
-    /// Whether an iterative method was used because no factor fits in memory.
+    /// Whether an iterative method was used because a factor would be too large.
     pub is_iterative: bool,
 }
 
@@ -82,60 +85,85 @@ impl Factorization {
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
         let matrix = a.into().into_csr().map_err(Diagnosis::System)?;
-        Self::with_plan(matrix, None, options.max_memory_bytes, cancel)
+        Self::factorize(matrix, None, options.max_memory_bytes, cancel)
     }
 
-    /// Factorizes another matrix, and reuses the symbolic analysis if its pattern allows.
-    pub(crate) fn refactorize(
-        self,
+    /// Factorizes `matrix`, with the ordering of `earlier` if its pattern allows.
+    pub(crate) fn factorize(
         matrix: CsrMatrix,
-        cancel: &CancelToken,
-    ) -> Result<Self, Error> {
-        Self::with_plan(
-            matrix,
-            self.factor.and_then(Factor::into_plan),
-            self.max_memory_bytes,
-            cancel,
-        )
-    }
-
-    fn with_plan(
-        matrix: CsrMatrix,
-        plan: Option<FactorUpdatePlan>,
+        earlier: Option<Arc<Factor>>,
         max_memory_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let mut normal = Operator::new(matrix, Orientation::Normal);
-        let mut factor = None;
-        if normal.matrix.rows() > 0 {
-            let rows = crate::sparse::system::Rows::from_matrix(&normal.matrix);
-            factor = Factor::unpivoted(rows, plan, max_memory_bytes, cancel)
-                .filter(|factor| normal.assess(factor));
-            if factor.is_none() {
-                factor = Factor::pivoted(&normal.matrix, max_memory_bytes, cancel)?;
-                factor.iter().for_each(|factor| _ = normal.assess(factor));
+        let max_flops = f64::INFINITY;
+        let options = FactorOptions {
+            max_memory_bytes,
+            max_flops,
+            is_single_use: false,
+            is_nonsingular: false,
+        };
+        let mut factor = earlier.map_or_else(|| Factor::new(options), Arc::unwrap_or_clone);
+        factor.options = options;
+        factor.invalidate();
+        while matrix.rows() > 0 && !factor.is_ready() {
+            match factor.prepare(Rows::from_matrix(&matrix), cancel) {
+                Ok(_) if cancel.is_cancelled() => return Err(Diagnosis::Cancelled.into()),
+                Ok(_) => {}
+                Err(FactorError::OutOfMemory { .. }) => break,
+                Err(error) => return Err(error.into()),
             }
         }
-        Ok(Self { factor, normal, transposed: OnceLock::new(), max_memory_bytes })
+        Ok(Self::from_factor(matrix, factor.is_ready().then(|| Arc::new(factor)), max_memory_bytes))
+    }
+
+    /// Wraps `matrix` with its ready factor, or without one.
+    pub(crate) fn from_factor(
+        matrix: CsrMatrix,
+        factor: Option<Arc<Factor>>,
+        max_memory_bytes: u64,
+    ) -> Self {
+        let inverse = match factor {
+            Some(factor) => {
+                let normal = Box::new(Operator::new(matrix, &factor, Orientation::Normal));
+                Inverse::Direct { factor, normal, transposed: OnceLock::new() }
+            }
+            None => Inverse::Iterative(matrix),
+        };
+        Self { inverse, max_memory_bytes }
+    }
+
+    pub(crate) fn matrix(&self) -> &CsrMatrix {
+        match &self.inverse {
+            Inverse::Direct { normal, .. } => &normal.matrix,
+            Inverse::Iterative(matrix) => matrix,
+        }
+    }
+
+    pub(crate) fn factor(&self) -> Option<&Arc<Factor>> {
+        if let Inverse::Direct { factor, .. } = &self.inverse { Some(factor) } else { None }
     }
 
     /// Returns n, the number of unknowns.
     pub fn order(&self) -> usize {
-        self.normal.matrix.rows()
+        self.matrix().rows()
     }
 
     /// Returns whether no factor fits in memory, so that each right-hand side costs an iterative
     /// solve from scratch.
     pub fn is_iterative(&self) -> bool {
-        self.factor.is_none() && self.order() > 0
+        self.factor().is_none() && self.order() > 0
     }
 
     /// Returns the size of the factor and of the copies of `A`, in bytes.
     pub fn memory_bytes(&self) -> u64 {
-        let factor = self.factor.as_ref().map_or(0, Factor::memory_bytes);
-        factor
-            + self.normal.memory_bytes()
-            + self.transposed.get().map_or(0, Operator::memory_bytes)
+        match &self.inverse {
+            Inverse::Direct { factor, normal, transposed } => {
+                factor.memory_bytes()
+                    + normal.memory_bytes()
+                    + transposed.get().map_or(0, |it| it.memory_bytes())
+            }
+            Inverse::Iterative(matrix) => (12 * matrix.nnz() + 4 * matrix.rows()) as u64,
+        }
     }
 
     /// Solves for the k right-hand sides of length n that `b` holds one after another. Each eight
@@ -150,6 +178,18 @@ impl Factorization {
         orientation: Orientation,
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
+        self.solve_for(None, b, orientation, cancel)
+    }
+
+    /// Works like [`solve`](Self::solve). An iteration uses the preconditioner of `owner`, which
+    /// solves a system with the same matrix.
+    pub(crate) fn solve_for(
+        &self,
+        owner: Option<&mut Driver>,
+        b: &[f64],
+        orientation: Orientation,
+        cancel: &CancelToken,
+    ) -> Result<BlockSolution, Error> {
         let n = self.order();
         if !b.len().is_multiple_of(n) {
             let expected = format!("a multiple of {n} values (one per row and right-hand side)");
@@ -157,7 +197,7 @@ impl Factorization {
             return Err(Diagnosis::System(vec![error]).into());
         }
         // An entry that is not finite makes the solve fail, so a valid `b` needs no extra pass.
-        self.solve_blocks(b, orientation, cancel).map_err(|error| {
+        self.solve_blocks(owner, b, orientation, cancel).map_err(|error| {
             let mut errors = vec![];
             check_values(SystemField::Rhs, b, &mut errors);
             if errors.is_empty() { error } else { Diagnosis::System(errors).into() }
@@ -166,73 +206,91 @@ impl Factorization {
 
     fn solve_blocks(
         &self,
+        owner: Option<&mut Driver>,
         b: &[f64],
         orientation: Orientation,
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
-        let (n, width) = (self.order(), self.factor.as_ref().map_or(1, Factor::block_width));
-        let (x, is_iterative) = (huge_pages::with_capacity(b.len()), self.is_iterative());
+        let (n, x, is_iterative) =
+            (self.order(), huge_pages::with_capacity(b.len()), self.is_iterative());
         let mut result = BlockSolution { x, is_iterative, ..BlockSolution::default() };
-        let scratch = &mut vec![];
-        for block in b.chunks(width * n.max(1)) {
-            if cancel.is_cancelled() {
-                return Err(Diagnosis::Cancelled.into());
+        let (factor, operator) = match (&self.inverse, orientation) {
+            _ if b.is_empty() => return Ok(result),
+            (Inverse::Iterative(_), _) => {
+                return self.iterate(owner, b, orientation, cancel, result);
             }
-            let (operator, result) = (self.operator(orientation), &mut result);
-            match (&self.factor, block.len() / n) {
-                (None, _) => self.iterate(operator, block, cancel, result),
-                (Some(factor), 1) => substitute::<1>(operator, factor, block, scratch, result),
-                (Some(factor), 2) => substitute::<2>(operator, factor, block, scratch, result),
-                (Some(factor), _) => {
-                    substitute::<BLOCK_WIDTH>(operator, factor, block, scratch, result)
-                }
-            }?;
+            (Inverse::Direct { factor, normal, .. }, Orientation::Normal) => (factor, normal),
+            (Inverse::Direct { factor, normal, transposed }, Orientation::Transposed) => {
+                // Built outside the lock, for which a process forked meanwhile would wait forever.
+                let build = || {
+                    let operator = Operator::new(
+                        Rows::from_matrix(&normal.matrix).transposed(),
+                        factor,
+                        orientation,
+                    );
+                    transposed.get_or_init(|| Box::new(operator))
+                };
+                (factor, transposed.get().unwrap_or_else(build))
+            }
+        };
+        let (width, scratch) = (if factor.solves_blocks() { BLOCK_WIDTH } else { 1 }, &mut vec![]);
+        for block in b.chunks(width * n) {
+            match block.len() / n {
+                _ if cancel.is_cancelled() => return Err(Diagnosis::Cancelled.into()),
+                1 => substitute::<1>(operator, factor, block, scratch, &mut result)?,
+                2 => substitute::<2>(operator, factor, block, scratch, &mut result)?,
+                _ => substitute::<BLOCK_WIDTH>(operator, factor, block, scratch, &mut result)?,
+            }
         }
         Ok(result)
     }
 
-    fn operator(&self, orientation: Orientation) -> &Operator {
-        match orientation {
-            Orientation::Normal => &self.normal,
-            Orientation::Transposed => self.transposed.get().unwrap_or_else(|| {
-                // Built outside the lock, for which a process forked meanwhile would wait forever.
-                let matrix = self.normal.matrix.transpose_view().to_csr();
-                let mut operator = Operator::new(matrix, orientation);
-                self.factor.iter().for_each(|factor| _ = operator.assess(factor));
-                self.transposed.get_or_init(|| operator)
-            }),
-        }
-    }
-
+    /// Solves for each column of `b` from zero, all with the same setup.
     fn iterate(
         &self,
-        operator: &Operator,
+        owner: Option<&mut Driver>,
         b: &[f64],
+        orientation: Orientation,
         cancel: &CancelToken,
-        result: &mut BlockSolution,
-    ) -> Result<(), Error> {
-        let system =
-            LinearSystem::new(operator.matrix.clone(), b.to_vec()).map_err(Diagnosis::System)?;
-        let (analysis, max_memory_bytes) = (Analysis::new(&system), self.max_memory_bytes);
+        mut result: BlockSolution,
+    ) -> Result<BlockSolution, Error> {
+        let (method, preconditioner) = owner.as_ref().map_or((MethodName::Hybrid, None), |it| {
+            (it.options().method, it.options().preconditioner)
+        });
+        let (tolerance, max_memory_bytes) = (ITERATIVE_TOLERANCE, self.max_memory_bytes);
+        // `direct` is what does not fit.
+        let method = if method == MethodName::Direct { MethodName::Hybrid } else { method };
         let options =
-            Options { tolerance: ITERATIVE_TOLERANCE, max_memory_bytes, ..Options::default() };
-        let mut solve =
-            ColdSolve::new(system, analysis, None, options).map_err(Diagnosis::Rejected)?;
-        solve.set_cancel_token(cancel.clone());
-        loop {
-            match solve.outcome() {
-                Some(Outcome::Converged { .. }) => break,
-                Some(Outcome::Stopped(reason)) => {
-                    return Err(Diagnosis::Stopped(reason.clone()).into());
-                }
-                None if cancel.is_cancelled() => return Err(Diagnosis::Cancelled.into()),
-                None => _ = solve.step(),
+            Options { method, preconditioner, tolerance, max_memory_bytes, ..Options::default() };
+        let mut lender = owner.filter(|_| orientation == Orientation::Normal);
+        let (mut previous, transposed): (Option<Driver>, _) =
+            (None, Rows::from_matrix(self.matrix()));
+        let transposed = (orientation == Orientation::Transposed).then(|| transposed.transposed());
+        for column in b.chunks(self.order()) {
+            let matrix = transposed.as_ref().unwrap_or(self.matrix()).clone();
+            let system = LinearSystem::new(matrix, column.to_vec()).map_err(Diagnosis::System)?;
+            let analysis = previous.as_ref().and_then(Driver::known_analysis).cloned();
+            let mut driver = Driver::new(system, analysis, None, options.clone(), Mode::Once)
+                .map_err(Diagnosis::Rejected)?;
+            driver.set_cancel_token(cancel.clone());
+            let solve = |driver: &mut Driver| driver.run_within(&mut { u64::MAX }, || true);
+            let has_ended =
+                match lender.as_deref_mut().filter(|it| it.has_method()).or(previous.as_mut()) {
+                    Some(lender) => driver.borrow_method(lender, solve),
+                    None => solve(&mut driver),
+                };
+            match driver.failure() {
+                Some(failure) => return Err(Error::from_failure(failure, AlternativeMethod::None)),
+                None if !has_ended => return Err(Diagnosis::Cancelled.into()),
+                None => result.x.extend_from_slice(driver.x()),
+            }
+            result.residual_norms.push(driver.residual_norm());
+            result.error_bounds.push(driver.error_bound());
+            if previous.as_ref().is_none_or(|_| driver.has_method()) {
+                previous = Some(driver);
             }
         }
-        result.residual_norms.push(solve.true_residual_norm());
-        result.error_bounds.push(solve.current_error_bound());
-        result.x.extend_from_slice(solve.solution());
-        Ok(())
+        Ok(result)
     }
 }
 

@@ -8,14 +8,14 @@
 //! the most sensitive entry of `x`. Evaluated as `wᵀ b − (Aᵀ w)ᵀ x`, it is free of the cancellation
 //! in `r`, and costs two dot products.
 //!
-//! Source: Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed., sections 7.2 and 12.2.
+//! Source: Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed., sections 7.2 and
+//! 12.2.
 
-use super::factor::Factor;
-use crate::direct::updatable::subtract_scaled;
-use crate::direct::{Refinement, random_probe};
+use crate::factor::{Factor, InverseNorm, Refinement, subtract_scaled};
 use crate::sparse::kernel::error_free::subtract_product;
+use crate::sparse::kernel::larger;
 use crate::sparse::system::{CsrMatrix, Rows};
-use crate::sparse::{convergence, kernel};
+use crate::sparse::{convergence, kernel, residual};
 use crate::types::accuracy::{BoundKind, ErrorBound};
 use crate::types::orientation::Orientation;
 
@@ -25,10 +25,6 @@ const TARGET_BACKWARD_ERROR: f64 = 16.0 * f64::EPSILON;
 const TARGET_ERROR: f64 = 1e-12;
 /// Above this condition number every solution is refined, because one entry is too small a sample.
 const MAX_UNREFINED_CONDITION: f64 = 1e7;
-/// A factor without pivoting is used only below this backward error and condition number. A matrix
-/// beyond them may be singular, which only the pivoting solver can decide.
-const MAX_BACKWARD_ERROR: f64 = 1e-12;
-const MAX_CONDITION: f64 = 1e11;
 /// Number of consecutive rows that are sorted by length together.
 const WINDOW: usize = 256;
 
@@ -41,7 +37,8 @@ pub(super) struct Operator {
     /// The entries of the matrix in that order.
     cols: Vec<u32>,
     values: Vec<f64>,
-    condition: f64,
+    /// Skeel's condition number, without its row.
+    condition: InverseNorm,
 }
 
 /// A row of the matrix, with its weights in a [`Measurement`].
@@ -69,11 +66,18 @@ pub(super) struct Measurement<const K: usize> {
 }
 
 impl Operator {
-    /// Wraps `matrix`, which `factor` inverts in the given `orientation`. Its condition number is
-    /// not estimated yet.
-    pub fn new(matrix: CsrMatrix, orientation: Orientation) -> Self {
+    /// Wraps `matrix`, which `factor` inverts in the given `orientation`. The transposed one costs
+    /// two solves.
+    pub fn new(matrix: CsrMatrix, factor: &Factor, orientation: Orientation) -> Self {
         let rows = Rows::from_matrix(&matrix);
         let norms = convergence::row_norms(rows);
+        let condition = match orientation {
+            Orientation::Normal => factor.condition().skeel.clone(),
+            Orientation::Transposed => InverseNorm::estimate(&norms, 1, |x, orientation| {
+                factor.solve(x.as_chunks_mut::<1>().0, orientation.flipped());
+            }),
+        };
+        let product = transposed_product(rows, &condition.row);
         let mut order = Vec::from_iter(0..rows.count());
         order.chunks_mut(WINDOW).for_each(|it| it.sort_by_key(|&row| rows.cols(row).len()));
         let (mut cols, mut values) =
@@ -83,34 +87,23 @@ impl Operator {
             values.extend_from_slice(rows.row(row).1);
             let (len, inverse_norm) =
                 (rows.cols(row).len() as u32, norms[row].recip().min(f64::MAX));
-            RowCheck { row: row as u32, len, inverse_norm, b_weight: 0.0, x_weight: 0.0 }
+            RowCheck {
+                row: row as u32,
+                len,
+                inverse_norm,
+                b_weight: condition.row[row],
+                x_weight: product[row],
+            }
         };
         let checks = order.into_iter().map(check).collect();
-        Self { matrix, orientation, checks, cols, values, condition: f64::INFINITY }
-    }
-
-    /// Estimates Skeel's condition number by one step of Hager's method (Higham, Algorithm 15.1).
-    /// It starts from the row that a random right-hand side excites most. Returns whether a factor
-    /// without pivoting is safe to use. Costs two solves.
-    pub fn assess(&mut self, factor: &Factor) -> bool {
-        let n = self.matrix.rows();
-        let mut probe = random_probe(n);
-        self.checks.iter().for_each(|check| probe[check.row as usize] /= check.inverse_norm);
-        let mut x = vec![[0.0]; n];
-        let measured = self.solve_once(factor, [&probe], &mut x);
-        let [largest] = measured.x_max;
-        let mut w = vec![[0.0]; n];
-        w[x.iter().position(|[x]| x.abs() == largest).unwrap_or(0)] = [1.0];
-        factor.solve(&mut w, self.orientation.flipped());
-        let product = transposed_product(Rows::from_matrix(&self.matrix), w.as_flattened());
-        for check in &mut self.checks {
-            let row = check.row as usize;
-            (check.b_weight, check.x_weight) = (w[row][0], product[row]);
+        Self {
+            matrix,
+            orientation,
+            checks,
+            cols,
+            values,
+            condition: InverseNorm { row: vec![], ..condition },
         }
-        self.condition = self.checks.iter().map(|it| it.b_weight.abs() / it.inverse_norm).sum();
-        self.condition <= MAX_CONDITION
-            && measured.residual_sum[0].is_finite()
-            && measured.scaled_residual[0] <= MAX_BACKWARD_ERROR * largest
     }
 
     /// Writes the solutions for the columns `b` to the n × `K` block `x`, and refines those that
@@ -121,37 +114,29 @@ impl Operator {
         b: [&[f64]; K],
         x: &mut [[f64; K]],
     ) -> Measurement<K> {
-        let measured = self.solve_once(factor, b, x);
-        let mut refinements = [Refinement::INITIAL; K];
-        for (lane, refinement) in refinements.iter_mut().enumerate() {
-            let x_max = measured.x_max[lane];
-            let rounding = f64::EPSILON * measured.entry_square[lane].sqrt();
-            refinement.record(x_max, x_max);
-            refinement.is_done = self.condition <= MAX_UNREFINED_CONDITION
-                && measured.scaled_residual[lane] <= TARGET_BACKWARD_ERROR * x_max
-                && measured.entry_error[lane].abs() + rounding <= TARGET_ERROR * x_max;
-        }
-        if refinements.iter().all(|it| it.is_done) {
-            return measured;
-        }
-        let mut correction = vec![[0.0; K]; x.len()];
-        while !refinements.iter().all(|it| it.is_done) {
-            self.accurate_residual(b, x, &mut correction);
-            factor.solve(&mut correction, self.orientation);
-            correct(x, &correction, &mut refinements);
-        }
-        self.measure(b, x)
-    }
-
-    fn solve_once<const K: usize>(
-        &self,
-        factor: &Factor,
-        b: [&[f64]; K],
-        x: &mut [[f64; K]],
-    ) -> Measurement<K> {
         let b = b.map(|column| &column[..x.len()]);
         x.iter_mut().enumerate().for_each(|(row, x)| *x = gather(&b, row));
         factor.solve(x, self.orientation);
+        let measured = self.measure(b, x);
+        let mut refinements: [Refinement; K] = std::array::from_fn(|lane| {
+            let (x_max, mut refinement) =
+                (measured.x_max[lane], Refinement::after_solve(measured.x_max[lane]));
+            let rounding = f64::EPSILON * measured.entry_square[lane].sqrt();
+            refinement.is_done = self.condition.value <= MAX_UNREFINED_CONDITION
+                && measured.scaled_residual[lane] <= TARGET_BACKWARD_ERROR * x_max
+                && measured.entry_error[lane].abs() + rounding <= TARGET_ERROR * x_max;
+            refinement
+        });
+        if refinements.iter().all(|it| it.is_done) {
+            return measured;
+        }
+        factor.refine(
+            (Rows::from_matrix(&self.matrix), self.orientation),
+            b,
+            x,
+            &mut refinements,
+            u32::MAX,
+        );
         self.measure(b, x)
     }
 
@@ -188,40 +173,14 @@ impl Operator {
         )
     }
 
-    /// Writes `b − A x`, computed in twice the working precision, to `residual`.
-    fn accurate_residual<const K: usize>(
-        &self,
-        b: [&[f64]; K],
-        x: &[[f64; K]],
-        residual: &mut [[f64; K]],
-    ) {
-        kernel::vectorized(
-            #[inline(always)]
-            || {
-                let b = b.map(|column| &column[..x.len()]);
-                for (check, cols, values) in self.sorted_rows() {
-                    let (mut sum, mut error) = (gather(&b, check.row as usize), [0.0; K]);
-                    for (&col, &a) in cols.iter().zip(values) {
-                        let x = x[col as usize];
-                        for lane in 0..K {
-                            subtract_product(&mut sum[lane], &mut error[lane], a, x[lane]);
-                        }
-                    }
-                    residual[check.row as usize] = std::array::from_fn(|k| sum[k] + error[k]);
-                }
-            },
-        );
-    }
-
-    /// Returns the estimated error bound of one column, or `None` if it is not finite. It allows
-    /// for the rounding of the residual, and for an estimate that is 3 times too small.
+    /// Returns the estimated error bound of one column, or `None` if it is not finite.
     pub fn error_bound<const K: usize>(
         &self,
         measured: &Measurement<K>,
         lane: usize,
     ) -> Option<ErrorBound> {
         let x_max = measured.residual_sum[lane].is_finite().then_some(measured.x_max[lane])?;
-        let error = 3.0 * self.condition * (measured.scaled_residual[lane] + f64::EPSILON * x_max);
+        let error = self.condition.error(measured.scaled_residual[lane], x_max);
         Some(match error.is_finite() {
             true => ErrorBound::new(BoundKind::Estimated, error, x_max),
             false => ErrorBound::NONE,
@@ -240,7 +199,12 @@ impl Operator {
             return measured.residual_square[lane].sqrt();
         }
         let mut residual = vec![[0.0]; x.len()];
-        self.accurate_residual([b], x.as_chunks().0, &mut residual);
+        residual::accurate_residual(
+            Rows::from_matrix(&self.matrix),
+            [b],
+            x.as_chunks().0,
+            &mut residual,
+        );
         // `norm2` rescales to avoid overflow and underflow.
         kernel::norm2(residual.as_flattened())
     }
@@ -275,26 +239,6 @@ impl<const K: usize> Measurement<K> {
     }
 }
 
-/// Adds `correction` to the columns of `x` whose refinement has not ended, and records that step.
-fn correct<const K: usize>(
-    x: &mut [[f64; K]],
-    correction: &[[f64; K]],
-    refinements: &mut [Refinement; K],
-) {
-    let is_done = refinements.map(|it| it.is_done);
-    let (mut x_max, mut correction_max) = ([0.0; K], [0.0; K]);
-    for (x, correction) in x.iter_mut().zip(correction) {
-        for lane in 0..K {
-            x[lane] = if is_done[lane] { x[lane] } else { x[lane] + correction[lane] };
-            x_max[lane] = larger(x_max[lane], x[lane].abs());
-            correction_max[lane] = larger(correction_max[lane], correction[lane].abs());
-        }
-    }
-    for lane in (0..K).filter(|lane| !is_done[*lane]) {
-        refinements[lane].record(correction_max[lane], x_max[lane]);
-    }
-}
-
 /// Returns `Aᵀ w`, computed in twice the working precision.
 fn transposed_product(rows: Rows, w: &[f64]) -> Vec<f64> {
     let mut sums = vec![(0.0, 0.0); w.len()];
@@ -315,10 +259,4 @@ fn transposed_product(rows: Rows, w: &[f64]) -> Vec<f64> {
 #[inline(always)]
 fn gather<const K: usize>(columns: &[&[f64]; K], row: usize) -> [f64; K] {
     std::array::from_fn(|lane| columns[lane][row])
-}
-
-/// Returns the maximum in one instruction, unlike `f64::max`. Ignores a `value` that is NaN.
-#[inline(always)]
-fn larger(max: f64, value: f64) -> f64 {
-    if value > max { value } else { max }
 }

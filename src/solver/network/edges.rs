@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::Changes;
 use super::islands::Islands;
 use super::names::Names;
-use crate::bounds::rounding::{add_up, div_up, sum_slack};
+use crate::accuracy::rounding::{add_up, div_up, sum_slack};
 use crate::sparse::kernel::vectorized;
 use crate::sparse::system::CsrMatrix;
 

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use super::Changes;
 use super::edges::{Edges, lookup};
-use crate::bounds::rounding::sum_slack;
+use crate::accuracy::rounding::sum_slack;
 use crate::types::undetermined::MAX_LISTED_UNKNOWNS;
 
 /// A group of unknowns that is cut off from ground.

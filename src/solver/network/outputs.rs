@@ -2,7 +2,7 @@
 
 use super::islands::Islands;
 use super::{Changes, Network};
-use crate::bounds::rounding::{add_up, mul_up, sub_down, sum_slack};
+use crate::accuracy::rounding::{add_up, mul_up, sub_down, sum_slack};
 use crate::types::accuracy::BoundKind;
 use crate::types::network::{Id, Limits, NetworkError, NetworkField};
 

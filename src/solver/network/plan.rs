@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::edges::{EdgeValues, Edges, lookup};
 use super::{Network, PlainOutputs, check_limits, check_value, names};
 use crate::error::{Diagnosis, Error};
-use crate::live::system::{self, LiveSystemError};
 use crate::sparse::system::LinearSystem;
+use crate::system::{Edits, MAX_ENTRIES, Storage};
 use crate::types::network::{Coordinate, Id, Limits, NetworkError, NetworkField, OutputEdit};
 use crate::types::update::{
     Change, Edit, EditError, EntryIndex, RhsIndex, Update, UpdateField, plan_edits,
@@ -193,8 +193,6 @@ fn translate(edges: &Edges, changes: &Changes) -> Result<Update, NetworkError> {
 /// Why a sequence of updates cannot be replayed on a system.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ReplayError {
-    #[error(transparent)]
-    System(#[from] LiveSystemError),
     #[error("logged update {index} (counting from 0) cannot be replayed: {error}")]
     Rejected { index: usize, error: Error },
 }
@@ -210,13 +208,20 @@ pub fn replay<'a>(
     network: &mut Option<Network>,
     updates: impl IntoIterator<Item = &'a Update>,
 ) -> Result<LinearSystem, ReplayError> {
-    let (order, mut live) = (system.order(), system::for_replay(system)?);
+    let (order, mut storage) = (system.order(), Storage::new(system));
     for (index, update) in updates.into_iter().enumerate() {
-        let apply = |edits: &Update| Ok(live.apply(edits).map_err(Diagnosis::Update)?);
+        let apply = |edits: &Update| {
+            let (entry, capacity) =
+                (|row, col| storage.get(row, col), (storage.nonzeros(), MAX_ENTRIES));
+            let edits =
+                Edits::plan(edits, storage.rhs(), entry, capacity).map_err(Diagnosis::Update)?;
+            storage.write(&edits);
+            Ok(())
+        };
         Network::apply(network, order, update, apply)
             .map_err(|error| ReplayError::Rejected { index, error })?;
     }
-    Ok(live.to_system())
+    Ok(storage.into_system())
 }
 
 impl Network {

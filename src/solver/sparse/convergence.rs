@@ -15,8 +15,8 @@
 //!
 //! Source: Oettli and Prager 1964; Arioli, Demmel and Duff 1989; Higham 2002, §7.1.
 
+use crate::sparse::kernel;
 use crate::sparse::system::Rows;
-use crate::sparse::{floating, kernel};
 
 /// Returns the 1-norm of a row: the sum of the absolute values of its entries.
 pub(crate) fn row_norm(rows: Rows, row: usize) -> f64 {
@@ -33,14 +33,14 @@ pub(crate) fn row_norms(rows: Rows) -> Vec<f64> {
 const COMPONENT_SPREAD: f64 = 10.0;
 
 /// Returns, for each row, the value that the row test uses for `‖x‖∞`. It is capped per connected
-/// component, so unrelated unknowns have little influence. O(n) for a connected matrix, otherwise
-/// O(nnz).
-pub(crate) fn x_scales(rows: Rows, rhs: &[f64], x: &[f64], is_connected: bool) -> Vec<f64> {
+/// component, so unrelated unknowns have little influence. `roots` names the component of each row,
+/// and is empty for a connected matrix. O(n).
+pub(crate) fn x_scales(roots: &[u32], rhs: &[f64], x: &[f64]) -> Vec<f64> {
     let x_max = kernel::max_abs(x);
-    if is_connected {
+    if roots.is_empty() {
         return vec![x_max; x.len()];
     }
-    let roots = floating::component_roots(rows);
+
     let (mut largest, mut has_nonzero_rhs) = (vec![0.0_f64; x.len()], vec![false; x.len()]);
     for (row, &root) in roots.iter().enumerate() {
         largest[root as usize] = largest[root as usize].max(x[row].abs());
@@ -62,25 +62,8 @@ pub fn row_limit(norm: f64, rhs: f64, x_max: f64, tolerance: f64) -> f64 {
     tolerance * norm * x_max + tolerance * rhs.abs()
 }
 
-/// Returns whether every `|rᵢ|` passes the row test even for the smallest row norm, `min_norm`.
-/// This is a sufficient condition that takes O(n) time.
-pub(crate) fn all_rows_surely_converged(
-    r: &[f64],
-    x: &[f64],
-    min_norm: f64,
-    tolerance: f64,
-) -> bool {
-    min_norm > 0.0 && kernel::max_abs(r) <= row_limit(min_norm, 0.0, kernel::max_abs(x), tolerance)
-}
-
 /// Multiple of machine epsilon that allows for the rounding of a sum of a few hundred terms.
 pub(crate) const ROUNDING_MARGIN: f64 = 64.0;
 
 /// Rounding error of a row's residual, relative to the scale of the row.
 pub(crate) const ROW_ROUNDING: f64 = ROUNDING_MARGIN * f64::EPSILON;
-
-/// Returns whether the row norms differ too much for a single residual threshold: the threshold of
-/// the smallest row is below the rounding error of the largest.
-pub(crate) fn is_badly_scaled(min_norm: f64, max_norm: f64, tolerance: f64) -> bool {
-    tolerance * min_norm < ROW_ROUNDING * max_norm
-}

@@ -112,18 +112,23 @@ impl Matrix {
     }
 }
 
-fn to_u32_indices(
+fn to_u32_indices<I: TryInto<u32> + Copy + Display>(
     field: SystemField,
-    indices: impl IntoIterator<Item: TryInto<u32> + Copy + Display>,
+    indices: impl IntoIterator<Item = I>,
 ) -> Result<Vec<u32>, SystemError> {
     let expected = || format!("an integer from 0 to {}", u32::MAX);
-    (indices.into_iter().enumerate())
-        .map(|(position, index)| {
-            index
-                .try_into()
-                .map_err(|_| SystemError::at(field, position, expected(), index.to_string()))
+    // Collecting into a `Result` would be several times slower.
+    let mut invalid = None;
+    let convert = |(position, index): (usize, I)| {
+        index.try_into().unwrap_or_else(|_| {
+            invalid.get_or_insert((position, index));
+            0
         })
-        .collect()
+    };
+    let converted = indices.into_iter().enumerate().map(convert).collect();
+    invalid.map_or(Ok(converted), |(position, index)| {
+        Err(SystemError::at(field, position, expected(), index.to_string()))
+    })
 }
 
 impl<I: SpIndex, P: SpIndex> From<CsMatI<f64, I, P>> for Matrix {

@@ -5,7 +5,7 @@ use crate::sparse::kernel;
 use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 use crate::types::options::MethodName;
-use crate::types::outcome::{Preparation, StopReason, Work};
+use crate::types::outcome::{StopReason, Work};
 
 /// What a solution method gets for each step: the n × n system `A x = b` after the solver's
 /// scaling, the convergence threshold, the memory limit and the cancel token.
@@ -16,9 +16,7 @@ pub(crate) struct Problem<'a> {
     /// factorizations and row sweeps use `rows` only.
     pub corrections: &'a [EntryDifference],
     pub rhs: &'a [f64],
-    /// Per-row limits at or below which a residual is treated as 0. Empty if there are no such
-    /// limits.
-    pub row_limits: &'a [f64],
+
     /// Residual norm at or below which the solve has converged.
     pub threshold: f64,
     /// Iterations before this step, summed over all methods.
@@ -45,14 +43,14 @@ impl EntryDifference {
 }
 
 impl<'a> Problem<'a> {
-    /// Wraps `A` and `b` as input for a solution method, with no row limits, corrections or memory
+    /// Wraps `A` and `b` as input for a solution method, with no corrections or memory
     /// limit, and a convergence threshold of 0.
     pub fn new(rows: Rows<'a>, rhs: &'a [f64], cancel: &'a CancelToken) -> Self {
         Self {
             rows,
             corrections: &[],
             rhs,
-            row_limits: &[],
+
             threshold: 0.0,
             iteration: 0,
             max_memory_bytes: u64::MAX,
@@ -90,17 +88,14 @@ impl<'a> Problem<'a> {
         [dot, square]
     }
 
-    /// Computes `r = b − A x`, zeroes the entries that are within their row limits, and returns
-    /// `‖r‖₂`. One pass over `A`.
+    /// Computes `r = b − A x`, and returns `‖r‖₂`. One pass over `A`.
     pub fn residual(&self, x: &[f64], r: &mut [f64]) -> f64 {
         let norm = self.rows.residual(x, self.rhs, r);
-        if self.corrections.is_empty() && self.row_limits.is_empty() {
+        if self.corrections.is_empty() {
             return norm;
         }
         self.subtract_corrections(x, r);
-        for (r, limit) in r.iter_mut().zip(self.row_limits) {
-            *r = if r.abs() <= *limit { 0.0 } else { *r };
-        }
+
         kernel::norm2(r)
     }
 
@@ -191,19 +186,15 @@ impl Iterate {
     }
 }
 
-/// What one step of a solution method did: it performed setup work, ran an iteration, failed, or
-/// found itself too expensive to continue.
-#[derive(Debug)]
-pub(crate) enum MethodStep {
-    Prepared(Preparation),
-    Iterated(Work),
-    /// The method cannot continue. `x` and `r` are those of the last successful iteration.
+/// Why a method cannot continue. `x` and `r` are those of its last successful iteration.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Halt {
     Failed(StopReason),
-    /// The method could continue, but its predicted cost exceeds its budget. `(x, r)` is valid.
+    /// Its predicted cost exceeds its budget. Contains the explanation.
     TooExpensive(String),
 }
 
-impl MethodStep {
+impl Halt {
     /// Returns the failure for a breakdown in which the divisor `quantity` became zero.
     pub fn breakdown(method: MethodName, problem: &Problem, quantity: &'static str) -> Self {
         Self::Failed(StopReason::Breakdown { method, iteration: problem.iteration, quantity })

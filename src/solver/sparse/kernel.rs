@@ -5,7 +5,6 @@
 //! order, so results are bitwise identical for any number of threads.
 
 pub(crate) mod error_free;
-pub(crate) mod truncated;
 mod vectors;
 
 use std::ops::Range;
@@ -16,8 +15,8 @@ use crate::sparse::stencils::Stencils;
 use crate::sparse::system::Rows;
 
 pub(crate) use vectors::{
-    add_scaled, add_scaled_square, chunk_sum, dot, dots_and_square, max_abs, norm_from_square,
-    norm2, subtract_combination,
+    add_scaled, add_scaled_square, chunk_sum, dot, dots_and_square, larger, max_abs,
+    norm_from_square, norm2, subtract_combination,
 };
 
 /// Number of rows or vector entries in each chunk of a pass. Each chunk yields one partial sum, so
@@ -47,14 +46,14 @@ const VALUES_PER_CACHE_LINE: usize = 8;
 /// Runs `kernel` compiled for the widest vector instructions of this CPU. That applies only to code
 /// that is inlined, so the closure needs `#[inline(always)]`. The compiler neither reorders nor
 /// fuses floating-point operations, so the instruction set changes no bit.
-pub(crate) fn vectorized<R>(kernel: impl FnMut() -> R) -> R {
+pub(crate) fn vectorized<R>(kernel: impl FnOnce() -> R) -> R {
     /// pulp's own implementation for closures calls them through a shim that is not inlined.
     struct Inlined<F>(F);
-    impl<R, F: FnMut() -> R> pulp::WithSimd for Inlined<F> {
+    impl<R, F: FnOnce() -> R> pulp::WithSimd for Inlined<F> {
         type Output = R;
 
         #[inline(always)]
-        fn with_simd<S: pulp::Simd>(mut self, _: S) -> R {
+        fn with_simd<S: pulp::Simd>(self, _: S) -> R {
             (self.0)()
         }
     }
@@ -248,20 +247,6 @@ impl Rows<'_> {
             total += cols.len().min(SAMPLE_SIZE);
         }
         if 4 * far > total { AccessPattern::Scattered } else { AccessPattern::Streamed }
-    }
-
-    /// Prefetches cache line number `line` of the values, and the corresponding column indices,
-    /// into L2.
-    #[inline(always)]
-    pub(crate) fn prefetch_line(&self, line: usize) {
-        let first = VALUES_PER_CACHE_LINE * line;
-        if first < self.values.len() {
-            prefetch_l2(self.values, first);
-            // A cache line holds twice as many indices as values.
-            if line.is_multiple_of(2) {
-                prefetch_l2(self.indices, first);
-            }
-        }
     }
 
     /// Computes `y = A x`.
@@ -503,7 +488,7 @@ pub(crate) fn fold_chunks_pair<const K: usize>(
 }
 
 /// Returns whether other threads are available and `entries` is enough work to justify waking them.
-fn is_parallel(entries: usize) -> bool {
+pub(crate) fn is_parallel(entries: usize) -> bool {
     entries >= MIN_PARALLEL_ENTRIES && parallel::current_num_threads() > 1
 }
 

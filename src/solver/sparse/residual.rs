@@ -33,32 +33,38 @@ fn rounding_limits(problem: &Problem, x: &[f64]) -> Vec<f64> {
     magnitudes
 }
 
-/// Returns the rounding limit if only rounding errors keep the measured residual of `iterate` above
-/// the threshold.
-///
-/// The test is made per row, so that a large row cannot mask the others. Returns `None` if the
-/// limit exceeds `‖b‖₂`: such an `x` has no correct digits and is no better than zero.
-pub(crate) fn attained_rounding_limit(problem: &Problem, iterate: &Iterate) -> Option<f64> {
+/// Returns whether only rounding errors keep the residual of `iterate` above the threshold. The
+/// test is made per row, so that a large row cannot mask the others.
+pub(crate) fn is_at_rounding_floor(problem: &Problem, iterate: &Iterate) -> bool {
     let limits = rounding_limits(problem, &iterate.x);
-    let limit = kernel::norm2(&limits);
     let row_threshold = problem.threshold / (limits.len() as f64).sqrt();
-    let is_within_limit = |(r, limit): (&f64, &f64)| r.abs() <= limit.max(row_threshold);
-    let has_digits = limit <= kernel::norm2(problem.rhs);
-    (has_digits && iterate.r.iter().zip(&limits).all(is_within_limit)).then_some(limit)
+    iterate.r.iter().zip(&limits).all(|(r, limit)| r.abs() <= limit.max(row_threshold))
 }
 
-/// Recomputes `r = b − A x` in twice the working precision. One pass over `A`, about four times as
-/// slow as a product.
-pub(crate) fn measure_accurately(problem: &Problem, iterate: &mut Iterate) {
-    let x = &iterate.x;
-    for (row, (r, b)) in iterate.r.iter_mut().zip(problem.rhs).enumerate() {
-        let (cols, values) = problem.rows.row(row);
-        let terms = cols.iter().zip(values).map(|(&col, &value)| (value, x[col as usize]));
-        *r = error_free::subtract_products(*b, terms);
-    }
-    problem.subtract_corrections(x, &mut iterate.r);
-    iterate.norm = kernel::norm2(&iterate.r);
-    iterate.is_true_residual = true;
+/// Writes `b − A x` for `K` columns to `residual`, computed in twice the working precision. One
+/// pass over `A`.
+pub(crate) fn accurate_residual<const K: usize>(
+    rows: Rows,
+    b: [&[f64]; K],
+    x: &[[f64; K]],
+    residual: &mut [[f64; K]],
+) {
+    kernel::vectorized(
+        #[inline(always)]
+        || {
+            for (row, residual) in residual.iter_mut().enumerate() {
+                let (mut sum, mut error): ([f64; K], _) =
+                    (std::array::from_fn(|lane| b[lane][row]), [0.0; K]);
+                for (col, a) in rows.entries(row) {
+                    let x = x[col as usize];
+                    for lane in 0..K {
+                        error_free::subtract_product(&mut sum[lane], &mut error[lane], a, x[lane]);
+                    }
+                }
+                *residual = std::array::from_fn(|lane| sum[lane] + error[lane]);
+            }
+        },
+    );
 }
 
 /// Entries of a null vector below this fraction of its largest entry are treated as rounding noise.
@@ -77,15 +83,15 @@ pub(crate) fn distance_to_singular(rows: Rows, z: &[f64]) -> f64 {
 }
 
 /// Returns the smallest `ω` for which some `E` with `|E| ≤ ω |A|` satisfies `wᵀ (A + E) z = 0`,
-/// namely `|wᵀ A z| / (|w|ᵀ |A| |z|)`, or 0 if the denominator is 0. One pass over `A`.
+/// namely `|wᵀ A z| / (|w|ᵀ |A| |z|)`, or 0 if the denominator is 0. `A z` is computed in twice the
+/// working precision.
 pub(crate) fn bilinear_backward_error(rows: Rows, w: &[f64], z: &[f64]) -> f64 {
-    let weights = w.iter().enumerate();
-    let terms = weights.flat_map(|(row, w)| {
-        rows.entries(row).map(move |(col, value)| w * value * z[col as usize])
-    });
-    let (sum, magnitude) = terms.fold((0.0, 0.0), |(sum, magnitude): (f64, f64), term| {
-        (sum + term, magnitude + term.abs())
-    });
+    let (mut sum, mut magnitude) = (0.0, 0.0);
+    for (row, w) in w.iter().enumerate() {
+        let terms = || rows.entries(row).map(|(col, value)| (value, z[col as usize]));
+        sum += w * error_free::subtract_products(0.0, terms());
+        magnitude += terms().map(|(value, z)| (w * value * z).abs()).sum::<f64>();
+    }
     if magnitude > 0.0 { sum.abs() / magnitude } else { 0.0 }
 }
 

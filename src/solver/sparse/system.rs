@@ -3,7 +3,6 @@
 
 use crate::sparse::assembly::{self, check_values, matrix_errors};
 use crate::sparse::stencils::Stencils;
-use crate::types::memory_fault::FaultTarget;
 use crate::types::outcome::Work;
 
 /// An `sprs` matrix in CSR form with 32-bit indices, as the solver stores `A`. Columns ascend
@@ -135,7 +134,7 @@ impl LinearSystem {
         Ok(Self::new_unchecked(matrix, rhs))
     }
 
-    fn new_unchecked(matrix: CsrMatrix, rhs: Vec<f64>) -> Self {
+    pub(crate) fn new_unchecked(matrix: CsrMatrix, rhs: Vec<f64>) -> Self {
         let stencils = Stencils::detect(matrix.indptr().into_raw_storage(), matrix.indices());
         Self { matrix, stencils, rhs }
     }
@@ -145,14 +144,9 @@ impl LinearSystem {
         &self.matrix
     }
 
-    /// Simulates memory corruption by adding `delta` to one stored value of `A` or `b`. O(1).
-    pub(crate) fn inject_fault(&mut self, target: FaultTarget, row: usize, delta: f64) {
-        let first = self.matrix.indptr().into_raw_storage()[row] as usize;
-        match (target, self.matrix.data_mut().get_mut(first)) {
-            (FaultTarget::Matrix, Some(value)) => *value += delta,
-            (FaultTarget::Rhs, _) => self.rhs[row] += delta,
-            (FaultTarget::Matrix, None) | (FaultTarget::Solution, _) => {}
-        }
+    /// Returns the stored values of `A`, and `b`. They must stay finite.
+    pub(crate) fn values_mut(&mut self) -> (&mut [f64], &mut [f64]) {
+        (self.matrix.data_mut(), &mut self.rhs)
     }
 
     /// Splits the system into `A` and `b`.
@@ -163,13 +157,6 @@ impl LinearSystem {
     /// Returns a view of `A` as raw CSR slices.
     pub fn rows(&self) -> Rows<'_> {
         Rows { stencils: self.stencils.as_ref(), ..Rows::from_matrix(&self.matrix) }
-    }
-
-    /// Returns `Aᵀ` in CSR form, which is `A` in CSC form. O(nnz).
-    pub fn transposed(&self) -> CsrMatrix {
-        let rows = self.rows();
-        let n = self.order();
-        assembly::transpose(n, rows.pointers, rows.indices, rows.values).into_matrix(n, n)
     }
 
     /// Returns the right-hand side `b`, of length n.
@@ -220,6 +207,12 @@ impl<'a> Rows<'a> {
     pub fn from_matrix(matrix: &'a CsrMatrix) -> Self {
         assert!(matrix.is_csr(), "the matrix must be in CSR form");
         Self::new(matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data())
+    }
+
+    /// Returns `Aᵀ` in CSR form, which is `A` in CSC form. O(nnz).
+    pub(crate) fn transposed(&self) -> CsrMatrix {
+        let n = self.count();
+        assembly::transpose(n, self.pointers, self.indices, self.values).into_matrix(n, n)
     }
 
     /// Returns the number of rows.
@@ -305,7 +298,7 @@ mod tests {
         let system = LinearSystem::new(by_columns, vec![0.0; 2]).unwrap();
         assert_eq!(system.rows().pointers, [0, 1, 3]);
         assert_eq!(system.rows().row(1), (&[0, 1][..], &[2.0, 3.0][..]));
-        assert_eq!(system.transposed(), system.matrix().transpose_view().to_csr());
+        assert_eq!(system.rows().transposed(), system.matrix().transpose_view().to_csr());
     }
 
     #[test]

@@ -5,7 +5,7 @@
 use proptest::prelude::*;
 
 use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
-use crate::preconditioner::amg::{AmgError, Hierarchy, Symmetry};
+use crate::iterative::preconditioner::amg::{AmgError, Hierarchy, Symmetry};
 use crate::tests::support::{SolveResult, dense_solution, residual_norm, solve, system_from_dense};
 use crate::{MethodName, Options, PreconditionerName, gallery};
 

@@ -4,13 +4,11 @@
 use MethodName::{Bicgstab, Cg, Gmres, Hybrid};
 use proptest::prelude::*;
 
-use crate::advanced::analysis::Analysis;
-use crate::advanced::{LinearSystem, MethodError, Outcome, StopReason};
-use crate::cold::ColdSolve;
+use crate::advanced::{LinearSystem, MethodError, Outcome, SolverExt, StepReport, StopReason};
 use crate::tests::support::{
-    Dense, SolveResult, dense_solution, residual_norm, solve, system_from_dense,
+    Dense, SolveResult, cold_solver, dense_solution, finish, outcome_code, residual_norm, setups,
+    solve, step, system_from_dense,
 };
-use crate::types::outcome::Step;
 use crate::{CancelToken, MethodName, Options, PreconditionerName, gallery};
 
 fn amg_options(method: MethodName) -> Options {
@@ -47,13 +45,6 @@ fn checked_solve(system: &LinearSystem, options: Options) -> Result<SolveResult,
     Ok(result)
 }
 
-fn outcome_code(result: &SolveResult) -> &'static str {
-    match &result.outcome {
-        Outcome::Converged { .. } => "converged",
-        Outcome::Stopped(reason) => reason.code(),
-    }
-}
-
 fn noise(n: usize) -> Vec<f64> {
     (0..n).map(|i| ((i * 7_919 + 13) % 1_009) as f64 / 504.5 - 1.0).collect()
 }
@@ -69,7 +60,7 @@ fn iteration_count_stays_low_at_any_size() {
             cases.into_iter().chain([(&convection, Bicgstab, 11), (&convection, Gmres, 20)])
         {
             let result = checked_solve(system, amg_options(method)).unwrap();
-            let found = (outcome_code(&result), result.iterations);
+            let found = (outcome_code(&result.outcome), result.iterations);
             assert_eq!(found.0, "converged", "{method}, {side}");
             assert!(found.1 <= max_iterations, "{method}, {side}: {} iterations", found.1);
         }
@@ -80,7 +71,7 @@ fn iteration_count_stays_low_at_any_size() {
 fn gmres_converges_with_short_restart() {
     let system = gallery::convection_diffusion(60, 50.0, 1).unwrap();
     let result = checked_solve(&system, Options { restart: 3, ..amg_options(Gmres) }).unwrap();
-    assert_eq!(outcome_code(&result), "converged");
+    assert_eq!(outcome_code(&result.outcome), "converged");
     assert!(result.iterations <= 40, "{}", result.iterations);
 }
 
@@ -90,7 +81,7 @@ fn tight_tolerance_is_met_despite_f32_cycle() {
     for method in [Cg, Bicgstab, Gmres] {
         let options = Options { tolerance: 1e-12, ..amg_options(method) };
         let result = checked_solve(&system, options).unwrap();
-        assert_eq!(outcome_code(&result), "converged", "{method}");
+        assert_eq!(outcome_code(&result.outcome), "converged", "{method}");
         assert!(result.iterations <= 40, "{method}: {}", result.iterations);
     }
 }
@@ -111,34 +102,33 @@ fn setup_and_vectors_count_against_memory_budget() {
     // GMRES shortens its restart length to stay within the memory limit.
     let limit = 12_000_000;
     let options = Options { max_memory_bytes: limit, restart: 300, ..amg_options(Gmres) };
-    let mut cold = ColdSolve::new(system.clone(), Analysis::new(&system), None, options).unwrap();
+    let mut cold = cold_solver(&system, options);
     let before = cold.memory_bytes();
-    let predicted = cold.next_step_bytes();
+    let predicted = cold.next().unwrap().bytes;
     assert!(predicted > 0 && predicted <= limit);
-    let Step::Prepared(preparation) = cold.step() else {
+    let StepReport::Prepared { preparation, .. } = step(&mut cold) else {
         panic!("the first step must be the setup")
     };
     assert!(preparation.description.contains("restart shortened"), "{}", preparation.description);
     assert!(cold.memory_bytes() - before <= limit);
-    assert_eq!(cold.next_step_bytes(), 0);
+    assert_eq!(cold.next().unwrap().bytes, 0);
 }
 
 #[test]
 fn cancelled_setup_can_be_restarted() {
     let system = gallery::poisson_2d(100, 1).unwrap();
-    let mut cold =
-        ColdSolve::new(system.clone(), Analysis::new(&system), None, amg_options(Cg)).unwrap();
+    let mut cold = cold_solver(&system, amg_options(Cg));
     let token = CancelToken::new();
     token.cancel();
     cold.set_cancel_token(token.clone());
-    let Step::Prepared(preparation) = cold.step() else {
-        panic!("a cancelled setup must still be reported")
-    };
-    assert!(preparation.description.contains("cancelled"), "{}", preparation.description);
-    assert!(cold.outcome().is_none());
+    step(&mut cold);
+    assert!(!cold.is_settled() && cold.error().is_none());
     token.reset();
-    let Step::Prepared(preparation) = cold.step() else { panic!("the setup must restart") };
+    let StepReport::Prepared { preparation, .. } = step(&mut cold) else {
+        panic!("the setup must restart")
+    };
     assert!(preparation.description.contains("levels"), "{}", preparation.description);
+    assert_eq!(outcome_code(&finish(&mut cold)), "converged");
 }
 
 #[test]
@@ -151,17 +141,17 @@ fn unsuitable_matrix_gives_typed_error_and_hybrid_falls_back() {
         (&shifted, "indefinite", "unsuitable_preconditioner"),
         (&positive, "unsuitable_preconditioner", "unsuitable_preconditioner"),
     ] {
-        assert_eq!(outcome_code(&checked_solve(system, amg_options(Cg)).unwrap()), cg_code);
+        assert_eq!(outcome_code(&checked_solve(system, amg_options(Cg)).unwrap().outcome), cg_code);
         for method in [Bicgstab, Gmres] {
             assert_eq!(
-                outcome_code(&checked_solve(system, amg_options(method)).unwrap()),
+                outcome_code(&checked_solve(system, amg_options(method)).unwrap().outcome),
                 other_code,
                 "{method}"
             );
         }
         let result = checked_solve(system, amg_options(Hybrid)).unwrap();
-        assert_eq!(outcome_code(&result), "converged");
-        assert!(result.steps.iter().any(|step| matches!(step, Step::Switched(_))));
+        assert_eq!(outcome_code(&result.outcome), "converged");
+        assert!(result.has_switched());
     }
     let mut zero_diagonal = tridiagonal(400, 2.5, -1.0);
     zero_diagonal[77][77] = 0.0;
@@ -171,7 +161,7 @@ fn unsuitable_matrix_gives_typed_error_and_hybrid_falls_back() {
         assert!(matches!(error, MethodError::ZeroDiagonal { row: 77, .. }), "{error}");
     }
     assert_eq!(
-        outcome_code(&checked_solve(&zero_diagonal, amg_options(Hybrid)).unwrap()),
+        outcome_code(&checked_solve(&zero_diagonal, amg_options(Hybrid)).unwrap().outcome),
         "converged"
     );
 }
@@ -202,13 +192,12 @@ fn shifted_grid(side: usize, shift: f64) -> LinearSystem {
 #[test]
 fn hybrid_selects_amg_for_3d_poisson() {
     let system = gallery::poisson_3d(40, 1).unwrap();
-    let cold = ColdSolve::new(system.clone(), Analysis::new(&system), None, Options::default());
-    let cold = cold.unwrap();
+    let cold = cold_solver(&system, Options::default());
     let selection = cold.selection();
     assert_eq!((selection.method, selection.preconditioner), (Cg, PreconditionerName::Amg));
     assert!(selection.reasons[0].contains("multigrid"), "{:?}", selection.reasons);
     let result = checked_solve(&system, Options::default()).unwrap();
-    assert_eq!(outcome_code(&result), "converged");
+    assert_eq!(outcome_code(&result.outcome), "converged");
     assert!(result.iterations <= 14);
 }
 
@@ -242,10 +231,9 @@ fn hybrid_avoids_amg_on_expander_graph() {
         crate::advanced::MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values };
     let system = LinearSystem::assemble(n, n, arrays, noise(n)).unwrap();
     let result = checked_solve(&system, Options::default()).unwrap();
-    assert_eq!(outcome_code(&result), "converged");
-    assert!(!result.steps.iter().any(|step| matches!(step, Step::Switched(_))));
-    let setups = result.steps.iter().filter(|step| matches!(step, Step::Prepared(_))).count();
-    assert_eq!(setups, 1);
+    assert_eq!(outcome_code(&result.outcome), "converged");
+    assert!(!result.has_switched());
+    assert_eq!(setups(&result.steps).count(), 1);
 }
 
 #[test]
@@ -366,7 +354,7 @@ proptest! {
                     continue;
                 }
             };
-            match (kind, outcome_code(&result)) {
+            match (kind, outcome_code(&result.outcome)) {
                 // With entries of 10⁷, the rounding floor of the residual may exceed the tolerance.
                 (MatrixKind::Jumps, "precision_limit") => continue,
                 // An f32 hierarchy cannot resolve jumps of 10⁶ or more. A requested method may then

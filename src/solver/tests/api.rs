@@ -1,14 +1,17 @@
 //! Tests of the high-level API, using only public items.
 
+use std::time::Duration;
+
 use proptest::prelude::*;
-use weir_solver::advanced::SolverExt;
+use weir_solver::advanced::{Timer, Work};
 use weir_solver::{
     BoundKind, CancelToken, Change, ErrorKind, Freedom, Matrix, MethodName, Options, Solver,
     Status, Update, gallery, solve, sprs,
 };
 
 use super::error_bounds::exact;
-use super::oracle::{Dense, TestRng, dense_solution, to_dense};
+use super::oracle::{Dense, TestRng, dense_solution, residual_norm, to_dense};
+use super::support::{current_system, has_work, step_with, take_work};
 
 fn triplets(a: &Dense) -> Matrix {
     let entries = (0..a.len()).flat_map(|i| (0..a.len()).map(move |j| (i, j, a[i][j])));
@@ -170,6 +173,48 @@ fn stepping_across_threads_is_bit_identical_to_settle() {
     }
 }
 
+/// A timer that cancels a token after a given number of units of work.
+struct CancellingTimer {
+    token: CancelToken,
+    laps_left: i32,
+}
+
+impl Timer for CancellingTimer {
+    fn lap(&mut self, _: Work) -> Duration {
+        if self.laps_left == 0 {
+            self.token.cancel();
+        }
+        self.laps_left -= 1;
+        Duration::from_millis(1)
+    }
+}
+
+#[test]
+fn solve_resumes_after_cancellation_at_any_point() {
+    for laps in 0..24 {
+        let (mut solver, token) = (poisson(110, MethodName::Hybrid), CancelToken::new());
+        solver.set_cancel_token(token.clone());
+        let mut timer = CancellingTimer { token: token.clone(), laps_left: laps };
+        for row in 0..24 {
+            while !token.is_cancelled() && has_work(&solver) {
+                step_with(&mut solver, &mut timer);
+            }
+            if token.is_cancelled() {
+                break;
+            }
+            solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
+        }
+        assert!(token.is_cancelled(), "{laps} laps");
+        // If the token was cancelled during the last unit of work, `settle` succeeds.
+        if let Err(error) = solver.settle() {
+            assert_eq!(error.kind(), ErrorKind::Cancelled, "{laps} laps");
+        }
+        token.reset();
+        solver.settle().unwrap();
+        assert!(residual_norm(&current_system(&solver), &solver.x()) < 1e-6, "{laps} laps");
+    }
+}
+
 #[test]
 fn cancelled_solver_does_no_work() {
     let (mut solver, token) = (poisson(30, MethodName::Cg), CancelToken::new());
@@ -274,8 +319,7 @@ fn noop_update_stays_settled_at_rounding_floor() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Updates arrive at any stage, even before the first solution. The two sizes lie on either
-    /// side of the threshold below which an update of `A` is solved from scratch.
+    /// Updates arrive at any stage, even before the first solution.
     #[test]
     fn bound_holds_throughout_random_updates(seed: u64, is_large: bool) {
         let (mut rng, n) = (TestRng::seeded(seed), if is_large { 210 } else { 12 });
@@ -311,14 +355,15 @@ fn small_update_next_to_a_large_row_is_resolved_without_a_correction_solve() {
     let mut b = vec![1e-3; n];
     b[0] = 4.0;
     let a = Matrix::from_triplets(n, entries.iter().copied());
-    let options = Options { max_memory_bytes: 1 << 10, ..Options::default() };
+    let options =
+        Options { max_memory_bytes: 1 << 10, update_tolerance: 1e-6, ..Options::default() };
     let mut solver = Solver::new(a, b.clone(), options).unwrap();
     solver.settle().unwrap();
     for row in 1..50 {
         b[row] += 1e-5;
         solver.apply(&Update::new().set_rhs(row, b[row])).unwrap();
         solver.settle().unwrap();
-        assert!(std::mem::take(&mut solver.activity().work).strategy.is_some(), "row {row}");
+        assert!(take_work(&mut solver).strategy.is_some(), "row {row}");
         let (x, mut residual) = (solver.x(), b.clone());
         entries.iter().for_each(|&(row, col, a)| residual[row] -= a * x[col]);
         assert!(residual.iter().all(|r| r.abs() <= 1e-11), "row {row}");

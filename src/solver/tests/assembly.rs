@@ -140,7 +140,7 @@ proptest! {
             expected.matrix().get(row as usize, col as usize).copied() == Some(value)
         });
         prop_assert!(round_trips.into_iter().all(|is_equal| is_equal));
-        let twice = LinearSystem::new(expected.transposed(), rhs).unwrap().transposed();
+        let twice = LinearSystem::new(expected.rows().transposed(), rhs).unwrap().rows().transposed();
         prop_assert_eq!(&twice, expected.matrix());
     }
 

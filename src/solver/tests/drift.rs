@@ -1,35 +1,28 @@
 //! Tests of drift detection and correction: the tracked residual departs from the measured residual
 //! only after a fault, and every correction leads to the solution.
 
-use crate::advanced::analysis::Analysis;
 use crate::advanced::{
-    Correction, CorrectionReport, FaultTarget, LinearSystem, MemoryFault, Outcome, StopReason,
+    Correction, CorrectionReport, FaultTarget, LinearSystem, MemoryFault, Mode, Outcome, SolverExt,
+    StepReport, StopReason,
 };
-use crate::cold::ColdSolve;
-use crate::tests::support::{LiveSolver, power_grid, residual_norm};
-use crate::types::outcome::Step;
-use crate::{Change, MethodName, Options, PreconditionerName, Update, gallery};
+use crate::tests::support::{
+    current_system, find_outcome, finish, live_solver, power_grid, residual_norm, run, run_until,
+    settle,
+};
+use crate::{MethodName, Options, PreconditionerName, Solver, Update, gallery};
 
 /// The residual gap above which a session reports drift.
 const DRIFT_THRESHOLD: f64 = 0.1;
 
-fn cold_solve(system: &LinearSystem, options: Options) -> Option<ColdSolve> {
-    let analysis = Analysis::new(system);
-    ColdSolve::new(system.clone(), analysis, None, options).ok()
+fn cold_solve(system: &LinearSystem, options: Options) -> Option<Solver> {
+    let mut solver = Solver::open(system.clone(), None, None, options, Mode::Once).ok()?;
+    solver.enable_verification();
+    Some(solver)
 }
 
-/// Steps until the solve finishes and returns its outcome. Returns `None` as soon as `stop` is true
-/// before a step.
-fn run_until(
-    cold: &mut ColdSolve,
-    mut stop: impl FnMut(&mut ColdSolve) -> bool,
-) -> Option<Outcome> {
-    while !stop(cold) {
-        if let Step::Finished(outcome) = cold.step() {
-            return Some(outcome);
-        }
-    }
-    None
+/// Returns the largest gap between the tracked and the measured residual since the last call.
+fn take_gap(solver: &mut Solver) -> f64 {
+    std::mem::take(&mut solver.activity().residual_gap)
 }
 
 fn systems() -> Vec<(&'static str, LinearSystem)> {
@@ -67,7 +60,7 @@ fn healthy_cold_solve_never_reports_drift() {
                 let Some(mut cold) = cold_solve(&system, options) else { continue };
                 solves += 1;
                 run_until(&mut cold, |cold| {
-                    let gap = cold.take_gap();
+                    let gap = take_gap(cold);
                     assert!(
                         gap <= DRIFT_THRESHOLD,
                         "{name} by {method}, {preconditioner:?}: {gap}"
@@ -94,27 +87,25 @@ fn corrupted_x_causes_residual_gap_that_restart_closes() {
     let system = gallery::poisson_2d(60, 1).unwrap();
     for delta in [1.0, 1e3, 1e6] {
         let mut cold = cold_solve(&system, cg(1e-10)).unwrap();
-        run_until(&mut cold, |cold| cold.iteration() == 70);
+        run_until(&mut cold, |cold| cold.iterations() == 70);
         cold.inject_fault(memory_fault(FaultTarget::Solution, 1_800, delta));
         let mut gap = 0.0;
         run_until(&mut cold, |cold| {
-            gap = cold.take_gap();
+            gap = take_gap(cold);
             gap > 0.0
         });
         assert!(gap > DRIFT_THRESHOLD, "{delta}: {gap}");
-        let iteration = cold.iteration();
+        let iteration = cold.iterations();
         let CorrectionReport { tracked_norm, residual_norm: norm, .. } =
-            cold.correct(Correction::Restart).unwrap();
+            cold.correct(Correction::Restart).unwrap().unwrap();
         assert!(tracked_norm >= norm, "{tracked_norm:e} {norm:e}");
-        let Some(Outcome::Converged { .. }) = run_until(&mut cold, |_| false) else {
-            panic!("{delta}")
-        };
+        assert!(matches!(finish(&mut cold), Outcome::Converged { .. }), "{delta}");
         assert!(
-            cold.iteration() - iteration < 250,
+            cold.iterations() - iteration < 250,
             "{} iterations after the restart",
-            cold.iteration() - iteration
+            cold.iterations() - iteration
         );
-        assert!(residual_norm(&system, cold.solution()) <= 1e-10 * cold.rhs_norm());
+        assert!(residual_norm(&system, &cold.x()) <= 1e-10 * cold.state().rhs_norm);
     }
 }
 
@@ -123,12 +114,12 @@ fn correction_recovers_from_nan_in_x() {
     let system = gallery::poisson_2d(30, 1).unwrap();
     for correction in [Correction::Measure, Correction::Restart] {
         let mut cold = cold_solve(&system, cg(1e-10)).unwrap();
-        run_until(&mut cold, |cold| cold.iteration() == 20);
+        run_until(&mut cold, |cold| cold.iterations() == 20);
         cold.inject_fault(memory_fault(FaultTarget::Solution, 400, f64::NAN));
-        cold.correct(correction).unwrap();
-        let result = run_until(&mut cold, |_| false);
-        assert!(matches!(result, Some(Outcome::Converged { .. })), "{result:?}");
-        assert!(residual_norm(&system, cold.solution()) <= 1e-10 * cold.rhs_norm());
+        cold.correct(correction).unwrap().unwrap();
+        let result = finish(&mut cold);
+        assert!(matches!(result, Outcome::Converged { .. }), "{result:?}");
+        assert!(residual_norm(&system, &cold.x()) <= 1e-10 * cold.state().rhs_norm);
     }
 }
 
@@ -143,17 +134,17 @@ fn overrelaxed_jacobi_converges_after_correction() {
     for (correction, method, preconditioner, damping) in expected {
         let options = Options { method: MethodName::Jacobi, damping: 1.1, ..Options::default() };
         let mut cold = cold_solve(&system, options).unwrap();
-        run_until(&mut cold, |cold| cold.iteration() == 100);
-        assert!(cold.growth_means_divergence());
-        let report = cold.correct(correction).unwrap();
+        run_until(&mut cold, |cold| cold.iterations() == 100);
+        assert!(cold.state().growth_means_divergence);
+        let report = cold.correct(correction).unwrap().unwrap();
         assert_eq!(
             (report.method, report.preconditioner, report.damping),
             (method, preconditioner, damping)
         );
         assert_eq!(cold.selection().method, method);
-        let result = run_until(&mut cold, |_| false);
-        assert!(matches!(result, Some(Outcome::Converged { .. })), "{correction:?}: {result:?}");
-        assert!(residual_norm(&system, cold.solution()) <= 1e-8 * cold.rhs_norm());
+        let result = finish(&mut cold);
+        assert!(matches!(result, Outcome::Converged { .. }), "{correction:?}: {result:?}");
+        assert!(residual_norm(&system, &cold.x()) <= 1e-8 * cold.state().rhs_norm);
     }
 }
 
@@ -168,7 +159,7 @@ fn growth_is_not_divergence_if_convergence_is_proven() {
     ] {
         let options = Options { method, damping, ..Options::default() };
         let cold = cold_solve(&system, options).unwrap();
-        assert_eq!(cold.growth_means_divergence(), expected, "{method} {damping}");
+        assert_eq!(cold.state().growth_means_divergence, expected, "{method} {damping}");
     }
 }
 
@@ -181,20 +172,18 @@ fn requested_method_switches_only_with_auto_correction() {
         ..Options::default()
     };
     let mut uncorrected = cold_solve(&system, options.clone()).unwrap();
-    let result = run_until(&mut uncorrected, |_| false);
-    assert!(matches!(result, Some(Outcome::Stopped(StopReason::Stagnated { .. }))), "{result:?}");
+    let result = finish(&mut uncorrected);
+    assert!(matches!(result, Outcome::Stopped(StopReason::Stagnated { .. })), "{result:?}");
     let mut corrected = cold_solve(&system, Options { auto_correction: true, ..options }).unwrap();
-    let mut cause = None;
-    let result = loop {
-        match corrected.step() {
-            Step::Switched(switch) => cause = switch.cause,
-            Step::Finished(outcome) => break outcome,
-            Step::Prepared(_) | Step::Iterated(_) => {}
-        }
-    };
+    let reports = run(&mut corrected);
+    let cause = reports.iter().rev().find_map(|report| match report {
+        StepReport::Switched { switch, .. } => switch.cause.clone(),
+        _ => None,
+    });
+    let result = find_outcome(&reports).unwrap();
     assert!(matches!(cause, Some(StopReason::Stagnated { .. })), "{cause:?}");
     assert!(matches!(result, Outcome::Converged { .. }), "{result:?}");
-    assert_eq!(residual_norm(&system, corrected.solution()), 0.0);
+    assert_eq!(residual_norm(&system, &corrected.x()), 0.0);
 }
 
 #[test]
@@ -202,28 +191,22 @@ fn corrupted_cold_system_is_reported() {
     let system = gallery::poisson_2d(30, 1).unwrap();
     for (target, row) in [(FaultTarget::Matrix, 7), (FaultTarget::Rhs, 8)] {
         let mut cold = cold_solve(&system, cg(1e-8)).unwrap();
-        run_until(&mut cold, |cold| cold.iteration() == 10);
-        assert_eq!(cold.find_corruption(), None);
+        run_until(&mut cold, |cold| cold.iterations() == 10);
+        assert!(cold.correct(Correction::Measure).is_ok());
         cold.inject_fault(memory_fault(target, row, 1e-15));
         let expected = StopReason::Corrupted { rows: 1, first_row: row };
         assert_eq!(cold.correct(Correction::Restart), Err(expected));
     }
 }
 
-fn live_solver(system: &LinearSystem) -> LiveSolver {
-    let mut cold = cold_solve(system, Options::default()).unwrap();
-    run_until(&mut cold, |_| false);
-    LiveSolver::from_cold(cold)
+fn live_solve(system: &LinearSystem) -> Solver {
+    let mut solver = live_solver(system, Options::default());
+    solver.enable_verification();
+    solver
 }
 
-fn settle(live: &mut LiveSolver) {
-    assert_eq!(live.settle(), None);
-}
-
-fn add_rhs(live: &mut LiveSolver, row: usize, delta: f64) {
-    let mut update = Update::default();
-    update.edit_rhs(row, Change::Add(delta), None);
-    live.apply(&update).unwrap();
+fn add_rhs(live: &mut Solver, row: usize, delta: f64) {
+    live.apply(&Update::new().add_rhs(row, delta)).unwrap();
 }
 
 #[test]
@@ -235,16 +218,16 @@ fn healthy_live_solve_never_reports_drift() {
         power_grid("case300"),
     ];
     for system in systems {
-        let mut live = live_solver(&system);
+        let mut live = live_solve(&system);
         let n = live.order();
         for round in 0..300_usize {
             let size = 10f64.powi((round % 13) as i32 - 6);
             add_rhs(&mut live, (7_919 * round) % n, size);
             if round % 3 > 0 {
-                settle(&mut live);
+                settle(&mut live).unwrap();
             }
-            live.measure();
-            assert_eq!(live.take_gap(), 0.0, "round {round}");
+            live.residual_norm();
+            assert_eq!(take_gap(&mut live), 0.0, "round {round}");
         }
     }
 }
@@ -261,37 +244,37 @@ fn every_correction_repairs_corrupted_live_state() {
         Correction::Repair,
     ];
     for correction in corrections {
-        let mut live = live_solver(&system);
+        let mut live = live_solve(&system);
         add_rhs(&mut live, 5, 0.25);
-        settle(&mut live);
+        settle(&mut live).unwrap();
         live.inject_fault(memory_fault(FaultTarget::Solution, 400, 1.0));
         live.inject_fault(memory_fault(FaultTarget::Matrix, 77, 0.5));
         assert!(live.is_settled(), "the faults must go unnoticed until the correction");
-        let report = live.correct(correction).unwrap();
+        let report = live.correct(correction).unwrap().unwrap();
         assert_eq!(report.repaired_rows, 1);
         assert!(report.residual_norm > 1.0 && !live.is_settled());
-        settle(&mut live);
-        let changed = live.system().to_system();
+        settle(&mut live).unwrap();
+        let changed = current_system(&live);
         assert_eq!(changed.matrix(), system.matrix(), "the matrix must be restored exactly");
-        let norm = residual_norm(&changed, &live.copy_x());
-        assert!(norm <= 1e-8 * live.rhs_norm(), "{correction:?}: {norm:e}");
+        let norm = residual_norm(&changed, &live.x());
+        assert!(norm <= 1e-8 * live.state().rhs_norm, "{correction:?}: {norm:e}");
         // The solver must still handle updates after the repair.
         add_rhs(&mut live, 9, 1.0);
-        settle(&mut live);
-        live.measure();
-        assert_eq!(live.take_gap(), 0.0);
+        settle(&mut live).unwrap();
+        live.residual_norm();
+        assert_eq!(take_gap(&mut live), 0.0);
     }
 }
 
 #[test]
 fn measurement_detects_corruption_away_from_update() {
     let system = gallery::diagonally_dominant(20_000, 100_000, 3).unwrap();
-    let mut live = live_solver(&system);
-    settle(&mut live);
-    live.measure();
+    let mut live = live_solve(&system);
+    settle(&mut live).unwrap();
+    live.residual_norm();
     live.inject_fault(memory_fault(FaultTarget::Solution, 400, 1e-3));
     add_rhs(&mut live, 9, 1e-6);
-    live.measure();
-    assert!(live.take_gap() > DRIFT_THRESHOLD);
-    assert_eq!(live.take_gap(), 0.0, "`take_gap` must reset the gap");
+    live.residual_norm();
+    assert!(take_gap(&mut live) > DRIFT_THRESHOLD);
+    assert_eq!(take_gap(&mut live), 0.0, "`take_gap` must reset the gap");
 }

@@ -6,13 +6,10 @@ mod live;
 mod live_bounds;
 mod null_space;
 
-use crate::advanced::analysis::Analysis;
-use crate::advanced::{LinearSystem, MatrixArrays, Outcome, StopReason};
-use crate::cold::ColdSolve;
+use crate::advanced::{LinearSystem, MatrixArrays, Mode, Outcome, SolverExt, StopReason};
 use crate::tests::error_bounds::exact;
-use crate::tests::support::{Dense, TestRng, system_from_dense};
-use crate::types::outcome::Step;
-use crate::{Freedom, MethodName, Options, PreconditionerName, Undetermined};
+use crate::tests::support::{Dense, TestRng, cold_solver, finish, max_abs, system_from_dense};
+use crate::{Freedom, MethodName, Options, PreconditionerName, Solver, Undetermined};
 
 /// The error allowed for a full-precision solution, relative to the largest entry of `x`. No f64
 /// result can reliably be ten times more accurate.
@@ -27,19 +24,18 @@ pub struct SolveResult {
 }
 
 pub fn solve(system: LinearSystem, options: Options) -> SolveResult {
-    let analysis = Analysis::new(&system);
-    let mut cold = ColdSolve::new(system, analysis, None, options).expect("the method is suitable");
-    for _ in 0..20_000 {
-        if let Step::Finished(outcome) = cold.step() {
-            return SolveResult {
-                outcome,
-                x: cold.solution().to_vec(),
-                error_bound: cold.error_bound().absolute,
-                undetermined: cold.undetermined().to_vec(),
-            };
-        }
+    let mut solver = cold_solver(&system, options);
+    let outcome = finish(&mut solver);
+    let (error_bound, undetermined) = (solver.error_bound().absolute, undetermined(&mut solver));
+    SolveResult { outcome, x: solver.x(), error_bound, undetermined }
+}
+
+/// Returns the undetermined parts that the solver reports with its error or with its solution.
+fn undetermined(solver: &mut Solver) -> Vec<Undetermined> {
+    match solver.error() {
+        Some(error) => error.undetermined().to_vec(),
+        None => solver.solution().accuracy.undetermined,
     }
-    panic!("the solve did not terminate");
 }
 
 /// Adds a line of conductance `value` between nodes `i` and `j` of a network Laplacian. Row sums
@@ -64,10 +60,6 @@ fn mesh(rng: &mut TestRng, side: usize) -> Dense {
         }
     }
     a
-}
-
-fn max_abs(x: &[f64]) -> f64 {
-    x.iter().fold(0.0, |max, x| x.abs().max(max))
 }
 
 /// Returns `max |x* − x|`, where `x*` is the exact solution.
@@ -622,15 +614,10 @@ fn singular_systems_of_extreme_magnitude_are_diagnosed() {
 #[test]
 fn direct_solve_fixes_small_row_missed_by_guess() {
     let system = system_from_dense(&vec![vec![3e12, 0.0], vec![0.0, 1.0]], vec![1e12, 1.0]);
-    let analysis = Analysis::new(&system);
     let guess = Some(vec![0.333333333, 0.0]);
     let options = Options { method: MethodName::Direct, ..Options::default() };
-    let mut cold = ColdSolve::new(system, analysis, guess, options).unwrap();
-    let outcome = loop {
-        if let Step::Finished(outcome) = cold.step() {
-            break outcome;
-        }
-    };
+    let mut cold = Solver::open(system, None, guess, options, Mode::Once).unwrap();
+    let outcome = finish(&mut cold);
     assert!(matches!(outcome, Outcome::Converged { .. }), "{outcome:?}");
-    assert!((cold.solution()[1] - 1.0).abs() < 1e-12);
+    assert!((cold.x()[1] - 1.0).abs() < 1e-12);
 }

@@ -3,17 +3,15 @@
 use MethodName::{Bicgstab, Cg, Direct, GaussSeidel, Gmres, Hybrid, Jacobi};
 use proptest::prelude::*;
 
-use crate::advanced::analysis::Analysis;
-use crate::advanced::{LinearSystem, MatrixArrays, MethodError, Outcome, StopReason};
-use crate::cold::ColdSolve;
+use crate::advanced::{
+    LinearSystem, MatrixArrays, MethodError, Mode, Outcome, SolverExt, StepReport, StopReason,
+};
 use crate::tests::error_bounds::exact;
-use crate::tests::support::{Dense, dense_solution, residual_norm, solve, system_from_dense};
-use crate::types::outcome::Step;
-use crate::{CancelToken, MethodName, Options, PreconditionerName, Sweep, gallery};
-
-fn options_for(method: MethodName) -> Options {
-    Options { method, ..Default::default() }
-}
+use crate::tests::support::{
+    Dense, cold_solver, dense_solution, finish, options_for, outcome_code, residual_norm, run,
+    setups, solve, step, system_from_dense,
+};
+use crate::{CancelToken, MethodName, Options, PreconditionerName, Solver, Sweep, gallery};
 
 /// Solves the system and returns the outcome. If the solve converged, asserts that `x` is accurate.
 fn checked_outcome(dense: &Dense, rhs: &[f64], options: Options) -> Result<Outcome, MethodError> {
@@ -56,10 +54,7 @@ fn assert_solves(dense: &Dense, rhs: &[f64], options: Options) {
 }
 
 fn stop_code(dense: &Dense, rhs: &[f64], options: Options) -> &'static str {
-    match checked_outcome(dense, rhs, options).expect("the method accepts the system") {
-        Outcome::Converged { .. } => "converged",
-        Outcome::Stopped(reason) => reason.code(),
-    }
+    outcome_code(&checked_outcome(dense, rhs, options).expect("the method accepts the system"))
 }
 
 /// Returns the n × n tridiagonal matrix with rows `(−1, 2 + gap, −1)`.
@@ -155,7 +150,8 @@ fn iteration_limit_is_exact() {
             panic!("{method}: {:?}", result.outcome)
         };
         assert_eq!(result.iterations, 5);
-        let iterated = result.steps.iter().filter(|step| matches!(step, Step::Iterated(_)));
+        let iterated =
+            result.steps.iter().filter(|step| matches!(step, StepReport::Iterated { .. }));
         assert_eq!(iterated.count(), 5);
         let measured = residual_norm(&system, &result.x);
         assert!(
@@ -404,19 +400,22 @@ fn factorization_over_memory_budget_is_rejected_up_front() {
     assert!(needed_bytes > 200_000 && result.iterations == 0);
     let hybrid = solve(system, None, Options { method: Hybrid, ..tight }).unwrap();
     assert!(matches!(hybrid.outcome, Outcome::Converged { .. }));
-    let switched = hybrid.steps.iter().any(|step| matches!(step, Step::Switched(_)));
-    assert!(switched, "hybrid must report the switch from the direct method");
+    assert!(hybrid.has_switched(), "hybrid must report the switch from the direct method");
 }
 
-/// Returns the memory, in bytes, that `direct` predicts it needs for `system`.
+/// Returns the memory, in bytes, that LU with pivoting predicts it needs for `system`.
 fn predicted_bytes(system: &LinearSystem) -> u64 {
+    use crate::factor::{Factor, FactorError, FactorOptions};
     // Enough memory for the quick estimate on a large graph, but too little for any factor.
-    let tight = Options { max_memory_bytes: 1_000_000, ..options_for(Direct) };
-    let mut cold = ColdSolve::new(system.clone(), Analysis::new(system), None, tight).unwrap();
-    match cold.step() {
-        Step::Finished(Outcome::Stopped(StopReason::OutOfMemoryBudget {
-            needed_bytes, ..
-        })) => needed_bytes,
+    let mut factor = Factor::new(FactorOptions {
+        max_memory_bytes: 1_000_000,
+        max_flops: f64::INFINITY,
+        is_single_use: true,
+        is_nonsingular: false,
+    });
+    factor.require_pivoting();
+    match factor.prepare(system.rows(), &CancelToken::new()) {
+        Err(FactorError::OutOfMemory { needed_bytes, .. }) => needed_bytes,
         other => panic!("{other:?}"),
     }
 }
@@ -465,28 +464,26 @@ fn result_is_bit_identical_for_any_thread_count() {
 fn reported_residual_matches_measured_at_every_step() {
     let system = gallery::poisson_2d(12, 5).unwrap();
     for method in MethodName::ALL {
-        let mut cold =
-            ColdSolve::new(system.clone(), Analysis::new(&system), None, options_for(method))
-                .unwrap();
+        let mut cold = cold_solver(&system, options_for(method));
         loop {
-            let step = cold.step();
-            let x = cold.solution().to_vec();
+            let report = step(&mut cold);
+            let x = cold.x();
             let measured = residual_norm(&system, &x);
-            let reported = cold.true_residual_norm();
-            let slack = 1e-12 * cold.rhs_norm();
+            let reported = cold.residual_norm();
+            let slack = 1e-12 * cold.state().rhs_norm;
             assert!(
                 (reported - measured).abs() <= slack,
                 "{method}: reported {reported}, measured {measured}"
             );
-            match step {
-                Step::Iterated(progress) => {
+            match report {
+                StepReport::Iterated { progress, .. } => {
                     let tolerance =
                         if progress.is_true_residual { slack } else { 1e-9 * measured + slack };
                     let gap = (progress.residual_norm - measured).abs();
                     assert!(gap <= tolerance, "{method}: {progress:?} {measured}");
                 }
-                Step::Finished(_) => break,
-                Step::Prepared(_) | Step::Switched(_) => {}
+                StepReport::Finished { .. } => break,
+                _ => {}
             }
         }
     }
@@ -496,38 +493,31 @@ fn reported_residual_matches_measured_at_every_step() {
 /// and after every step.
 fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options: Options) {
     let name = format!("{options:?} {guess:?}");
-    let mut cold = match ColdSolve::new(system.clone(), Analysis::new(system), guess, options) {
-        Ok(cold) => cold,
-        Err(_) => return,
+    let Ok(mut cold) = Solver::open(system.clone(), None, guess, options, Mode::Once) else {
+        return;
     };
-    let mut step = None;
+    let mut last = None;
     loop {
-        let norm = cold.true_residual_norm();
-        let x = cold.solution().to_vec();
-        assert!(x.iter().all(|x| x.is_finite()) && norm.is_finite(), "{name}: {norm} {step:?}");
-        let relative = if cold.rhs_norm() > 0.0 { norm / cold.rhs_norm() } else { norm };
-        assert!(relative.is_finite(), "{name}: ‖r‖ = {norm}, ‖b‖ = {}, {step:?}", cold.rhs_norm());
+        let norm = cold.residual_norm();
+        let x = cold.x();
+        assert!(x.iter().all(|x| x.is_finite()) && norm.is_finite(), "{name}: {norm} {last:?}");
+        let rhs_norm = cold.state().rhs_norm;
+        let relative = if rhs_norm > 0.0 { norm / rhs_norm } else { norm };
+        assert!(relative.is_finite(), "{name}: ‖r‖ = {norm}, ‖b‖ = {rhs_norm}, {last:?}");
         let (measured, size) = scaled_residual(system, &x);
         let slack = 1e-9 * measured + 1e-12 * size;
         let is_beyond_range = !measured.is_finite() && norm == f64::MAX;
         let is_accurate = is_beyond_range || (norm - measured).abs() <= slack;
-        assert!(is_accurate, "{name}: reported {norm:e}, measured {measured:e}, {step:?}");
-        match step {
-            Some(Step::Finished(Outcome::Converged { residual_norm })) => {
+        assert!(is_accurate, "{name}: reported {norm:e}, measured {measured:e}, {last:?}");
+        if let Some(StepReport::Finished { outcome, .. }) = last {
+            if let Outcome::Converged { residual_norm }
+            | Outcome::Stopped(StopReason::IterationLimit { residual_norm, .. }) = outcome
+            {
                 assert_eq!(residual_norm, norm, "{name}");
-                return;
             }
-            Some(Step::Finished(Outcome::Stopped(StopReason::IterationLimit {
-                residual_norm,
-                ..
-            }))) => {
-                assert_eq!(residual_norm, norm, "{name}");
-                return;
-            }
-            Some(Step::Finished(_)) => return,
-            Some(Step::Prepared(_) | Step::Iterated(_) | Step::Switched(_)) | None => {}
+            return;
         }
-        step = Some(cold.step());
+        last = Some(step(&mut cold));
     }
 }
 
@@ -562,12 +552,16 @@ fn overflowing_guess_is_replaced_by_zero_and_reported() {
     for (dense, rhs, guess) in huge {
         let system = system_from_dense(&dense, rhs);
         for method in [Jacobi, Gmres, Direct, Hybrid] {
-            let analysis = Analysis::new(&system);
-            let mut cold =
-                ColdSolve::new(system.clone(), analysis, Some(guess.clone()), options_for(method))
-                    .unwrap();
-            assert_eq!(cold.solution(), vec![0.0; guess.len()], "{method}");
-            assert_eq!(cold.true_residual_norm(), cold.rhs_norm(), "{method}");
+            let mut cold = Solver::open(
+                system.clone(),
+                None,
+                Some(guess.clone()),
+                options_for(method),
+                Mode::Once,
+            )
+            .unwrap();
+            assert_eq!(cold.x(), vec![0.0; guess.len()], "{method}");
+            assert_eq!(cold.residual_norm(), cold.state().rhs_norm, "{method}");
             let reasons = &cold.selection().reasons;
             let is_reported =
                 reasons.iter().any(|reason| reason.contains("guess is replaced by zero"));
@@ -578,8 +572,7 @@ fn overflowing_guess_is_replaced_by_zero_and_reported() {
     }
     let system = system_from_dense(&chain(3, 1.0), vec![1.0; 3]);
     let moderate = Some(vec![1e9; 3]);
-    let cold =
-        ColdSolve::new(system.clone(), Analysis::new(&system), moderate, options_for(Cg)).unwrap();
+    let cold = Solver::open(system, None, moderate, options_for(Cg), Mode::Once).unwrap();
     assert_eq!(cold.selection().reasons.len(), 1, "{:?}", cold.selection());
 }
 
@@ -603,11 +596,10 @@ fn residual_of_out_of_range_solution_matches_clamped_x() {
         }
     }
     let system = system_from_dense(&vec![vec![1e-300]], vec![1e300]);
-    let mut cold =
-        ColdSolve::new(system.clone(), Analysis::new(&system), None, options_for(Direct)).unwrap();
-    while !matches!(cold.step(), Step::Finished(_)) {}
-    assert_eq!(cold.solution(), [f64::MAX]);
-    assert!((cold.true_residual_norm() / cold.rhs_norm() - 1.0).abs() < 1e-12);
+    let mut cold = cold_solver(&system, options_for(Direct));
+    run(&mut cold);
+    assert_eq!(cold.x(), [f64::MAX]);
+    assert!((cold.residual_norm() / cold.state().rhs_norm - 1.0).abs() < 1e-12);
 }
 
 #[test]
@@ -640,14 +632,11 @@ fn singular_matrix_is_factorized_once_without_fallback() {
     let Outcome::Stopped(StopReason::Inconsistent { .. }) = result.outcome else {
         panic!("{:?}", result.outcome)
     };
-    let is_factor = |preparation: &str| {
-        preparation.contains(" entries") && !preparation.starts_with("ordering")
-    };
-    let factors = result.steps.iter().filter(
-        |step| matches!(step, Step::Prepared(preparation) if is_factor(&preparation.description)),
-    );
+    let factors = setups(&result.steps).filter(|it| {
+        !it.starts_with("ordering") && (it.contains("factorization") || it.contains(" entries"))
+    });
     assert_eq!(factors.count(), 1, "{:?}", result.steps);
-    assert!(!result.steps.iter().any(|step| matches!(step, Step::Switched(_))));
+    assert!(!result.has_switched());
 }
 
 #[test]
@@ -661,15 +650,14 @@ fn gmres_shortens_restart_to_fit_memory_budget() {
         max_memory_bytes: vectors * vector_bytes,
         ..options_for(Gmres)
     };
-    let new_solve = |options| ColdSolve::new(system.clone(), Analysis::new(&system), None, options);
-    let mut cold = new_solve(options(22)).unwrap();
+    let mut cold = cold_solver(&system, options(22));
     let before = cold.memory_bytes();
-    let Step::Prepared(preparation) = cold.step() else {
+    let StepReport::Prepared { preparation, .. } = step(&mut cold) else {
         panic!("the first step must be the setup")
     };
     assert!(preparation.description.contains("from 50 to 20"), "{preparation:?}");
     assert_eq!(cold.memory_bytes() - before, 22 * vector_bytes);
-    while !matches!(cold.step(), Step::Finished(_)) {}
+    run(&mut cold);
     let small = 8 * 20 * 21;
     assert!(cold.memory_bytes() <= before + 22 * vector_bytes + small);
     let result = solve(system.clone(), None, options(6)).unwrap();
@@ -704,15 +692,12 @@ fn setup_memory_matches_prediction_and_respects_budget() {
             max_memory_bytes,
             ..options_for(method)
         };
-        let new_solve = |bytes| {
-            ColdSolve::new(system.clone(), Analysis::new(system), None, options(bytes)).unwrap()
-        };
+        let new_solve = |bytes| cold_solver(system, options(bytes));
         let name = format!("{method} with {preconditioner}");
         let mut rejected = new_solve(1);
         let baseline_bytes = rejected.memory_bytes();
-        let Step::Finished(Outcome::Stopped(StopReason::OutOfMemoryBudget {
-            needed_bytes, ..
-        })) = rejected.step()
+        let Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, .. }) =
+            finish(&mut rejected)
         else {
             panic!("{name} must be rejected before its setup")
         };
@@ -721,10 +706,13 @@ fn setup_memory_matches_prediction_and_respects_budget() {
             "{name} allocated memory despite the rejection"
         );
         let mut allowed = new_solve(needed_bytes);
-        assert!(matches!(allowed.step(), Step::Prepared(_)), "{name}");
+        assert!(matches!(step(&mut allowed), StepReport::Prepared { .. }), "{name}");
         assert_eq!(allowed.memory_bytes() - baseline_bytes, needed_bytes, "{name}");
-        let rejected = new_solve(needed_bytes - 1).step();
-        assert!(matches!(rejected, Step::Finished(Outcome::Stopped(_))), "{name}: {rejected:?}");
+        let rejected = finish(&mut new_solve(needed_bytes - 1));
+        assert!(
+            matches!(rejected, Outcome::Stopped(StopReason::OutOfMemoryBudget { .. })),
+            "{name}: {rejected:?}"
+        );
     }
 }
 
@@ -736,45 +724,36 @@ fn cancelled_factorization_can_be_restarted() {
     };
     let cases = [
         // Each factorization is tested with and without dense blocks.
-        ("LLᵀ", gallery::poisson_3d(20, 1).unwrap()),
-        ("LLᵀ", gallery::poisson_2d(50, 1).unwrap()),
-        ("LDLᵀ", negated(gallery::poisson_3d(20, 1).unwrap())),
-        ("LDLᵀ", negated(gallery::poisson_2d(50, 1).unwrap())),
-        ("LU", gallery::convection_diffusion(120, 50.0, 1).unwrap()),
-        ("LU", gallery::page_rank(8, 3, 1).unwrap()),
+        ("definite", gallery::poisson_3d(20, 1).unwrap()),
+        ("definite", gallery::poisson_2d(50, 1).unwrap()),
+        ("negative definite", negated(gallery::poisson_3d(20, 1).unwrap())),
+        ("negative definite", negated(gallery::poisson_2d(50, 1).unwrap())),
+        ("nonsymmetric", gallery::convection_diffusion(120, 50.0, 1).unwrap()),
+        ("nonsymmetric", gallery::page_rank(8, 3, 1).unwrap()),
     ];
     for (name, system) in cases {
-        let mut cold =
-            ColdSolve::new(system.clone(), Analysis::new(&system), None, options_for(Direct))
-                .unwrap();
+        let mut cold = cold_solver(&system, options_for(Direct));
         let cancel = CancelToken::new();
         cold.set_cancel_token(cancel.clone());
-        let baseline_bytes = cold.memory_bytes();
-        let Step::Prepared(ordering) = cold.step() else {
+        let StepReport::Prepared { preparation: ordering, .. } = step(&mut cold) else {
             panic!("{name}: the first step must be the ordering")
         };
-        assert!(ordering.description.contains(name), "{ordering:?}");
+        assert!(ordering.description.starts_with("ordering"), "{ordering:?}");
+        let baseline_bytes = cold.memory_bytes();
         cancel.cancel();
-        let Step::Prepared(cancelled) = cold.step() else {
-            panic!("{name}: a cancelled setup must still be reported")
-        };
-        assert!(cancelled.description.contains("cancelled"), "{cancelled:?}");
+        step(&mut cold);
+        assert!(!cold.is_settled() && cold.error().is_none(), "{name}");
         assert_eq!(cold.memory_bytes(), baseline_bytes, "{name}: the memory must be released");
         cancel.reset();
-        let outcome = std::iter::repeat_with(|| cold.step()).find_map(|step| match step {
-            Step::Finished(outcome) => Some(outcome),
-            Step::Prepared(_) | Step::Iterated(_) | Step::Switched(_) => None,
-        });
-        assert!(matches!(outcome, Some(Outcome::Converged { .. })), "{name}: {outcome:?}");
+        let outcome = finish(&mut cold);
+        assert!(matches!(outcome, Outcome::Converged { .. }), "{name}: {outcome:?}");
     }
 }
 
 #[test]
 fn hybrid_reports_selection_and_reasons() {
     let chosen = |system: LinearSystem| {
-        let cold =
-            ColdSolve::new(system.clone(), Analysis::new(&system), None, options_for(Hybrid))
-                .unwrap();
+        let cold = cold_solver(&system, options_for(Hybrid));
         let selection = cold.selection().clone();
         assert!(selection.reasons.iter().all(|reason| reason.len() > 20), "{selection:?}");
         (selection.method, selection.preconditioner)
@@ -788,9 +767,11 @@ fn hybrid_reports_selection_and_reasons() {
 fn direct_rejects_large_graph_without_separators_before_ordering() {
     let system = gallery::page_rank(16, 400_000, 1).unwrap();
     let tight = Options { max_memory_bytes: 200_000_000, ..options_for(Direct) };
-    let mut cold = ColdSolve::new(system.clone(), Analysis::new(&system), None, tight).unwrap();
-    let Step::Finished(Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, .. })) =
-        cold.step()
+    let mut cold = cold_solver(&system, tight);
+    let StepReport::Finished {
+        outcome: Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, .. }),
+        ..
+    } = step(&mut cold)
     else {
         panic!(
             "expected `OutOfMemoryBudget` before the ordering (minimum degree predicts 6.3e9 bytes)"
@@ -837,9 +818,8 @@ fn hybrid_factorizes_large_branching_graph() {
     let system = LinearSystem::assemble(n, n, arrays, rhs).unwrap();
     let result = solve(system, None, options_for(Hybrid)).unwrap();
     assert!(matches!(result.outcome, Outcome::Converged { .. }), "{:?}", result.outcome);
-    let switched = result.steps.iter().any(|step| matches!(step, Step::Switched(_)));
     assert!(
-        !switched && result.iterations <= 4,
+        !result.has_switched() && result.iterations <= 4,
         "hybrid must choose the direct method first: {:?}",
         result.steps
     );
@@ -854,8 +834,7 @@ fn hybrid_avoids_direct_for_large_graph_without_separators() {
     let (matrix, rhs) = wide.into_parts();
     let loose = matrix.map(|value| if *value == 1.0 { 0.86 } else { *value });
     let system = LinearSystem::new(loose, rhs).unwrap();
-    let cold =
-        ColdSolve::new(system.clone(), Analysis::new(&system), None, options_for(Hybrid)).unwrap();
+    let cold = cold_solver(&system, options_for(Hybrid));
     assert_ne!(cold.selection().method, Direct, "{n} unknowns: {:?}", cold.selection());
 }
 
@@ -895,7 +874,8 @@ fn reference_system(shift: f64, bands: &[(isize, f64)]) -> (Dense, Vec<f64>) {
 /// n = 400; i = np.arange(n); b = ((37 * i) % 101 - 50) / 10
 /// S = sp.diags([-1.0 - (i[:-20] % 3) / 4, -1.0 - (i[:-1] % 5) / 8], [20, 1]); S = S + S.T
 /// A = (S + sp.diags(0.001 - np.asarray(S.sum(axis=1)).ravel())).tocsc()
-/// for M in [A, A + sp.diags([0.9, -0.7], [7, -3], (n, n)) + 0.5 * sp.identity(n), A - 3 * sp.identity(n)]:
+/// for M in [A, A + sp.diags([0.9, -0.7], [7, -3], (n, n)) + 0.5 * sp.identity(n), A - 3 *
+/// sp.identity(n)]:
 ///     x = sla.spsolve(M.tocsc(), b); print(x[[0, 199, 399]], np.linalg.norm(x))
 /// ```
 fn assert_matches_scipy(system: &(Dense, Vec<f64>), methods: &[MethodName], expected: [f64; 4]) {
@@ -949,9 +929,7 @@ fn indefinite_grid_matches_scipy() {
     );
     let result =
         solve(system_from_dense(&system.0, system.1.clone()), None, options_for(Direct)).unwrap();
-    let reports_inertia = result.steps.iter().any(|step| {
-        matches!(step, Step::Prepared(preparation) if preparation.description.contains("100 negative eigenvalues"))
-    });
+    let reports_inertia = setups(&result.steps).any(|it| it.contains("100 negative"));
     assert!(reports_inertia, "{:?}", result.steps);
     let error = checked_outcome(&system.0, &system.1, options_for(Cg)).unwrap_err();
     assert!(matches!(error, MethodError::NotPositiveDefinite { .. }), "{error:?}");
@@ -1185,8 +1163,7 @@ fn check_all_methods(dense: &Dense, rhs: &[f64]) {
 #[test]
 fn hybrid_selects_amg_only_for_large_poisson_problems() {
     let chosen = |system: LinearSystem| {
-        let analysis = Analysis::new(&system);
-        let cold = ColdSolve::new(system, analysis, None, Options::default()).unwrap();
+        let cold = cold_solver(&system, Options::default());
         (cold.selection().method, cold.selection().preconditioner)
     };
     let multigrid = (Cg, PreconditionerName::Amg);

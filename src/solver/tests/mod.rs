@@ -1,5 +1,5 @@
-//! Tests of the solver against independent oracles. `api` uses only the public API. The other
-//! modules use private items, which is why the tests are compiled with the library.
+//! Tests of the solver against independent oracles. Those of the analysis, multigrid and error
+//! bounds use private items, which is why the tests are compiled with the library.
 
 mod amg_hierarchy;
 mod amg_solve;
@@ -8,14 +8,13 @@ mod api;
 mod assembly;
 mod dense_rows;
 mod drift;
+mod engine;
 mod error_bounds;
 mod factorization;
 mod hard_systems;
-mod live_state;
-mod live_system;
+mod live;
 mod methods;
 mod networks;
 mod oracle;
 mod replacement;
 mod support;
-mod updatable_factor;

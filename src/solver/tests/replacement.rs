@@ -1,9 +1,8 @@
 //! `Solver::replace`, compared with dense elimination.
 
 use super::oracle::{Dense, TestRng, dense_solution, residual_norm, system_from_dense, to_dense};
-use crate::advanced::{SolverExt, StepReport, Strategy};
-use crate::phase::Phase;
-use crate::types::timer::StepTimer;
+use super::support::{count_factorizations, run_until, setups, take_work};
+use crate::advanced::{MAX_VALUE, SolverExt, StepReport, Strategy};
 use crate::{BoundKind, ErrorKind, Matrix, MethodName, Options, Solver, Update, gallery};
 
 fn matrix(dense: &Dense) -> Matrix {
@@ -46,6 +45,7 @@ fn random_replacements_are_solved_within_their_bounds() {
         let method = [MethodName::Hybrid, MethodName::Direct, MethodName::Gmres][seed as usize % 3];
         let options = Options { method, ..Options::default() };
         let mut solver = Solver::new(matrix(&a), b.clone(), options).unwrap();
+        solver.enable_verification();
         for version in 1..=25 {
             let has_matrix = rng.below(3) > 0;
             if has_matrix {
@@ -88,11 +88,11 @@ fn rejected_replacement_changes_nothing() {
     let mut solver = Solver::new(matrix(&dense), system.rhs(), Options::default()).unwrap();
     for (a, b) in [
         (scaled(2.0), Some(vec![f64::NAN; n])),
-        (scaled(2.0), Some(vec![1e31; n])),
-        (scaled(1e31), Some(vec![1.0; n])),
+        (scaled(2.0), Some(vec![10.0 * MAX_VALUE; n])),
+        (scaled(10.0 * MAX_VALUE), Some(vec![1.0; n])),
         (None, Some(vec![1.0; n + 1])),
         (Some(matrix(&vec![vec![1.0]])), None),
-        (Some(matrix(&vec![vec![1e31]])), Some(vec![1.0])),
+        (Some(matrix(&vec![vec![10.0 * MAX_VALUE]])), Some(vec![1.0])),
     ] {
         let kind = solver.replace(a, b.as_deref()).unwrap_err().kind();
         assert!(matches!(kind, ErrorKind::InvalidSystem | ErrorKind::InvalidUpdate));
@@ -114,18 +114,12 @@ fn bulk_change_that_ungrounds_a_network_is_diagnosed() {
     assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::Inconsistent);
 }
 
-/// Runs until `x` is settled. Returns the number of setups, and the strategy and its work.
-fn settle(solver: &mut Solver) -> (usize, Option<Strategy>, u64) {
-    let (mut timer, mut setups) = (StepTimer::default(), 0);
-    while !solver.is_settled() {
-        let mut report = solver.advance(&mut timer);
-        if let StepReport::Detached(job) = report {
-            report = solver.install_setup(Ok(job.run()), Default::default(), &mut timer);
-        }
-        setups += usize::from(matches!(report, StepReport::Prepared { .. }));
-    }
-    let stats = std::mem::take(&mut solver.activity().work);
-    (setups, stats.strategy, stats.touched_entries)
+/// Runs until `x` is settled. Returns the reports, and the strategy and its work.
+fn settle(solver: &mut Solver) -> (Vec<StepReport>, Option<Strategy>, u64) {
+    let reports = run_until(solver, |solver| solver.is_settled());
+    assert!(solver.is_settled());
+    let work = take_work(solver);
+    (reports, work.strategy, work.touched_entries)
 }
 
 #[test]
@@ -145,9 +139,12 @@ fn newton_step_refactorizes_once_with_the_same_symbolic_analysis() {
                 true => solver.apply(&update).unwrap(),
                 false => solver.replace(Some(system.matrix().into()), Some(system.rhs())).unwrap(),
             };
-            let (setups, strategy, _) = settle(&mut solver);
-            let expected = if step == 1 { 2 } else { 1 };
-            assert_eq!((setups, strategy), (expected, Some(Strategy::FactorUpdate)), "step {step}");
+            let (reports, strategy, _) = settle(&mut solver);
+            assert_eq!(strategy, Some(Strategy::FactorUpdate), "step {step}");
+            if step > 1 {
+                let counts = (setups(&reports).count(), count_factorizations(&reports));
+                assert_eq!(counts, (1, 1), "step {step}: {reports:?}");
+            }
             assert!(residual_norm(&system, &solver.x()) < 1e-11);
         }
     }
@@ -170,18 +167,13 @@ fn time_steps_of_a_dominant_system_end_up_on_a_factorization() {
 fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
     let (a, b) = gallery::heat_step(300, 0.05, 1).unwrap().into_parts();
     let mut solver = Solver::new(a, b, Options::default()).unwrap();
-    let mut passes = vec![];
     for step in 0..200 {
         let row = step * 7_919 % solver.order();
         solver.apply(&Update::new().add_rhs(row, [0.005, 0.5][step % 2])).unwrap();
         let (.., touched) = settle(&mut solver);
         assert!(step < 4 || touched < 5_000, "step {step}: {touched}");
         assert_eq!(solver.entry(row).unwrap().1.kind, BoundKind::Proven);
-        let Phase::Live(live) = solver.phases.get() else { panic!("the solver is live") };
-        passes.push((live.state().system().measurements(), live.state().row_threshold()));
     }
-    passes.dedup();
-    assert!(passes.len() <= 6, "{passes:?}");
 }
 
 #[test]

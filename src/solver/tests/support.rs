@@ -1,20 +1,19 @@
-//! Shared test helpers: the bundled power grids, and drivers for cold and live solves.
+//! Shared test helpers: the bundled power grids, and drivers that run a [`Solver`] step by step.
 
-use std::ops::{Deref, DerefMut};
+use std::time::Duration;
 
 pub use super::oracle::*;
-use crate::advanced::analysis::Analysis;
-use crate::advanced::{Diagnosis, LinearSystem, MethodError, Outcome, UpdateError};
-use crate::cold::ColdSolve;
-use crate::live::report::StrategyError;
-use crate::live::state::LiveState;
-use crate::live::system::AppliedUpdate;
-use crate::phase::Phase;
-use crate::types::outcome::Step;
-use crate::{Matrix, Options, Solver, Status, Update};
+use crate::advanced::{
+    Diagnosis, LinearSystem, MethodError, Mode, Outcome, SolverExt, StepReport, Timer, Work,
+    WorkStats,
+};
+use crate::{Error, Matrix, MethodName, Options, Solver, Status};
 
 /// The number of touched matrix entries after which a solve is considered livelocked.
 const MAX_WORK: u64 = 2_000_000_000;
+
+/// The number of steps after which a solve is considered livelocked.
+pub const MAX_STEPS: usize = 20_000;
 
 /// Reads a power grid from `scenarios/systems`.
 pub fn power_grid(name: &str) -> LinearSystem {
@@ -25,13 +24,127 @@ pub fn power_grid(name: &str) -> LinearSystem {
     Matrix::from(a).into_system(b.map(|line| line.parse().unwrap()).collect()).unwrap()
 }
 
+pub fn options_for(method: MethodName) -> Options {
+    Options { method, ..Options::default() }
+}
+
+pub fn max_abs(x: &[f64]) -> f64 {
+    x.iter().fold(0.0, |max, x| x.abs().max(max))
+}
+
+/// Returns `‖x − y‖∞`.
+pub fn max_difference(x: &[f64], y: &[f64]) -> f64 {
+    x.iter().zip(y).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max)
+}
+
+/// Returns `converged`, or the error code of a solve that stopped.
+pub fn outcome_code(outcome: &Outcome) -> &'static str {
+    match outcome {
+        Outcome::Converged { .. } => "converged",
+        Outcome::Stopped(reason) => Error::from(Diagnosis::Stopped(reason.clone())).kind().code(),
+    }
+}
+
+/// A timer that charges a fixed time for each matrix entry.
+pub struct ModeledTimer(pub Duration);
+
+impl Default for ModeledTimer {
+    fn default() -> Self {
+        Self(Duration::from_nanos(2))
+    }
+}
+
+impl Timer for ModeledTimer {
+    fn lap(&mut self, work: Work) -> Duration {
+        self.0.mul_f64(work.nonzeros as f64)
+    }
+}
+
+/// Returns whether the solver has work to do.
+pub fn has_work(solver: &Solver) -> bool {
+    solver.next().is_some()
+}
+
+/// Performs one unit of work. A detached setup is run and installed at once.
+pub fn step(solver: &mut Solver) -> StepReport {
+    step_with(solver, &mut ModeledTimer::default())
+}
+
+/// Works like [`step`], with the given timer.
+pub fn step_with(solver: &mut Solver, timer: &mut dyn Timer) -> StepReport {
+    match solver.advance(timer) {
+        StepReport::Detached(job) => {
+            let setup = job.run();
+            let elapsed = timer.lap(setup.work());
+            solver.install_setup(Ok(setup), elapsed)
+        }
+        report => report,
+    }
+}
+
+/// Steps until `is_done` returns true or the solver is idle, and returns the reports.
+pub fn run_until(
+    solver: &mut Solver,
+    mut is_done: impl FnMut(&mut Solver) -> bool,
+) -> Vec<StepReport> {
+    let max_steps = MAX_STEPS + solver.options().max_iterations as usize;
+    let mut reports = vec![];
+    while !is_done(solver) && has_work(solver) {
+        reports.push(step(solver));
+        assert!(reports.len() <= max_steps, "the solve did not terminate");
+    }
+    reports
+}
+
+/// Steps until the solver is idle, and returns the reports.
+pub fn run(solver: &mut Solver) -> Vec<StepReport> {
+    run_until(solver, |_| false)
+}
+
+/// Returns the outcome of the first solve, if it ended in one of `reports`.
+pub fn find_outcome(reports: &[StepReport]) -> Option<Outcome> {
+    reports.iter().find_map(|report| match report {
+        StepReport::Finished { outcome, .. } => Some(outcome.clone()),
+        _ => None,
+    })
+}
+
+/// Runs the first solve to its end.
+pub fn finish(solver: &mut Solver) -> Outcome {
+    find_outcome(&run(solver)).expect("the first solve reports its outcome")
+}
+
+/// Returns the descriptions of the setups in `reports`.
+pub fn setups(reports: &[StepReport]) -> impl Iterator<Item = &str> {
+    reports.iter().filter_map(|report| match report {
+        StepReport::Prepared { preparation, .. } => Some(preparation.description.as_str()),
+        _ => None,
+    })
+}
+
+/// Counts the numeric factorizations in `reports`.
+pub fn count_factorizations(reports: &[StepReport]) -> usize {
+    setups(reports).filter(|it| it.contains("factorization") && !it.starts_with("ordering")).count()
+}
+
+/// Returns a solver for a single solve, before its first step.
+pub fn cold_solver(system: &LinearSystem, options: Options) -> Solver {
+    Solver::open(system.clone(), None, None, options, Mode::Once).expect("the method is suitable")
+}
+
 /// The result of a cold solve, with all of its steps.
 #[derive(Debug)]
 pub struct SolveResult {
     pub outcome: Outcome,
     pub x: Vec<f64>,
     pub iterations: u64,
-    pub steps: Vec<Step>,
+    pub steps: Vec<StepReport>,
+}
+
+impl SolveResult {
+    pub fn has_switched(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, StepReport::Switched { .. }))
+    }
 }
 
 /// Runs a cold solve to completion.
@@ -40,82 +153,45 @@ pub fn solve(
     guess: Option<Vec<f64>>,
     options: Options,
 ) -> Result<SolveResult, MethodError> {
-    let analysis = Analysis::new(&system);
     let max_steps = options.max_iterations + 100;
-    let mut cold = ColdSolve::new(system, analysis, guess, options)?;
-    let mut steps = vec![];
-    loop {
-        let step = cold.step();
-        steps.push(step.clone());
-        assert!(steps.len() as u64 <= max_steps, "the solve did not terminate");
-        if let Step::Finished(outcome) = step {
-            let x = cold.solution().to_vec();
-            let iterations = cold.iteration();
-            return Ok(SolveResult { outcome, x, iterations, steps });
-        }
-    }
+    let solver = Solver::open(system, None, guess, options, Mode::Once);
+    let mut solver = solver.map_err(|error| match error.diagnosis() {
+        Diagnosis::Rejected(error) => error.clone(),
+        _ => panic!("{error:?}"),
+    })?;
+    let steps = run(&mut solver);
+    assert!(steps.len() as u64 <= max_steps, "the solve took {} steps", steps.len());
+    let outcome = find_outcome(&steps).expect("the solve reports its outcome");
+    Ok(SolveResult { outcome, x: solver.x(), iterations: solver.iterations(), steps })
 }
 
-/// A live [`Solver`] that dereferences to its `LiveState`, so that a test can also run one strategy
-/// directly.
-pub struct LiveSolver(pub Solver);
-
-impl LiveSolver {
-    /// Creates a live solver from a cold solve, finished or not.
-    pub fn from_cold(cold: ColdSolve) -> Self {
-        let mut solver = Solver::from_cold(cold);
-        solver.phases.go_live().unwrap();
-        Self(solver)
-    }
-
-    /// Solves the system and makes the solver live, without running any setup for later updates.
-    pub fn solved(system: LinearSystem, guess: Option<Vec<f64>>, options: Options) -> Self {
-        let analysis = Analysis::new(&system);
-        let mut cold = ColdSolve::new(system, analysis, guess, options).unwrap();
-        while !matches!(cold.step(), Step::Finished(_)) {}
-        Self::from_cold(cold)
-    }
-
-    pub fn apply(&mut self, update: &Update) -> Result<u64, Vec<UpdateError>> {
-        self.0.apply(update).map_err(|error| match error.diagnosis() {
-            Diagnosis::Update(errors) => errors.clone(),
-            _ => panic!("{error:?}"),
-        })
-    }
-
-    /// Applies an update directly to the `LiveState`, for tests that run a specific strategy. With
-    /// [`Solver::apply`], a small system without a proven bound would be solved from scratch
-    /// instead.
-    pub fn apply_to_state(&mut self, update: &Update) -> Result<AppliedUpdate, Vec<UpdateError>> {
-        LiveState::apply(self, update)
-    }
-
-    /// Runs the solver until it is idle. Returns the error if the system could not be settled.
-    pub fn settle(&mut self) -> Option<StrategyError> {
-        match self.0.step(MAX_WORK) {
-            Ok(Status::Idle) => None,
-            Ok(status) => panic!("still {status:?} after touching {MAX_WORK} entries"),
-            Err(error) => match error.diagnosis() {
-                Diagnosis::Stuck(stop) => Some(stop.clone()),
-                _ => panic!("{error:?}"),
-            },
-        }
-    }
+/// Returns a solver for a system that will be updated, before its first step.
+pub fn unsolved(system: &LinearSystem, options: Options) -> Solver {
+    Solver::open(system.clone(), None, None, options, Mode::Live).expect("the method is suitable")
 }
 
-impl Deref for LiveSolver {
-    type Target = LiveState;
-
-    fn deref(&self) -> &LiveState {
-        let Phase::Live(live) = self.0.phases.get() else {
-            unreachable!("a `LiveSolver` is always live")
-        };
-        live.state()
-    }
+/// Returns a live solver whose first solve has ended, successfully or not. No setup for later
+/// updates has run yet.
+pub fn live_solver(system: &LinearSystem, options: Options) -> Solver {
+    let mut solver = unsolved(system, options);
+    run_until(&mut solver, |solver| solver.is_settled());
+    solver.go_live().unwrap();
+    solver
 }
 
-impl DerefMut for LiveSolver {
-    fn deref_mut(&mut self) -> &mut LiveState {
-        self.0.phases.go_live().unwrap().state_mut()
-    }
+/// Works like [`Solver::settle`], but panics on a livelock.
+pub fn settle(solver: &mut Solver) -> Result<(), Error> {
+    let status = solver.step(MAX_WORK)?;
+    assert_eq!(status, Status::Idle, "after touching {MAX_WORK} entries");
+    Ok(())
+}
+
+/// Returns a copy of the solver's current system.
+pub fn current_system(solver: &Solver) -> LinearSystem {
+    LinearSystem::new(solver.matrix(), solver.rhs().to_vec()).unwrap()
+}
+
+/// Returns the work spent on updates since the last call.
+pub fn take_work(solver: &mut Solver) -> WorkStats {
+    std::mem::take(&mut solver.activity().work)
 }

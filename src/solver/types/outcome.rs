@@ -15,6 +15,13 @@ pub struct Work {
     pub flops: u64,
 }
 
+impl Work {
+    /// Returns the work of one multiplication and one addition for each of `nonzeros` entries.
+    pub fn from_entries(nonzeros: u64) -> Self {
+        Self { nonzeros, flops: nonzeros.saturating_mul(2) }
+    }
+}
+
 impl std::ops::Add for Work {
     type Output = Self;
 
@@ -41,20 +48,6 @@ impl std::ops::AddAssign for Work {
     fn add_assign(&mut self, other: Self) {
         *self = *self + other;
     }
-}
-
-/// What one call of [`ColdSolve::step`](crate::cold::ColdSolve::step) did in a solve from scratch:
-/// a setup, an iteration, a method switch, or ending the solve.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Step {
-    /// A preconditioner or factorization was set up. Does not count as an iteration.
-    Prepared(Preparation),
-    Iterated(Progress),
-    /// `hybrid` abandoned a method. `x` and its residual are retained, and the next step sets up
-    /// the new method.
-    Switched(MethodSwitch),
-    /// The solve has ended. Further steps return the same outcome.
-    Finished(Outcome),
 }
 
 /// A completed setup of a preconditioner or factorization.

@@ -1,4 +1,4 @@
-//! The time source of the planner. The solver never reads a clock by itself.
+//! The time source of the reports of steps. The solver never reads a clock by itself.
 
 use std::time::Duration;
 

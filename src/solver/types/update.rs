@@ -444,6 +444,7 @@ fn merge_edits<Position: Ord + Copy>(field: UpdateField, edits: &mut Vec<Edit<Po
 
 /// The net effect of all edits of one position: its storage slot, its current value and its new
 /// value.
+#[derive(Debug, Clone)]
 pub(crate) struct PlannedEdit<Position, Slot> {
     pub position: Position,
     pub slot: Slot,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::Error;
+use crate::factor::{Factor, InverseNorm, subtract_scaled};
 use crate::factorization::Factorization;
 use crate::network::edges::Residual;
 use crate::network::islands::Islands;
@@ -34,11 +35,13 @@ pub(crate) struct Inverse {
 }
 
 impl Inverse {
-    /// Factorizes `a`, unless it is the matrix of `previous`.
+    /// Factorizes `a`, unless `previous` is its factorization or `shared` returns the factor of the
+    /// solver.
     fn new(
         a: CsrMatrix,
         has_edges: bool,
         previous: Option<Arc<Self>>,
+        shared: impl FnOnce(&CsrMatrix) -> Result<Option<Arc<Factor>>, Error>,
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Arc<Self>, Error> {
@@ -47,46 +50,42 @@ impl Inverse {
             let old = it.factorization.matrix();
             old.indptr() == a.indptr() && old.indices() == a.indices()
         });
+        if let Some(same) =
+            previous.as_ref().filter(|it| it.factorization.matrix().data() == a.data())
+        {
+            return Ok(Arc::clone(same));
+        }
         let norms = convergence::row_norms(Rows::from_matrix(&a));
-        let weight = |norm: f64| if has_edges { 1.0 } else { norm.recip().min(f64::MAX) };
-        let row_weights = Vec::from_iter(norms.into_iter().map(weight));
-        let factorization = match previous {
-            Some(it) if it.factorization.matrix().data() == a.data() => return Ok(it),
-            _ => match previous.and_then(Arc::into_inner) {
-                Some(previous) => previous.factorization.refactorize(a, cancel)?,
-                None => Factorization::new(a, options, cancel)?,
-            },
+        let sizes =
+            Vec::from_iter(norms.into_iter().map(|norm| if has_edges { 1.0 } else { norm }));
+        let earlier = previous.and_then(|it| it.factorization.factor().cloned());
+        let factorization = match shared(&a)? {
+            Some(factor) => Factorization::from_factor(a, Some(factor), options.max_memory_bytes),
+            None => Factorization::factorize(a, earlier, options.max_memory_bytes, cancel)?,
         };
-        let gain = estimate_gain(&factorization, &row_weights, cancel)?;
-        Ok(Arc::new(Self { factorization, row_weights, gain }))
+        let mut failure = None;
+        let norm = InverseNorm::estimate(&sizes, 2, |x, orientation| {
+            match factorization.solve(x, orientation, cancel) {
+                Ok(solution) => x.copy_from_slice(&solution.x),
+                Err(error) => failure = Some(error),
+            }
+        });
+        // The largest entry of the scaled inverse is the norm that goes with a 1-norm of the
+        // residual.
+        let gain =
+            norm.row.iter().zip(&sizes).map(|(it, size)| it.abs() * size).fold(0.0, f64::max);
+        let row_weights = sizes.into_iter().map(|size| size.recip().min(f64::MAX)).collect();
+        failure.map_or(Ok(Arc::new(Self { factorization, row_weights, gain })), Err)
+    }
+
+    /// Returns the factor, for a caller that knows that there is one.
+    pub(super) fn factor(&self) -> &Factor {
+        self.factorization.factor().expect("compensation runs only with a factor")
     }
 
     pub fn memory_bytes(&self) -> u64 {
         self.factorization.memory_bytes() + size_of_val(&self.row_weights[..]) as u64
     }
-}
-
-/// Searches for the largest entry of the scaled `A⁻¹`, alternately along a row and a column.
-///
-/// Source: Higham and Relton, *Estimating the largest elements of a matrix*, SIAM J. Sci. Comput.
-/// 38 (2016).
-fn estimate_gain(
-    factorization: &Factorization,
-    weights: &[f64],
-    cancel: &CancelToken,
-) -> Result<f64, Error> {
-    let largest = |values: &[f64]| {
-        let max = kernel::max_abs(values);
-        (values.iter().position(|value| value.abs() == max).unwrap_or(0), max)
-    };
-    let unscale = |values: Vec<f64>| Vec::from_iter(values.iter().zip(weights).map(|(v, w)| v / w));
-    let solve =
-        |b: &[f64], orientation| Ok::<_, Error>(factorization.solve(b, orientation, cancel)?.x);
-    let unit = |index| Vec::from_iter((0..weights.len()).map(|i| f64::from(i == index)));
-    let probe = unscale(crate::direct::random_probe(weights.len()));
-    let (row, _) = largest(&solve(&probe, Orientation::Normal)?);
-    let (col, _) = largest(&unscale(solve(&unit(row), Orientation::Transposed)?));
-    Ok(largest(&solve(&unscale(unit(col)), Orientation::Normal)?).1)
 }
 
 #[derive(Debug)]
@@ -110,6 +109,7 @@ impl Base {
         (mut a, b): (CsrMatrix, Vec<f64>),
         network: Network,
         previous: Option<Arc<Inverse>>,
+        shared: impl FnOnce(&CsrMatrix) -> Result<Option<Arc<Factor>>, Error>,
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
@@ -121,7 +121,7 @@ impl Base {
             pin_weight = if total > 0.0 { total / edges.values.len() as f64 } else { 1.0 };
             islands.pins().for_each(|pin| a[[pin as usize; 2]] += pin_weight);
         }
-        let inverse = Inverse::new(a, network.has_edges(), previous, options, cancel)?;
+        let inverse = Inverse::new(a, network.has_edges(), previous, shared, options, cancel)?;
         let mut x = inverse.factorization.solve(&b, Orientation::Normal, cancel)?.x;
         x.push(0.0);
         let (rhs, residual) = (network.injection().map_or(b, <[f64]>::to_vec), Residual::default());
@@ -176,7 +176,7 @@ impl Base {
                 for (row, (r, &b)) in r.iter_mut().zip(&self.rhs).enumerate() {
                     let mut sum = [b; K];
                     for (col, a) in rows.entries(row) {
-                        crate::direct::updatable::subtract_scaled(&mut sum, a, &x[col as usize]);
+                        subtract_scaled(&mut sum, a, &x[col as usize]);
                     }
                     *r = sum;
                 }
@@ -255,7 +255,7 @@ impl Base {
             },
             |edges| edges.system(),
         );
-        Self::new(system, network, Some(Arc::clone(&self.inverse)), options, cancel)
+        Self::new(system, network, Some(Arc::clone(&self.inverse)), |_| Ok(None), options, cancel)
     }
 }
 

@@ -7,9 +7,10 @@
 //! solutions*, IEEE Trans. Power Apparatus and Systems 102 (1983).
 
 use super::base::Base;
-use crate::factorization::InverseScratch;
+use crate::factorization::aligned_block;
 use crate::network::Changes;
 use crate::network::islands::Islands;
+use crate::types::orientation::Orientation;
 
 /// A case whose `Δ` involves more unknowns is solved from scratch.
 const MAX_RANK: usize = 32;
@@ -34,7 +35,7 @@ impl Compensation {
         base: &Base,
         changes: &Changes,
         islands: &Islands,
-        scratch: &mut InverseScratch,
+        scratch: &mut Vec<f64>,
     ) -> Option<Self> {
         let (entries, mut source) = differences(base, changes, islands);
         let mut unknowns = Vec::from_iter(entries.iter().flat_map(|&(row, col, _)| [row, col]));
@@ -51,7 +52,11 @@ impl Compensation {
             delta[position(row).ok()? * size + position(col).ok()?] += value;
         }
         source.retain(|&(node, value)| position(node).map(|it| residual[it] += value).is_err());
-        let z = base.inverse.factorization.inverse_entries(&unknowns, scratch)?;
+        let z = base
+            .inverse
+            .factorization
+            .factor()?
+            .inverse_entries(&unknowns, aligned_block::<4>(scratch, base.rhs.len()));
         let mut capacitance = multiply(&delta, &z, size);
         (0..size).for_each(|index| capacitance[index * (size + 1)] += 1.0);
         let inverse = invert(capacitance, size)?;
@@ -76,7 +81,7 @@ impl Compensation {
     /// `r`. Both have length n. Costs two solves.
     pub fn correct(&self, base: &Base, r: &mut [[f64; 1]], x: &mut [[f64; 1]]) {
         let mut add_solution = |r: &mut [[f64; 1]]| {
-            base.inverse.factorization.substitute(r);
+            base.inverse.factor().solve(r, Orientation::Normal);
             x.iter_mut().zip(&*r).for_each(|([x], [step])| *x += step);
         };
         add_solution(r);

@@ -9,7 +9,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::error::{Diagnosis, Error};
-use crate::factorization::{BLOCK_WIDTH, InverseScratch, aligned_block};
+use crate::factor::Factor;
+use crate::factorization::{BLOCK_WIDTH, aligned_block};
 use crate::network::edges::Residual;
 use crate::network::islands::{Islands, Search};
 use crate::network::outputs::{LimitState, OutputSelection, OutputValue, Reading};
@@ -44,8 +45,8 @@ const MAX_RESIDUAL_GROWTH: f64 = 4.0;
 /// let line = |name| Edge { limits: Limits::symmetric(0.8), ..Edge::new(name, 0, 1, 10.0) };
 /// let edges = Some(vec![line("L1"), line("L2"), Edge::to_ground("G", 1, 20.0)]);
 /// let injection = vec![1.0, -0.4];
-/// let network = Network::new(NetworkDefinition { order: 2, edges, injection, ..Default::default() })?;
-/// let what_if = Solver::from_network(network, Default::default())?.what_if()?;
+/// let network = Network::new(NetworkDefinition { order: 2, edges, injection, ..Default::default()
+/// })?; let what_if = Solver::from_network(network, Default::default())?.what_if()?;
 ///
 /// let outages = Vec::from_iter(what_if.each_edge().map(|(_name, outage)| outage));
 /// let results = what_if.evaluate(&outages, &Report::Limits, &CancelToken::new())?;
@@ -72,7 +73,7 @@ struct Lane<'a> {
 #[derive(Default)]
 struct Workspace {
     search: Search,
-    inverse: InverseScratch,
+    inverse: Vec<f64>,
     x: Vec<f64>,
     r: Vec<f64>,
 }
@@ -94,19 +95,21 @@ impl WhatIf {
         let system = LinearSystem::new(a, b).map_err(Diagnosis::System)?;
         let network = network.unwrap_or_else(|| Network::empty(system.order()));
         check_length(NetworkField::Labels, network.order(), system.order())?;
-        Self::reusing(|| system.into_parts(), network, None, options, cancel)
+        let system =
+            network.edges.as_ref().map_or_else(|| system.into_parts(), |edges| edges.system());
+        Self::reusing(system, network, None, |_| Ok(None), options, cancel)
     }
 
     /// Creates a snapshot with as much of the `previous` factorization as is still valid.
     pub(crate) fn reusing(
-        system: impl FnOnce() -> (CsrMatrix, Vec<f64>),
+        system: (CsrMatrix, Vec<f64>),
         network: Network,
         previous: Option<Arc<Inverse>>,
+        shared: impl FnOnce(&CsrMatrix) -> Result<Option<Arc<Factor>>, Error>,
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let system = network.edges.as_ref().map_or_else(system, |edges| edges.system());
-        let base = Base::new(system, network.clone(), previous, options, cancel);
+        let base = Base::new(system, network.clone(), previous, shared, options, cancel);
         let base = base.map_err(|error| error.with_labels(Some(&network)))?;
         Ok(Self { screen: Screen::new(&base), base, options: options.clone() })
     }
@@ -247,7 +250,13 @@ impl WhatIf {
         // Spare lanes repeat the last case.
         let block: [_; BLOCK_WIDTH] = std::array::from_fn(|it| &lanes[it.min(lanes.len() - 1)]);
         let sources = block.map(|lane| &lane.compensation.source[..]);
-        base.inverse.factorization.solve_sparse(sources, &mut x[..n]);
+        x[..n].fill([0.0; BLOCK_WIDTH]);
+        for (lane, entries) in sources.iter().enumerate() {
+            entries.iter().for_each(|&(row, value)| x[row as usize][lane] += value);
+        }
+        base.inverse
+            .factor()
+            .solve_sparse(sources.into_iter().flatten().map(|it| it.0), &mut x[..n]);
         vectorized(
             #[inline(always)]
             || {

@@ -287,8 +287,8 @@ fn reports_set_injections_and_protect_them_from_labeled_updates() {
         session.update(json!({ "edge_updates": [{ "edge": "L1", "offset": offset }] }))
     };
     // The injection is in range, but together with the offset `b` would not be.
-    assert_eq!(shift(-9e29)["status"], "accepted");
-    assert_eq!(report("wild", 9e29)["status"], 422);
+    assert_eq!(shift(-9e99)["status"], "accepted");
+    assert_eq!(report("wild", 9e99)["status"], 422);
     shift(0.0);
     assert_eq!(report("meter", 2.0)["status"], "accepted");
     session.assert_outputs(&[1.5, 0.5, 1.5, 0.125]);

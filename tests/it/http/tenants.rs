@@ -285,19 +285,19 @@ fn session_that_outgrows_the_memory_quota_is_evicted_or_ends() {
     let is_quota = |frame: &Value| problem_code(&frame["problem"]) == "tenant-over-quota";
     assert!(frames.iter().any(is_quota), "{frames:?}");
 
-    // The grid needs 0.2 MB at admission, and 2.1 MB if it is factorized.
-    settings.set_quotas("memory: 1MB");
+    // The grid needs 0.2 MB at admission, and 0.6 MB if it is factorized.
+    settings.set_quotas("memory: 550kB");
     let frames = greedy.solve(&poisson(40, "hybrid", json!({})));
     assert_eq!(frames.last().unwrap()["reason"], "converged");
 
     let small = greedy.open(IDENTITY);
-    expect_quota(greedy.replace(&small, 100), "memory", 1_000_000);
+    expect_quota(greedy.replace(&small, 100), "memory", 550_000);
     assert_eq!(greedy.x(&small), json!([0.0, 1.0]));
 
     let grid = poisson(40, "direct", json!({ "live": true }));
     let (grown, expected) = (greedy.open(&grid), polite.x(&polite.open(&grid)));
     eventually("the session is evicted", || (greedy.state(&grown) == "evicted").then_some(()));
-    expect_quota(greedy.read(&grown), "memory", 1_000_000);
+    expect_quota(greedy.read(&grown), "memory", 550_000);
     settings.set_quotas("memory: off");
     let (found, expected) =
         (greedy.x(&grown)[820].as_f64().unwrap(), expected[820].as_f64().unwrap());

@@ -10,8 +10,8 @@ use weir::simulation::scenario::Scenario;
 use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
 use crate::sweep::sample_or_full;
 
-/// The bugs that are always minimized: one on a single node, one in a cluster, and one that does not
-/// show in every run.
+/// The bugs that are always minimized: one on a single node, one in a cluster, and one that does
+/// not show in every run.
 const MINIMIZED_SAMPLE: [SeededBug; 3] =
     [SeededBug::SkipsDeduplication, SeededBug::PropagatesDrain, SeededBug::NondeterministicTiming];
 
@@ -24,6 +24,15 @@ sessions:
   - name: grid
     system: { kind: network, buses: 6 }
     costs: { starts_at: 1 ms, every: 1 ms, updates: 16, burst: 16, magnitude: 0.5 }
+";
+/// A solve that ends at its tolerance. The others end too close to the exact solution.
+const INEXACT: &str = "
+name: one iterative solve
+time_limit: 60 s
+sessions:
+  - name: dominant
+    system: { kind: diagonally_dominant, unknowns: 40, nonzeros: 160 }
+    method: jacobi
 ";
 const LOW_MEMORY: &str = include_str!("../../../scenarios/low_memory.yaml");
 const SLOW_READERS: &str = include_str!("../../../scenarios/slow_readers.yaml");
@@ -57,7 +66,7 @@ seeded_bugs! {
     loses_wakeup: LosesWakeup breaks LatencyIsBounded in MIXED_FAULTS at 1;
     leaks_records: LeaksRecords breaks NoLeaks in MIXED_FAULTS at 1;
     reports_relative_residual: ReportsRelativeResidual breaks ResidualsAreTrue in MIXED_FAULTS at 1;
-    reports_solved_as_exact: ReportsSolvedAsExact breaks SolutionsAreCorrect in MIXED_FAULTS at 55;
+    reports_solved_as_exact: ReportsSolvedAsExact breaks SolutionsAreCorrect in INEXACT at 1;
     nondeterministic_timing: NondeterministicTiming breaks RunsAreDeterministic in MIXED_FAULTS at 1;
     reports_stale_version: ReportsStaleVersion breaks StatesAreNotStale in MIXED_FAULTS at 1;
     drops_reply: DropsReply breaks RequestsAreAnswered in MIXED_FAULTS at 1;

@@ -26,7 +26,6 @@ impl From<Error> for Rejection {
             _ if is_unknown_name => "unknown-name",
             ErrorKind::InvalidOptions => "invalid-request",
             ErrorKind::InvalidUpdate => "invalid-costs",
-            ErrorKind::Internal => "internal-error",
             kind => kind.code(),
         };
         Self {

@@ -194,6 +194,12 @@ fn subtract_group<const K: usize>(
     }
 }
 
+/// Returns the maximum in one instruction, unlike `f64::max`. Ignores a `value` that is NaN.
+#[inline(always)]
+pub(crate) fn larger(max: f64, value: f64) -> f64 {
+    if value > max { value } else { max }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,10 +4,12 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
+use super::componentwise::ComponentwiseBound;
 use super::exact;
+use crate::accuracy::ScalingVector;
 use crate::advanced::random::{uniform, uniform_index, uniform_signed};
 use crate::advanced::{LinearSystem, MatrixArrays};
-use crate::bounds::{ComponentwiseBound, ScalingVector, SearchLimits, find};
+use crate::driver::search::{SearchLimits, find};
 use crate::entries::{
     AccuracyTarget, Basis, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery,
     EntryQueryError, PushWorkspace, bidirectional, push,
@@ -279,11 +281,6 @@ fn invalid_queries_are_rejected() {
         push_error(&query),
         EntryQueryError::Length { field: "rhs", expected: 10, found: 9 }
     );
-    let mut invalid = fixture.scaling.clone();
-    let diagonal = fixture.system.rows().diagonal(4).unwrap();
-    invalid.update_entry(4, 4, diagonal, 0.0);
-    let query = EntryQuery { scaling: &invalid, ..fixture.query(1, 0.1) };
-    assert_eq!(push_error(&query), EntryQueryError::InvalidScaling { rows: 1 });
     let error = bidirectional(&fixture.query(1, 0.1), 1.0, 1, &mut workspace).unwrap_err();
     assert!(matches!(error, EntryQueryError::Option { field: "failure_probability", .. }));
 }

@@ -13,10 +13,8 @@ use crate::advanced::entries::{
     EntryResult, EntrySolveError, EntrySolver,
 };
 use crate::advanced::random::{uniform, uniform_index};
-use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
-use crate::cold::ColdSolve;
-use crate::tests::support::{Dense, dense_solution, solve, system_from_dense};
-use crate::types::outcome::Step;
+use crate::advanced::{LinearSystem, MatrixArrays, Outcome, SolverExt, StepReport};
+use crate::tests::support::{Dense, cold_solver, dense_solution, solve, step, system_from_dense};
 use crate::{MethodName, Options, gallery};
 
 fn options(accuracy: AccuracyTarget) -> EntryOptions {
@@ -78,13 +76,12 @@ fn check(system: &LinearSystem, results: &[EntryResult], accuracy: AccuracyTarge
 fn full_solve_cost(system: &LinearSystem, bound: f64) -> u64 {
     let mut touched = 0;
     for digits in 8..=14 {
-        let analysis = Analysis::new(system);
         touched = Analysis::PASSES * system.nonzeros() as u64;
         let options = Options { tolerance: 0.1_f64.powi(digits), ..Options::default() };
-        let mut cold = ColdSolve::new(system.clone(), analysis, None, options).unwrap();
+        let mut cold = cold_solver(system, options);
         let outcome = loop {
-            touched += cold.next_step_work().nonzeros;
-            if let Step::Finished(outcome) = cold.step() {
+            touched += cold.next().expect("the solve has not ended").work.nonzeros;
+            if let StepReport::Finished { outcome, .. } = step(&mut cold) {
                 break outcome;
             }
         };

@@ -3,12 +3,13 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
-use super::live_entries::live_with_method;
 use super::power_grid;
+use crate::advanced::LinearSystem;
 use crate::advanced::random::{uniform, uniform_index, uniform_signed};
-use crate::advanced::{LinearSystem, Strategy};
-use crate::tests::support::{Dense, LiveSolver, dense_solution, solve, system_from_dense};
-use crate::{BoundKind, Change, MethodName, Options, Update, gallery};
+use crate::tests::support::{
+    Dense, current_system, dense_solution, live_solver, settle, solve, system_from_dense,
+};
+use crate::{BoundKind, Change, MethodName, Options, Solver, Update, gallery};
 
 /// Returns a random matrix, symmetric or not, with a mixed-sign diagonal. The diagonal is not
 /// dominant, but is large enough to provide pivots.
@@ -27,13 +28,11 @@ fn random_matrix(rng: &mut ChaCha8Rng, is_symmetric: bool) -> Dense {
     a
 }
 
-/// Builds a factorization and lets the error estimate converge. Returns `None` if the resulting
-/// bound is not an estimate.
-fn with_estimate(mut live: LiveSolver) -> Option<LiveSolver> {
-    live.settle();
-    for _ in 0..3 {
-        live.work(Strategy::FactorUpdate, u64::MAX);
-    }
+/// Solves the system and lets the error estimate converge. Returns `None` if the resulting bound is
+/// not an estimate.
+fn with_estimate(system: &LinearSystem, method: MethodName) -> Option<Solver> {
+    let mut live = live_solver(system, Options { method, tolerance: 1e-10, ..Options::default() });
+    drop(settle(&mut live));
     let kind = (0..12).map(|_| live.error_bound().kind).last();
     (kind == Some(BoundKind::Estimated)).then_some(live)
 }
@@ -48,7 +47,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
         let n = a.len();
         let mut b: Vec<f64> = (0..n).map(|_| uniform_signed(&mut rng)).collect();
         let system = system_from_dense(&a, b.clone());
-        let Some(mut live) = with_estimate(live_with_method(system, MethodName::Direct)) else {
+        let Some(mut live) = with_estimate(&system, MethodName::Direct) else {
             continue;
         };
         for _ in 0..10 {
@@ -69,7 +68,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
                 // The unsettled updates to `A` have grown so large that it could be singular.
                 break;
             }
-            let current = live.copy_x();
+            let current = live.x();
             let error = x.iter().zip(&current).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
             states += 1;
             underestimates += u32::from(error > bound.absolute);
@@ -97,16 +96,16 @@ fn estimate_is_rarely_below_true_error() {
 
 #[test]
 fn indefinite_grid_gets_useful_estimate() {
-    let live = live_with_method(power_grid("case9241pegase"), MethodName::Hybrid);
-    let mut live = with_estimate(live).expect("the factorization yields an estimate");
-    let before = live.copy_x();
+    let system = power_grid("case9241pegase");
+    let mut live = with_estimate(&system, MethodName::Hybrid).expect("the bound is an estimate");
+    let before = live.x();
     let mut update = Update::default();
     update.edit_rhs(100, Change::Add(1e-3), None);
     live.apply(&update).unwrap();
     let bound = live.error_bound();
     assert_eq!(bound.kind, BoundKind::Estimated);
-    live.settle();
-    let settled = live.copy_x();
+    settle(&mut live).unwrap();
+    let settled = live.x();
     let error = before.iter().zip(&settled).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
     assert!(error <= bound.absolute, "{error:e} {bound:?}");
     assert!(bound.absolute < 1e6 * error, "{error:e} {bound:?}");
@@ -120,19 +119,16 @@ fn biharmonic(side: usize) -> LinearSystem {
 }
 
 #[test]
-fn failed_scaling_search_falls_back_to_estimate_without_retry() {
-    let mut live = live_with_method(biharmonic(12), MethodName::Hybrid);
-    let job = live.detach_proof_search().expect("a search for a scaling vector is due");
-    live.install_setup(job.run());
-    assert!(!live.wants_proof());
-    let mut live = with_estimate(live).expect("the factorization yields an estimate");
+fn failed_scaling_search_falls_back_to_estimate() {
+    let system = biharmonic(12);
+    let mut live = with_estimate(&system, MethodName::Hybrid).expect("the bound is an estimate");
     let mut update = Update::default();
     update.edit_rhs(17, Change::Add(0.5), None);
     live.apply(&update).unwrap();
     let bound = live.error_bound();
     assert_eq!(bound.kind, BoundKind::Estimated);
     let options = Options { method: MethodName::Direct, tolerance: 1e-13, ..Options::default() };
-    let x = solve(live.system().to_system(), None, options).unwrap().x;
-    let error = x.iter().zip(live.copy_x()).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
+    let x = solve(current_system(&live), None, options).unwrap().x;
+    let error = x.iter().zip(live.x()).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
     assert!(error > 1e-3 && error <= bound.absolute, "{error:e} {bound:?}");
 }

@@ -9,10 +9,11 @@ use crate::advanced::entries::{
     AccuracyTarget, BoundKind, Deadline, EntryMethod, EntryOptions, EntryOutcome, EntryResult,
 };
 use crate::advanced::random::{uniform, uniform_index, uniform_signed};
-use crate::advanced::{LinearSystem, Strategy};
-use crate::live::state::entry_query::MAX_PUSH_ENTRIES;
-use crate::tests::support::{LiveSolver, solve, system_from_dense};
-use crate::{Change, MethodName, Options, Update, gallery};
+use crate::advanced::{LinearSystem, Mode, SolverExt};
+use crate::tests::support::{
+    current_system, run_until, settle, solve, system_from_dense, to_dense,
+};
+use crate::{Change, MethodName, Options, Solver, Update, gallery};
 
 fn options(accuracy: AccuracyTarget) -> EntryOptions {
     EntryOptions {
@@ -24,34 +25,24 @@ fn options(accuracy: AccuracyTarget) -> EntryOptions {
     }
 }
 
-/// Returns a live solver for `system`, solved to `tolerance`.
-fn live_to_tolerance(system: LinearSystem, tolerance: f64) -> LiveSolver {
-    LiveSolver::solved(system, None, Options { tolerance, ..Options::default() })
+/// Returns a live solver for `system`, solved to `tolerance` and no further.
+fn live_to_tolerance(system: LinearSystem, tolerance: f64) -> Solver {
+    let options = Options { tolerance, ..Options::default() };
+    let mut solver = Solver::open(system, None, None, options, Mode::Restored).unwrap();
+    run_until(&mut solver, |solver| solver.is_settled());
+    solver.go_live().unwrap();
+    solver
 }
 
-/// Returns a live solver for `system`, solved by `method` to a tolerance of 1e-10.
-pub fn live_with_method(system: LinearSystem, method: MethodName) -> LiveSolver {
-    LiveSolver::solved(system, None, Options { method, tolerance: 1e-10, ..Options::default() })
-}
-
-fn solve_entries(
-    live: &mut LiveSolver,
-    entries: &[usize],
-    options: EntryOptions,
-) -> Vec<EntryResult> {
-    let mut solver = live.entry_solver(options, Deadline::NEVER);
+fn solve_entries(live: &mut Solver, entries: &[usize], options: EntryOptions) -> Vec<EntryResult> {
+    let mut solver = live.entry_solver(options, Deadline::NEVER).unwrap();
     let remaining = |k| entries.len() - k;
     entries.iter().enumerate().map(|(k, &i)| solver.solve(i, remaining(k)).unwrap()).collect()
 }
 
 /// Solves the current system in exact arithmetic.
-fn exact_solution(live: &LiveSolver) -> Option<Vec<exact::Exact>> {
-    let n = live.order();
-    let mut dense = vec![0.0; n * n];
-    for row in 0..n {
-        live.system().matrix().row(row).for_each(|(col, a)| dense[row * n + col as usize] = a);
-    }
-    exact::solution(&dense, live.system().rhs())
+fn exact_solution(live: &Solver) -> Option<Vec<exact::Exact>> {
+    exact::solution(&to_dense(&current_system(live)).concat(), live.rhs())
 }
 
 /// Returns a small, sparse system that is strictly diagonally dominant by rows.
@@ -101,7 +92,7 @@ fn entry_bound_holds_with_unsettled_updates() {
         for _ in 0..8 {
             live.apply(&random_update(&mut rng, n)).unwrap();
             if uniform_index(&mut rng, 3) == 0 {
-                live.settle();
+                drop(settle(&mut live));
             }
             let Some(x) = exact_solution(&live) else { break };
             let accuracy =
@@ -136,37 +127,10 @@ fn pushes_touch_only_neighborhood_of_entry() {
     let tight = solve_entries(&mut live, &[20_100], options(accuracy)).remove(0);
     assert_eq!((tight.method, tight.outcome), (EntryMethod::BackwardPush, EntryOutcome::Reached));
     assert!(tight.touched_entries < 20_000, "{tight:?}");
-    let (initial, _) = live.read(20_100).unwrap();
-    settle_to(&mut live, 1e-13);
-    let (settled, _) = live.read(20_100).unwrap();
+    let (initial, _) = live.entry(20_100).unwrap();
+    let settled = reference_solution(&live)[20_100];
     assert!((tight.value.unwrap() - settled).abs() <= tight.bound + 1e-13);
     assert!((settled - initial).abs() <= loose.bound);
-}
-
-/// Replaces `live` with a solver whose `x` has been refined by Gauss-Seidel sweeps until no entry
-/// changes by `tolerance` or more.
-///
-/// The sweeps are done here because the solver would stop at its own, looser tolerance.
-fn settle_to(live: &mut LiveSolver, tolerance: f64) {
-    let n = live.order();
-    let mut x = live.copy_x();
-    for _ in 0..200 {
-        let mut worst = 0.0_f64;
-        for row in 0..n {
-            let product: f64 =
-                live.system().matrix().row(row).map(|(col, a)| a * x[col as usize]).sum();
-            let step =
-                (live.system().rhs()[row] - product) / live.system().matrix().value(row, row);
-            x[row] += step;
-            worst = worst.max(step.abs());
-        }
-        if worst < tolerance {
-            break;
-        }
-    }
-    // A new solve that starts from the refined `x` converges immediately.
-    let system = live.system().to_system();
-    *live = LiveSolver::solved(system, Some(x), Options::default());
 }
 
 #[test]
@@ -181,23 +145,20 @@ fn entry_from_factor_is_exact_up_to_rounding() {
         let mut update = Update::default();
         update.edit_rhs(3, Change::Add(2.0), None);
         live.apply(&update).unwrap();
-        live.settle();
-        if let Some(plan) = live
-            .cost_estimates()
-            .into_iter()
-            .find(|estimate| estimate.strategy == Strategy::FactorUpdate)
-        {
-            live.work(plan.strategy, u64::MAX);
-            live.work(plan.strategy, u64::MAX);
-        }
-        // Trigger the search for a scaling vector.
-        live.work(Strategy::Relaxation, 1);
+        settle(&mut live).unwrap();
         // Update a symmetric pair of entries and `b` without settling. The query must apply them to
         // the factorization.
         let mut update = Update::default();
-        let (col, a) = live.system().matrix().row(7).find(|(col, _)| *col != 7).unwrap();
-        update.edit_entry(7, col as usize, Change::Set(0.99 * a), None);
-        update.edit_entry(col as usize, 7, Change::Set(0.99 * a), None);
+        let matrix = live.matrix();
+        let (col, a) = matrix
+            .outer_view(7)
+            .unwrap()
+            .iter()
+            .map(|(col, a)| (col, *a))
+            .find(|it| it.0 != 7)
+            .unwrap();
+        update.edit_entry(7, col, Change::Set(0.99 * a), None);
+        update.edit_entry(col, 7, Change::Set(0.99 * a), None);
         update.edit_rhs(9, Change::Add(-1.0), None);
         live.apply(&update).unwrap();
         let entries = [0, 7, n - 1];
@@ -217,8 +178,8 @@ fn entry_from_factor_is_exact_up_to_rounding() {
 }
 
 /// Solves the current system with the direct method, to nearly full precision.
-fn reference_solution(live: &LiveSolver) -> Vec<f64> {
-    let system = live.system().to_system();
+fn reference_solution(live: &Solver) -> Vec<f64> {
+    let system = current_system(live);
     let options = Options { method: MethodName::Direct, tolerance: 1e-12, ..Options::default() };
     solve(system, None, options).unwrap().x
 }
@@ -234,12 +195,14 @@ fn unmet_accuracy_reports_achieved_bound() {
         assert!(result.touched_entries <= 501 && result.bound.is_finite(), "{result:?}");
     }
     let timed_out = {
-        let mut solver =
-            live.entry_solver(options(AccuracyTarget::Absolute(1e-15)), Deadline(&|| false));
+        let mut solver = live
+            .entry_solver(options(AccuracyTarget::Absolute(1e-15)), Deadline(&|| false))
+            .unwrap();
         solver.solve(5, 1).unwrap()
     };
     assert_eq!((timed_out.kind, timed_out.outcome), (BoundKind::Proven, EntryOutcome::OutOfTime));
-    let mut solver = live.entry_solver(options(AccuracyTarget::Absolute(1e-20)), Deadline::NEVER);
+    let mut solver =
+        live.entry_solver(options(AccuracyTarget::Absolute(1e-20)), Deadline::NEVER).unwrap();
     assert_eq!(solver.solve(3_000, 1), None);
-    assert!(solver.solve(1, 1).unwrap().touched_entries <= MAX_PUSH_ENTRIES + 1);
+    assert!(solver.solve(1, 1).unwrap().touched_entries <= (1 << 21) + 1, "a query is bounded");
 }

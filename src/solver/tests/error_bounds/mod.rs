@@ -2,6 +2,7 @@
 //! their allowed failure rate.
 
 mod backward_push;
+mod componentwise;
 mod entry_solver;
 mod estimated;
 pub mod exact;
@@ -9,7 +10,8 @@ mod live_entries;
 mod random_updates;
 mod replica;
 
-use crate::bounds::{ScalingVectorError, SearchLimits, find};
+use crate::accuracy::ScalingVectorError;
+use crate::driver::search::{SearchLimits, find};
 use crate::tests::support::power_grid;
 
 #[test]
@@ -24,6 +26,6 @@ fn grids_without_series_capacitors_have_scaling_vector() {
     for name in ["ieee118", "case1354pegase"] {
         let system = power_grid(name);
         let scaling = find(system.rows(), SearchLimits::default()).expect(name);
-        assert!(scaling.is_valid() && scaling.w_min().1 > 0.0, "{name}");
+        assert!(scaling.w_min().1 > 0.0, "{name}");
     }
 }

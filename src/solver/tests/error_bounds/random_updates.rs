@@ -4,14 +4,20 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
+use super::componentwise::ComponentwiseBound;
 use super::exact::{self, Exact};
+use crate::accuracy::ScalingVector;
 use crate::advanced::random::{uniform, uniform_index, uniform_signed};
-use crate::advanced::{LinearSystem, MatrixArrays, Rows};
-use crate::bounds::{ComponentwiseBound, ScalingVector, SearchLimits, find};
+use crate::advanced::{LinearSystem, MatrixArrays};
+use crate::driver::search::{SearchLimits, find};
+use crate::tests::support::{max_abs, settle, unsolved};
+use crate::{BoundKind, Options, Solver, Update};
 
-/// Returns a random power of ten between 1e-120 and 1e120, most often 1.
-fn random_scale(rng: &mut ChaCha8Rng) -> f64 {
-    let exponents = [0, 0, 0, 3, -3, 40, -40, 120, -120];
+/// The powers of ten by which `A` and `b` are scaled. A live system has a narrower range.
+const EXPONENTS: [i32; 9] = [0, 0, 0, 3, -3, 40, -40, 120, -120];
+const LIVE_EXPONENTS: [i32; 7] = [0, 0, 0, 3, -3, 20, -20];
+
+fn random_scale(rng: &mut ChaCha8Rng, exponents: &[i32]) -> f64 {
     10f64.powi(exponents[uniform_index(rng, exponents.len())])
 }
 
@@ -26,13 +32,14 @@ struct Model {
 impl Model {
     /// Creates a randomly scaled system whose rows are dominant after scaling the columns by a
     /// random `v`, which makes it an H-matrix. Some rows have only a diagonal entry.
-    fn random(rng: &mut ChaCha8Rng) -> Self {
+    fn random(rng: &mut ChaCha8Rng, exponents: &[i32]) -> Self {
         let n = 1 + uniform_index(rng, 7);
         let v: Vec<f64> = (0..n).map(|_| 0.1 + uniform(rng)).collect();
         let mut matrix = vec![0.0; n * n];
-        let (row_scale, rhs_scale) = (random_scale(rng), random_scale(rng));
+        let (row_scale, rhs_scale) = (random_scale(rng, exponents), random_scale(rng, exponents));
         for i in 0..n {
-            let row_scale = if uniform(rng) < 0.1 { random_scale(rng) } else { row_scale };
+            let row_scale =
+                if uniform(rng) < 0.1 { random_scale(rng, exponents) } else { row_scale };
             let is_decoupled = uniform(rng) < 0.15;
             for j in (0..n).filter(|j| *j != i && !is_decoupled) {
                 if uniform(rng) < 0.6 {
@@ -74,12 +81,12 @@ impl Model {
         find(self.system().rows(), SearchLimits::default()).ok()
     }
 
-    /// Applies one random edit to `A` or `b`, and keeps `scaling` up to date.
-    fn update(&mut self, scaling: &mut ScalingVector, rng: &mut ChaCha8Rng) {
+    /// Applies one random edit to `A` or `b`, and returns it.
+    fn update(&mut self, rng: &mut ChaCha8Rng) -> Update {
         let (n, row) = (self.n, uniform_index(rng, self.n));
         if uniform(rng) < 0.3 {
             self.rhs[row] *= 1.0 + uniform_signed(rng);
-            return;
+            return Update::new().set_rhs(row, self.rhs[row]);
         }
         let col = uniform_index(rng, n);
         let old = self.matrix[row * n + col];
@@ -90,103 +97,105 @@ impl Model {
             2 => 0.0,
             _ => size * (1.0 + 0.3 * uniform_signed(rng)),
         };
-        scaling.update_entry(row, col, old, new);
         self.matrix[row * n + col] = new;
+        Update::new().set_entry(row, col, new)
     }
 }
 
 /// Counts of the cases that a run exercised.
 #[derive(Debug, Default)]
-pub struct Coverage {
-    pub updates: u64,
-    pub proven: u64,
-    pub invalidated: u64,
-    pub repaired: u64,
+struct Coverage {
+    updates: u64,
+    proven: u64,
     /// The number of bounds within a factor of 10⁶ of the true error, or of the rounding error of
     /// `x` if that is larger.
-    pub tight: u64,
+    tight: u64,
 }
 
-/// Applies at least `updates` random updates, and asserts that every bound holds after each of
-/// them.
-pub fn run_updates(updates: u64, seed: u64) -> Coverage {
-    let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut coverage = Coverage::default();
-    while coverage.updates < updates {
-        let mut model = Model::random(&mut rng);
-        let Some(mut scaling) = model.find_scaling() else { continue };
+impl Coverage {
+    /// Asserts that the bounds on `x` and on each of its entries hold, and counts the case.
+    fn check(&mut self, model: &Model, absolute: f64, relative: Option<f64>, entry_bounds: &[f64]) {
+        let exact = exact::solution(&model.matrix, &model.rhs);
+        let exact = exact.expect("a matrix with a proven bound is nonsingular");
+        let context = (&model.matrix, &model.rhs, &model.x);
+        let (mut worst, mut norm) = (Exact::from_f64(0.0), Exact::from_f64(0.0));
+        for (index, (exact, x)) in exact.into_iter().zip(&model.x).enumerate() {
+            let error = exact::error(&exact, *x);
+            exact::assert_within(&error, entry_bounds[index], (index, context));
+            worst = worst.max(error);
+            norm = norm.max(exact.abs());
+        }
+        exact::assert_within(&worst, absolute, context);
+        if let Some(relative) = relative {
+            let limit = Exact::from_f64(relative).times(&norm);
+            assert!(!worst.exceeds(&limit), "relative bound {relative:e}: {context:?}");
+        }
+        self.proven += 1;
+        let reference = worst.to_f64().max(f64::EPSILON * norm.to_f64());
+        self.tight += u64::from(absolute <= 1e6 * reference);
+    }
+
+    /// Asserts that the test did not pass vacuously.
+    fn assert_sufficient(&self) {
+        assert!(self.proven * 10 > self.updates * 8 && self.tight * 2 > self.proven, "{self:?}");
+    }
+}
+
+#[test]
+fn componentwise_bounds_hold_at_extreme_scales() {
+    let (mut rng, mut coverage) = (ChaCha8Rng::seed_from_u64(1), Coverage::default());
+    while coverage.updates < 50_000 {
+        let mut model = Model::random(&mut rng, &EXPONENTS);
         for _ in 0..40 {
-            check(&model, &scaling, &mut coverage);
-            model.update(&mut scaling, &mut rng);
+            let Some(scaling) = model.find_scaling() else { break };
+            let system = model.system();
+            let bound = ComponentwiseBound::new(&scaling, system.rows(), &model.rhs, &model.x);
+            if let Some(overall) = bound.norm_bound(max_abs(&model.x)) {
+                let entries =
+                    Vec::from_iter((0..model.n).map(|row| bound.entry_bound(row).unwrap()));
+                coverage.check(&model, overall.absolute, overall.relative, &entries);
+            }
+            model.update(&mut rng);
             coverage.updates += 1;
             if uniform_index(&mut rng, 3) == 0 {
                 model.solve(&mut rng);
             }
-            if !scaling.is_valid() {
-                coverage.invalidated += 1;
-                match repair(&model, scaling, &mut rng) {
-                    Some(repaired) => scaling = repaired,
-                    None => break,
-                }
-                coverage.repaired += 1;
-            }
         }
     }
-    coverage
+    coverage.assert_sufficient();
 }
 
-/// Restores a valid scaling vector, either by local repair or by a new search.
-fn repair(
-    model: &Model,
-    mut scaling: ScalingVector,
-    rng: &mut ChaCha8Rng,
-) -> Option<ScalingVector> {
-    if uniform(rng) < 0.3 {
-        return model.find_scaling();
+/// Checks the solver's bounds if they are proven, and returns whether they are.
+fn check_solver(solver: &mut Solver, model: &mut Model, coverage: &mut Coverage) -> bool {
+    let bound = solver.error_bound();
+    if bound.kind == BoundKind::Proven {
+        let entries = Vec::from_iter((0..model.n).map(|row| solver.entry(row).unwrap().1.absolute));
+        model.x = solver.x();
+        coverage.check(model, bound.absolute, bound.relative, &entries);
     }
-    let columns = model.system().transposed();
-    let from = scaling.rows_to_repair();
-    scaling.repair(Rows::from_matrix(&columns), &from, 4_000).ok()?;
-    assert!(scaling.is_valid());
-    Some(scaling)
-}
-
-fn check(model: &Model, scaling: &ScalingVector, coverage: &mut Coverage) {
-    let system = model.system();
-    let bound = ComponentwiseBound::new(scaling, system.rows(), &model.rhs, &model.x);
-    let x_norm = model.x.iter().fold(0.0, |max: f64, x| max.max(x.abs()));
-    let Some(overall) = bound.norm_bound(x_norm) else { return };
-    let exact = exact::solution(&model.matrix, &model.rhs);
-    let exact = exact.expect("a matrix with a scaling vector is nonsingular");
-    let (mut worst, mut norm) = (Exact::from_f64(0.0), Exact::from_f64(0.0));
-    for (index, (exact, x)) in exact.into_iter().zip(&model.x).enumerate() {
-        let error = exact::error(&exact, *x);
-        let entry_bound =
-            bound.entry_bound(index).expect("entry bounds exist if the norm bound does");
-        exact::assert_within(&error, entry_bound, (index, &model.matrix, &model.rhs, &model.x));
-        worst = worst.max(error);
-        norm = norm.max(exact.abs());
-    }
-    exact::assert_within(&worst, overall.absolute, (&model.matrix, &model.rhs, &model.x));
-    if let Some(relative) = overall.relative {
-        let limit = Exact::from_f64(relative).times(&norm);
-        assert!(
-            !worst.exceeds(&limit),
-            "error {:e}, solution norm {:e}: {overall:?}",
-            worst.to_f64(),
-            norm.to_f64()
-        );
-    }
-    coverage.proven += 1;
-    let reference = worst.to_f64().max(f64::EPSILON * norm.to_f64());
-    coverage.tight += u64::from(overall.absolute <= 1e6 * reference);
+    bound.kind == BoundKind::Proven
 }
 
 #[test]
 fn proven_bounds_hold_under_random_updates() {
-    let coverage = run_updates(100_000, 1);
-    // Make sure that the test does not pass vacuously.
-    assert!(coverage.proven * 10 > coverage.updates * 8, "{coverage:?}");
-    assert!(coverage.tight * 2 > coverage.proven, "{coverage:?}");
-    assert!(coverage.invalidated > 500 && coverage.repaired > 200, "{coverage:?}");
+    let (mut rng, mut coverage) = (ChaCha8Rng::seed_from_u64(1), Coverage::default());
+    while coverage.updates < 50_000 {
+        let mut model = Model::random(&mut rng, &LIVE_EXPONENTS);
+        let mut solver = unsolved(&model.system(), Options::default());
+        for _ in 0..40 {
+            solver.apply(&model.update(&mut rng)).unwrap();
+            coverage.updates += 1;
+            // Most bounds are read while updates are pending, if a proof survives them.
+            if uniform_index(&mut rng, 3) > 0
+                && check_solver(&mut solver, &mut model, &mut coverage)
+            {
+                continue;
+            }
+            drop(settle(&mut solver));
+            if !check_solver(&mut solver, &mut model, &mut coverage) {
+                break;
+            }
+        }
+    }
+    coverage.assert_sufficient();
 }

@@ -1,29 +1,10 @@
 //! Tests of live systems that updates make singular, inconsistent or badly scaled. After each
 //! update, the live solver must agree with a cold solve of the same system.
 
-use std::time::Duration;
-
-use super::{assert_solved, connect, max_abs, solve};
-use crate::advanced::{Outcome, SolverExt, StepReport};
-use crate::tests::support::{Dense, LiveSolver, TestRng, system_from_dense};
-use crate::types::timer::StepTimer;
-use crate::{Change, Options, Update};
-
-/// Runs the solver until it is idle, and returns the number of setups.
-fn setups_until_idle(live: &mut LiveSolver) -> usize {
-    let (solver, mut timer) = (&mut live.0, StepTimer::default());
-    let mut setups = 0;
-    while solver.next().is_some() {
-        let step = match solver.advance(&mut timer) {
-            StepReport::Detached(job) => {
-                solver.install_setup(Ok(job.run()), Duration::ZERO, &mut timer)
-            }
-            step => step,
-        };
-        setups += usize::from(matches!(step, StepReport::Prepared { .. }));
-    }
-    setups
-}
+use super::{assert_solved, connect, max_abs, solve, undetermined};
+use crate::advanced::Outcome;
+use crate::tests::support::{Dense, TestRng, live_solver, run, settle, setups, system_from_dense};
+use crate::{Change, Options, Solver, Update};
 
 /// A power grid whose lines are switched and whose loads change.
 struct Grid {
@@ -116,15 +97,15 @@ struct Coverage {
     badly_scaled: usize,
 }
 
-pub fn live_solve(a: &Dense, b: &[f64], options: Options) -> LiveSolver {
-    let mut live = LiveSolver::solved(system_from_dense(a, b.to_vec()), None, options);
-    live.settle();
+pub fn live_solve(a: &Dense, b: &[f64], options: Options) -> Solver {
+    let mut live = live_solver(&system_from_dense(a, b.to_vec()), options);
+    drop(settle(&mut live));
     live
 }
 
 /// Asserts that `live` agrees with a cold solve of the same system. Returns whether the cold solve
 /// converged, and whether all unknowns are determined.
-fn compare_with_cold(live: &mut LiveSolver, a: &Dense, b: &[f64], context: &str) -> (bool, bool) {
+fn compare_with_cold(live: &mut Solver, a: &Dense, b: &[f64], context: &str) -> (bool, bool) {
     let cold = solve(system_from_dense(a, b.to_vec()), Options::default());
     let is_solved = matches!(cold.outcome, Outcome::Converged { .. });
     assert_eq!(live.is_settled(), is_solved, "{context}, {:?}", cold.outcome);
@@ -134,7 +115,7 @@ fn compare_with_cold(live: &mut LiveSolver, a: &Dense, b: &[f64], context: &str)
             parts.map(|part| (part.freedom, part.unknowns.clone(), (part.excess * 1e6).round()));
         parts.collect::<Vec<_>>()
     };
-    assert_eq!(summarize(live.undetermined()), summarize(&cold.undetermined), "{context}");
+    assert_eq!(summarize(&undetermined(live)), summarize(&cold.undetermined), "{context}");
     if is_solved {
         let bound = live.error_bound().absolute;
         assert!(
@@ -142,7 +123,7 @@ fn compare_with_cold(live: &mut LiveSolver, a: &Dense, b: &[f64], context: &str)
             "missing error bound: {context}"
         );
         let bound = bound + cold.error_bound;
-        let x = live.copy_x();
+        let x = live.x();
         assert_solved(a, b, &x, 1e-8, context);
         let error = x.iter().zip(&cold.x).map(|(x, cold)| (x - cold).abs()).fold(0.0, f64::max);
         assert!(error <= bound, "error {error:e} > bound {bound:e}: {context}");
@@ -184,7 +165,7 @@ fn new_singularity_is_detected_even_if_x_still_solves() {
                 }
             }
             live.apply(&update).unwrap();
-            live.settle();
+            drop(settle(&mut live));
             let context = format!("seed {seed}, round {round}, A = {a:?}, b = {b:?}");
             singular += usize::from(!compare_with_cold(&mut live, &a, &b, &context).1);
         }
@@ -210,7 +191,7 @@ fn live_solve_settles_at_rounding_floor_like_cold_solve() {
     let mut update = Update::default();
     update.edit_rhs(2, Change::Add(0.5), None);
     live.apply(&update).unwrap();
-    live.settle();
+    drop(settle(&mut live));
     compare_with_cold(&mut live, &a, &b, "after the update");
 }
 
@@ -222,7 +203,7 @@ fn check(seed: u64, coverage: &mut Coverage) {
         let update = grid.random_update(&mut rng);
         live.apply(&update).unwrap();
         let context = format!("seed {seed}, round {round}, A = {:?}, b = {:?}", grid.a, grid.b);
-        live.settle();
+        drop(settle(&mut live));
         let (is_solved, is_determined) = compare_with_cold(&mut live, &grid.a, &grid.b, &context);
         coverage.singular += usize::from(!is_determined);
         coverage.unbalanced += usize::from(!is_solved);
@@ -247,10 +228,10 @@ fn factorization_is_reused_while_only_b_changes() {
                 update.edit_rhs(bus, Change::Add(load), None);
             }
             live.apply(&update).unwrap();
-            let setups = setups_until_idle(&mut live);
+            let setups = setups(&run(&mut live)).count();
             assert!(round == 0 || setups == 0, "{setups} setups, ground {ground:e}");
             assert!(live.is_settled());
-            assert_solved(&a, &b, &live.copy_x(), 1e-8, "after moving a load");
+            assert_solved(&a, &b, &live.x(), 1e-8, "after moving a load");
         }
         a[0][0] -= ground;
     }

@@ -3,7 +3,7 @@
 
 use super::live::live_solve;
 use super::{connect, max_abs};
-use crate::tests::support::{Dense, TestRng, dense_solution, system_from_dense};
+use crate::tests::support::{Dense, TestRng, dense_solution, settle, system_from_dense};
 use crate::{BoundKind, Change, MethodName, Options, Update};
 
 /// Returns the stiffness matrix of a random spring network, with off-diagonal entries of both
@@ -60,7 +60,6 @@ fn check(
     (states, violations): (&mut u32, &mut u32),
 ) {
     let mut rng = TestRng::seeded(30_000 + seed);
-    // Small systems are solved from scratch after each update of `A`, and large ones incrementally.
     let n = if seed < 4 { 202 } else { 5 + rng.below(25) };
     let mut a =
         if is_symmetric { stiffness_matrix(&mut rng, n) } else { circuit_matrix(&mut rng, n) };
@@ -70,7 +69,7 @@ fn check(
     for round in 0..8 {
         let update = random_update(&mut rng, &mut a, &mut b, is_symmetric);
         live.apply(&update).unwrap();
-        live.settle();
+        drop(settle(&mut live));
         let context = format!("{method}, symmetric {is_symmetric}, seed {seed}, round {round}");
         let cold = super::solve(system_from_dense(&a, b.clone()), options.clone());
         if !live.is_settled() || !cold.error_bound.is_finite() {
@@ -83,7 +82,7 @@ fn check(
             "{context}: a cold solve has bound {:e}",
             cold.error_bound
         );
-        let x = live.copy_x();
+        let x = live.x();
         let Some(exact) = dense_solution(&a, &b) else { continue };
         let error = x.iter().zip(&exact).map(|(x, exact)| (x - exact).abs()).fold(0.0, f64::max);
         *states += 1;

@@ -1,12 +1,9 @@
 //! Tests of systems with a multidimensional null space, and of nonsingular systems that only appear
 //! singular.
 
-use super::{connect, solve};
-use crate::advanced::Outcome;
-use crate::advanced::analysis::Analysis;
-use crate::cold::ColdSolve;
-use crate::tests::support::{Dense, TestRng, system_from_dense};
-use crate::types::outcome::Step;
+use super::{connect, solve, undetermined};
+use crate::advanced::{Outcome, StepReport};
+use crate::tests::support::{Dense, TestRng, cold_solver, step, system_from_dense};
 use crate::{CancelToken, Options};
 
 /// Returns the nullity of a matrix of moderately sized values, by Gaussian elimination.
@@ -129,18 +126,17 @@ fn cancelled_singular_solve_resumes_to_same_result() {
         let b = a.iter().map(|_| rng.integer(4)).collect();
         let system = system_from_dense(&a, b);
         let solve = |cancel_at: usize| {
-            let (options, analysis) = (Options::default(), Analysis::new(&system));
-            let mut cold = ColdSolve::new(system.clone(), analysis, None, options).unwrap();
+            let mut cold = cold_solver(&system, Options::default());
             let cancel = CancelToken::new();
             cold.set_cancel_token(cancel.clone());
-            for step in 0..1_000 {
-                if step == cancel_at {
+            for index in 0..1_000 {
+                if index == cancel_at {
                     cancel.cancel()
                 } else {
                     cancel.reset()
                 }
-                if let Step::Finished(outcome) = cold.step() {
-                    return (step, outcome, cold.undetermined().to_vec(), cold.solution().to_vec());
+                if let StepReport::Finished { outcome, .. } = step(&mut cold) {
+                    return (index, outcome, undetermined(&mut cold), cold.x());
                 }
             }
             panic!("the solve did not terminate");

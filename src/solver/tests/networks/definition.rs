@@ -1,7 +1,7 @@
 //! Defining and updating a network, and reading its outputs.
 
 use super::*;
-use crate::advanced::{SolverExt, replay};
+use crate::advanced::{MAX_VALUE, SolverExt, replay};
 
 fn two_lines() -> Table {
     Table::new(&[1.0, -0.4], &[(0, 1, 10.0), (0, 1, 5.0), (1, 2, 20.0)])
@@ -82,7 +82,7 @@ fn invalid_definitions_name_their_element() {
         (|it| edge(it).name.clear(), NetworkField::Edges, 1),
         (|it| edge(it).to = Some(0.into()), NetworkField::Edges, 1),
         (|it| edge(it).to = Some(2.into()), NetworkField::Edges, 1),
-        (|it| edge(it).weight = 1e31, NetworkField::Edges, 1),
+        (|it| edge(it).weight = 10.0 * MAX_VALUE, NetworkField::Edges, 1),
         (|it| edge(it).limits = Limits::symmetric(-1.0), NetworkField::Edges, 1),
         (|it| it.outputs.push(Output { name: "e0".into(), ..spread() }), NetworkField::Outputs, 0),
     ];
@@ -102,7 +102,7 @@ fn rejected_update_changes_nothing_and_suggests_the_closest_name() {
     let mut stale = valid.clone();
     stale.replace_outputs(vec![spread()]);
     stale.edit_rhs_at("n0".into(), Change::Add(1.0), Some(7.0));
-    let overflowing = Update::new().set_edge(0, 1e30).set_edge(1, 1e30);
+    let overflowing = Update::new().set_edge(0, MAX_VALUE).set_edge(1, MAX_VALUE);
     for update in [stale, overflowing, valid.clone().set_entry(0, 0, 1.0), valid.add_rhs(2, 1.0)] {
         assert_eq!(solver.apply(&update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
     }

@@ -13,8 +13,8 @@ use crate::http::swarm::node::{
 use crate::http::systems::poisson;
 use crate::storage::Redis;
 
-/// Returns the request for a grid system that needs 0.2 MB at admission and up to 2.1 MB during
-/// factorization.
+/// Returns the request for a grid system that needs 0.2 MB at admission and 0.6 MB once it is
+/// factorized.
 fn grid(method: &str) -> String {
     poisson(40, method, json!({ "live": true }))
 }
@@ -42,7 +42,7 @@ fn check_solution(node: &Node, (session, x): &(String, Vec<f64>)) {
 fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
     let redis = Redis::start();
     let (small, large) =
-        (node_with_memory(&redis, LONG_LEASE, "2500KiB"), Node::start(&redis, LONG_LEASE));
+        (node_with_memory(&redis, LONG_LEASE, "1000KiB"), Node::start(&redis, LONG_LEASE));
     let (_, x) = open_updated_grid(&large, "direct");
     let sessions = [(); 4].map(|()| (open_updated_grid(&small, "direct").0, x.clone()));
     eventually("a session moves to the large node", || {
@@ -115,7 +115,7 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
 #[test]
 fn oversized_session_is_restored_when_memory_is_freed() {
     let redis = Redis::start();
-    let node = node_with_memory(&redis, LONG_LEASE, "2500KiB");
+    let node = node_with_memory(&redis, LONG_LEASE, "1000KiB");
     let (first, x) = open_updated_grid(&node, "direct");
     let second = node.open(&grid("direct"));
     let (waiting, staying) = eventually("one session is out of memory", || {

@@ -1,0 +1,186 @@
+//! The reductions of a residual: its norms, the row test, the rounding term and the quotients of
+//! the proven bounds. They are computed while the rows are in the cache, in the pass that computes
+//! `r`.
+//!
+//! All of them can be combined from parts. A tree of parts therefore gives the exact result after a
+//! local change, without reading the other rows.
+
+use std::ops::Deref;
+
+use crate::sparse::kernel::{self, larger};
+
+/// The reductions over a set of rows. `sᵢ` bounds the rounding error of the computed `rᵢ`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Sums {
+    r_square: f64,
+    b_square: f64,
+    slack_square: f64,
+    pub r_max: f64,
+    pub x_max: f64,
+    /// `max |rᵢ| / ‖aᵢ‖₁`.
+    pub scaled_max: f64,
+    /// `max |rᵢ| − sᵢ`, or 0.
+    pub excess: f64,
+    /// `max |rᵢ| / sᵢ`, which is of order 1 for a backward stable solution.
+    pub backward_error: f64,
+    /// `max (|rᵢ| + sᵢ) / wᵢ` for the margins `w` of a scaling vector.
+    pub quotient: f64,
+    /// `Σ |rᵢ| + sᵢ`, and the reciprocal of the smallest margin of column dominance, which is
+    /// infinite if one is not positive.
+    pub r_sum: f64,
+    pub inverse_margin: f64,
+}
+
+/// The values of consecutive rows. A list of margins is empty if there is no such proof.
+pub(crate) struct RowData<'a> {
+    pub r: &'a [f64],
+    pub slacks: &'a [f64],
+    pub b: &'a [f64],
+    pub x: &'a [f64],
+    pub inverse_norms: &'a [f64],
+    pub row_margins: &'a [f64],
+    pub column_margins: &'a [f64],
+}
+
+impl Sums {
+    #[inline(always)]
+    pub fn of(rows: RowData) -> Self {
+        let RowData { r, slacks, b, x, inverse_norms, row_margins, column_margins } = rows;
+        let add = |sum: f64, term: f64| sum + term;
+        let mut sums = Self {
+            r_square: reduce([r], add, |[r]| r * r),
+            b_square: reduce([b], add, |[b]| b * b),
+            slack_square: reduce([slacks], add, |[s]| s * s),
+            r_max: reduce([r], larger, |[r]| r.abs()),
+            x_max: reduce([x], larger, |[x]| x.abs()),
+            scaled_max: reduce([r, inverse_norms], larger, |[r, inverse]| r.abs() * inverse),
+            excess: reduce([r, slacks], larger, |[r, s]| r.abs() - s),
+            backward_error: reduce([r, slacks], larger, |[r, s]| r.abs() / s),
+            ..Self::default()
+        };
+        if !row_margins.is_empty() {
+            sums.quotient = reduce([r, slacks, row_margins], larger, |[r, s, w]| (r.abs() + s) / w);
+        }
+        if !column_margins.is_empty() {
+            sums.r_sum = reduce([r, slacks], add, |[r, s]| r.abs() + s);
+            sums.inverse_margin = reduce([column_margins], larger, |[it]| 1.0 / larger(0.0, it));
+        }
+        sums
+    }
+
+    #[inline(always)]
+    pub fn merge(self, other: &Self) -> Self {
+        Self {
+            r_square: self.r_square + other.r_square,
+            b_square: self.b_square + other.b_square,
+            slack_square: self.slack_square + other.slack_square,
+            r_max: larger(self.r_max, other.r_max),
+            x_max: larger(self.x_max, other.x_max),
+            scaled_max: larger(self.scaled_max, other.scaled_max),
+            excess: larger(self.excess, other.excess),
+            backward_error: larger(self.backward_error, other.backward_error),
+            quotient: larger(self.quotient, other.quotient),
+            r_sum: self.r_sum + other.r_sum,
+            inverse_margin: larger(self.inverse_margin, other.inverse_margin),
+        }
+    }
+}
+
+/// Folds `term` of each row with `combine`, from 0, in eight lanes so that it is vectorized.
+#[inline(always)]
+fn reduce<const N: usize>(
+    inputs: [&[f64]; N],
+    combine: impl Fn(f64, f64) -> f64,
+    term: impl Fn([f64; N]) -> f64,
+) -> f64 {
+    let (len, mut lanes) = (inputs[0].len(), [0.0; 8]);
+    let chunks: [_; N] = std::array::from_fn(|k| &inputs[k].as_chunks::<8>().0[..len / 8]);
+    #[expect(clippy::needless_range_loop, reason = "it indexes each of the inputs")]
+    for chunk in 0..len / 8 {
+        let values: [[f64; 8]; N] = std::array::from_fn(|k| chunks[k][chunk]);
+        for (lane, total) in lanes.iter_mut().enumerate() {
+            *total = combine(*total, term(std::array::from_fn(|k| values[k][lane])));
+        }
+    }
+    let halves: [f64; 4] = std::array::from_fn(|lane| combine(lanes[lane], lanes[lane + 4]));
+    let total = combine(combine(halves[0], halves[2]), combine(halves[1], halves[3]));
+    (len / 8 * 8..len).map(|row| term(std::array::from_fn(|k| inputs[k][row]))).fold(total, combine)
+}
+
+/// The reductions over all rows, with their norms.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Measurement {
+    sums: Sums,
+    /// `‖r‖₂`, which is not finite if an entry of `r` is not.
+    pub norm: f64,
+    pub rhs_norm: f64,
+    /// The largest `‖r‖₂` that rounding alone can cause.
+    pub rounding: f64,
+}
+
+impl Measurement {
+    /// Reads `r` or `b` only if its squares have underflowed or overflowed.
+    pub fn new(sums: Sums, r: &[f64], b: &[f64]) -> Self {
+        let is_zero = sums.r_max == 0.0 && sums.r_square == 0.0;
+        Self {
+            sums,
+            norm: if is_zero { 0.0 } else { kernel::norm_from_square(sums.r_square, r) },
+            rhs_norm: kernel::norm_from_square(sums.b_square, b),
+            rounding: sums.slack_square.sqrt(),
+        }
+    }
+}
+
+impl Deref for Measurement {
+    type Target = Sums;
+
+    fn deref(&self) -> &Sums {
+        &self.sums
+    }
+}
+
+/// The sums of each block of [`LEAF_ROWS`](Self::LEAF_ROWS) rows, and of ever larger groups of
+/// them.
+#[derive(Debug, Clone)]
+pub(crate) struct MeasurementTree {
+    /// The leaves first, and the root last.
+    levels: Vec<Vec<Sums>>,
+}
+
+impl MeasurementTree {
+    pub const LEAF_ROWS: usize = 16;
+    const FANOUT: usize = 8;
+
+    pub fn new(leaves: Vec<Sums>) -> Self {
+        let mut levels = vec![leaves];
+        while let Some(level) = levels.last().filter(|level| level.len() > 1) {
+            levels.push(level.chunks(Self::FANOUT).map(Self::total).collect());
+        }
+        Self { levels }
+    }
+
+    /// Recomputes the leaves at the ascending `indices` with `leaf`, and their ancestors.
+    pub fn update(&mut self, mut indices: Vec<u32>, mut leaf: impl FnMut(usize) -> Sums) {
+        indices.iter().for_each(|&index| self.levels[0][index as usize] = leaf(index as usize));
+        for level in 1..self.levels.len() {
+            indices.iter_mut().for_each(|index| *index /= Self::FANOUT as u32);
+            indices.dedup();
+            for &index in &indices {
+                let children = self.levels[level - 1].chunks(Self::FANOUT).nth(index as usize);
+                self.levels[level][index as usize] = Self::total(children.unwrap_or_default());
+            }
+        }
+    }
+
+    pub fn root(&self) -> Sums {
+        self.levels[self.levels.len() - 1][0]
+    }
+
+    pub fn total(parts: &[Sums]) -> Sums {
+        parts.iter().fold(Sums::default(), Sums::merge)
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.levels.iter().map(|level| size_of_val(&level[..]) as u64).sum()
+    }
+}

@@ -1,0 +1,38 @@
+//! One entry of a residual, with a bound on its rounding error.
+
+use crate::accuracy::rounding::{add_up, sum_slack};
+use crate::sparse::system::Rows;
+
+/// A computed residual entry `(b − A x)_i`, with a bound `slack` on its rounding error.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Residual {
+    pub value: f64,
+    pub slack: f64,
+}
+
+impl Residual {
+    pub fn from_row(rows: Rows, row: usize, rhs: &[f64], x: &[f64]) -> Self {
+        let (cols, values) = rows.row(row);
+        Self::from_terms(rhs[row], cols.iter().zip(values).map(|(&col, &a)| (a, x[col as usize])))
+    }
+
+    /// Computes `rhs − Σ a x` from the `(a, x)` pairs of a row.
+    pub fn from_terms(rhs: f64, products: impl Iterator<Item = (f64, f64)>) -> Self {
+        let (mut value, mut magnitude, mut terms) = (rhs, rhs.abs(), 0);
+        for (entry, x) in products {
+            let term = entry * x;
+            value -= term;
+            magnitude += term.abs();
+            // A product with a zero factor is exact. Not counting it gives `x = 0` a bound of 0
+            // when `b = 0`.
+            terms += usize::from(entry != 0.0 && x != 0.0);
+        }
+        Self { value, slack: sum_slack(terms, magnitude) }
+    }
+
+    /// Returns an upper bound on `|b − A x|_i`, or infinity on overflow.
+    pub fn magnitude(self) -> f64 {
+        let magnitude = add_up(self.value.abs(), self.slack);
+        if magnitude.is_nan() { f64::INFINITY } else { magnitude }
+    }
+}

@@ -1,0 +1,75 @@
+//! Scales a system of extreme magnitude so that squares neither overflow nor underflow. The factors
+//! are powers of two, so the scaling is exact.
+
+use crate::sparse::kernel;
+use crate::sparse::system::LinearSystem;
+
+/// No scaling is applied if the binary exponent of the largest entry is within ± this value, which
+/// covers 1e-100 to 1e100. The squares of such numbers are well within the range of f64.
+const MAX_UNSCALED_EXPONENT: i32 = 332;
+
+/// The scaling `Â = A 2⁻ᵃ`, `b̂ = b 2⁻ᵇ`. The solution of `Â x̂ = b̂` gives `x = x̂ 2ᵇ⁻ᵃ` and
+/// `r = r̂ 2ᵇ`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Scaling {
+    matrix_exponent: i32,
+    rhs_exponent: i32,
+}
+
+impl Scaling {
+    /// Chooses the powers of two that bring the largest entries of `A` and of `b` close to 1, or
+    /// returns `None` unless one of them is extreme. O(nnz).
+    pub fn for_system(system: &LinearSystem) -> Option<Self> {
+        let exponents = [system.rows().values, system.rhs()].map(exponent);
+        (exponents != [0; 2])
+            .then_some(Self { matrix_exponent: exponents[0], rhs_exponent: exponents[1] })
+    }
+
+    /// Returns the scaled copy of `system`.
+    pub fn apply(self, system: &LinearSystem) -> LinearSystem {
+        let mut scaled = system.clone();
+        let (values, rhs) = scaled.values_mut();
+        values.iter_mut().for_each(|value| *value = ldexp(*value, -self.matrix_exponent));
+        rhs.iter_mut().for_each(|value| *value = ldexp(*value, -self.rhs_exponent));
+        scaled
+    }
+
+    /// Converts an entry of the caller's `x` to the solution `x̂` of the internally scaled system.
+    /// The result may overflow to infinity or underflow to zero.
+    pub fn scale_x(self, x: f64) -> f64 {
+        ldexp(x, self.matrix_exponent - self.rhs_exponent)
+    }
+
+    /// Converts an entry of the internally scaled solution `x̂` back to the caller's `x`. The
+    /// result may overflow to infinity.
+    pub fn unscale_x(self, x: f64) -> f64 {
+        ldexp(x, self.rhs_exponent - self.matrix_exponent)
+    }
+
+    /// Converts a residual norm of the internally scaled system back to the caller's scale,
+    /// saturating at `f64::MAX`.
+    pub fn unscale_norm(self, norm: f64) -> f64 {
+        ldexp(norm, self.rhs_exponent).min(f64::MAX)
+    }
+}
+
+/// Returns the binary exponent of the largest entry if it is extreme, otherwise 0.
+fn exponent(values: &[f64]) -> i32 {
+    let largest = kernel::max_abs(values);
+    if largest == 0.0 {
+        return 0;
+    }
+    let exponent = largest.log2() as i32;
+    if exponent.abs() > MAX_UNSCALED_EXPONENT { exponent } else { 0 }
+}
+
+/// Returns `value · 2^exponent` without intermediate overflow.
+fn ldexp(value: f64, exponent: i32) -> f64 {
+    let half = exponent / 2;
+    let rest = exponent - half;
+    value
+        * 2.0_f64.powi(half / 2)
+        * 2.0_f64.powi(half - half / 2)
+        * 2.0_f64.powi(rest / 2)
+        * 2.0_f64.powi(rest - rest / 2)
+}

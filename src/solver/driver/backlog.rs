@@ -1,0 +1,192 @@
+//! The difference between the version that is being solved and the one that callers see.
+//!
+//! Engines and setups work on a system that does not change under them, so a stream of updates
+//! cannot keep every solve from finishing. A reader of `x` or of its residual temporarily turns the
+//! system into the current version, at a cost that follows the backlog.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Driver, Engine, State};
+use crate::analysis::Analysis;
+use crate::sparse::kernel;
+use crate::sparse::system::LinearSystem;
+use crate::system::{Edits, Storage, System};
+use crate::types::update::{EntryIndex, PlannedEdit, RhsIndex};
+
+/// The edits that were accepted after the solve of an earlier version began. It has at most one
+/// record per entry of the system.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// The current `b`, or nothing if `rows`, which lists where it may differ, is empty.
+    rhs: Vec<f64>,
+    rows: BTreeSet<usize>,
+    entries: BTreeMap<EntryIndex, f64>,
+    /// The number of `entries` for which the system has no place yet.
+    new_entries: usize,
+}
+
+/// What a reader has changed in the system, to be undone before the next step.
+#[derive(Debug, Default)]
+pub(super) struct View {
+    undo: Option<Edits>,
+    /// The iterate, while the system holds a preview of the result of the engine.
+    x: Option<Vec<f64>>,
+}
+
+impl Backlog {
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.entries.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.rows.len() + self.entries.len()
+    }
+
+    pub fn has_entries(&self) -> bool {
+        !self.entries.is_empty()
+    }
+
+    pub fn add(&mut self, edits: &Edits, system: &System) {
+        if self.rows.is_empty() && !edits.rhs.is_empty() {
+            self.rhs = system.storage().rhs().to_vec();
+        }
+        for edit in &edits.rhs {
+            self.rhs[edit.position.row] = edit.value;
+            self.rows.insert(edit.position.row);
+        }
+        self.entries.extend(edits.entries.iter().map(|edit| (edit.position, edit.value)));
+        self.new_entries += edits.entries.iter().filter(|edit| !edit.slot).count();
+    }
+
+    /// Returns the edits that turn `system` into the current version.
+    pub fn to_edits(&self, system: &System) -> Edits {
+        let storage = system.storage();
+        let rhs = |&row: &usize| {
+            let (current, value) = (storage.rhs()[row], self.rhs[row]);
+            PlannedEdit { position: RhsIndex { row }, slot: (), current, value }
+        };
+        let entry = |(&position, &value): (&EntryIndex, _)| {
+            let stored = storage.get(position.row, position.col);
+            PlannedEdit { position, slot: stored.is_some(), current: stored.unwrap_or(0.0), value }
+        };
+        let (rhs, entries) = (self.rows.iter().map(rhs), self.entries.iter().map(entry));
+        let mut edits = Edits { rhs: rhs.collect(), entries: entries.collect() };
+        edits.retain_changes();
+        edits
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        (8 * self.rhs.len() + 16 * self.rows.len() + 48 * self.entries.len()) as u64
+    }
+}
+
+impl View {
+    pub fn memory_bytes(&self) -> u64 {
+        let undo = self.undo.as_ref().map_or(0, |it| 40 * (it.rhs.len() + it.entries.len()));
+        (undo + 8 * self.x.as_ref().map_or(0, Vec::len)) as u64
+    }
+}
+
+impl Driver {
+    /// Returns the system as callers see it: with the backlog applied and, before the solver is
+    /// live, with the progress of the engine in `x`.
+    pub fn current(&mut self) -> &mut System {
+        if self.view.undo.is_none() && !self.backlog.is_empty() {
+            let mut edits = self.backlog.to_edits(&self.system);
+            self.system.write(&edits);
+            edits.reverse();
+            (self.view.undo, self.backlog.new_entries) = (Some(edits), 0);
+        }
+        if self.view.x.is_none()
+            && let Some(preview) = self.preview().filter(|x| kernel::max_abs(x).is_finite())
+        {
+            let iterate = std::mem::replace(self.system.x_mut(), preview);
+            self.view.x = Some(iterate.clone());
+            if !self.system.measure().norm.is_finite() {
+                *self.system.x_mut() = iterate;
+            }
+        }
+        &mut self.system
+    }
+
+    fn preview(&mut self) -> Option<Vec<f64>> {
+        match (&self.state, &self.run, &mut self.method, &mut self.surrogate) {
+            _ if self.is_live => None,
+            (_, Some(run), Some(method), _) => Some(run.preview(method, self.system.x())),
+            (State::Solving(Engine::Surrogate), _, _, Some(surrogate)) => Some(surrogate.x()),
+            _ => None,
+        }
+    }
+
+    /// Returns whether [`current`](Self::current) would have to form a preview.
+    pub(super) fn has_hidden_progress(&self) -> bool {
+        let is_running = self.run.is_some() || self.state == State::Solving(Engine::Surrogate);
+        is_running && !self.is_live && self.view.x.is_none()
+    }
+
+    /// Turns the system back into the version that is being solved.
+    pub(super) fn hide_current(&mut self) {
+        let View { undo, x } = std::mem::take(&mut self.view);
+        undo.iter().for_each(|edits| self.system.write(edits));
+        x.into_iter().for_each(|x| *self.system.x_mut() = x);
+    }
+
+    /// Makes what callers see permanent. No step may follow.
+    pub(super) fn keep_view(&mut self) {
+        self.current();
+        (self.view, self.backlog) = Default::default();
+    }
+
+    pub fn order(&self) -> usize {
+        self.system.order()
+    }
+
+    pub fn nonzeros(&self) -> usize {
+        self.system.nonzeros() + self.backlog.new_entries
+    }
+
+    pub fn rhs(&self) -> &[f64] {
+        if self.backlog.rows.is_empty() { self.system.storage().rhs() } else { &self.backlog.rhs }
+    }
+
+    /// Returns `A[row, col]` if it is stored.
+    pub fn entry(&self, row: usize, col: usize) -> Option<f64> {
+        let edited = self.backlog.entries.get(&EntryIndex { row, col }).copied();
+        edited.or_else(|| self.system.storage().get(row, col))
+    }
+
+    pub fn x(&mut self) -> &[f64] {
+        if self.is_live { self.system.x() } else { self.current().x() }
+    }
+
+    /// See [`System::take_moved_rows`].
+    pub fn take_moved_rows(&mut self) -> Option<Vec<u32>> {
+        self.system.take_moved_rows()
+    }
+
+    /// Returns a copy of the current system. O(nnz).
+    pub fn to_system(&self) -> LinearSystem {
+        if self.backlog.is_empty() {
+            return self.system.storage().to_system();
+        }
+        let mut storage = Storage::new(self.system.storage().to_system());
+        storage.rhs_mut().copy_from_slice(self.rhs());
+        self.backlog.entries.iter().for_each(|(it, &value)| storage.set(it.row, it.col, value));
+        storage.into_system()
+    }
+
+    pub fn into_system(mut self) -> LinearSystem {
+        self.keep_view();
+        self.system.into_storage().into_system()
+    }
+
+    /// Returns the analysis of the current `A`. O(nnz) after `A` has changed.
+    pub fn analysis(&self) -> &Analysis {
+        self.analysis.get_or_init(|| {
+            match self.backlog.has_entries() || !self.system.storage().overlay().is_empty() {
+                true => Analysis::new(&self.to_system()),
+                false => Analysis::new(self.system.storage().compressed()),
+            }
+        })
+    }
+}

@@ -1,0 +1,368 @@
+//! The search for a scaling vector. Uses `v = 1` if the rows are diagonally dominant by a margin.
+//! Otherwise solves `⟨A⟩ v = 1` approximately, with Gauss-Seidel sweeps if a few suffice and with a
+//! cold solve if not. Every candidate is checked by [`ScalingVector::verify`], so the search itself
+//! need not be rigorous.
+
+use super::{Driver, Mode};
+use crate::accuracy::{ScalingVector, ScalingVectorError};
+use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::types::cancel::CancelToken;
+use crate::types::options::Options;
+
+/// Work and memory limits for a scaling vector search.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SearchLimits {
+    /// Maximum number of matrix entries read or written.
+    pub max_entries: u64,
+    /// Memory limit for the solver that computes a candidate scaling vector from `⟨A⟩ v = 1`. Does
+    /// not include the copy of `A` that the search makes.
+    pub max_memory_bytes: u64,
+}
+
+impl Default for SearchLimits {
+    fn default() -> Self {
+        Self { max_entries: 1 << 36, max_memory_bytes: 4 << 30 }
+    }
+}
+
+/// Smallest relative gap (see [`ScalingVector::min_relative_gap`]) at which the scaling vector
+/// `v = 1` is accepted without a search. Its error bound is then at most 64 times the best possible
+/// bound.
+const SUFFICIENT_GAP: f64 = 1.0 / 64.0;
+
+/// Maximum number of Gauss-Seidel sweeps on `⟨A⟩ v = 1` before the search for a scaling vector `v`
+/// falls back to a cold solve.
+const MAX_SWEEPS: u32 = 64;
+
+/// Largest amount by which an entry of `⟨A⟩ v` may fall short of 1 in an approximate solution of
+/// `⟨A⟩ v = 1`.
+const MAX_SHORTFALL: f64 = 0.5;
+
+/// If any diagonal entry is outside `1/MAX_UNSCALED_DIAGONAL..=MAX_UNSCALED_DIAGONAL`, each row is
+/// scaled so that its diagonal is about 1.
+const MAX_UNSCALED_DIAGONAL: f64 = 1e60;
+
+/// Searches for a scaling vector that proves the matrix to be an H-matrix.
+///
+/// Costs a few passes over `A` if all rows are diagonally dominant by a margin, up to 64 sweeps if
+/// `⟨A⟩` is well conditioned, and otherwise a low-accuracy solve. Needs memory for a copy of `A`
+/// (except if `v = 1`), 40 bytes per row, and the solve's method.
+///
+/// # Errors
+/// Fails if no vector is found. [`ScalingVectorError::disproves_h_matrix`] distinguishes a proof
+/// that none exists from an inconclusive search.
+pub fn find(rows: Rows, limits: SearchLimits) -> Result<ScalingVector, ScalingVectorError> {
+    search(rows, None, limits, &CancelToken::new(), &mut 0)
+}
+
+/// Works like [`find`]. The sweeps begin at `start`, such as a vector that updates have violated.
+/// Adds the entries that it reads to `touched_entries`.
+pub(super) fn search(
+    rows: Rows,
+    start: Option<Vec<f64>>,
+    limits: SearchLimits,
+    cancel: &CancelToken,
+    touched_entries: &mut u64,
+) -> Result<ScalingVector, ScalingVectorError> {
+    let n = rows.count();
+    *touched_entries += 2 * rows.values.len() as u64;
+    if let Some(row) = (0..n).find(|&row| rows.diagonal(row).unwrap_or(0.0) == 0.0) {
+        return Err(ScalingVectorError::ZeroDiagonal { row });
+    }
+    let ones = ScalingVector::verify(rows, vec![1.0; n]);
+    if ones.as_ref().is_ok_and(|ones| ones.min_relative_gap(rows) >= SUFFICIENT_GAP) {
+        return ones;
+    }
+    let start = start.unwrap_or_else(|| vec![0.0; n]);
+    match (ones, ComparisonMatrix::new(rows).solve(rows, start, limits, cancel, touched_entries)) {
+        (Ok(ones), Ok(solved)) if inverse_norm_bound(&solved) < inverse_norm_bound(&ones) => {
+            Ok(solved)
+        }
+        (Ok(ones), _) => Ok(ones),
+        (Err(_), solved) => solved,
+    }
+}
+
+/// Returns the bound on `‖A⁻¹‖∞` that a scaling vector proves.
+fn inverse_norm_bound(scaling: &ScalingVector) -> f64 {
+    scaling.v_max() / scaling.w_min().1
+}
+
+/// The row-scaled comparison matrix of the system `S ⟨A⟩ v = 1`. `S` is the identity, or a diagonal
+/// matrix of powers of two that bring the diagonal close to 1.
+struct ComparisonMatrix {
+    matrix: CsrMatrix,
+}
+
+impl ComparisonMatrix {
+    fn new(rows: Rows) -> Self {
+        let n = rows.count();
+        let diagonal = |row| rows.diagonal(row).unwrap_or(0.0).abs();
+        let is_scaled = (0..n).any(|row| {
+            !(1.0 / MAX_UNSCALED_DIAGONAL..=MAX_UNSCALED_DIAGONAL).contains(&diagonal(row))
+        });
+        let mut values = Vec::with_capacity(rows.values.len());
+        for row in 0..n {
+            let scale =
+                if is_scaled { PowerOfTwo::normalizing(diagonal(row)) } else { PowerOfTwo::NONE };
+            let (cols, entries) = rows.row(row);
+            values.extend(cols.iter().zip(entries).map(|(&col, value)| {
+                let magnitude = scale.apply(value.abs());
+                if col as usize == row { magnitude } else { -magnitude }
+            }));
+        }
+        let (pointers, indices) = (rows.pointers.to_vec(), rows.indices.to_vec());
+        Self { matrix: CsrMatrix::new((n, n), pointers, indices, values) }
+    }
+
+    fn solve(
+        self,
+        rows: Rows,
+        start: Vec<f64>,
+        limits: SearchLimits,
+        cancel: &CancelToken,
+        touched_entries: &mut u64,
+    ) -> Result<ScalingVector, ScalingVectorError> {
+        let entries = rows.values.len().max(1) as u64;
+        let max_sweeps = MAX_SWEEPS.min((limits.max_entries / entries).min(64) as u32);
+        let SweepOutcome { result: swept, converged, passes } = self.sweep(rows, start, max_sweeps);
+        *touched_entries += (1 + passes) * entries;
+        if converged {
+            return swept;
+        }
+        let remaining = limits.max_entries.saturating_sub(u64::from(max_sweeps) * entries);
+        let solve_limits = SearchLimits { max_entries: remaining, ..limits };
+        match (self.cold_solve(solve_limits, cancel, touched_entries), swept) {
+            (None, swept) => swept,
+            (Some(v), swept) => match (ScalingVector::verify(rows, v), swept) {
+                (Err(ScalingVectorError::NotFound { .. }), Ok(swept)) => Ok(swept),
+                (Err(ScalingVectorError::NotFinite { .. }), swept) => swept,
+                (solved, _) => solved,
+            },
+        }
+    }
+
+    /// Runs forward Gauss-Seidel sweeps from `v`, which converge if `A` is
+    /// an H-matrix.
+    fn sweep(&self, rows: Rows, mut v: Vec<f64>, max_sweeps: u32) -> SweepOutcome {
+        let scaled = Rows::from_matrix(&self.matrix);
+
+        let (mut next_check, mut passes) = (4, 0);
+        let mut previous_shortfall = 1.0;
+        let mut result =
+            Err(ScalingVectorError::NotFound { row: 0, w: f64::NEG_INFINITY, v_min: 0.0 });
+        for sweep in 1..=max_sweeps {
+            sweep_once(scaled, &mut v);
+            passes += 1;
+            if sweep < next_check {
+                continue;
+            }
+            let shortfall = shortfall(scaled, &v);
+            passes += 2;
+            if !shortfall.is_finite() {
+                break;
+            }
+            let attempt = ScalingVector::verify(rows, v.clone());
+            if attempt.is_ok() || result.is_err() {
+                result = attempt;
+            }
+            if shortfall <= MAX_SHORTFALL && result.is_ok() {
+                return SweepOutcome { result, converged: true, passes };
+            }
+            // Convergence rate per sweep since the previous check, which was `next_check / 2`
+            // sweeps ago.
+            let rate = (shortfall / previous_shortfall).powf(2.0 / f64::from(next_check));
+            let needed = (MAX_SHORTFALL / shortfall).ln() / rate.ln();
+            if !(0.0..=f64::from(max_sweeps - sweep)).contains(&needed) && next_check > 4 {
+                break;
+            }
+            (previous_shortfall, next_check) = (shortfall, 2 * next_check);
+        }
+        SweepOutcome { result, converged: false, passes }
+    }
+
+    /// Solves `S ⟨A⟩ v = 1` for a candidate scaling vector `v` with a cold solve, which need not
+    /// converge. Returns `None` if the solve cannot start, exceeds the work limit or is cancelled.
+    fn cold_solve(
+        self,
+        limits: SearchLimits,
+        cancel: &CancelToken,
+        touched_entries: &mut u64,
+    ) -> Option<Vec<f64>> {
+        let n = self.matrix.rows();
+        if limits.max_entries == 0 {
+            return None;
+        }
+        let system = LinearSystem::new(self.matrix, vec![1.0; n]).ok()?;
+
+        let options = Options {
+            // ‖r‖₂ ≤ ½ implies that every |r_i| ≤ ½, and ‖1‖₂ = √n.
+            tolerance: (MAX_SHORTFALL / (n as f64).sqrt()).min(0.25),
+            max_iterations: 100_000,
+            max_memory_bytes: limits.max_memory_bytes,
+            ..Options::default()
+        };
+        let mut driver = Driver::new(system, None, None, options, Mode::Once).ok()?;
+        driver.set_cancel_token(cancel.clone());
+        let mut remaining = limits.max_entries;
+        let is_finished = driver.run_within(&mut remaining, || true);
+        *touched_entries += limits.max_entries - remaining;
+        is_finished.then(|| driver.x().to_vec())
+    }
+}
+
+/// The result of Gauss-Seidel sweeps on `⟨A⟩ v = 1`: the last `v` that was verified as a scaling
+/// vector or, if there was none, the last error.
+struct SweepOutcome {
+    result: Result<ScalingVector, ScalingVectorError>,
+    /// Whether `v` was verified and no entry of the row-scaled `⟨A⟩ v` is more than `MAX_SHORTFALL`
+    /// below 1.
+    converged: bool,
+    /// Number of passes over the matrix.
+    passes: u64,
+}
+
+/// Runs one forward Gauss-Seidel sweep: `v_i ← (1 + Σ_{j≠i} |a_ij| v_j) / |a_ii|`.
+fn sweep_once(scaled: Rows, v: &mut [f64]) {
+    for row in 0..v.len() {
+        let (cols, values) = scaled.row(row);
+        let (mut sum, mut diagonal) = (1.0, 0.0);
+        for (&col, &value) in cols.iter().zip(values) {
+            let is_diagonal = col as usize == row;
+            diagonal = if is_diagonal { value } else { diagonal };
+            sum -= if is_diagonal { 0.0 } else { value * v[col as usize] };
+        }
+        v[row] = sum / diagonal;
+    }
+}
+
+/// Returns the largest amount by which an entry of `scaled · v` falls short of 1, without
+/// accounting for rounding errors. The result is always positive.
+fn shortfall(scaled: Rows, v: &[f64]) -> f64 {
+    let row_shortfall = |row| {
+        let (cols, values) = scaled.row(row);
+        let terms = cols.iter().zip(values).map(|(&col, value)| value * v[col as usize]);
+        1.0 - terms.sum::<f64>()
+    };
+    // `f64::max` would drop a NaN.
+    let larger = |max: f64, value: f64| if value.is_nan() { f64::INFINITY } else { max.max(value) };
+    (0..v.len()).map(row_shortfall).fold(f64::MIN_POSITIVE, larger)
+}
+
+/// A power of two, split into two factors because it may be outside the range of `f64`.
+#[derive(Debug, Clone, Copy)]
+struct PowerOfTwo([f64; 2]);
+
+impl PowerOfTwo {
+    const NONE: Self = Self([1.0; 2]);
+
+    fn normalizing(magnitude: f64) -> Self {
+        let exponent = -(magnitude.log2().round() as i32);
+        let half = exponent / 2;
+        Self([2f64.powi(half), 2f64.powi(exponent - half)])
+    }
+
+    fn apply(self, value: f64) -> f64 {
+        // Entries far larger than the diagonal may overflow. Such a row cannot be verified in `f64`
+        // anyway.
+        (value * self.0[0] * self.0[1]).min(f64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gallery;
+    use crate::sparse::system::MatrixArrays;
+
+    fn assert_found(system: LinearSystem) -> ScalingVector {
+        let scaling = find(system.rows(), SearchLimits::default()).unwrap();
+        assert!(scaling.is_valid() && scaling.w_min().1 > 0.0);
+        scaling
+    }
+
+    #[test]
+    fn strictly_dominant_matrix_gets_unit_scaling() {
+        let scaling = assert_found(gallery::diagonally_dominant(500, 2_500, 1).unwrap());
+        assert!(scaling.to_vec().iter().all(|v| *v == 1.0));
+    }
+
+    #[test]
+    fn finds_scaling_for_weakly_dominant_grids() {
+        for system in [
+            gallery::poisson_2d(40, 1).unwrap(),
+            gallery::poisson_3d(12, 1).unwrap(),
+            gallery::convection_diffusion(40, 30.0, 1).unwrap(),
+            gallery::resistor_grid(30, 1).unwrap(),
+            gallery::resistor_graph(400, 1_000, 1).unwrap(),
+        ] {
+            assert_found(system);
+        }
+    }
+
+    #[test]
+    fn poisson_bound_is_close_to_inverse_norm() {
+        // For the unit square, ‖A⁻¹‖∞ approaches 0.07367 (side + 1)² as the grid is refined.
+        let scaling = assert_found(gallery::poisson_2d(60, 1).unwrap());
+        let expected = 0.073_67 * 61.0 * 61.0;
+        let bound = inverse_norm_bound(&scaling) / expected;
+        assert!(bound < 3.0 && bound > 0.999, "{bound}");
+    }
+
+    #[test]
+    fn finds_scaling_for_page_rank() {
+        assert_found(gallery::page_rank(10, 10_000, 1).unwrap());
+    }
+
+    #[test]
+    fn finds_scaling_for_diagonal_matrices() {
+        let dense = |n: usize, values: Vec<f64>| {
+            LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, vec![1.0; n]).unwrap()
+        };
+        assert_found(dense(1, vec![-1e-5]));
+        assert_found(dense(3, vec![2.0, 0.0, 0.0, 0.0, -1.0, 0.0, 0.0, 0.0, 1e9]));
+        let error = find(dense(2, vec![1.0, 1.0, 1.0, 0.0]).rows(), SearchLimits::default());
+        assert_eq!(error.unwrap_err(), ScalingVectorError::ZeroDiagonal { row: 1 });
+    }
+
+    #[test]
+    fn finds_scaling_for_badly_scaled_rows() {
+        let system = gallery::poisson_2d(12, 1).unwrap();
+        let scales = [1e-150, 1e150, 1.0, 1e-280, 1e280];
+        let (mut matrix, rhs) = system.into_parts();
+        for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
+            entries.iter_mut().for_each(|(_, value)| *value *= scales[row % scales.len()]);
+        }
+        assert_found(LinearSystem::new(matrix, rhs).unwrap());
+    }
+
+    #[test]
+    fn detects_non_h_matrix() {
+        // With 2.9 on the diagonal and up to four entries of −1 per row, ⟨A⟩ is indefinite.
+        let (mut matrix, rhs) = gallery::poisson_2d(6, 1).unwrap().into_parts();
+        for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
+            entries.iter_mut().filter(|(col, _)| *col == row).for_each(|(_, value)| *value = 2.9);
+        }
+        let system = LinearSystem::new(matrix, rhs).unwrap();
+        let error = find(system.rows(), SearchLimits::default()).unwrap_err();
+        assert!(error.disproves_h_matrix(), "{error}");
+    }
+
+    #[test]
+    fn singular_matrix_has_no_scaling() {
+        let values = vec![1.0, -1.0, -1.0, 1.0];
+        let system =
+            LinearSystem::assemble(2, 2, MatrixArrays::Dense { values }, vec![0.0; 2]).unwrap();
+        assert!(find(system.rows(), SearchLimits::default()).is_err());
+    }
+
+    #[test]
+    fn search_respects_work_limit() {
+        let system = gallery::poisson_2d(40, 1).unwrap();
+        let limits = SearchLimits { max_entries: 50_000, ..SearchLimits::default() };
+        let error = find(system.rows(), limits).unwrap_err();
+        assert!(
+            matches!(error, ScalingVectorError::NotFound { .. }) && !error.disproves_h_matrix()
+        );
+    }
+}

@@ -1,0 +1,307 @@
+//! Updates: their validation, their goal, and what they make out of date.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use super::{Attempt, Driver, Engine, Origin, State, Sweeps, Validity};
+use crate::accuracy::Goal;
+use crate::analysis::SYMMETRY_ROUNDING;
+use crate::sparse::system::{LinearSystem, Rows};
+use crate::sparse::{floating, kernel};
+use crate::system::{Edits, MAX_ENTRIES, Scope, Verdict};
+use crate::types::options::Options;
+use crate::types::update::{EditError, EntryIndex, Update, UpdateError};
+
+/// A residual in working precision resolves a limit of this many rounding errors of its row.
+const NOISE_MARGIN: f64 = 8.0;
+
+/// Why a solver cannot start accepting updates to `A` and `b`: their values are too large or too
+/// small, or `A` has too many entries.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub enum LiveStartError {
+    /// The values are so large or so small that their squares could overflow or underflow.
+    #[error("a live system requires magnitudes between 1e-100 and 1e100; rescale `A` and `b`")]
+    Magnitude,
+    #[error(transparent)]
+    TooManyEntries(#[from] EditError),
+}
+
+/// Returns the number of entries that updates may grow the matrix to: 4 nnz + 64 n, if that fits in
+/// memory at 84 bytes each.
+pub(super) fn growth_limit(system: &LinearSystem, options: &Options) -> usize {
+    let by_memory = usize::try_from(options.max_memory_bytes / 84).unwrap_or(MAX_ENTRIES);
+    let by_growth =
+        system.nonzeros().saturating_mul(4).saturating_add(system.order().saturating_mul(64));
+    by_growth.min(by_memory).max(system.nonzeros()).min(MAX_ENTRIES)
+}
+
+/// The changes of residuals in one connected component, and their rounding errors.
+#[derive(Clone, Copy, Default)]
+struct Size {
+    sum: f64,
+    noise: f64,
+    count: f64,
+}
+
+impl Driver {
+    /// Checks whether the system can accept updates.
+    pub fn check_live(&self) -> Result<(), LiveStartError> {
+        match () {
+            () if self.surrogate.as_ref().is_some_and(|it| it.is_scaled()) => {
+                Err(LiveStartError::Magnitude)
+            }
+            () if self.nonzeros() > MAX_ENTRIES => {
+                Err(EditError::TooManyEntries { max_entries: MAX_ENTRIES }.into())
+            }
+            () => Ok(()),
+        }
+    }
+
+    /// Starts to accept updates. O(1), or O(nnz) with verification.
+    pub fn go_live(&mut self) -> Result<(), LiveStartError> {
+        if !self.is_live {
+            self.check_live()?;
+            self.hide_current();
+            self.system.restore_redundancy();
+            self.is_live = true;
+        }
+        Ok(())
+    }
+
+    pub fn max_entries(&self) -> usize {
+        self.max_entries
+    }
+
+    /// Applies an update atomically. Each edit costs the length of its row.
+    ///
+    /// # Errors
+    /// Returns the errors of the invalid edits. Nothing is changed in that case.
+    pub fn apply(&mut self, update: &Update) -> Result<(), Vec<UpdateError>> {
+        let capacity = (self.nonzeros(), self.max_entries);
+        let mut edits = Edits::plan(update, self.rhs(), |row, col| self.entry(row, col), capacity)?;
+        self.count_update(edits.rhs.len(), edits.entries.len());
+        self.activity.updates.new_entries +=
+            edits.entries.iter().filter(|it| !it.slot).count() as u64;
+        edits.retain_changes();
+        let squares = edits.rhs.iter().map(|it| (it.value - it.current) * (it.value + it.current));
+        self.rhs_norm = (self.rhs_norm.powi(2) + squares.sum::<f64>()).max(0.0).sqrt();
+        if !edits.entries.is_empty() {
+            self.analysis = OnceLock::new();
+        }
+        match self.state {
+            State::Solving(_) if self.attempt.is_started => {
+                self.hide_current();
+                self.backlog.add(&edits, &self.system);
+            }
+            State::Settled if edits.is_empty() => self.carry_settlement(),
+            State::Solving(_) | State::Settled | State::Failed(_) => self.commit(&edits),
+        }
+        Ok(())
+    }
+
+    fn count_update(&mut self, costs: usize, entries: usize) {
+        self.version += 1;
+        self.activity.updates.updates += 1;
+        self.activity.updates.costs += costs as u64;
+        self.activity.updates.entries += entries as u64;
+    }
+
+    /// Extends the settlement to the current version, which has the same system.
+    fn carry_settlement(&mut self) {
+        self.settlement.iter_mut().for_each(|settlement| settlement.version = self.version);
+    }
+
+    /// Makes the current version the one to solve, if it is later than that.
+    pub(super) fn catch_up(&mut self) {
+        self.hide_current();
+        let edits = std::mem::take(&mut self.backlog).to_edits(&self.system);
+        match self.state {
+            State::Settled if edits.is_empty() => self.carry_settlement(),
+            _ if self.attempt.version == self.version => {}
+            State::Failed(_) if edits.is_empty() => {}
+            State::Solving(_) | State::Settled | State::Failed(_) => self.commit(&edits),
+        }
+    }
+
+    /// Writes `edits` to the system, and prepares the solve of the result.
+    fn commit(&mut self, edits: &Edits) {
+        self.begin();
+        let x = self.system.x();
+        let rhs = edits.rhs.iter().map(|it| (it.position.row, it.value - it.current));
+        let entries = edits.entries.iter();
+        let entries =
+            entries.map(|it| (it.position.row, (it.value - it.current) * x[it.position.col]));
+        let changes = Vec::from_iter(rhs.chain(entries));
+        self.limit_residual(changes.len(), |index| changes[index]);
+        self.system.write(edits);
+        edits.rows().for_each(|row| self.push.enqueue(row, self.system.order()));
+        self.attempt.is_bulk |= 2 * edits.rhs.len() > self.system.order();
+        if !edits.entries.is_empty() {
+            self.record_entries(edits);
+            self.system.compact();
+        }
+        self.plan();
+        self.skip_negligible_edits();
+    }
+
+    /// Ends the version without moving `x` if that still meets the tolerance, and nothing more is
+    /// asked.
+    fn skip_negligible_edits(&mut self) {
+        let limit = self.options.tolerance * self.rhs_norm;
+        let is_small = |row: &u32| self.system.r()[*row as usize].abs() <= limit;
+        if self.options.update_tolerance == 0.0
+            && self.origin >= Origin::Solved
+            && self.attempt.edited_entries == 0
+            && self.push.waiting().iter().all(is_small)
+            && self.system.judge(&self.attempt.goal, Scope::Local) == Verdict::Solved
+        {
+            self.enter(Engine::Push);
+            self.attempt.end = Some(Ok(()));
+        }
+    }
+
+    /// Replaces the values of `A` on the pattern of [`merged`](Self::merged), `b`, or both. They
+    /// must be valid for a live system. O(nnz + n), or O(n) for `b` alone.
+    pub fn overwrite(&mut self, values: Option<&[f64]>, rhs: Option<&[f64]>) {
+        self.catch_up();
+        self.count_update(rhs.map_or(0, <[f64]>::len), values.map_or(0, <[f64]>::len));
+        self.begin();
+        let system = self.system.storage().compressed();
+        let (rows, old_rhs, x) = (system.rows(), system.rhs(), self.system.x());
+        let mut changes = Vec::from_iter(
+            rhs.unwrap_or(old_rhs).iter().zip(old_rhs).map(|(new, old)| (new - old).abs()),
+        );
+        for (change, ends) in
+            changes.iter_mut().zip(rows.pointers.windows(2)).filter(|_| values.is_some())
+        {
+            let (range, values) = (ends[0] as usize..ends[1] as usize, values.unwrap_or_default());
+            let entries = values[range.clone()]
+                .iter()
+                .zip(&rows.values[range.clone()])
+                .zip(&rows.indices[range]);
+            *change +=
+                entries.map(|((new, old), &col)| (new - old) * x[col as usize]).sum::<f64>().abs();
+        }
+        self.limit_residual(changes.len(), |row| (row, changes[row]));
+        self.system.overwrite(values, rhs);
+        self.rhs_norm = kernel::norm2(self.system.storage().rhs());
+        (self.origin, self.attempt.is_bulk) = (Origin::Unsolved, true);
+        if let Some(values) = values {
+            self.system.restore_redundancy();
+            self.matrix_changed(values.len(), Validity::Unsuitable);
+            self.costs.staleness = Some(u64::MAX);
+            (self.analysis, self.factor_log, self.sweeps) =
+                (OnceLock::new(), None, Sweeps::default());
+        }
+        self.plan();
+    }
+
+    /// Returns the current system without an overlay, and solves that version from now on.
+    pub fn merged(&mut self) -> &LinearSystem {
+        self.catch_up();
+        self.system.merged()
+    }
+
+    /// Returns the rows of `A`. They are those of the current version after
+    /// [`merged`](Self::merged).
+    pub fn compressed_rows(&self) -> Rows<'_> {
+        self.system.storage().compressed().rows()
+    }
+
+    /// Starts the attempt for the current version. It inherits the goal of an unfinished one.
+    pub(super) fn begin(&mut self) {
+        self.finish_run();
+        let fresh = Attempt::new(
+            self.version,
+            Goal::new(self.options.tolerance, self.role.aim().unwrap_or(1.0)),
+            self.iterations,
+        );
+        self.attempt = match self.state {
+            State::Solving(_) => {
+                let Attempt { goal, is_first, edited_entries, is_bulk, .. } = self.attempt;
+                Attempt { goal, is_first, edited_entries, is_bulk, ..fresh }
+            }
+            State::Settled => fresh,
+            State::Failed(_) => {
+                self.validity =
+                    if self.surrogate.is_some() { self.validity } else { Validity::Exhausted };
+                fresh
+            }
+        };
+        (self.accuracy, self.singularity, self.has_lost_job) = Default::default();
+        self.surrogate.iter_mut().for_each(|surrogate| surrogate.has_old_rhs = true);
+    }
+
+    /// Lowers the limit of the goal for an update that changes `count` residuals. `change` returns
+    /// the row and the amount of each. If they are in several connected components, which may be in
+    /// different units, the smallest part sets the limit.
+    fn limit_residual(&mut self, count: usize, change: impl Fn(usize) -> (usize, f64)) {
+        if self.options.update_tolerance == 0.0 || count == 0 {
+            return;
+        }
+        if (1..count).any(|index| change(index).0 != change(0).0) {
+            self.system.components();
+        }
+        let (system, components) = (&self.system, self.system.known_components());
+        let add = |size: Size, index| {
+            let (row, amount): (usize, f64) = change(index);
+            let weight = f64::from(amount != 0.0);
+            let (sum, noise) = (size.sum + amount.abs(), size.noise + weight * system.noise(row));
+            Size { sum, noise, count: size.count + weight }
+        };
+        let mut parts = BTreeMap::<u32, Size>::new();
+        match components.is_empty() {
+            true => _ = parts.insert(0, (0..count).fold(Size::default(), add)),
+            false => (0..count).filter(|&index| change(index).1 != 0.0).for_each(|index| {
+                let part = parts.entry(components[change(index).0]).or_default();
+                *part = add(*part, index);
+            }),
+        }
+        let goal = &mut self.attempt.goal;
+        for Size { sum, noise, count } in parts.into_values().filter(|part| part.count > 0.0) {
+            goal.update_limit = goal.update_limit.min(self.options.update_tolerance * sum / count);
+            goal.is_near_floor |= self.options.update_tolerance * sum < NOISE_MARGIN * noise;
+        }
+    }
+
+    /// Records what the edits of entries, which are written already, have made out of date.
+    fn record_entries(&mut self, edits: &Edits) {
+        let (storage, mut validity) = (self.system.storage(), Validity::Changed);
+        let (has_proof, get) =
+            (self.system.has_proof(), |row, col| storage.get(row, col).unwrap_or(0.0));
+        // A component that has come loose contains one end of an edited entry.
+        let may_be_loose = |row: usize| {
+            let add = |(sum, size, count), (_, a): (u32, f64)| (sum + a, size + a.abs(), count + 1);
+            let (sum, size, count) = storage.row(row).fold((0.0, 0.0, 0), add);
+            get(row, row) == 0.0 || floating::is_zero_sum(sum, size, count)
+        };
+        for edit in &edits.entries {
+            let (EntryIndex { row, col }, value) = (edit.position, edit.value);
+            let is_asymmetric = || (value - get(col, row)).abs() > SYMMETRY_ROUNDING * value.abs();
+            if row == col && value * edit.current <= 0.0
+                || self.choice.is_symmetric() && is_asymmetric()
+            {
+                validity = Validity::Unsuitable;
+            } else if validity == Validity::Changed
+                && !has_proof
+                && (may_be_loose(row) || may_be_loose(col))
+            {
+                validity = Validity::MayBeSingular;
+            }
+            self.sweeps.row_changed(row);
+            if let Some(log) = &mut self.factor_log {
+                log.entry((row as u32, col as u32)).or_insert(edit.current);
+            }
+        }
+        self.factor_log.take_if(|log| log.len() > 64 + self.system.nonzeros() / 8);
+        self.matrix_changed(edits.entries.len(), validity);
+    }
+
+    fn matrix_changed(&mut self, count: usize, validity: Validity) {
+        let has_surrogate = self.surrogate.take().is_some();
+        self.validity =
+            self.validity.max(if has_surrogate { Validity::Exhausted } else { validity });
+        self.attempt.edited_entries += count;
+        self.costs.entries_changed(count as u64);
+    }
+}

@@ -1,0 +1,171 @@
+//! The estimator of `‖A⁻¹‖`, and the test that decides whether a factor can be trusted.
+//!
+//! The test measures how much a solve amplifies a random probe, so it does not depend on how the
+//! last pivot happens to round.
+
+use super::{Factor, Level};
+use crate::sparse::system::Rows;
+use crate::sparse::{convergence, kernel, residual};
+use crate::types::orientation::Orientation;
+
+/// Largest backward error of a factor without pivoting. A tiny pivot can wipe out entries of `A`,
+/// which refinement does not always detect: its corrections can be tiny although `x` is wrong.
+const MAX_BACKWARD_ERROR: f64 = 1e-8;
+
+/// A matrix is clearly nonsingular if the errors of its factor change `x` by less than this
+/// fraction.
+const WELL_CONDITIONED: f64 = 1e-5;
+
+/// A matrix is nonsingular if refinement contracts by this factor, and ε times its condition number
+/// is no larger. Its entries would have to change by more than four ulps to make it singular.
+const RESOLUTION_LIMIT: f64 = 0.25;
+
+/// The condition is estimated again once updates have changed `ln |det A|` by this much. An update
+/// that makes `A` nearly singular shrinks the determinant by as much as `‖A⁻¹‖` grows.
+pub(super) const MAX_DRIFT: f64 = 0.5;
+
+/// An estimate of `‖ |A⁻¹| w ‖∞` from below, for weights `w ≥ 0`.
+#[derive(Debug, Clone)]
+pub(crate) struct InverseNorm {
+    /// Infinite if a solve overflowed.
+    pub value: f64,
+    /// The row of `A⁻¹` that attains it.
+    pub row: Vec<f64>,
+}
+
+impl InverseNorm {
+    /// Estimates the norm with `steps` steps of Hager's method, starting from the row that a random
+    /// right-hand side excites most. Each step calls `solve` once with `A` and once with `Aᵀ`.
+    ///
+    /// Source: Hager 1984; Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed.,
+    /// Algorithm 15.1.
+    pub fn estimate(
+        weights: &[f64],
+        steps: usize,
+        mut solve: impl FnMut(&mut [f64], Orientation),
+    ) -> Self {
+        let mut best = Self { value: 0.0, row: vec![] };
+        for _ in 0..steps {
+            let mut x: Vec<f64> = match best.row.is_empty() {
+                true => random_probe().zip(weights).map(|(random, w)| random * w).collect(),
+                false => weights.iter().zip(&best.row).map(|(w, it)| w.copysign(*it)).collect(),
+            };
+            solve(&mut x, Orientation::Normal);
+            let largest = kernel::max_abs(&x);
+            let index = x.iter().position(|x| x.abs() == largest).unwrap_or(0);
+            x.fill(0.0);
+            x[index] = 1.0;
+            solve(&mut x, Orientation::Transposed);
+            let value = kernel::chunk_sum(x.len(), |row| x[row].abs() * weights[row]);
+            if !(value + largest).is_finite() {
+                return Self { value: f64::INFINITY, row: x };
+            }
+            if value >= best.value {
+                best = Self { value, row: x };
+            }
+        }
+        best
+    }
+}
+
+/// The condition of a factorized matrix.
+#[derive(Debug, Clone)]
+pub(crate) struct Condition {
+    /// Skeel's condition number `‖ |A⁻¹| |A| ‖∞`, which does not depend on the scaling of the rows.
+    pub skeel: InverseNorm,
+    /// The relative change of `x` that rounding the entries of `A` typically causes.
+    pub(super) sensitivity: f64,
+}
+
+impl Condition {
+    pub fn is_ill_conditioned(&self) -> bool {
+        self.sensitivity >= WELL_CONDITIONED
+    }
+}
+
+impl InverseNorm {
+    /// Estimates the error of `x` from `maxᵢ |rᵢ| / ‖aᵢ‖₁`, if this is Skeel's condition number. It
+    /// allows for the rounding of the residual, and for a norm that is 3 times too small.
+    pub fn error(&self, scaled_residual: f64, x_max: f64) -> f64 {
+        3.0 * self.value * (scaled_residual + f64::EPSILON * x_max)
+    }
+}
+
+pub(super) enum Verdict {
+    Trusted(Condition),
+    /// The factor is unstable, or `A` may be singular.
+    Unusable,
+}
+
+impl Factor {
+    /// Tests the factor of `rows`. Costs two solves and two passes over `A` if `A` is well
+    /// conditioned.
+    pub(super) fn assess(&self, rows: Rows) -> Verdict {
+        let norms = convergence::row_norms(rows);
+        let (mut probe, mut z) = (vec![], vec![]);
+        let skeel = InverseNorm::estimate(&norms, 1, |x, orientation| {
+            let is_probe = orientation == Orientation::Normal;
+            probe.extend(if is_probe { &x[..] } else { &[] });
+            self.solve(x.as_chunks_mut::<1>().0, orientation);
+            z.extend(if is_probe { &x[..] } else { &[] });
+        });
+        let (z_max, mut r) = (kernel::max_abs(&z), vec![0.0; z.len()]);
+        rows.residual(&z, &probe, &mut r);
+        r.iter_mut().zip(&norms).for_each(|(r, norm)| *r /= norm);
+        let backward_error = kernel::max_abs(&r) / z_max;
+        if !z_max.is_finite() || !(self.is_pivoted() || backward_error <= MAX_BACKWARD_ERROR) {
+            return Verdict::Unusable;
+        }
+        let sensitivity = f64::EPSILON * z_max;
+        let is_clear = z_max * backward_error.max(f64::EPSILON) < WELL_CONDITIONED;
+        let is_assumed = self.options.is_nonsingular || self.level == Level::Regular;
+        let is_resolved = || {
+            // `A` is nonsingular if refinement with its factor `F` contracts: `‖I − F⁻¹ A‖ < 1`.
+            let r = r.as_chunks_mut::<1>().0;
+            residual::accurate_residual(rows, [&probe], z.as_chunks().0, r);
+            self.solve(r, Orientation::Normal);
+            // `z` is close to a null vector if one exists, so it gives the worst case.
+            kernel::max_abs(r.as_flattened()) <= RESOLUTION_LIMIT * z_max
+                && (sensitivity <= RESOLUTION_LIMIT.powi(3)
+                    || f64::EPSILON * self.condition_for(rows, &probe, &z) <= RESOLUTION_LIMIT)
+        };
+        match is_clear || is_assumed || { is_resolved }() {
+            true => Verdict::Trusted(Condition { skeel, sensitivity }),
+            false => Verdict::Unusable,
+        }
+    }
+
+    /// Estimates `‖ |A⁻¹| (|A| |x| + |b|) ‖∞ / ‖x‖∞`, the condition number for one solution, as
+    /// LAPACK's `xGERFS` does. The solves are refined, so the pivot order does not change it.
+    pub fn condition_for(&self, rows: Rows, b: &[f64], x: &[f64]) -> f64 {
+        let weight = |row: usize| {
+            rows.entries(row).fold(b[row].abs(), |sum, (col, a)| sum + (a * x[col as usize]).abs())
+        };
+        let (weights, transposed) = (Vec::from_iter((0..x.len()).map(weight)), rows.transposed());
+        let norm = InverseNorm::estimate(&weights, 3, |x, orientation| {
+            let rows = match orientation {
+                Orientation::Normal => rows,
+                Orientation::Transposed => Rows::from_matrix(&transposed),
+            };
+            x.copy_from_slice(&self.solve_refined(rows, orientation, x));
+        });
+        norm.value / kernel::max_abs(x).max(f64::MIN_POSITIVE)
+    }
+}
+
+/// Returns a fixed pseudorandom sequence with magnitudes from 0.5 to 1 and random signs. With equal
+/// magnitudes, it could be orthogonal to an integer null vector.
+fn random_probe() -> impl Iterator<Item = f64> {
+    random_values().map(|random| (0.5 + 0.5 * random.abs()).copysign(random))
+}
+
+/// Returns a fixed pseudorandom sequence in `[-1, 1)`. Source: Xorshift, Marsaglia 2003.
+pub(super) fn random_values() -> impl Iterator<Item = f64> {
+    let mut state = 0x9E37_79B9_7F4A_7C15_u64;
+    std::iter::repeat_with(move || {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        (state >> 11) as f64 / (1_u64 << 52) as f64 - 1.0
+    })
+}

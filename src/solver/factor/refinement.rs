@@ -1,0 +1,213 @@
+//! Iterative refinement, `x ← x + A⁻¹ r`, with residuals computed in twice the working precision.
+//!
+//! Refinement stops when `x` is accurate to double precision or the corrections stop shrinking.
+//! Their rate of contraction yields an error estimate.
+//!
+//! Source: Demmel, Hida, Kahan, Li, Mukherjee and Riedy, *Error bounds from extra-precise iterative
+//! refinement*, ACM TOMS 2006.
+
+use super::Factor;
+use crate::sparse::kernel::{self, larger};
+use crate::sparse::residual;
+use crate::sparse::system::Rows;
+use crate::types::orientation::Orientation;
+
+/// Ratio of successive corrections at which refinement has stalled and the corrections are rounding
+/// noise.
+const MAX_CONTRACTION: f64 = 0.5;
+
+/// Best attainable accuracy of `x`, relative to its largest entry.
+const PRECISION: f64 = f64::EPSILON;
+
+/// Multiple of [`PRECISION`] added to error estimates, because the corrections are also rounded.
+const SAFETY_FACTOR: f64 = 32.0;
+
+/// The convergence state of iterative refinement.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Refinement {
+    /// Infinity norm of the last correction that iterative refinement added to `x`, or `None`
+    /// before the first.
+    correction: Option<f64>,
+    /// Largest ratio of successive corrections so far, which estimates the fraction of the error
+    /// that remains after a solve.
+    contraction: f64,
+    /// Number of corrections that iterative refinement has added to `x` so far.
+    pub count: u32,
+    /// Whether refinement has converged or stalled.
+    pub is_done: bool,
+}
+
+impl Refinement {
+    pub const INITIAL: Self = Self { correction: None, contraction: 0.0, count: 0, is_done: false };
+
+    /// Returns the state after a solve that has changed `x` by `step`, in the maximum norm.
+    pub fn after_solve(step: f64) -> Self {
+        Self { correction: Some(step), count: 1, ..Self::INITIAL }
+    }
+
+    /// Records one step of iterative refinement and decides whether refinement has converged or
+    /// stalled. `correction` and `x_norm` are the infinity norms of the correction and of the
+    /// corrected `x`.
+    pub fn record(&mut self, correction: f64, x_norm: f64) {
+        self.count += 1;
+        // If the unknowns are scaled very differently, the second correction may undo most of the
+        // first. Only the third shows whether they shrink.
+        let is_restart = self.count == 2
+            && correction.is_finite()
+            && correction > PRECISION * x_norm
+            && self.correction.is_some_and(|first| correction >= MAX_CONTRACTION * first);
+        if let Some(last) = self.correction.filter(|_| !is_restart) {
+            let contraction = match correction / last {
+                // A correction below working precision only reflects the rounding of `x`.
+                _ if correction <= PRECISION * x_norm => 0.0,
+                ratio if ratio.is_nan() => f64::INFINITY,
+                ratio => ratio,
+            };
+            self.contraction = self.contraction.max(contraction);
+            let remaining_error = correction * self.contraction;
+            // Negated so that a NaN ends the refinement.
+            self.is_done =
+                !(self.contraction < MAX_CONTRACTION && remaining_error > PRECISION * x_norm);
+        }
+        self.is_done |= correction.is_nan();
+        self.correction = Some(correction);
+    }
+
+    /// Resumes a converged refinement if `contraction`, the rate implied by the condition number of
+    /// `A`, leaves an error above working precision.
+    ///
+    /// The first corrections can shrink faster than later ones: a `b` that is small relative to the
+    /// matrix entries is solved for more accurately than the rounding errors that remain.
+    pub fn assume_contraction(&mut self, contraction: f64, x_norm: f64) {
+        let can_improve = self.has_converged() && contraction < MAX_CONTRACTION;
+        if let Some(correction) = self.correction.filter(|_| can_improve) {
+            self.contraction = self.contraction.max(contraction);
+            self.is_done = correction * self.contraction <= PRECISION * x_norm;
+        }
+    }
+
+    /// Returns whether refinement ended with shrinking corrections. If they do not shrink, the
+    /// factor does not approximate this matrix.
+    pub fn has_converged(&self) -> bool {
+        self.is_done
+            && self.contraction < MAX_CONTRACTION
+            && self.correction.is_some_and(f64::is_finite)
+    }
+
+    /// Returns whether refinement ended because the corrections grew or barely shrank.
+    pub fn has_stalled(&self) -> bool {
+        self.is_done && !self.has_converged()
+    }
+
+    /// Returns an estimated bound on `‖x* − x‖∞`, given `x_norm = ‖x‖∞`, or `None` unless
+    /// refinement has converged.
+    pub fn error_estimate(&self, x_norm: f64) -> Option<f64> {
+        let correction = self.correction.filter(|_| self.has_converged())?;
+        Some(
+            correction * self.contraction / (1.0 - self.contraction)
+                + SAFETY_FACTOR * PRECISION * x_norm,
+        )
+    }
+}
+
+impl Factor {
+    /// Refines the n × `K` block `x` toward the solutions for the columns `b`, until every column's
+    /// `refinements` is done or has `max_steps` steps. `rows` is `A` or `Aᵀ`, as `orientation`
+    /// says. A correction that does not shrink is not applied.
+    pub fn refine<const K: usize>(
+        &self,
+        (rows, orientation): (Rows, Orientation),
+        b: [&[f64]; K],
+        x: &mut [[f64; K]],
+        refinements: &mut [Refinement; K],
+        max_steps: u32,
+    ) {
+        let sensitivity = self.condition.as_ref().map_or(0.0, |it| it.sensitivity);
+        let mut correction = vec![[0.0; K]; x.len()];
+        let is_active = |it: &Refinement| !it.is_done && it.count < max_steps;
+        while refinements.iter().any(is_active) {
+            residual::accurate_residual(rows, b, x, &mut correction);
+            self.solve(&mut correction, orientation);
+            // The sum makes a NaN visible, which `larger` ignores.
+            let (mut x_max, mut largest, mut sum) = ([0.0; K], [0.0; K], [0.0; K]);
+            for (x, step) in x.iter().zip(&correction) {
+                for lane in 0..K {
+                    x_max[lane] = larger(x_max[lane], (x[lane] + step[lane]).abs());
+                    largest[lane] = larger(largest[lane], step[lane].abs());
+                    sum[lane] += 0.0 * (x[lane] + step[lane]);
+                }
+            }
+            let mut is_applied = [false; K];
+            for (lane, it) in refinements.iter_mut().enumerate().filter(|(_, it)| is_active(it)) {
+                it.record(largest[lane] + sum[lane], x_max[lane]);
+                it.assume_contraction(sensitivity, x_max[lane]);
+                is_applied[lane] = !it.has_stalled() && sum[lane] == 0.0;
+            }
+            for (x, step) in x.iter_mut().zip(&correction) {
+                (0..K).for_each(|lane| x[lane] += if is_applied[lane] { step[lane] } else { 0.0 });
+            }
+        }
+    }
+
+    /// Solves for `b` to full precision. `rows` is `A` or `Aᵀ`, as `orientation` says.
+    pub fn solve_refined(&self, rows: Rows, orientation: Orientation, b: &[f64]) -> Vec<f64> {
+        let mut x = b.to_vec();
+        self.solve(x.as_chunks_mut::<1>().0, orientation);
+        let refinement = &mut [Refinement::after_solve(kernel::max_abs(&x))];
+        self.refine((rows, orientation), [b], x.as_chunks_mut().0, refinement, u32::MAX);
+        x
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refinement_after(corrections: &[f64]) -> Refinement {
+        let mut refinement = Refinement::INITIAL;
+        for &correction in corrections {
+            assert!(!refinement.is_done);
+            refinement.record(correction, 1.0);
+        }
+        refinement
+    }
+
+    #[test]
+    fn accurate_factor_converges_in_two_solves() {
+        assert!(refinement_after(&[1.0, 1e-12]).has_converged());
+        assert!(!refinement_after(&[1.0, 1e-4]).is_done);
+        assert!(refinement_after(&[1.0, 1e-4, 1e-8, 1e-12]).has_converged());
+        assert!(refinement_after(&[1.0, 1e-12]).error_estimate(1.0).unwrap() < 1e-14);
+    }
+
+    #[test]
+    fn correctly_rounded_solution_has_converged() {
+        assert!(refinement_after(&[1e-16, 1e-16]).error_estimate(1.0).unwrap() < 1e-14);
+    }
+
+    #[test]
+    fn large_second_correction_gets_one_more_step() {
+        assert!(refinement_after(&[1e5, 1e5, 1e-12]).has_converged());
+    }
+
+    #[test]
+    fn assumed_contraction_resumes_refinement_unless_stalled() {
+        let mut premature = refinement_after(&[1.0, 1e-9]);
+        premature.assume_contraction(1e-4, 1.0);
+        assert!(!premature.is_done);
+        premature.record(1e-13, 1.0);
+        assert!(premature.has_converged());
+        let mut stalled = refinement_after(&[1.0, 0.7, 0.6]);
+        stalled.assume_contraction(0.1, 1.0);
+        assert!(stalled.is_done && !stalled.has_converged());
+    }
+
+    #[test]
+    fn stalled_or_non_finite_corrections_give_no_error_estimate() {
+        for last in [0.7, f64::NAN, f64::INFINITY] {
+            let refinement = refinement_after(&[1.0, 0.1, last]);
+            assert!(refinement.is_done && !refinement.has_converged(), "{last}");
+            assert_eq!(refinement.error_estimate(1.0), None);
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! The iterative methods, each with a `step` function, and [`Run`], which applies one to a
+//! correction equation `A d = r`.
+
+mod bicgstab;
+mod cg;
+mod gauss_seidel;
+mod gmres;
+mod jacobi;
+pub(crate) mod preconditioner;
+mod rate;
+mod run;
+mod sliced;
+mod stall;
+
+use crate::sparse::iterate::{Halt, Iterate, Problem};
+use crate::sparse::system::Rows;
+use crate::types::options::{MethodName, PreconditionerName, Sweep};
+use crate::types::outcome::{Preparation, StopReason, Work};
+
+use bicgstab::Bicgstab;
+use cg::Cg;
+use gauss_seidel::GaussSeidel;
+use gmres::Gmres;
+use preconditioner::{Preconditioner, PreconditionerSpec};
+pub(crate) use run::{Run, RunTarget};
+pub(crate) use sliced::Sweeps;
+
+/// Everything but the matrix that determines a [`Method`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MethodSpec {
+    /// An iterative method.
+    pub name: MethodName,
+    pub preconditioner: PreconditionerSpec,
+    /// CG and BiCGStab give up if they are predicted to need more operations.
+    pub max_flops: f64,
+    pub damping: f64,
+    pub sweep: Sweep,
+    pub restart: usize,
+}
+
+/// An iterative method with its work vectors and its preconditioner.
+#[derive(Debug)]
+pub(crate) struct Method {
+    kind: Kind,
+    preconditioner: Preconditioner,
+}
+
+#[derive(Debug)]
+enum Kind {
+    Jacobi { damping: f64 },
+    GaussSeidel(GaussSeidel),
+    Cg(Cg),
+    Bicgstab(Bicgstab),
+    Gmres(Gmres),
+}
+
+impl Method {
+    /// Builds the preconditioner, and allocates the work vectors.
+    ///
+    /// # Errors
+    /// See [`Preconditioner::build`].
+    pub fn build(
+        spec: MethodSpec,
+        problem: &Problem,
+    ) -> Result<(Self, Preparation), Option<StopReason>> {
+        let MethodSpec { name, preconditioner: mut wanted, max_flops, damping, sweep, restart } =
+            spec;
+        let order = problem.order();
+        let gmres = |used_bytes| {
+            Gmres::new(
+                restart,
+                spec.preconditioner.name == PreconditionerName::Amg,
+                used_bytes,
+                problem,
+            )
+        };
+        if name == MethodName::Gmres {
+            gmres(wanted.predicted_bytes(problem))?;
+        } else if name == MethodName::Jacobi {
+            wanted.name = PreconditionerName::Jacobi;
+        }
+        let (preconditioner, mut preparation) = Preconditioner::build(wanted, name, problem)?;
+        let kind = match name {
+            MethodName::Jacobi => Kind::Jacobi { damping },
+            MethodName::GaussSeidel => {
+                preparation = Preparation {
+                    description: "diagonal".to_owned(),
+                    work: problem.vector_work(1),
+                };
+                Kind::GaussSeidel(GaussSeidel::new(damping, sweep, problem.rows))
+            }
+            MethodName::Cg => Kind::Cg(Cg::new(order, &preconditioner, max_flops)),
+            MethodName::Bicgstab => {
+                Kind::Bicgstab(Bicgstab::new(order, &preconditioner, max_flops))
+            }
+            MethodName::Gmres => {
+                let gmres = gmres(preconditioner.memory_bytes())?;
+                let (requested, steps) = (restart.min(order) as u64, gmres.restart_len());
+                if steps < requested {
+                    preparation.description += &format!(
+                        "; restart shortened from {requested} to {steps} to fit max_memory_bytes"
+                    );
+                }
+                Kind::Gmres(gmres)
+            }
+            MethodName::Direct | MethodName::Hybrid => unreachable!("{name} is not iterative"),
+        };
+        Ok((Self { kind, preconditioner }, preparation))
+    }
+
+    /// Runs one iteration.
+    fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Result<Work, Halt> {
+        let work = self.next_work(problem);
+        match (&mut self.kind, &mut self.preconditioner) {
+            (Kind::Jacobi { damping }, Preconditioner::Jacobi(inverse)) => {
+                jacobi::step(*damping, inverse, problem, iterate)
+            }
+            (Kind::Jacobi { .. }, _) => unreachable!("`build` inverts the diagonal"),
+            (Kind::GaussSeidel(method), _) => method.step(problem, iterate),
+            (Kind::Cg(method), inverse) => method.step(inverse, problem, iterate)?,
+            (Kind::Bicgstab(method), inverse) => method.step(inverse, problem, iterate)?,
+            (Kind::Gmres(method), inverse) => method.step(inverse, problem, iterate)?,
+        }
+        Ok(work)
+    }
+
+    /// Returns the work of the next iteration.
+    pub fn next_work(&self, problem: &Problem) -> Work {
+        match &self.kind {
+            Kind::Jacobi { .. } => problem.product_work() + problem.vector_work(2),
+            Kind::GaussSeidel(method) => method.work(problem),
+            Kind::Cg(_) => Cg::work(&self.preconditioner, problem),
+            Kind::Bicgstab(_) => Bicgstab::work(&self.preconditioner, problem),
+            Kind::Gmres(method) => method.work(&self.preconditioner, problem),
+        }
+    }
+
+    /// Recomputes the stored inverse diagonal, if the method has one. It must have no zeros.
+    pub fn refresh_diagonal(&mut self, rows: Rows) {
+        match &mut self.kind {
+            Kind::GaussSeidel(method) => method.refresh_diagonal(rows),
+            _ => self.preconditioner.refresh_diagonal(rows),
+        }
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.preconditioner.memory_bytes()
+            + match &self.kind {
+                Kind::Jacobi { .. } => 0,
+                Kind::GaussSeidel(method) => method.memory_bytes(),
+                Kind::Cg(method) => method.memory_bytes(),
+                Kind::Bicgstab(method) => method.memory_bytes(),
+                Kind::Gmres(method) => method.memory_bytes(),
+            }
+    }
+
+    /// Returns GMRES if it is within a cycle, where the iterate lags behind its residual norm.
+    fn deferred(&self) -> Option<&Gmres> {
+        match &self.kind {
+            Kind::Gmres(method) if method.has_deferred_solution() => Some(method),
+            _ => None,
+        }
+    }
+
+    /// Returns the `x` that belongs to the residual norm, if `iterate` lags behind it.
+    fn form_solution(&mut self, iterate: &Iterate) -> Option<Vec<f64>> {
+        let Kind::Gmres(method) = &self.kind else { return None };
+        method
+            .has_deferred_solution()
+            .then(|| method.form_solution(&mut self.preconditioner, iterate))
+    }
+
+    /// Notifies the method that `r` was replaced by the true residual of the same `x`. CG and
+    /// BiCGStab retain their search directions.
+    fn on_residual_replaced(&mut self) {
+        match &mut self.kind {
+            Kind::Cg(method) => method.on_residual_replaced(),
+            Kind::Bicgstab(method) => method.on_residual_replaced(),
+            Kind::Gmres(method) => method.restart(),
+            Kind::Jacobi { .. } | Kind::GaussSeidel(_) => {}
+        }
+    }
+
+    /// Prepares for another iterate, and retains the setup.
+    fn restart(&mut self) {
+        match &mut self.kind {
+            Kind::Cg(method) => method.restart(),
+            Kind::Bicgstab(method) => method.restart(),
+            Kind::Gmres(method) => method.restart(),
+            Kind::GaussSeidel(method) => method.restart(),
+            Kind::Jacobi { .. } => {}
+        }
+    }
+
+    /// Returns the length, in iterations, of the window over which the method's progress is checked
+    /// for stagnation.
+    fn stall_window(&self, order: usize) -> u64 {
+        match &self.kind {
+            Kind::Jacobi { .. } | Kind::GaussSeidel(_) => 200,
+            // The residual norm of CG can oscillate for about √κ iterations before it decreases.
+            Kind::Cg(_) => (order as u64).clamp(100, 2_000),
+            Kind::Bicgstab(_) => 300,
+            // A cycle may make no progress before its last step, so the window covers two full
+            // cycles.
+            Kind::Gmres(method) => 2 * method.restart_len() + 50,
+        }
+    }
+}

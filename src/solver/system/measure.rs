@@ -1,0 +1,316 @@
+//! The fused measurement of `r = b − A x`, and the test of whether it meets a goal.
+
+use super::{Stale, Storage, System};
+use crate::accuracy::rounding::slack_of;
+use crate::accuracy::{Goal, Measurement, MeasurementTree, Residual, RowData, Sums};
+use crate::sparse::kernel::{self, CHUNK};
+use crate::sparse::parallel::prelude::*;
+use crate::sparse::{convergence, residual};
+
+const LEAF_ROWS: usize = MeasurementTree::LEAF_ROWS;
+
+/// Number of rows whose residuals are reduced together, while they are in the L1 cache.
+const BATCH_ROWS: usize = 256;
+
+/// A backward stable solve leaves residuals of at most this many times the rounding error of
+/// computing them.
+const STABILITY_FACTOR: f64 = 8.0;
+
+/// Which rows a change of `x` has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Only those that a push has relaxed to the limit of the update. Judging takes no pass over n.
+    Local,
+    Global,
+}
+
+/// Whether `x` meets a goal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Solved,
+    /// Every row is solved, and only rounding errors keep the norm above the threshold.
+    AtFloor,
+    /// Every row is solved, but the norm is too large.
+    RowsSolved,
+    Unsolved,
+}
+
+impl Measurement {
+    /// Returns whether the componentwise backward error is near the unit roundoff.
+    pub fn is_backward_stable(&self) -> bool {
+        self.backward_error <= STABILITY_FACTOR && self.norm.is_finite()
+    }
+}
+
+/// What a measurement reads.
+#[derive(Clone, Copy)]
+struct Inputs<'a> {
+    storage: &'a Storage,
+    x: &'a [f64],
+    inverse_norms: &'a [f64],
+    row_margins: &'a [f64],
+    column_margins: &'a [f64],
+    /// See [`System::sort_rows`]. Empty for the natural order.
+    row_order: &'a [u8],
+}
+
+impl Inputs<'_> {
+    /// Computes the residuals `r` of the rows from `start`, and passes the sums of every `STEP`
+    /// rows to `emit`.
+    fn measure<const STEP: usize>(self, start: usize, r: &mut [f64], mut emit: impl FnMut(Sums)) {
+        let mut slacks = [0.0; STEP];
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                for (first, r) in (start..).step_by(STEP).zip(r.chunks_mut(STEP)) {
+                    let (range, slacks) = (first..first + r.len(), &mut slacks[..r.len()]);
+                    self.residuals(first, r, slacks);
+                    emit(Sums::of(RowData {
+                        r,
+                        slacks,
+                        b: &self.storage.rhs()[range.clone()],
+                        x: &self.x[range.clone()],
+                        inverse_norms: &self.inverse_norms[range.clone()],
+                        row_margins: self.row_margins.get(range.clone()).unwrap_or_default(),
+                        column_margins: self.column_margins.get(range).unwrap_or_default(),
+                    }));
+                }
+            },
+        );
+    }
+
+    #[inline(always)]
+    fn residuals(self, first: usize, r: &mut [f64], slacks: &mut [f64]) {
+        let (rows, b) = (self.storage.compressed().rows(), &self.storage.rhs()[first..][..r.len()]);
+        assert!(self.x.len() == rows.count());
+        let pointers = &rows.pointers[first..=first + r.len()];
+        let order = self.row_order.get(first..first + r.len()).unwrap_or_default();
+        assert!(slacks.len() == r.len());
+        for position in 0..b.len() {
+            let i = order.get(position).map_or(position, |&i| usize::from(i));
+            // SAFETY: `order` is a permutation of this batch, the row pointers are within both
+            // arrays, and every column is less than n.
+            unsafe {
+                let (start, end) = (*pointers.get_unchecked(i), *pointers.get_unchecked(i + 1));
+                kernel::prefetch_entries::<1>(rows.indices, rows.values, start as usize);
+                let mut sum = *b.get_unchecked(i);
+                let mut magnitude = sum.abs();
+                for k in start as usize..end as usize {
+                    let col = *rows.indices.get_unchecked(k) as usize;
+                    let term = rows.values.get_unchecked(k) * self.x.get_unchecked(col);
+                    (sum, magnitude) = (sum - term, magnitude + term.abs());
+                }
+                (*r.get_unchecked_mut(i), *slacks.get_unchecked_mut(i)) = (sum, magnitude);
+            }
+        }
+        for ((slack, start), end) in slacks.iter_mut().zip(pointers).zip(&pointers[1..]) {
+            // Unlike `usize`, `i32` is converted by one vector instruction. A longer row
+            // would take 24 GiB.
+            *slack = slack_of(f64::from((end - start) as i32), *slack);
+        }
+        if !self.storage.overlay().is_empty() {
+            let mut last = None;
+            for row in self.storage.overlay().rows(first..first + r.len()).map(|it| it.row as usize)
+            {
+                if last.replace(row) != Some(row) {
+                    let Residual { value, slack } = self.storage.residual(row, self.x);
+                    (r[row - first], slacks[row - first]) = (value, slack + f64::MIN_POSITIVE);
+                }
+            }
+        }
+    }
+}
+
+impl Storage {
+    /// Computes one row of `b − A x`, with a bound on its rounding error.
+    pub fn residual(&self, row: usize, x: &[f64]) -> Residual {
+        Residual::from_terms(self.rhs()[row], self.row(row).map(|(col, a)| (a, x[col as usize])))
+    }
+}
+
+impl Stale {
+    /// Adds the leaf of `row`, unless `is_listed` says that it is there.
+    pub(super) fn touch(&mut self, is_listed: &mut [bool], row: usize) {
+        if let Self::Leaves(leaves) = self
+            && !std::mem::replace(&mut is_listed[row / LEAF_ROWS], true)
+        {
+            leaves.push((row / LEAF_ROWS) as u32);
+        }
+    }
+}
+
+impl System {
+    /// Records that the measurement of `row` is out of date.
+    pub(super) fn touch(&mut self, row: usize) {
+        self.stale.touch(&mut self.is_stale_leaf, row);
+    }
+
+    /// Sorts the rows of each batch by length, so that the processor predicts where each ends. That
+    /// halves the time of a pass over an irregular matrix, and changes no result. O(n).
+    pub fn sort_rows(&mut self) {
+        let rows = self.storage.compressed().rows();
+        if self.row_order.is_empty() && rows.stencils.is_none() {
+            self.row_order.extend((0..rows.count()).map(|row| (row % BATCH_ROWS) as u8));
+            for (first, order) in
+                (0..).step_by(BATCH_ROWS).zip(self.row_order.chunks_mut(BATCH_ROWS))
+            {
+                order.sort_by_key(|&row| rows.cols(first + usize::from(row)).len());
+            }
+        }
+    }
+
+    /// Returns the last measurement, whether or not it is current.
+    pub fn last_measurement(&self) -> &Measurement {
+        &self.measurement
+    }
+
+    /// Returns whether the measurement is current, and was computed from all rows at once.
+    pub fn is_measured_in_full(&self) -> bool {
+        self.is_measured_in_full && self.stale == Stale::Leaves(vec![])
+    }
+
+    /// Returns whether `r` is valid in every row.
+    pub fn has_residual(&self) -> bool {
+        self.stale != Stale::Residual
+    }
+
+    /// Returns the predicted number of entries that [`measure`](Self::measure) reads.
+    pub fn measure_cost(&self) -> u64 {
+        let full = (self.nonzeros() + 2 * self.order()) as u64;
+        match &self.stale {
+            Stale::Leaves(leaves) if leaves.is_empty() || self.tree.is_some() => {
+                full * (leaves.len() * LEAF_ROWS).min(self.order()) as u64 / self.order() as u64
+            }
+            Stale::Leaves(_) | Stale::Sums | Stale::Residual => full,
+        }
+    }
+
+    /// Brings the measurement up to date. After a local change that reads only the blocks of rows
+    /// that it touched, except for the first time after a pass over `A`.
+    pub fn measure(&mut self) -> Measurement {
+        let stale = std::mem::replace(&mut self.stale, Stale::Leaves(vec![]));
+        match &stale {
+            Stale::Leaves(leaves) if leaves.is_empty() => return self.measurement,
+            Stale::Leaves(leaves) => {
+                leaves.iter().for_each(|&it| self.is_stale_leaf[it as usize] = false)
+            }
+            Stale::Sums | Stale::Residual => self.is_stale_leaf.fill(false),
+        }
+        let (r, x) = (&mut self.r, &self.x[..]);
+        let inputs = Inputs {
+            storage: &self.storage,
+            x,
+            inverse_norms: &self.inverse_norms,
+            row_margins: self.scaling.as_ref().map_or(&[], |scaling| scaling.w()),
+            column_margins: &self.column_margins,
+            row_order: if matches!(stale, Stale::Leaves(_)) { &[] } else { &self.row_order },
+        };
+        let is_local = matches!(stale, Stale::Leaves(_)) && self.tree.is_some();
+        let sums = match (stale, &mut self.tree) {
+            (Stale::Leaves(mut leaves), Some(tree)) => {
+                leaves.sort_unstable();
+                tree.update(leaves, |leaf| {
+                    let (start, mut sums) = (leaf * LEAF_ROWS, Sums::default());
+                    let r = &mut r[start..x.len().min(start + LEAF_ROWS)];
+                    inputs.measure::<LEAF_ROWS>(start, r, |leaf| sums = leaf);
+                    sums
+                });
+                tree.root()
+            }
+            (Stale::Leaves(_), None) => {
+                let mut leaves = Vec::with_capacity(x.len().div_ceil(LEAF_ROWS));
+                inputs.measure::<LEAF_ROWS>(0, r, |leaf| leaves.push(leaf));
+                self.tree.insert(MeasurementTree::new(leaves)).root()
+            }
+            (Stale::Sums | Stale::Residual, _) => {
+                self.tree = None;
+                let chunk = |(index, r): (usize, &mut [f64])| {
+                    let mut sums = Sums::default();
+                    inputs.measure::<BATCH_ROWS>(index * CHUNK, r, |it| sums = sums.merge(&it));
+                    sums
+                };
+                let parts: Vec<Sums> = match kernel::is_parallel(self.storage.nonzeros()) {
+                    true => r.par_chunks_mut(CHUNK).enumerate().map(chunk).collect(),
+                    false => r.chunks_mut(CHUNK).enumerate().map(chunk).collect(),
+                };
+                MeasurementTree::total(&parts)
+            }
+        };
+        self.is_measured_in_full = !is_local;
+        self.measurement = Measurement::new(sums, &self.r, self.storage.rhs());
+        self.measurement
+    }
+
+    /// Measures all rows again. Returns how much the norm differs from that of the residual that
+    /// was maintained, beyond rounding. Only corrupted memory causes a difference.
+    pub fn remeasure(&mut self) -> f64 {
+        let leaves = match &self.stale {
+            Stale::Leaves(leaves) if !self.is_measured_in_full() => leaves,
+            Stale::Leaves(_) | Stale::Sums | Stale::Residual => return 0.0,
+        };
+        for first in leaves.iter().map(|&leaf| leaf as usize * LEAF_ROWS) {
+            for row in first..self.x.len().min(first + LEAF_ROWS) {
+                self.r[row] = self.storage.residual(row, &self.x).value;
+            }
+        }
+        let before = kernel::norm2(&self.r);
+        (self.tree, self.stale) = (None, Stale::Leaves(vec![0]));
+        let after = self.measure();
+        self.is_stale_leaf.fill(false);
+        let gap = (after.norm - before).abs() - 2.0 * after.rounding - 1e-6 * before;
+        if gap.is_nan() { f64::INFINITY } else { gap.max(0.0) }
+    }
+
+    /// Measures the residual, and compares it with `goal`. If `b` is 0, sets `x` to 0 first: no
+    /// iteration reaches that solution to a relative tolerance.
+    pub fn judge(&mut self, goal: &Goal, scope: Scope) -> Verdict {
+        let mut m = self.measure();
+        if m.rhs_norm == 0.0 && (m.x_max > 0.0 || m.norm != 0.0) {
+            self.x_mut().fill(0.0);
+            m = self.measure();
+        }
+        let is_resolved = scope == Scope::Local || m.excess <= goal.update_limit;
+        if !(is_resolved && m.norm.is_finite() && m.scaled_max <= goal.row_limit(m.x_max)) {
+            return Verdict::Unsolved;
+        }
+        if scope == Scope::Global && !m.is_backward_stable() && !self.components().is_empty() {
+            let limits = self.row_limits(goal);
+            if self.r.iter().zip(limits).any(|(r, limit)| r.abs() > limit) {
+                return Verdict::Unsolved;
+            }
+        }
+        let (threshold, sqrt_order) = (goal.threshold(&m), (self.order() as f64).sqrt());
+        match () {
+            () if m.norm <= threshold => Verdict::Solved,
+            // If rounding can exceed `‖b‖₂`, `x` is no better than zero.
+            () if m.excess <= threshold / sqrt_order && m.rounding <= m.rhs_norm => {
+                Verdict::AtFloor
+            }
+            () => Verdict::RowsSolved,
+        }
+    }
+
+    /// Returns the largest `|rᵢ|` that passes the row test, for each row. O(n).
+    pub fn row_limits(&mut self, goal: &Goal) -> Vec<f64> {
+        self.components();
+        let components = self.components.as_deref().unwrap_or_default();
+        let mut limits = convergence::x_scales(components, self.storage.rhs(), &self.x);
+        let norms = limits.iter_mut().zip(&self.inverse_norms);
+        norms.for_each(|(scale, inverse_norm)| *scale = goal.row_limit(*scale) / inverse_norm);
+        limits
+    }
+
+    /// Returns `b − A x`, computed in twice the working precision.
+    pub fn accurate_residual(&mut self) -> Vec<f64> {
+        let mut r = vec![0.0; self.order()];
+        self.merged();
+        let (system, x) = (self.storage.compressed(), self.x.as_chunks::<1>().0);
+        residual::accurate_residual(system.rows(), [system.rhs()], x, r.as_chunks_mut().0);
+        r
+    }
+
+    /// Returns the rounding error that the terms of a row typically cause in its residual. O(1).
+    pub fn noise(&self, row: usize) -> f64 {
+        f64::EPSILON * (self.x[row].abs() / self.inverse_norms[row] + self.storage.rhs()[row].abs())
+    }
+}

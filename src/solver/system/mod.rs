@@ -1,0 +1,350 @@
+//! [`System`]: `A`, `b`, `x` and `r = b − A x` as flat arrays, which stay consistent while `A` and
+//! `b` change. Reducing `r` is the job of the engines.
+
+mod edits;
+mod integrity;
+mod measure;
+mod overlay;
+mod profile;
+mod push;
+mod storage;
+
+use crate::accuracy::digest::RowDigest;
+use crate::accuracy::rounding::mul_up;
+use crate::accuracy::{Measurement, MeasurementTree, ScalingVector};
+use crate::analysis::dominance::LineSum;
+use crate::sparse::system::{LinearSystem, Rows};
+use crate::sparse::{floating, huge_pages, kernel};
+use crate::types::accuracy::{BoundKind, ErrorBound};
+use crate::types::update::PlannedEdit;
+
+pub(crate) use edits::{Edits, MAX_ENTRIES};
+pub(crate) use measure::{Scope, Verdict};
+use profile::Columns;
+pub(crate) use profile::{Profile, STRONG_DOMINANCE_GAP};
+pub(crate) use push::Push;
+pub(crate) use storage::Storage;
+
+/// A linear system with its iterate, and with the proofs that turn a residual into an error bound.
+///
+/// Memory: the [`Storage`] and 24 bytes per row, plus up to 24 for proofs. Local changes add the
+/// tree of the measurement, 7 bytes per row.
+#[derive(Debug)]
+pub(crate) struct System {
+    storage: Storage,
+    x: Vec<f64>,
+    /// The residual, unless `stale` is [`Stale::Residual`].
+    r: Vec<f64>,
+    /// `1 / ‖aᵢ‖₁`, and an upper bound on it for all rows.
+    inverse_norms: Vec<f64>,
+    max_inverse_norm: f64,
+    profile: Profile,
+    /// The proof by rows. It is retained while updates violate it, because others may restore it.
+    scaling: Option<ScalingVector>,
+    /// The proof by columns; see [`profile::Scan`]. `violated_columns` of them are not positive.
+    column_margins: Vec<f64>,
+    violated_columns: usize,
+    /// The last measurement, and what has changed since.
+    measurement: Measurement,
+    stale: Stale,
+    is_stale_leaf: Vec<bool>,
+    row_order: Vec<u8>,
+    tree: Option<MeasurementTree>,
+    /// Whether the measurement was computed from all rows.
+    is_measured_in_full: bool,
+    /// The connected component of each row, or nothing if there is only one. Computed on demand,
+    /// and not updated for edits.
+    components: Option<Vec<u32>>,
+    /// The checksum of each row. Empty unless verification is enabled.
+    digests: Vec<RowDigest>,
+    /// The rows in which `x` has changed since they were last taken, or `None` for all.
+    moved_rows: Option<Vec<u32>>,
+}
+
+/// Which part of the measurement is out of date.
+#[derive(Debug, PartialEq)]
+enum Stale {
+    /// These leaves of the tree.
+    Leaves(Vec<u32>),
+    Sums,
+    /// The sums and `r` itself.
+    Residual,
+}
+
+impl System {
+    /// Takes over `system` with a finite `x`, and scans `A`. O(nnz).
+    pub fn new(system: LinearSystem, x: Vec<f64>) -> Self {
+        let profile::Scan { profile, inverse_norms, scaling, column_margins } =
+            profile::scan(system.rows(), Columns::Scan);
+        Self {
+            r: huge_pages::zeros(x.len()),
+            is_stale_leaf: vec![false; x.len().div_ceil(MeasurementTree::LEAF_ROWS)],
+            max_inverse_norm: kernel::max_abs(&inverse_norms),
+            storage: Storage::new(system),
+            x,
+            inverse_norms,
+            profile,
+            scaling,
+            column_margins,
+            violated_columns: 0,
+            measurement: Measurement::default(),
+            stale: Stale::Residual,
+            tree: None,
+            row_order: vec![],
+            is_measured_in_full: false,
+            components: None,
+            digests: vec![],
+            moved_rows: None,
+        }
+    }
+
+    pub fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    pub fn into_storage(self) -> Storage {
+        self.storage
+    }
+
+    pub fn order(&self) -> usize {
+        self.x.len()
+    }
+
+    pub fn nonzeros(&self) -> usize {
+        self.storage.nonzeros()
+    }
+
+    pub fn profile(&self) -> Profile {
+        self.profile
+    }
+
+    pub fn x(&self) -> &[f64] {
+        &self.x
+    }
+
+    /// Returns `x` for a change anywhere. It must be finite afterward.
+    pub fn x_mut(&mut self) -> &mut Vec<f64> {
+        (self.stale, self.moved_rows) = (Stale::Residual, None);
+        &mut self.x
+    }
+
+    /// Returns `A`, `b` and `x` for a change of `x` anywhere.
+    pub fn split_mut(&mut self) -> (&LinearSystem, &mut Vec<f64>) {
+        self.merged();
+        self.x_mut();
+        (self.storage.compressed(), &mut self.x)
+    }
+
+    /// Returns the residual. It is valid after a measurement, and in the rows of later edits.
+    pub fn r(&self) -> &[f64] {
+        &self.r
+    }
+
+    /// Merges the overlay, and returns the whole system. O(1) if no entry was added.
+    pub fn merged(&mut self) -> &LinearSystem {
+        if !self.storage.overlay().is_empty() {
+            self.storage.merge();
+            self.components = None;
+            self.restore_redundancy();
+        }
+        self.storage.compressed()
+    }
+
+    pub fn rows(&mut self) -> Rows<'_> {
+        self.merged().rows()
+    }
+
+    /// Merges the overlay if it has grown enough to repay that.
+    pub fn compact(&mut self) {
+        if self.storage.should_merge() {
+            self.merged();
+        }
+    }
+
+    /// Moves `A`, which every iteration reads in full, to huge pages.
+    pub fn move_to_huge_pages(&self) {
+        let Rows { pointers, indices, values, .. } = self.storage.compressed().rows();
+        huge_pages::collapse(pointers);
+        huge_pages::collapse(indices);
+        huge_pages::collapse(values);
+    }
+
+    pub fn build_columns(&mut self) {
+        self.storage.build_columns();
+    }
+
+    /// Applies `edits`, and recomputes what depends on the edited rows, at the cost of their
+    /// length.
+    pub fn write(&mut self, edits: &Edits) {
+        self.storage.write(edits);
+        if !self.digests.is_empty() {
+            for PlannedEdit { position, current, value, .. } in &edits.rhs {
+                self.digests[position.row].update_rhs(*current, *value);
+            }
+            for PlannedEdit { position, current, value, .. } in &edits.entries {
+                self.digests[position.row].update_entry(position.col, *current, *value);
+            }
+        }
+        for group in edits.entries.chunk_by(|a, b| a.position.row == b.position.row) {
+            let row = group[0].position.row;
+            let norm = self.storage.row(row).map(|(_, value)| value.abs()).sum();
+            self.inverse_norms[row] = profile::inverse_norm(norm);
+            self.max_inverse_norm = self.max_inverse_norm.max(self.inverse_norms[row]);
+            self.scaling.iter_mut().for_each(|it| it.refresh_row(row, self.storage.row(row)));
+        }
+        self.refresh_column_margins(edits);
+        for row in edits.rows() {
+            let terms = self.storage.row(row).map(|(col, value)| value * self.x[col as usize]);
+            self.r[row] = self.storage.rhs()[row] - terms.sum::<f64>();
+            self.touch(row);
+        }
+    }
+
+    fn refresh_column_margins(&mut self, edits: &Edits) {
+        if self.column_margins.is_empty() || edits.entries.is_empty() {
+            return;
+        }
+        self.storage.build_columns();
+        let mut cols = Vec::from_iter(edits.entries.iter().map(|it| it.position.col));
+        cols.sort_unstable();
+        cols.dedup();
+        for col in cols {
+            let (rows, values): (Vec<_>, Vec<_>) = self.storage.column(col).unzip();
+            let margin = profile::margin(&LineSum::new(col as u32, &rows, &values));
+            let old = std::mem::replace(&mut self.column_margins[col], margin);
+            self.violated_columns += usize::from(margin <= 0.0);
+            self.violated_columns -= usize::from(old <= 0.0);
+            self.touch(col);
+        }
+    }
+
+    /// Replaces the values of `A` on its pattern, `b`, or both. The overlay must be merged if there
+    /// are `values`. O(nnz + n), or O(n) for `b` alone.
+    pub fn overwrite(&mut self, values: Option<&[f64]>, rhs: Option<&[f64]>) {
+        self.stale = Stale::Residual;
+        if let Some(rhs) = rhs {
+            let changes = self.digests.iter_mut().zip(self.storage.rhs()).zip(rhs);
+            changes.for_each(|((digest, old), new)| digest.update_rhs(*old, *new));
+            self.storage.rhs_mut().copy_from_slice(rhs);
+        }
+        if let Some(values) = values {
+            self.storage.drop_columns();
+            self.storage.row_values_mut(0..self.x.len()).copy_from_slice(values);
+            if !self.digests.is_empty() {
+                self.enable_verification();
+            }
+            // In a sequence of matrices, columns that were not dominant rarely become so.
+            self.scan(if self.column_margins.is_empty() { Columns::Skip } else { Columns::Scan });
+        }
+    }
+
+    /// Scans `A` again, and retains a scaling vector that is still valid. O(nnz).
+    pub fn rescan(&mut self) {
+        self.components = None;
+        self.scan(Columns::Scan);
+    }
+
+    fn scan(&mut self, columns: Columns) {
+        self.merged();
+        let rows = self.storage.compressed().rows();
+        let scan = profile::scan(rows, columns);
+        let verify = |old: ScalingVector| ScalingVector::verify(rows, old.to_vec()).ok();
+        self.scaling = scan.scaling.or_else(|| self.scaling.take().and_then(verify));
+        self.max_inverse_norm = kernel::max_abs(&scan.inverse_norms);
+        (self.profile, self.inverse_norms) = (scan.profile, scan.inverse_norms);
+        (self.column_margins, self.violated_columns) = (scan.column_margins, 0);
+        self.stale = Stale::Residual;
+    }
+
+    /// Returns the scaling vector, whether or not it is valid for the current `A`.
+    pub fn last_scaling(&self) -> Option<&ScalingVector> {
+        self.scaling.as_ref()
+    }
+
+    /// Returns the scaling vector that proves `A` an H-matrix, if there is one.
+    pub fn scaling(&self) -> Option<&ScalingVector> {
+        self.scaling.as_ref().filter(|scaling| scaling.is_valid())
+    }
+
+    /// Installs `v` as the scaling vector if it is one for the current `A`. O(nnz).
+    pub fn set_scaling(&mut self, v: Vec<f64>) -> bool {
+        let Ok(scaling) = ScalingVector::verify(self.rows(), v) else { return false };
+        (self.scaling, self.stale) = (Some(scaling), Stale::Residual);
+        true
+    }
+
+    fn has_dominant_columns(&self) -> bool {
+        !self.column_margins.is_empty() && self.violated_columns == 0
+    }
+
+    /// Returns whether `A` is proven to be an H-matrix. It is then nonsingular, and relaxation
+    /// converges.
+    pub fn has_proof(&self) -> bool {
+        self.scaling().is_some() || self.has_dominant_columns()
+    }
+
+    /// Returns `q` with `|x* − x|ᵢ ≤ q vᵢ` for the scaling vector `v` (Ostrowski 1937).
+    pub fn quotient(&mut self) -> Option<f64> {
+        self.scaling()?;
+        let measurement = self.measure();
+        Some(mul_up(measurement.quotient, 1.0 + 4.0 * f64::EPSILON))
+            .filter(|quotient| quotient.is_finite() && measurement.norm.is_finite())
+    }
+
+    /// Returns a proven bound on the error of `x[row]`, or of every entry.
+    ///
+    /// With dominant columns, `‖e‖∞ ≤ ‖e‖₁ ≤ ‖r‖₁ / min margin` (Varah 1975).
+    pub fn proven_bound(&mut self, row: Option<usize>) -> ErrorBound {
+        if !self.has_proof() {
+            return ErrorBound::NONE;
+        }
+        let (measurement, mut error) = (self.measure(), f64::INFINITY);
+        if let (Some(quotient), Some(scaling)) = (self.quotient(), self.scaling()) {
+            error = mul_up(quotient, row.map_or(scaling.v_max(), |row| scaling.v()[row]));
+        }
+        if self.has_dominant_columns() {
+            let rounding = 1.0 + (self.order() + 4) as f64 * f64::EPSILON;
+            error =
+                error.min(mul_up(mul_up(measurement.r_sum, measurement.inverse_margin), rounding));
+        }
+        if measurement.rhs_norm == 0.0 && measurement.x_max == 0.0 {
+            error = 0.0;
+        }
+        let magnitude = row.map_or(measurement.x_max, |row| self.x[row]);
+        match error.is_finite() {
+            true => ErrorBound::new(BoundKind::Proven, error, magnitude),
+            false => ErrorBound::NONE,
+        }
+    }
+
+    /// Returns the connected component of each row, or nothing if there is only one.
+    pub fn components(&mut self) -> &[u32] {
+        if self.components.is_none() {
+            let roots = floating::component_roots(self.rows());
+            self.components =
+                Some(if roots.iter().all(|root| *root == 0) { vec![] } else { roots });
+        }
+        self.known_components()
+    }
+
+    /// Works like [`components`](Self::components), but returns nothing if they are not computed.
+    pub fn known_components(&self) -> &[u32] {
+        self.components.as_deref().unwrap_or_default()
+    }
+
+    /// Returns every row in which `x` may have changed since the last call, possibly with repeats,
+    /// or `None` if that may be any.
+    pub fn take_moved_rows(&mut self) -> Option<Vec<u32>> {
+        self.moved_rows.replace(vec![])
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let words = self.digests.len() + self.components.as_ref().map_or(0, Vec::len);
+        self.storage.memory_bytes()
+            + (8 * (3 * self.order() + self.column_margins.len())
+                + 4 * words
+                + self.row_order.len()) as u64
+            + self.scaling.as_ref().map_or(0, ScalingVector::memory_bytes)
+            + self.tree.as_ref().map_or(0, MeasurementTree::memory_bytes)
+    }
+}

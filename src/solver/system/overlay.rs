@@ -1,0 +1,69 @@
+//! The overlay: entries added to `A` since its compressed arrays were built, indexed both by row
+//! and by column. `Storage` decides when to merge them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// New entries of `A`. No position is in both the overlay and the compressed arrays.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Overlay {
+    /// The values of the newly added entries of `A`, keyed by `(row, col)` for access by row.
+    rows: BTreeMap<(u32, u32), f64>,
+    /// The values of the newly added entries of `A`, keyed by `(col, row)` for access by column.
+    columns: BTreeMap<(u32, u32), f64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct OverlayEntry {
+    pub row: u32,
+    pub col: u32,
+    pub value: f64,
+}
+
+/// The memory for one newly added entry of `A`, in bytes: 16 in each of two B-trees whose leaves
+/// are at least half full.
+const ENTRY_BYTES: usize = 80;
+
+impl Overlay {
+    pub fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Returns the entries added to `A` since its compressed arrays were built, in row-major order.
+    pub fn entries(&self) -> impl Iterator<Item = OverlayEntry> + '_ {
+        self.rows.iter().map(|(&(row, col), &value)| OverlayEntry { row, col, value })
+    }
+
+    /// Returns the value at `(row, col)` if it is in the overlay. O(log entries).
+    pub fn get(&self, row: u32, col: u32) -> Option<f64> {
+        self.rows.get(&(row, col)).copied()
+    }
+
+    /// Inserts or overwrites the value at `(row, col)` among the newly added entries of `A`. O(log
+    /// entries).
+    pub fn set(&mut self, row: u32, col: u32, value: f64) {
+        self.rows.insert((row, col), value);
+        self.columns.insert((col, row), value);
+    }
+
+    /// Returns the entries of some rows, in row-major order.
+    pub fn rows(&self, rows: Range<usize>) -> impl Iterator<Item = OverlayEntry> + '_ {
+        let range = (rows.start as u32, 0)..(rows.end as u32, 0);
+        self.rows.range(range).map(|(&(row, col), &value)| OverlayEntry { row, col, value })
+    }
+
+    /// Returns the entries added to a column of `A` since its compressed arrays were built, ordered
+    /// by row.
+    pub fn column(&self, col: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
+        let range = (col as u32, 0)..=(col as u32, u32::MAX);
+        self.columns.range(range).map(|(&(col, row), &value)| OverlayEntry { row, col, value })
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        ENTRY_BYTES * self.len()
+    }
+}

@@ -1,0 +1,123 @@
+//! Local relaxation by residual push: solves one row at a time, and queues the rows whose residuals
+//! that raises above a limit. Rows that the change does not reach are never read.
+//!
+//! Source: Southwell 1940; Andersen, Chung and Lang, *Local graph partitioning using PageRank
+//! vectors*, FOCS 2006.
+
+use super::{Stale, System};
+use crate::accuracy::Goal;
+
+/// The share of the tolerance that the rows of pushes may use up. Together with the half that
+/// iterations leave, it stays below 1 in the 2-norm.
+const TOLERANCE_SHARE: f64 = 0.8;
+
+/// The flags of a row.
+const QUEUED: u8 = 1;
+const MOVED: u8 = 2;
+
+/// The rows that wait to be relaxed. Takes 1 byte per row, and 4 per queued row.
+#[derive(Debug, Default)]
+pub(crate) struct Push {
+    queue: Vec<u32>,
+    flags: Vec<u8>,
+}
+
+impl Push {
+    /// Queues an edited row of a system with `order` unknowns. It is relaxed whatever its residual.
+    pub fn enqueue(&mut self, row: usize, order: usize) {
+        self.flags.resize(order, 0);
+        if std::mem::replace(&mut self.flags[row], QUEUED) == 0 {
+            self.queue.push(row as u32);
+        }
+    }
+
+    pub fn waiting(&self) -> &[u32] {
+        &self.queue
+    }
+
+    pub fn clear(&mut self) {
+        self.queue.drain(..).for_each(|row| self.flags[row as usize] = 0);
+    }
+
+    /// Relaxes until no row is waiting, or about `max_entries` entries were read. Returns their
+    /// number. `A` must be an H-matrix, and `rhs_norm` is `‖b‖₂`.
+    pub fn run(
+        &mut self,
+        system: &mut System,
+        goal: &Goal,
+        rhs_norm: f64,
+        max_entries: u64,
+    ) -> u64 {
+        if !system.has_residual() {
+            system.measure();
+        }
+        system.storage.build_columns();
+        let n = system.order();
+        let System { storage, x, r, inverse_norms, max_inverse_norm, measurement, .. } =
+            &mut *system;
+        let Self { queue, flags } = self;
+        // `x` grows at least to the size of the steps that are waiting.
+        let steps = queue.iter().map(|&row| r[row as usize].abs() * inverse_norms[row as usize]);
+        let x_max = steps.fold(measurement.x_max, f64::max);
+        let by_row = goal.row_limit(x_max) / *max_inverse_norm;
+        let by_norm = goal.tolerance * rhs_norm / (n as f64).sqrt();
+        let limit = goal.update_limit.min(TOLERANCE_SHARE * by_norm.min(by_row));
+
+        let columns = storage.columns().expect("the columns were just built");
+        let (entries, overlay) = (columns.entries(), storage.overlay());
+        let (mut moved, mut work, mut head, mut tail) = (vec![], 0, 0, queue.len());
+        while head < tail && work < max_entries {
+            let i = queue[head] as usize;
+            head += 1;
+            let value = x[i] + r[i] * columns.inverse_diagonal[i];
+            let step =
+                if value.is_finite() { value - std::mem::replace(&mut x[i], value) } else { 0.0 };
+            let (rows, values) = entries.row(i);
+            let room = tail + rows.len() + overlay.len() + 1;
+            if queue.len() < room {
+                queue.resize(room + room / 2, 0);
+            }
+            // Whether a row joins the queue is unpredictable, so this does not branch.
+            let mut reach = |row: u32, value: f64| {
+                let (r, flag) = (&mut r[row as usize], &mut flags[row as usize]);
+                *r -= value * step;
+                let is_new = u8::from(r.abs() > limit) & !*flag;
+                (queue[tail], *flag) = (row, *flag | is_new);
+                tail += usize::from(is_new);
+            };
+            rows.iter().zip(values).for_each(|(&row, &value)| reach(row, value));
+            if !overlay.is_empty() {
+                overlay.column(i).for_each(|entry| reach(entry.row, entry.value));
+            }
+            if std::mem::replace(&mut flags[i], MOVED) & MOVED == 0 {
+                moved.push(i as u32);
+            }
+            work += rows.len() as u64 + 1;
+        }
+        queue.truncate(tail);
+        queue.drain(..head);
+        moved.iter().for_each(|&row| flags[row as usize] &= QUEUED);
+        system.record_moves(moved);
+        work
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        (self.flags.len() + 4 * self.queue.capacity()) as u64
+    }
+}
+
+impl System {
+    /// Marks the rows that read the entries `moved` of `x` for the next measurement.
+    fn record_moves(&mut self, moved: Vec<u32>) {
+        let limit = self.order() / 4;
+        match moved.len() <= limit {
+            true => moved.iter().for_each(|&col| {
+                let rows = self.storage.column(col as usize);
+                rows.for_each(|(row, _)| self.stale.touch(&mut self.is_stale_leaf, row as usize));
+            }),
+            false => self.stale = Stale::Sums,
+        }
+        self.moved_rows.take_if(|rows| rows.len() + moved.len() > limit);
+        self.moved_rows.iter_mut().for_each(|rows| rows.extend(&moved));
+    }
+}

@@ -1,0 +1,209 @@
+//! The stored `A` and `b`: compressed rows, an overlay for new entries, and on demand a second copy
+//! by columns.
+
+use std::ops::Range;
+
+use super::Edits;
+use super::overlay::Overlay;
+use crate::sparse::assembly::CompressedArrays;
+use crate::sparse::huge_pages;
+use crate::sparse::iterate::EntryDifference;
+use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+
+/// The overlay is merged when it exceeds 1 / `OVERLAY_DIVISOR` of the compressed entries, plus a
+/// few. A merge then costs about two dozen memory accesses per new entry.
+const OVERLAY_DIVISOR: usize = 16;
+
+/// An n × n system whose values can be changed, and whose matrix can gain entries.
+///
+/// Memory: 12 bytes per entry, as much again with the columns, and 80 per overlay entry.
+#[derive(Debug, Clone)]
+pub(crate) struct Storage {
+    compressed: LinearSystem,
+    overlay: Overlay,
+    columns: Option<Columns>,
+}
+
+/// The compressed entries by columns.
+#[derive(Debug, Clone)]
+pub(crate) struct Columns {
+    transposed: CsrMatrix,
+    /// `1 / aᵢᵢ`, including the overlay.
+    pub inverse_diagonal: Vec<f64>,
+}
+
+impl Columns {
+    pub fn entries(&self) -> Rows<'_> {
+        Rows::from_matrix(&self.transposed)
+    }
+}
+
+impl Storage {
+    pub fn new(compressed: LinearSystem) -> Self {
+        Self { compressed, overlay: Overlay::default(), columns: None }
+    }
+
+    pub fn order(&self) -> usize {
+        self.compressed.order()
+    }
+
+    /// Returns the number of stored entries, including explicit zeros and the overlay.
+    pub fn nonzeros(&self) -> usize {
+        self.compressed.nonzeros() + self.overlay.len()
+    }
+
+    pub fn rhs(&self) -> &[f64] {
+        self.compressed.rhs()
+    }
+
+    pub fn rhs_mut(&mut self) -> &mut [f64] {
+        self.compressed.values_mut().1
+    }
+
+    /// Returns the system without the overlay.
+    pub fn compressed(&self) -> &LinearSystem {
+        &self.compressed
+    }
+
+    pub fn overlay(&self) -> &Overlay {
+        &self.overlay
+    }
+
+    /// Returns the overlay as corrections to the compressed rows.
+    pub fn corrections(&self) -> Vec<EntryDifference> {
+        let entries = self.overlay.entries();
+        entries
+            .map(|it| EntryDifference { row: it.row, col: it.col, difference: it.value })
+            .collect()
+    }
+
+    /// Returns the value at `(row, col)` if it is stored. O(log(row length)).
+    pub fn get(&self, row: usize, col: usize) -> Option<f64> {
+        let rows = self.compressed.rows();
+        let stored = slot(rows, row, col).map(|slot| rows.values[slot]);
+        stored.or_else(|| self.overlay.get(row as u32, col as u32))
+    }
+
+    pub fn write(&mut self, edits: &Edits) {
+        edits.rhs.iter().for_each(|edit| self.rhs_mut()[edit.position.row] = edit.value);
+        edits
+            .entries
+            .iter()
+            .for_each(|edit| self.set(edit.position.row, edit.position.col, edit.value));
+    }
+
+    pub fn set(&mut self, row: usize, col: usize, value: f64) {
+        match slot(self.compressed.rows(), row, col) {
+            Some(slot) => self.compressed.values_mut().0[slot] = value,
+            None => self.overlay.set(row as u32, col as u32, value),
+        }
+        let Some(columns) = &mut self.columns else { return };
+        if let Some(slot) = slot(columns.entries(), col, row) {
+            columns.transposed.data_mut()[slot] = value;
+        }
+        if row == col {
+            columns.inverse_diagonal[row] = 1.0 / value;
+        }
+    }
+
+    /// Returns the `(column, value)` pairs of a row, with those of the overlay last.
+    pub fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
+        let overlaid = self.overlay.rows(row..row + 1).map(|entry| (entry.col, entry.value));
+        self.compressed.rows().entries(row).chain(overlaid)
+    }
+
+    /// Returns the `(row, value)` pairs of a column.
+    ///
+    /// # Panics
+    /// Panics unless the columns [were built](Self::build_columns).
+    pub fn column(&self, col: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
+        let overlaid = self.overlay.column(col).map(|entry| (entry.row, entry.value));
+        self.columns
+            .as_ref()
+            .expect("the columns were built")
+            .entries()
+            .entries(col)
+            .chain(overlaid)
+    }
+
+    pub fn columns(&self) -> Option<&Columns> {
+        self.columns.as_ref()
+    }
+
+    /// Builds the copy by columns unless it exists. O(nnz).
+    pub fn build_columns(&mut self) {
+        if self.columns.is_none() {
+            let inverse = |row| 1.0 / self.get(row, row).unwrap_or(0.0);
+            let inverse_diagonal = (0..self.order()).map(inverse).collect();
+            let transposed = self.compressed.rows().transposed();
+            huge_pages::collapse(transposed.data());
+            huge_pages::collapse(transposed.indices());
+            self.columns = Some(Columns { transposed, inverse_diagonal });
+        }
+    }
+
+    pub fn drop_columns(&mut self) {
+        self.columns = None;
+    }
+
+    /// Returns the values of some compressed rows, for changes that bypass the columns.
+    pub fn row_values_mut(&mut self, rows: Range<usize>) -> &mut [f64] {
+        let pointers = self.compressed.rows().pointers;
+        let range = pointers[rows.start] as usize..pointers[rows.end] as usize;
+        &mut self.compressed.values_mut().0[range]
+    }
+
+    pub fn should_merge(&self) -> bool {
+        self.overlay.len() > self.compressed.nonzeros() / OVERLAY_DIVISOR + 64
+    }
+
+    /// Merges the overlay into the compressed rows, and drops the columns if that changes anything.
+    /// No value changes. O(nnz + n), or O(1) if the overlay is empty.
+    pub fn merge(&mut self) {
+        if !self.overlay.is_empty() {
+            self.columns = None;
+            *self = Self::new(self.to_system());
+        }
+    }
+
+    pub fn into_system(mut self) -> LinearSystem {
+        self.merge();
+        self.compressed
+    }
+
+    /// Returns a copy of the system. Overlay entries that are 0 are omitted. O(nnz).
+    pub fn to_system(&self) -> LinearSystem {
+        if self.overlay.is_empty() {
+            return self.compressed.clone();
+        }
+        let (n, rows) = (self.order(), self.compressed.rows());
+        let mut indices = huge_pages::with_capacity(self.nonzeros());
+        let mut values = huge_pages::with_capacity(self.nonzeros());
+        let mut added = self.overlay.entries().filter(|entry| entry.value != 0.0).peekable();
+        let mut pointers = vec![0];
+        for row in 0..n {
+            let (mut cols, mut stored) = rows.row(row);
+            while let Some(new) = added.next_if(|new| new.row == row as u32) {
+                let before = cols.partition_point(|&col| col < new.col);
+                indices.extend(cols[..before].iter().chain([&new.col]));
+                values.extend(stored[..before].iter().chain([&new.value]));
+                (cols, stored) = (&cols[before..], &stored[before..]);
+            }
+            indices.extend_from_slice(cols);
+            values.extend_from_slice(stored);
+            pointers.push(indices.len() as u32);
+        }
+        let matrix = CompressedArrays { pointers, indices, values }.into_matrix(n, n);
+        LinearSystem::new_unchecked(matrix, self.rhs().to_vec())
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let compressed = self.compressed.memory_bytes();
+        compressed * (1 + u64::from(self.columns.is_some())) + self.overlay.memory_bytes() as u64
+    }
+}
+
+fn slot(rows: Rows, row: usize, col: usize) -> Option<usize> {
+    let index = rows.cols(row).binary_search(&(col as u32)).ok()?;
+    Some(rows.pointers[row] as usize + index)
+}
