@@ -9,7 +9,7 @@
 use super::Measurement;
 use crate::sparse::convergence::ROW_ROUNDING;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Goal {
     pub tolerance: f64,
     /// The fraction of the tolerance that iterations aim for. Missing it is no failure.

@@ -177,7 +177,7 @@ impl Driver {
 
     pub fn into_system(mut self) -> LinearSystem {
         self.keep_view();
-        self.system.into_storage().into_system()
+        self.system.into_system()
     }
 
     /// Returns the analysis of the current `A`. O(nnz) after `A` has changed.

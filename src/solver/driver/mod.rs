@@ -136,7 +136,7 @@ enum Engine {
 }
 
 /// The solve of one version.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Attempt {
     version: u64,
     goal: Goal,
@@ -211,26 +211,7 @@ enum Task {
 
 impl Attempt {
     fn new(version: u64, goal: Goal, first_iteration: u64) -> Self {
-        Self {
-            version,
-            goal,
-            is_first: false,
-            is_started: false,
-            first_iteration,
-            edited_entries: 0,
-            is_bulk: false,
-            work: 0,
-            rounds: 0,
-            end: None,
-            is_from_zero: false,
-            verdict: Verdict::Unsolved,
-            start_norm: f64::INFINITY,
-            strikes: 0,
-            refinement: None,
-            needs_selection: false,
-            has_tried_factor: false,
-            factor_failure: None,
-        }
+        Self { version, goal, first_iteration, start_norm: f64::INFINITY, ..Self::default() }
     }
 }
 

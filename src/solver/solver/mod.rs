@@ -19,7 +19,7 @@ use crate::types::cancel::CancelToken;
 use crate::types::network::NetworkField;
 use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
-use crate::types::timer::{StepTimer, Timer};
+use crate::types::timer::{Timer, WorkTimer};
 use crate::types::update::Update;
 use crate::what_if::Inverse;
 
@@ -49,7 +49,7 @@ pub fn solve(
     b: impl Into<Vec<f64>>,
     options: Options,
 ) -> Result<Solution, Error> {
-    let mut solver = Solver::with_mode(a.into(), b.into(), None, options, Mode::Once)?;
+    let mut solver = Solver::from_analysis(assemble(a, b)?, None, None, options, Mode::Once)?;
     solver.settle()?;
     Ok(solver.solution())
 }
@@ -128,7 +128,7 @@ impl Solver {
         b: impl Into<Vec<f64>>,
         options: Options,
     ) -> Result<Self, Error> {
-        Self::with_mode(a.into(), b.into(), None, options, Mode::Live)
+        Self::from_analysis(assemble(a, b)?, None, None, options, Mode::Live)
     }
 
     /// Creates a solver like [`new`](Self::new) that starts from `x0`, of length n. A guess that is
@@ -142,18 +142,7 @@ impl Solver {
         x0: impl Into<Vec<f64>>,
         options: Options,
     ) -> Result<Self, Error> {
-        Self::with_mode(a.into(), b.into(), Some(x0.into()), options, Mode::Live)
-    }
-
-    fn with_mode(
-        a: Matrix,
-        b: Vec<f64>,
-        guess: Option<Vec<f64>>,
-        options: Options,
-        mode: Mode,
-    ) -> Result<Self, Error> {
-        let system = a.into_system(b).map_err(Diagnosis::System)?;
-        Self::from_analysis(system, None, guess, options, mode)
+        Self::from_analysis(assemble(a, b)?, None, Some(x0.into()), options, Mode::Live)
     }
 
     pub(crate) fn from_analysis(
@@ -358,13 +347,13 @@ impl Solver {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn step(&mut self, budget: u64) -> Result<Status, Error> {
-        let mut timer = StepTimer::default();
+        let mut spent = 0;
         while self.driver.has_work() {
             if self.driver.cancel_token().is_cancelled() {
                 return Err(Diagnosis::Cancelled.into());
             }
-            self.timed_step(false, &mut timer);
-            if timer.total().nonzeros >= budget {
+            spent += self.timed_step(false, &mut WorkTimer).0.work().nonzeros;
+            if spent >= budget {
                 break;
             }
         }
@@ -545,6 +534,10 @@ impl Solver {
     pub fn set_cancel_token(&mut self, token: CancelToken) {
         self.driver.set_cancel_token(token);
     }
+}
+
+fn assemble(a: impl Into<Matrix>, b: impl Into<Vec<f64>>) -> Result<LinearSystem, Error> {
+    Ok(a.into().into_system(b.into()).map_err(Diagnosis::System)?)
 }
 
 impl fmt::Debug for Solver {

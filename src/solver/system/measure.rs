@@ -25,13 +25,14 @@ pub(crate) enum Scope {
 }
 
 /// Whether `x` meets a goal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Solved,
     /// Every row is solved, and only rounding errors keep the norm above the threshold.
     AtFloor,
     /// Every row is solved, but the norm is too large.
     RowsSolved,
+    #[default]
     Unsolved,
 }
 

@@ -102,8 +102,8 @@ impl System {
         &self.storage
     }
 
-    pub fn into_storage(self) -> Storage {
-        self.storage
+    pub fn into_system(self) -> LinearSystem {
+        self.storage.into_system()
     }
 
     pub fn order(&self) -> usize {

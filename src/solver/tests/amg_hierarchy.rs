@@ -512,3 +512,14 @@ proptest! {
         }
     }
 }
+
+impl Hierarchy {
+    /// Builds the hierarchy without cancellation.
+    pub fn build(
+        rows: crate::sparse::system::Rows,
+        symmetry: Symmetry,
+        max_memory_bytes: u64,
+    ) -> Result<Self, AmgError> {
+        Self::build_cancellable(rows, symmetry, max_memory_bytes, &crate::CancelToken::new())
+    }
+}

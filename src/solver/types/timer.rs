@@ -19,21 +19,11 @@ pub(crate) fn modeled_time(work: Work) -> Duration {
     Duration::from_nanos(work.nonzeros.saturating_mul(NANOSECONDS_PER_ENTRY))
 }
 
-/// The timer for one call of [`Solver::step`](crate::Solver::step). Also accumulates the work done.
-#[derive(Default)]
-pub(crate) struct StepTimer {
-    total: Work,
-}
+/// A timer that reads no clock.
+pub(crate) struct WorkTimer;
 
-impl StepTimer {
-    pub fn total(&self) -> Work {
-        self.total
-    }
-}
-
-impl Timer for StepTimer {
+impl Timer for WorkTimer {
     fn lap(&mut self, work: Work) -> Duration {
-        self.total += work;
         modeled_time(work)
     }
 }

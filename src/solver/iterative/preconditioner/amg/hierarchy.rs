@@ -96,17 +96,6 @@ struct Transfers {
 }
 
 impl Hierarchy {
-    /// Builds the multigrid hierarchy for `A`, like [`build_cancellable`](Self::build_cancellable)
-    /// but without cancellation.
-    #[cfg(test)]
-    pub fn build(
-        rows: Rows<'_>,
-        symmetry: Symmetry,
-        max_memory_bytes: u64,
-    ) -> Result<Self, AmgError> {
-        Self::build_cancellable(rows, symmetry, max_memory_bytes, &CancelToken::new())
-    }
-
     /// Builds the hierarchy for `A`, whose rows must have sorted columns, and returns early once
     /// `cancel` is set. Does about as much work as 30 matrix-vector products, and never uses more
     /// than `max_memory_bytes` in addition to `A`.
