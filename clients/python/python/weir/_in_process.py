@@ -209,8 +209,8 @@ class InProcessBackend:
 
     def solve(self, B: Vector, transposed: bool) -> Vector:
         with self.lock:
-            X, is_iterative, error = self._open_solver().solve_block(B.ravel(order="F"), transposed)
-        warn_about_block(is_iterative=is_iterative, is_inaccurate=error >= INACCURATE)
+            X, _, error = self._open_solver().solve_block(B.ravel(order="F"), transposed)
+        warn_about_block(is_inaccurate=error >= INACCURATE)
         return X.reshape(B.shape, order="F")
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:

@@ -596,8 +596,8 @@ class Live(NetworkMethods):
             return escape(repr(self))
 
 
-def warn_about_block(*, is_iterative: bool, is_inaccurate: bool) -> None:
-    """Issue the warnings about the result of a block solve."""
+def warn_about_block(*, is_inaccurate: bool, is_iterative: bool = False) -> None:
+    """Issue the warnings about a block solve. Only a server iterates for lack of memory rather than by choice."""
     if is_iterative:
         warn("the factorization does not fit in memory, so an iterative method is used")
     if is_inaccurate:
