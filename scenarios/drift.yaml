@@ -9,14 +9,14 @@ sessions:
   - name: little
     system: { kind: poisson_2d, side: 30 }
     method: jacobi
-    damping: 1.02
+    damping: 1.015
     tolerance: 1.0e-4
     update_every: 20
     verification_interval: 0
   - name: moderate
     system: { kind: poisson_2d, side: 30 }
     method: jacobi
-    damping: 1.028
+    damping: 1.025
     tolerance: 1.0e-4
     update_every: 12
     verification_interval: 0
