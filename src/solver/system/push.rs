@@ -4,6 +4,8 @@
 //! Source: Southwell 1940; Andersen, Chung and Lang, *Local graph partitioning using PageRank
 //! vectors*, FOCS 2006.
 
+use std::mem::{replace, take};
+
 use super::{Stale, System};
 use crate::accuracy::Goal;
 
@@ -11,22 +13,32 @@ use crate::accuracy::Goal;
 /// iterations leave, it stays below 1 in the 2-norm.
 const TOLERANCE_SHARE: f64 = 0.8;
 
+/// An update has not reached a row if its influence there is below this fraction of its limit. The
+/// residuals that this leaves add up to one limit in 10,000 updates.
+const NEGLIGIBLE_INFLUENCE: f64 = 1e-4;
+
 /// The flags of a row.
 const QUEUED: u8 = 1;
 const MOVED: u8 = 2;
 
-/// The rows that wait to be relaxed. Takes 1 byte per row, and 4 per queued row.
+/// The rows that wait to be relaxed. Takes 1 byte per row, or 9 after a tiny update.
 #[derive(Debug, Default)]
 pub(crate) struct Push {
     queue: Vec<u32>,
     flags: Vec<u8>,
+    /// A bound on the part of each residual that the update has caused. It is tracked only for an
+    /// update whose limit is stricter than the tolerance, which would otherwise spread through all
+    /// the residuals that earlier updates have left.
+    influence: Vec<f64>,
+    /// The rows whose `influence` may be positive.
+    reached: Vec<u32>,
 }
 
 impl Push {
     /// Queues an edited row of a system with `order` unknowns. It is relaxed whatever its residual.
     pub fn enqueue(&mut self, row: usize, order: usize) {
         self.flags.resize(order, 0);
-        if std::mem::replace(&mut self.flags[row], QUEUED) == 0 {
+        if replace(&mut self.flags[row], QUEUED) == 0 {
             self.queue.push(row as u32);
         }
     }
@@ -37,6 +49,7 @@ impl Push {
 
     pub fn clear(&mut self) {
         self.queue.drain(..).for_each(|row| self.flags[row as usize] = 0);
+        self.reached.drain(..).for_each(|row| self.influence[row as usize] = 0.0);
     }
 
     /// Relaxes until no row is waiting, or about `max_entries` entries were read. Returns their
@@ -55,13 +68,19 @@ impl Push {
         let n = system.order();
         let System { storage, x, r, inverse_norms, max_inverse_norm, measurement, .. } =
             &mut *system;
-        let Self { queue, flags } = self;
+        let Self { queue, flags, influence, reached } = self;
         // `x` grows at least to the size of the steps that are waiting.
         let steps = queue.iter().map(|&row| r[row as usize].abs() * inverse_norms[row as usize]);
         let x_max = steps.fold(measurement.x_max, f64::max);
         let by_row = goal.row_limit(x_max) / *max_inverse_norm;
         let by_norm = goal.tolerance * rhs_norm / (n as f64).sqrt();
-        let limit = goal.update_limit.min(TOLERANCE_SHARE * by_norm.min(by_row));
+        let limit = TOLERANCE_SHARE * by_norm.min(by_row);
+        let is_strict = goal.update_limit < limit;
+        if is_strict && reached.is_empty() {
+            influence.resize(n, 0.0);
+            reached.extend(&*queue);
+            queue.iter().for_each(|&row| influence[row as usize] = r[row as usize].abs());
+        }
 
         let columns = storage.columns().expect("the columns were just built");
         let (entries, overlay) = (columns.entries(), storage.overlay());
@@ -70,18 +89,25 @@ impl Push {
             let i = queue[head] as usize;
             head += 1;
             let value = x[i] + r[i] * columns.inverse_diagonal[i];
-            let step =
-                if value.is_finite() { value - std::mem::replace(&mut x[i], value) } else { 0.0 };
+            let step = if value.is_finite() { value - replace(&mut x[i], value) } else { 0.0 };
             let (rows, values) = entries.row(i);
             let room = tail + rows.len() + overlay.len() + 1;
             if queue.len() < room {
                 queue.resize(room + room / 2, 0);
             }
+            let share = influence.get_mut(i).map_or(0.0, take) * columns.inverse_diagonal[i];
             // Whether a row joins the queue is unpredictable, so this does not branch.
             let mut reach = |row: u32, value: f64| {
                 let (r, flag) = (&mut r[row as usize], &mut flags[row as usize]);
                 *r -= value * step;
-                let is_new = u8::from(r.abs() > limit) & !*flag;
+                let mut is_large = r.abs() > limit;
+                if is_strict {
+                    let own = &mut influence[row as usize];
+                    reached.extend((*own == 0.0).then_some(row));
+                    *own += (value * share).abs();
+                    is_large |= r.abs().min(*own / NEGLIGIBLE_INFLUENCE) > goal.update_limit;
+                }
+                let is_new = u8::from(is_large) & !*flag;
                 (queue[tail], *flag) = (row, *flag | is_new);
                 tail += usize::from(is_new);
             };
@@ -89,7 +115,7 @@ impl Push {
             if !overlay.is_empty() {
                 overlay.column(i).for_each(|entry| reach(entry.row, entry.value));
             }
-            if std::mem::replace(&mut flags[i], MOVED) & MOVED == 0 {
+            if replace(&mut flags[i], MOVED) & MOVED == 0 {
                 moved.push(i as u32);
             }
             work += rows.len() as u64 + 1;
@@ -102,7 +128,8 @@ impl Push {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        (self.flags.len() + 4 * self.queue.capacity()) as u64
+        let words = self.queue.capacity() + self.reached.capacity() + 2 * self.influence.len();
+        (self.flags.len() + 4 * words) as u64
     }
 }
 

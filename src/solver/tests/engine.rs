@@ -113,7 +113,6 @@ fn local_updates_of_any_size_do_local_work() {
     let (n, mut rng) = (system.order(), TestRng::seeded(3));
     let mut solver = unsolved(&system, Options::default());
     solver.settle().unwrap();
-    let mut total = 0;
     for step in 0..=2_000 {
         let (row, size) = (rng.below(n), 10f64.powf(3.0 * rng.number() - 3.0));
         let update = match rng.below(2) {
@@ -124,14 +123,11 @@ fn local_updates_of_any_size_do_local_work() {
         settle(&mut solver).unwrap();
         assert_eq!(solver.entry(row).unwrap().1.kind, BoundKind::Proven, "step {step}");
         let touched = take_work(&mut solver).touched_entries;
-        total += touched;
-        // An unusually small update also removes the residuals that larger ones have left nearby.
         assert!(
-            step == 0 || touched < system.nonzeros() as u64 / 2,
+            step == 0 || touched < n as u64 / 10,
             "step {step}, size {size:e}: {touched} entries"
         );
     }
-    assert!(total / 2_000 < n as u64 / 10, "{total} entries");
     let options = Options { tolerance: 1e-13, ..Options::default() };
     let fresh = crate::solve(solver.matrix(), solver.rhs(), options).unwrap();
     let (error, bound) = (max_difference(&solver.x(), &fresh.x), solver.error_bound());
