@@ -301,12 +301,16 @@ impl Driver {
 
     /// Takes the factor, or a new one, for its next setup step.
     fn take_factor(&mut self, max_flops: f64) -> Arc<Factor> {
-        let is_nonsingular = self.system.has_proof()
-            || self.validity == Validity::Current && self.choice.class.is_nonsingular
-            || matches!(self.role, Role::Pinned { is_final: true, .. });
-        let (max_memory_bytes, is_single_use) =
-            (self.options.max_memory_bytes, self.mode == Mode::Once && !self.is_live);
-        let options = FactorOptions { max_memory_bytes, max_flops, is_single_use, is_nonsingular };
+        let is_classified = self.validity == Validity::Current;
+        let options = FactorOptions {
+            max_memory_bytes: self.options.max_memory_bytes,
+            max_flops,
+            is_single_use: self.mode == Mode::Once && !self.is_live,
+            is_nonsingular: self.system.has_proof()
+                || is_classified && self.choice.class.is_nonsingular
+                || matches!(self.role, Role::Pinned { is_final: true, .. }),
+            is_symmetric: is_classified && self.choice.is_symmetric(),
+        };
         let mut factor = self.factor.take().unwrap_or_else(|| Arc::new(Factor::new(options)));
         let is_current = self.factor_log.replace(BTreeMap::new()).is_some_and(|log| log.is_empty());
         let own = Arc::make_mut(&mut factor);

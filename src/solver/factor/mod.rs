@@ -48,7 +48,7 @@ const REUSE_FLOPS_PER_ENTRY: f64 = 10_000.0;
 const PERTURBATION: f64 = 1e-8;
 
 /// What a factorization may cost, and what is known about its matrix.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct FactorOptions {
     pub max_memory_bytes: u64,
     /// Infinite if there is no other method to try.
@@ -57,6 +57,8 @@ pub(crate) struct FactorOptions {
     pub is_single_use: bool,
     /// Whether `A` is to be treated as nonsingular, however ill-conditioned it is.
     pub is_nonsingular: bool,
+    /// Whether `A` is known to be symmetric up to rounding. Otherwise that is tested.
+    pub is_symmetric: bool,
 }
 
 /// Why a matrix was not factorized.
@@ -189,7 +191,7 @@ impl Factor {
     }
 
     fn analyze_unpivoted(&mut self, rows: Rows) -> Result<(Kernel, FillEstimate), FactorError> {
-        let is_symmetric = analysis::is_symmetric(rows);
+        let is_symmetric = self.options.is_symmetric || analysis::is_symmetric(rows);
         let ordering = Ordering::new(rows, is_symmetric, || self.check_front(rows, is_symmetric))?;
         let fill = ordering.fill();
         let per_entry = match self.options.is_single_use && is_symmetric {

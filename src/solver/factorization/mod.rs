@@ -40,9 +40,10 @@ const ITERATIVE_TOLERANCE: f64 = 1e-12;
 /// let cancel = CancelToken::new();
 /// let factorization = Factorization::new(a, &Options::default(), &cancel)?;
 /// let two_columns = [3.0, 4.0, 4.0, 8.0];
-/// assert_eq!(factorization.solve(&two_columns, Orientation::Normal, &cancel)?.x, [1.0, 1.0, 1.0,
-/// 2.0]); assert_eq!(factorization.solve(&[2.0, 5.0], Orientation::Transposed, &cancel)?.x, [1.0,
-/// 1.0]);
+/// let block = factorization.solve(&two_columns, Orientation::Normal, &cancel)?;
+/// assert_eq!(block.x, [1.0, 1.0, 1.0, 2.0]);
+/// let transposed = factorization.solve(&[2.0, 5.0], Orientation::Transposed, &cancel)?;
+/// assert_eq!(transposed.x, [1.0, 1.0]);
 /// # Ok::<(), weir_solver::Error>(())
 /// ```
 #[derive(Debug)]
@@ -95,13 +96,8 @@ impl Factorization {
         max_memory_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let max_flops = f64::INFINITY;
-        let options = FactorOptions {
-            max_memory_bytes,
-            max_flops,
-            is_single_use: false,
-            is_nonsingular: false,
-        };
+        let (max_flops, defaults) = (f64::INFINITY, FactorOptions::default());
+        let options = FactorOptions { max_memory_bytes, max_flops, ..defaults };
         let mut factor = earlier.map_or_else(|| Factor::new(options), Arc::unwrap_or_clone);
         factor.options = options;
         factor.invalidate();

@@ -411,7 +411,7 @@ fn predicted_bytes(system: &LinearSystem) -> u64 {
         max_memory_bytes: 1_000_000,
         max_flops: f64::INFINITY,
         is_single_use: true,
-        is_nonsingular: false,
+        ..FactorOptions::default()
     });
     factor.require_pivoting();
     match factor.prepare(system.rows(), &CancelToken::new()) {
@@ -874,8 +874,8 @@ fn reference_system(shift: f64, bands: &[(isize, f64)]) -> (Dense, Vec<f64>) {
 /// n = 400; i = np.arange(n); b = ((37 * i) % 101 - 50) / 10
 /// S = sp.diags([-1.0 - (i[:-20] % 3) / 4, -1.0 - (i[:-1] % 5) / 8], [20, 1]); S = S + S.T
 /// A = (S + sp.diags(0.001 - np.asarray(S.sum(axis=1)).ravel())).tocsc()
-/// for M in [A, A + sp.diags([0.9, -0.7], [7, -3], (n, n)) + 0.5 * sp.identity(n), A - 3 *
-/// sp.identity(n)]:
+/// I = sp.identity(n)
+/// for M in [A, A + sp.diags([0.9, -0.7], [7, -3], (n, n)) + 0.5 * I, A - 3 * I]:
 ///     x = sla.spsolve(M.tocsc(), b); print(x[[0, 199, 399]], np.linalg.norm(x))
 /// ```
 fn assert_matches_scipy(system: &(Dense, Vec<f64>), methods: &[MethodName], expected: [f64; 4]) {
