@@ -73,3 +73,19 @@ fn ldexp(value: f64, exponent: i32) -> f64 {
         * 2.0_f64.powi(rest / 2)
         * 2.0_f64.powi(rest - rest / 2)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ldexp_is_exact_across_the_f64_range() {
+        for exponent in [-2_000, -1_000, -333, 0, 1, 333, 1_000] {
+            let round_trip = ldexp(ldexp(1.5, exponent / 2), -(exponent / 2));
+            assert_eq!(round_trip, 1.5, "{exponent}");
+        }
+        assert_eq!(ldexp(1.0, 1_023), 2.0_f64.powi(1_023));
+        assert_eq!(ldexp(1.0, 2_000), f64::INFINITY);
+        assert_eq!(ldexp(1.0, -3_000), 0.0);
+    }
+}

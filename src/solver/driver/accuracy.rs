@@ -25,6 +25,9 @@ const SAFETY_FACTOR: f64 = 30.0;
 const MAX_CHECKED_ORDER: usize = 500;
 const MAX_SUSPECT_ORDER: usize = 20_000;
 
+/// The condition of an outdated factor is used while it implies at most a tenfold growth of `‖A⁻¹‖`.
+const MIN_MARGIN: f64 = 0.1;
+
 impl Driver {
     /// Returns `‖b − A x‖₂` of the system as it is. For a scaled one it saturates at `f64::MAX`.
     pub(super) fn system_norm(&mut self) -> f64 {
@@ -172,7 +175,7 @@ impl Driver {
             Vec::from_iter(self.factor_log.as_ref()?.iter().map(|it| (it.0.0, change(it))));
         let rows = changes.chunk_by(|a, b| a.0 == b.0).map(|row| row.iter().map(|it| it.1).sum());
         let margin = 1.0 - skeel.value * rows.fold(0.0, f64::max);
-        (margin > 0.1).then(|| skeel.error(measured.scaled_max, measured.x_max) / margin)
+        (margin > MIN_MARGIN).then(|| skeel.error(measured.scaled_max, measured.x_max) / margin)
     }
 
     fn estimated(&mut self, error: Option<f64>) -> ErrorBound {

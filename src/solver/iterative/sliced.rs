@@ -252,3 +252,38 @@ impl SlicedRows {
 fn norm_from_squares(squares: &Lanes) -> f64 {
     squares.iter().map(|square| f64::from(*square)).sum::<f64>().sqrt()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gallery;
+    use crate::system::Edits;
+    use crate::types::update::Update;
+
+    /// Asserts that one correction from zero gains the digits of single precision.
+    fn assert_corrects(sweeps: &mut Sweeps, system: &mut System) {
+        system.x_mut().fill(0.0);
+        let before = system.measure().norm;
+        sweeps.correct(system, 0.0).expect("the sweeps converge");
+        assert!(system.measure().norm <= 3.0 * PRECISION * before);
+    }
+
+    #[test]
+    fn copy_follows_changed_and_inserted_entries() {
+        for order in [9, 64, 1_001] {
+            let system = gallery::diagonally_dominant(order, 5 * order, 1).unwrap();
+            let (mut system, mut sweeps) =
+                (System::new(system, vec![0.0; order]), Sweeps::default());
+            assert_corrects(&mut sweeps, &mut system);
+            for row in (0..order).step_by(order / 8) {
+                let col = (3 * row + 1) % order;
+                let update = Update::new().add_entry(row, row, 2.0).add_entry(row, col, -0.5);
+                let storage = system.storage();
+                let (entry, capacity) = (|row, col| storage.get(row, col), (0, usize::MAX));
+                system.write(&Edits::plan(&update, storage.rhs(), entry, capacity).unwrap());
+                sweeps.row_changed(row);
+                assert_corrects(&mut sweeps, &mut system);
+            }
+        }
+    }
+}

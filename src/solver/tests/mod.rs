@@ -17,4 +17,5 @@ mod methods;
 mod networks;
 mod oracle;
 mod replacement;
+mod selection;
 mod support;

@@ -45,8 +45,8 @@ const MAX_RESIDUAL_GROWTH: f64 = 4.0;
 /// let line = |name| Edge { limits: Limits::symmetric(0.8), ..Edge::new(name, 0, 1, 10.0) };
 /// let edges = Some(vec![line("L1"), line("L2"), Edge::to_ground("G", 1, 20.0)]);
 /// let injection = vec![1.0, -0.4];
-/// let network = Network::new(NetworkDefinition { order: 2, edges, injection, ..Default::default()
-/// })?; let what_if = Solver::from_network(network, Default::default())?.what_if()?;
+/// let definition = NetworkDefinition { order: 2, edges, injection, ..Default::default() };
+/// let what_if = Solver::from_network(Network::new(definition)?, Default::default())?.what_if()?;
 ///
 /// let outages = Vec::from_iter(what_if.each_edge().map(|(_name, outage)| outage));
 /// let results = what_if.evaluate(&outages, &Report::Limits, &CancelToken::new())?;

@@ -509,3 +509,40 @@ fn validate_cg(analysis: &Analysis, rows: Rows) -> Result<(), MethodError> {
         None => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::selection::MethodChoice;
+    use crate::gallery;
+    use crate::sparse::system::{LinearSystem, MatrixArrays};
+
+    fn last_choice(system: &LinearSystem, options: &Options) -> MethodChoice {
+        let mut choice = MethodChoice::new(&Analysis::new(system), system.rows(), options).unwrap();
+        let last = choice.fallbacks.as_mut().unwrap().pop_back().unwrap();
+        choice.switch_to(last);
+        choice
+    }
+
+    #[test]
+    fn guaranteed_method_is_tried_last_and_undamped() {
+        let system = gallery::diagonally_dominant(500, 2_500, 3).unwrap();
+        for preconditioner in [None, Some(PreconditionerName::Ilu), Some(PreconditionerName::None)]
+        {
+            let options = Options { preconditioner, damping: 1.9, ..Options::default() };
+            let choice = last_choice(&system, &options);
+            assert_eq!(choice.candidate.method, MethodName::GaussSeidel);
+            assert_eq!(choice.candidate.preconditioner, PreconditionerName::None);
+            assert!(choice.is_guaranteed(&options));
+            assert_eq!(choice.method_spec(&options).damping, 1.0);
+        }
+    }
+
+    #[test]
+    fn no_last_resort_without_convergence_guarantee() {
+        let values = vec![1.0, 0.0, 10.0, 1.0];
+        let system =
+            LinearSystem::assemble(2, 2, MatrixArrays::Dense { values }, vec![1.0; 2]).unwrap();
+        assert!(last_choice(&system, &Options::default()).is_direct());
+    }
+}
