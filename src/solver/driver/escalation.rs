@@ -330,6 +330,12 @@ impl Driver {
             Engine::Surrogate => Origin::Unsolved,
             Engine::Push | Engine::Sweeps | Engine::Factor | Engine::Iteration => Origin::Solved,
         };
+        if self.choice.candidate.method == MethodName::GaussSeidel
+            && (engine != Engine::Iteration || self.attempt.is_first)
+        {
+            // Its vectors are a fifth of a live system, and take one pass to set up again.
+            self.method = None;
+        }
         if engine == Engine::Push {
             self.costs.push_failures = 0;
         }
