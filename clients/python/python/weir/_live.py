@@ -447,8 +447,9 @@ class Live(NetworkMethods):
 
         Notes
         -----
-        In this process, the first call factorizes ``A``, and the factorization is reused until ``A`` changes. A server
-        factorizes it for every call, and accepts up to 4,096 right-hand sides that fit in its body size limit.
+        In this process, it shares the factorization that solves the system, or iterates if a factor would be large.
+        A server factorizes ``A`` for every call, and accepts up to 4,096 right-hand sides that fit in its body size
+        limit.
 
         Examples
         --------
