@@ -9,7 +9,7 @@ sessions:
   - name: little
     system: { kind: poisson_2d, side: 30 }
     method: jacobi
-    damping: 1.015
+    damping: 1.017
     tolerance: 1.0e-4
     update_every: 20
     verification_interval: 0
