@@ -341,7 +341,9 @@ proptest! {
         }
         solver.settle().unwrap();
         assert_within_bound(&mut solver, &a, &b);
-        prop_assert!(solver.is_settled() && solver.error_bound().absolute < 1e-5);
+        // A row with tiny entries can make `x` as large as 1e5.
+        let limit = solver.x().iter().fold(1e-5, |limit: f64, x| limit.max(1e-6 * x.abs()));
+        prop_assert!(solver.is_settled() && solver.error_bound().absolute < limit);
     }
 }
 
