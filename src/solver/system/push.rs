@@ -4,7 +4,7 @@
 //! Source: Southwell 1940; Andersen, Chung and Lang, *Local graph partitioning using PageRank
 //! vectors*, FOCS 2006.
 
-use std::mem::{replace, take};
+use std::mem::replace;
 
 use super::{Stale, System};
 use crate::accuracy::Goal;
@@ -95,7 +95,7 @@ impl Push {
             if queue.len() < room {
                 queue.resize(room + room / 2, 0);
             }
-            let share = influence.get_mut(i).map_or(0.0, take) * columns.inverse_diagonal[i];
+            let share = if is_strict { influence[i] * columns.inverse_diagonal[i] } else { 0.0 };
             // Whether a row joins the queue is unpredictable, so this does not branch.
             let mut reach = |row: u32, value: f64| {
                 let (r, flag) = (&mut r[row as usize], &mut flags[row as usize]);
@@ -114,6 +114,9 @@ impl Push {
             rows.iter().zip(values).for_each(|(&row, &value)| reach(row, value));
             if !overlay.is_empty() {
                 overlay.column(i).for_each(|entry| reach(entry.row, entry.value));
+            }
+            if is_strict {
+                influence[i] = 0.0;
             }
             if replace(&mut flags[i], MOVED) & MOVED == 0 {
                 moved.push(i as u32);
