@@ -17,7 +17,6 @@ use super::cancellable::{CancellableF64, check_cancelled};
 use super::fill::FillEstimate;
 use super::supernodal::Ordering;
 use super::{KernelError, pattern, pattern_hash, stretching};
-use crate::analysis;
 use crate::sparse::system::Rows;
 use crate::types::orientation::Orientation;
 
@@ -48,8 +47,8 @@ impl Ldlt {
     }
 
     pub fn factorize(&mut self, rows: Rows) -> Result<(), KernelError> {
-        let is_changed = self.values.take().is_some() && !analysis::is_symmetric(rows);
-        if is_changed || pattern_hash(rows) != self.pattern_hash {
+        self.values = None;
+        if pattern_hash(rows) != self.pattern_hash {
             return Err(KernelError::Mismatch);
         }
         let mut values = vec![0.0; self.symbolic.len_val()];

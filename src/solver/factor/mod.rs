@@ -86,7 +86,7 @@ pub(crate) struct Pin {
 
 /// A factorization of an n × n matrix, built by calling [`prepare`](Self::prepare) until it
 /// [is ready](Self::is_ready). It does not store the matrix.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Factor {
     pub options: FactorOptions,
     level: Level,
@@ -97,11 +97,14 @@ pub(crate) struct Factor {
     /// How much updates have changed `A` since `condition` was estimated. `None` if there were no
     /// updates since the factorization.
     drift: Option<f64>,
+    /// Whether `A` has changed since the ordering tested its symmetry.
+    has_changed: bool,
 }
 
 /// How far a factorization has escalated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Level {
+    #[default]
     Unpivoted,
     Pivoted,
     /// The LU factor of a perturbed `A`. It reveals the null space, whereas the factor of `A` shows
@@ -130,7 +133,7 @@ enum KernelError {
 
 impl Factor {
     pub fn new(options: FactorOptions) -> Self {
-        Self { options, level: Level::Unpivoted, kernel: None, condition: None, drift: None }
+        Self { options, ..Self::default() }
     }
 
     pub fn is_ready(&self) -> bool {
@@ -166,7 +169,7 @@ impl Factor {
 
     /// Discards the values, because `A` has changed. The ordering is reused if the pattern allows.
     pub fn invalidate(&mut self) {
-        (self.condition, self.drift) = (None, None);
+        (self.condition, self.drift, self.has_changed) = (None, None, true);
         if self.is_pivoted() {
             self.level = Level::Pivoted;
         }
@@ -183,7 +186,7 @@ impl Factor {
             Level::Pivoted | Level::Perturbed | Level::Regular => self.analyze_lu(rows)?,
         };
         let (name, flops) = (kernel.name(), Decimal(fill.flops));
-        self.kernel = Some((kernel, fill));
+        (self.kernel, self.has_changed) = (Some((kernel, fill)), false);
         Ok(format!(
             "ordering for {name}: at most {:.0} entries, {flops:.3} operations",
             fill.entries
@@ -275,7 +278,9 @@ impl Factor {
     fn factorize(&mut self, rows: Rows, cancel: &CancelToken) -> Result<String, FactorError> {
         let (kernel, fill) = self.kernel.as_mut().expect("the ordering comes first");
         let (name, fill) = (kernel.name(), *fill);
+        let is_in_doubt = kernel.is_symmetric() && self.has_changed && !self.options.is_symmetric;
         let result = match kernel {
+            _ if is_in_doubt && !analysis::is_symmetric(rows) => Err(KernelError::Mismatch),
             Kernel::Supernodal(kernel) => kernel.factorize(rows, cancel),
             Kernel::Ldlt(kernel) => kernel.factorize(rows),
             Kernel::Lu(kernel) if self.level == Level::Perturbed => {
@@ -493,6 +498,10 @@ impl Kernel {
             Self::Ldlt(kernel) => kernel.negative_pivots(),
             Self::Supernodal(_) | Self::Lu(_) => 0,
         }
+    }
+
+    fn is_symmetric(&self) -> bool {
+        matches!(self, Self::Ldlt(_)) || matches!(self, Self::Supernodal(it) if it.is_symmetric())
     }
 
     fn name(&self) -> &'static str {

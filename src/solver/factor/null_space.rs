@@ -9,9 +9,9 @@ use faer::dyn_stack::{MemBuffer, MemStack};
 use faer::linalg::svd::{ComputeSvdVectors, svd, svd_scratch};
 use faer::{Mat, Par};
 
+use crate::sparse::kernel;
 use crate::sparse::random::uniform_vector;
 use crate::sparse::system::Rows;
-use crate::sparse::{assembly, kernel};
 
 /// A candidate null vector is rejected if making it exact needs a larger relative perturbation of
 /// the matrix entries than this.
@@ -54,13 +54,11 @@ pub(crate) fn find_null_vectors(
     solve: impl Fn(&mut [f64]),
     solve_transposed: impl Fn(&mut [f64]),
 ) -> Vec<NullVectorPair> {
-    let n = rows.count();
     let (row_scales, col_scales) = equilibrate(rows);
     let mut z = null_space_basis(rows, (&row_scales, &col_scales), max_bytes, solve);
     let mut w = z.clone();
     if !is_symmetric && !z.is_empty() {
-        let Rows { pointers, indices, values, .. } = rows;
-        let transposed = assembly::transpose(n, pointers, indices, values).into_matrix(n, n);
+        let transposed = rows.transposed();
         w = null_space_basis(
             Rows::from_matrix(&transposed),
             (&col_scales, &row_scales),

@@ -183,8 +183,7 @@ mod tests {
     fn predicted_fill(matrix: &CsrMatrix) -> f64 {
         let rows = Rows::from_matrix(matrix);
         let n = rows.count();
-        let columns =
-            assembly::transpose(n, rows.pointers, rows.indices, rows.values).into_matrix(n, n);
+        let columns = rows.transposed();
         let columns = pattern(Rows::from_matrix(&columns));
         let symbolic = factorize_symbolic_lu(columns, Default::default()).unwrap();
         FillEstimate::for_lu(pattern(rows), columns, symbolic.col_perm(), n).entries

@@ -4,6 +4,8 @@
 use super::error_bounds::exact;
 use super::support::*;
 use crate::advanced::{LinearSystem, Strategy};
+use crate::factor::{Factor, FactorOptions};
+use crate::sparse::system::Rows;
 use crate::{
     BoundKind, CancelToken, ErrorBound, Factorization, Matrix, MethodName, Options, Orientation,
     Solver, Update, gallery,
@@ -83,6 +85,32 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
 }
 
 #[test]
+fn factor_notices_that_symmetry_was_lost_after_the_ordering() {
+    // A sparse factor, and one with dense blocks.
+    for system in [gallery::poisson_2d(12, 1).unwrap(), gallery::poisson_3d(14, 1).unwrap()] {
+        let (max_memory_bytes, max_flops, cancel) = (u64::MAX, f64::INFINITY, CancelToken::new());
+        let options = FactorOptions {
+            max_memory_bytes,
+            max_flops,
+            is_single_use: true,
+            ..Default::default()
+        };
+        let (mut factor, rows) = (Factor::new(options), system.rows());
+        factor.prepare(rows, &cancel).unwrap();
+        // Small enough to pass the test solve of a symmetric factor.
+        let mut values = rows.values.to_vec();
+        values[1] *= 1.0 + 1e-9;
+        let rows = Rows { values: &values, ..rows };
+        factor.invalidate();
+        let mut description = String::new();
+        while !factor.is_ready() {
+            description = factor.prepare(rows, &cancel).unwrap().description;
+        }
+        assert!(description.starts_with("LDU"), "{description}");
+    }
+}
+
+#[test]
 fn block_solve_iterates_where_the_factor_would_be_large() {
     let (n, mut rng) = (10_000, TestRng::seeded(2));
     let mut entries = Vec::from_iter((0..n).map(|page| (page, page, 1.0)));
@@ -109,9 +137,13 @@ fn block_solve_iterates_where_the_factor_would_be_large() {
 
 #[test]
 fn local_updates_of_any_size_do_local_work() {
-    let system = gallery::heat_step(300, 0.05, 1).unwrap();
+    assert_updates_stay_local(&gallery::heat_step(300, 0.05, 1).unwrap());
+    assert_updates_stay_local(&gallery::heat_step(500, 0.25, 2).unwrap());
+}
+
+fn assert_updates_stay_local(system: &LinearSystem) {
     let (n, mut rng) = (system.order(), TestRng::seeded(3));
-    let mut solver = unsolved(&system, Options::default());
+    let mut solver = unsolved(system, Options::default());
     solver.settle().unwrap();
     for step in 0..=2_000 {
         let (row, size) = (rng.below(n), 10f64.powf(3.0 * rng.number() - 3.0));

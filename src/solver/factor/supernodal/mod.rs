@@ -19,7 +19,6 @@ mod update;
 use std::sync::Arc;
 
 use super::KernelError;
-use crate::analysis;
 use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 
@@ -56,9 +55,6 @@ impl Supernodal {
     /// Computes the values in place.
     pub fn factorize(&mut self, rows: Rows, cancel: &CancelToken) -> Result<(), KernelError> {
         let places = self.placement.places(&self.structure, rows).ok_or(KernelError::Mismatch)?;
-        // The ordering has tested the first matrix.
-        self.values.is_symmetric = self.values.is_symmetric
-            && (self.values.pivots.is_empty() || analysis::is_symmetric(rows));
         self.update_error = 0.0;
         let result = self.values.compute(&self.structure, places, rows.values, cancel);
         if result.is_err() {
