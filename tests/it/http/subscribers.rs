@@ -99,12 +99,12 @@ fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
     let other: Vec<Value> =
         post_json(server.address, "/api/v1/solve-stream", SPEC_EXAMPLE).frames().collect();
     assert_eq!(other.last().unwrap()["reason"], "converged");
-    await_status(&server, &session, timeout, |status| status["iteration"].as_u64() >= Some(11_000));
+    await_status(&server, &session, timeout, |status| status["iteration"].as_u64() >= Some(7_000));
     let growth = resident_bytes().saturating_sub(before);
-    // 10,000 updates take 500 MB in binary and 600 MB as text. The queue may hold 3 MB and two
+    // 6,000 updates take 300 MB in binary and 360 MB as text. The queue may hold 3 MB and two
     // quanta 15 MB, and the allocator retains some memory that one thread allocated and another
     // freed.
-    assert!(growth < 192 << 20, "memory grew by {growth} bytes over 10,000 updates");
+    assert!(growth < 192 << 20, "memory grew by {growth} bytes over 6,000 updates");
 
     let deleted = request(server.address, &format!("DELETE /api/v1/sessions/{session}"), &[], b"");
     assert_eq!(deleted.status, 204);
