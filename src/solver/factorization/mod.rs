@@ -219,11 +219,8 @@ impl Factorization {
             (Inverse::Direct { factor, normal, transposed }, Orientation::Transposed) => {
                 // Built outside the lock, for which a process forked meanwhile would wait forever.
                 let build = || {
-                    let operator = Operator::new(
-                        Rows::from_matrix(&normal.matrix).transposed(),
-                        factor,
-                        orientation,
-                    );
+                    let matrix = Rows::from_matrix(&normal.matrix).transposed();
+                    let operator = Operator::new(matrix, factor, orientation);
                     transposed.get_or_init(|| Box::new(operator))
                 };
                 (factor, transposed.get().unwrap_or_else(build))

@@ -130,13 +130,8 @@ impl Operator {
         if refinements.iter().all(|it| it.is_done) {
             return measured;
         }
-        factor.refine(
-            (Rows::from_matrix(&self.matrix), self.orientation),
-            b,
-            x,
-            &mut refinements,
-            u32::MAX,
-        );
+        let operator = (Rows::from_matrix(&self.matrix), self.orientation);
+        factor.refine(operator, b, x, &mut refinements, u32::MAX);
         self.measure(b, x)
     }
 
@@ -198,13 +193,8 @@ impl Operator {
         if measured.residual_square[lane].is_normal() || measured.residual_sum[lane] == 0.0 {
             return measured.residual_square[lane].sqrt();
         }
-        let mut residual = vec![[0.0]; x.len()];
-        residual::accurate_residual(
-            Rows::from_matrix(&self.matrix),
-            [b],
-            x.as_chunks().0,
-            &mut residual,
-        );
+        let (rows, mut residual) = (Rows::from_matrix(&self.matrix), vec![[0.0]; x.len()]);
+        residual::accurate_residual(rows, [b], x.as_chunks().0, &mut residual);
         // `norm2` rescales to avoid overflow and underflow.
         kernel::norm2(residual.as_flattened())
     }

@@ -16,21 +16,13 @@ pub(crate) fn rounding_limit(problem: &Problem, x: &[f64]) -> f64 {
 
 fn rounding_limits(problem: &Problem, x: &[f64]) -> Vec<f64> {
     let rows = problem.rows;
-    let mut max_row_len = 0;
-    let mut magnitudes: Vec<f64> = (0..rows.count())
-        .map(|i| {
-            let (cols, values) = rows.row(i);
-            max_row_len = max_row_len.max(cols.len());
-            let products =
-                cols.iter().zip(values).map(|(&col, value)| (value * x[col as usize]).abs());
-            products.sum::<f64>() + problem.rhs[i].abs()
-        })
-        .collect();
-    let unit_roundoff = f64::EPSILON / 2.0;
-    magnitudes
-        .iter_mut()
-        .for_each(|magnitude| *magnitude *= (max_row_len as f64 + 2.0) * unit_roundoff);
-    magnitudes
+    let max_row_len = (0..rows.count()).map(|row| rows.cols(row).len()).max().unwrap_or(0);
+    let gamma = (max_row_len as f64 + 2.0) * (f64::EPSILON / 2.0);
+    let limit = |(row, rhs): (usize, &f64)| {
+        let products = rows.entries(row).map(|(col, value)| (value * x[col as usize]).abs());
+        gamma * (products.sum::<f64>() + rhs.abs())
+    };
+    problem.rhs.iter().enumerate().map(limit).collect()
 }
 
 /// Returns whether only rounding errors keep the residual of `iterate` above the threshold. The

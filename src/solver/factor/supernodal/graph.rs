@@ -22,9 +22,16 @@ impl Graph {
         let transposed = Rows::new(&transposed.pointers, &transposed.indices, &transposed.values);
         let mut pointers = Vec::with_capacity(n + 1);
         let mut neighbors = Vec::with_capacity(rows.indices.len());
+        let mut union = vec![];
         pointers.push(0);
         for node in 0..n {
-            merge(node as u32, rows.cols(node), transposed.cols(node), &mut neighbors);
+            rows.cols(node).clone_into(&mut union);
+            if union != transposed.cols(node) {
+                union.extend(transposed.cols(node));
+                union.sort();
+                union.dedup();
+            }
+            neighbors.extend(union.iter().filter(|&&other| other as usize != node));
             pointers.push(neighbors.len() as u32);
         }
         Self { pointers, neighbors }
@@ -50,22 +57,6 @@ impl Graph {
             pointers.push(neighbors.len() as u32);
         }
         Self { pointers, neighbors }
-    }
-}
-
-/// Appends the union of two sorted lists to `merged`, omitting `node`.
-fn merge(node: u32, mut left: &[u32], mut right: &[u32], merged: &mut Vec<u32>) {
-    loop {
-        let next = match (left.first(), right.first()) {
-            (Some(&a), Some(&b)) => a.min(b),
-            (Some(&only), None) | (None, Some(&only)) => only,
-            (None, None) => return,
-        };
-        left = left.strip_prefix(&[next]).unwrap_or(left);
-        right = right.strip_prefix(&[next]).unwrap_or(right);
-        if next != node {
-            merged.push(next);
-        }
     }
 }
 

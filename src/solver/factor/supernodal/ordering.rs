@@ -55,10 +55,11 @@ impl Ordering {
         }
         let parents = elimination_tree::parents(&graph.permuted(&order, &position));
         let postorder = elimination_tree::postorder(&parents);
-        let (order, position) = compose(&order, postorder.into_iter());
-        let permuted = graph.permuted(&order, &position);
-        let parents = elimination_tree::parents(&permuted);
-        let counts = elimination_tree::column_counts(&permuted, &parents);
+        let parent_rows = Vec::from_iter(parents.iter().map(|&step| order.get(step as usize)));
+        let (order, position) = compose(&order, postorder.iter().copied());
+        let renumber = |step: u32| parent_rows[step as usize].map(|&row| position[row as usize]);
+        let parents = Vec::from_iter(postorder.iter().map(|&step| renumber(step).unwrap_or(NONE)));
+        let counts = elimination_tree::column_counts(&graph.permuted(&order, &position), &parents);
         let (supernodes, nonzeros) = (symbolic::supernodes(&parents, &counts), rows.values.len());
         Ok(Self { order, position, is_symmetric, nonzeros, graph, parents, supernodes })
     }
