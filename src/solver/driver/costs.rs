@@ -158,10 +158,11 @@ impl Driver {
     /// Records the work of `engine`, which has just solved a version.
     pub(super) fn record_cost(&mut self, engine: Engine) {
         let (work, count) = (self.attempt.work, self.attempt.edited_entries);
-        let upkeep = match self.update_cost(count) {
-            None if count > 0 && self.factor.is_some() => self.refactorization_work().nonzeros,
-            cost => cost.unwrap_or(0),
-        };
+        // A factor that is only ordered must show what it would save once it is ready.
+        let upkeep = self.factor.as_ref().filter(|_| count > 0).map_or(0, |factor| {
+            let update = factor.update_work(count).map_or(u64::MAX, |work| work.nonzeros);
+            update.min(self.refactorization_work().nonzeros)
+        });
         let saving = work.saturating_sub(self.factor_solve_cost().saturating_add(upkeep));
         let cost = match engine {
             Engine::Push => &mut self.costs.push,

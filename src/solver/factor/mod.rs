@@ -354,7 +354,7 @@ impl Factor {
         match &self.kernel {
             None => Self::ordering_work(nonzeros),
             Some((Kernel::Supernodal(_), fill)) => Work {
-                nonzeros: (fill.flops / 4.0 + 8.0 * fill.entries) as u64,
+                nonzeros: (fill.flops / 8.0 + 8.0 * fill.entries) as u64,
                 flops: fill.flops as u64,
             },
             Some((Kernel::Ldlt(_) | Kernel::Lu(_), fill)) => fill.numeric_work(),
