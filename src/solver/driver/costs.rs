@@ -101,8 +101,8 @@ impl Driver {
         }
         let Self { system, attempt, .. } = self;
         let is_plain = !attempt.goal.is_near_floor && attempt.goal.aim == 1.0;
-        let suits_sweeps =
-            self.may_relax() && system.profile().is_strongly_dominant() && Sweeps::suits(system);
+        let is_dominant = self.may_relax() && system.profile().is_strongly_dominant();
+        let suits_sweeps = is_dominant && (Sweeps::suits(system) || !attempt.is_bulk);
         if is_plain && suits_sweeps && self.costs.sweeps <= best.1 {
             best =
                 (Engine::Sweeps, if self.costs.sweeps == 0 { best.1 } else { self.costs.sweeps });

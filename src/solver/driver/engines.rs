@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::costs::PUSH_WEIGHT;
 use super::{Driver, Engine, Mode, Origin, Step, Strategy};
 use crate::factor::{EntryChange, Refinement};
-use crate::iterative::{Run, RunTarget};
+use crate::iterative::{Run, RunTarget, Sweeps};
 use crate::sparse::iterate::{Halt, Problem};
 use crate::sparse::{huge_pages, kernel};
 use crate::system::{Scope, System, Verdict};
@@ -39,7 +39,8 @@ impl Driver {
         };
         let step = match engine {
             Engine::Push => self.relax_locally(),
-            Engine::Sweeps => self.sweep(),
+            Engine::Sweeps if Sweeps::suits(&self.system) => self.sweep(),
+            Engine::Sweeps => self.sweep_large_rows(),
             Engine::Factor => self.solve_directly(),
             Engine::Iteration | Engine::Surrogate => self.iterate(),
         };
@@ -114,6 +115,18 @@ impl Driver {
             () => None,
         };
         Step::Continued(Work::from_entries(work))
+    }
+
+    /// Takes one sweep, and gives up once the sweeps have cost as much as an iterative solve.
+    fn sweep_large_rows(&mut self) -> Step {
+        self.x_moves(Origin::Unsolved);
+        let entries = self.system.sweep_large_rows(&self.attempt.goal, self.rhs_norm);
+        self.iterations += 1;
+        self.attempt.first_iteration = self.iterations;
+        let failure = (self.attempt.work > self.costs.iteration).then(String::new);
+        self.attempt.end =
+            if entries == 0 { Some(Ok(())) } else { failure.map(Halt::TooExpensive).map(Err) };
+        Step::Continued(Work::from_entries(entries + self.system.order() as u64))
     }
 
     fn sweep(&mut self) -> Step {

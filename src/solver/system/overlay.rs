@@ -11,6 +11,8 @@ pub(crate) struct Overlay {
     rows: BTreeMap<(u32, u32), f64>,
     /// The values of the newly added entries of `A`, keyed by `(col, row)` for access by column.
     columns: BTreeMap<(u32, u32), f64>,
+    /// One bit for each column that has an entry.
+    column_bits: Vec<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -48,6 +50,13 @@ impl Overlay {
     pub fn set(&mut self, row: u32, col: u32, value: f64) {
         self.rows.insert((row, col), value);
         self.columns.insert((col, row), value);
+        self.column_bits.resize(self.column_bits.len().max(col as usize / 64 + 1), 0);
+        self.column_bits[col as usize / 64] |= 1 << (col % 64);
+    }
+
+    /// Returns whether [`column`](Self::column) has entries, without its search.
+    pub fn has_column(&self, col: usize) -> bool {
+        self.column_bits.get(col / 64).is_some_and(|bits| bits >> (col % 64) & 1 == 1)
     }
 
     /// Returns the entries of some rows, in row-major order.
@@ -64,6 +73,6 @@ impl Overlay {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        ENTRY_BYTES * self.len()
+        ENTRY_BYTES * self.len() + 8 * self.column_bits.len()
     }
 }

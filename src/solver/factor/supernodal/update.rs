@@ -99,7 +99,9 @@ impl Supernodal {
                     (values.pivots[column], structure.columns[column].start as usize);
                 let pivot = old + alpha * p * q;
                 let inverse = 1.0 / pivot;
-                min_ratio = min_ratio.min((pivot * values.inverse_pivots[column]).abs());
+                // A pivot that shrinks loses digits itself. One that grows makes its column lose them.
+                let shrinkage = (pivot * values.inverse_pivots[column]).abs();
+                min_ratio = min_ratio.min(shrinkage).min((old * inverse).abs());
                 (values.pivots[column], values.inverse_pivots[column]) = (pivot, inverse);
                 rotate(&mut values.lower[start..], &mut u[k + 1..], p, alpha * q * inverse);
                 if !values.is_symmetric {
