@@ -199,11 +199,9 @@ impl Driver {
                 if surrogate.is_scaled() { (bound.kind, 1.0) } else { (BoundKind::Estimated, 2.0) };
             let error = factor * surrogate.unscale_x(bound.absolute)
                 + if bound.absolute > 0.0 { 1e-323 } else { 0.0 };
+            let sensitivity = if is_regular { sensitivity } else { 0.0 };
             return match is_settled && !self.singularity.may_be_regular && error.is_finite() {
-                true => (
-                    ErrorBound::new(kind, error, measured.x_max),
-                    if is_regular { sensitivity } else { 0.0 },
-                ),
+                true => (ErrorBound::new(kind, error, measured.x_max), sensitivity),
                 false => (ErrorBound::NONE, 0.0),
             };
         }
@@ -230,14 +228,8 @@ impl Driver {
         };
         let estimated = self.estimated(error);
         // Only an estimate that avoids a false alarm overrules a proof.
-        (
-            if proven.kind == BoundKind::Proven && !estimated.is_tight() {
-                proven
-            } else {
-                estimated
-            },
-            sensitivity,
-        )
+        let keeps_proof = proven.kind == BoundKind::Proven && !estimated.is_tight();
+        (if keeps_proof { proven } else { estimated }, sensitivity)
     }
 
     /// Estimates the error of a settled `x` that was not refined.

@@ -78,11 +78,8 @@ impl Driver {
     pub(super) fn problem(&self) -> Problem<'_> {
         let system = self.system.storage().compressed();
         let problem = Problem::new(system.rows(), system.rhs(), &self.cancel);
-        Problem {
-            iteration: self.iterations,
-            max_memory_bytes: self.options.max_memory_bytes,
-            ..problem
-        }
+        let max_memory_bytes = self.options.max_memory_bytes;
+        Problem { iteration: self.iterations, max_memory_bytes, ..problem }
     }
 
     /// Records that `x` is about to change, and what it will then be.
@@ -221,12 +218,8 @@ impl Driver {
             self.system.x_mut().fill(0.0);
             return Step::Continued(work);
         }
-        Step::Iterated(Progress {
-            iteration: self.iterations,
-            residual_norm,
-            is_true_residual: true,
-            work,
-        })
+        let iteration = self.iterations;
+        Step::Iterated(Progress { iteration, residual_norm, is_true_residual: true, work })
     }
 
     /// Runs the iterative method for one iteration or, in a live solve, for one slice.
@@ -288,11 +281,8 @@ impl Driver {
         let is_plain = self.attempt.is_from_zero;
         (self.run, self.method) = (Some(run), Some(method));
         progress.map_or(Step::Continued(work), |it| {
-            Step::Iterated(Progress {
-                work,
-                is_true_residual: it.is_true_residual && is_plain,
-                ..it
-            })
+            let is_true_residual = it.is_true_residual && is_plain;
+            Step::Iterated(Progress { work, is_true_residual, ..it })
         })
     }
 

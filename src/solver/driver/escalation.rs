@@ -365,10 +365,8 @@ impl Driver {
             other => other,
         };
         self.x_moves(Origin::Unsolved);
-        self.end(
-            State::Failed(Failure::Stopped(reason, self.singularity.undetermined.clone())),
-            work,
-        )
+        let failure = Failure::Stopped(reason, self.singularity.undetermined.clone());
+        self.end(State::Failed(failure), work)
     }
 
     /// Enters the final `state` of a version, and goes on to the next if updates are waiting.

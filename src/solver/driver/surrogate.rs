@@ -211,10 +211,8 @@ impl Driver {
                 match run_cancellable(cancel, diagnose) {
                     Ok(Ok(found)) => singularity = found,
                     Ok(Err(fewer)) => {
-                        return Step::Prepared(Preparation {
-                            description: self.repin(fewer),
-                            work,
-                        });
+                        let description = self.repin(fewer);
+                        return Step::Prepared(Preparation { description, work });
                     }
                     Err(_) => return Step::Continued(Work::default()),
                 }
@@ -223,17 +221,14 @@ impl Driver {
         let is_accurate = inner.attempt.refinement.is_some_and(|it| it.has_converged());
         let is_scaled = surrogate.is_scaled();
         // An `x` that is as accurate as possible shows the imbalance.
-        if !matches!(
-            failure,
-            None | Some(
-                StopReason::PrecisionLimit { .. }
-                    | StopReason::Singular { .. }
-                    | StopReason::Inconsistent { .. }
-            )
-        ) || !is_accurate
-            && matches!(failure, Some(StopReason::Singular { .. }))
-            && inner.current_factor().is_none()
-        {
+        let shows_imbalance = match failure {
+            None | Some(StopReason::PrecisionLimit { .. } | StopReason::Inconsistent { .. }) => {
+                true
+            }
+            Some(StopReason::Singular { .. }) => is_accurate || inner.current_factor().is_some(),
+            Some(_) => false,
+        };
+        if !shows_imbalance {
             singularity.discard_imbalances();
         }
         let overflows = x.iter().any(|x| x.abs() == f64::MAX);
@@ -245,10 +240,9 @@ impl Driver {
         self.x_moves(Origin::Unsolved);
         self.activity.has_run_ended |= self.is_live;
         let goal = Goal::new(self.options.tolerance, 1.0);
-        match (
-            failure,
-            if is_exact { Verdict::Solved } else { self.system.judge(&goal, Scope::Global) },
-        ) {
+        let verdict =
+            if is_exact { Verdict::Solved } else { self.system.judge(&goal, Scope::Global) };
+        match (failure, verdict) {
             (None, Verdict::Solved | Verdict::AtFloor) => self.settle(Engine::Surrogate, work),
             (None, Verdict::RowsSolved) if is_accurate && !is_scaled => {
                 self.settle(Engine::Surrogate, work)

@@ -87,23 +87,12 @@ impl Operator {
             values.extend_from_slice(rows.row(row).1);
             let (len, inverse_norm) =
                 (rows.cols(row).len() as u32, norms[row].recip().min(f64::MAX));
-            RowCheck {
-                row: row as u32,
-                len,
-                inverse_norm,
-                b_weight: condition.row[row],
-                x_weight: product[row],
-            }
+            let (b_weight, x_weight) = (condition.row[row], product[row]);
+            RowCheck { row: row as u32, len, inverse_norm, b_weight, x_weight }
         };
         let checks = order.into_iter().map(check).collect();
-        Self {
-            matrix,
-            orientation,
-            checks,
-            cols,
-            values,
-            condition: InverseNorm { row: vec![], ..condition },
-        }
+        let condition = InverseNorm { row: vec![], ..condition };
+        Self { matrix, orientation, checks, cols, values, condition }
     }
 
     /// Writes the solutions for the columns `b` to the n × `K` block `x`, and refines those that

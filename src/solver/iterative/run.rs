@@ -163,12 +163,8 @@ impl Run {
             None => is_at_floor.then_some(Ok(())),
         };
         let is_true_residual = iterate.is_true_residual && !is_deferred;
-        norm.is_finite().then_some(Progress {
-            iteration,
-            residual_norm: norm,
-            is_true_residual,
-            work,
-        })
+        let progress = Progress { iteration, residual_norm: norm, is_true_residual, work };
+        norm.is_finite().then_some(progress)
     }
 
     /// Returns the work of [`preview`](Self::preview).

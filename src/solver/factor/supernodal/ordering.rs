@@ -79,13 +79,8 @@ impl Ordering {
         let factor_bytes = 8 * (sides * entries + 3 * n + self.nonzeros as u64);
         // The workspace of the factorization and of its test is a few vectors.
         let peak_bytes = symbolic_bytes + factor_bytes + 48 * n;
-        FillEstimate {
-            entries: (entries + n) as f64,
-            flops,
-            symbolic_bytes,
-            factor_bytes,
-            peak_bytes,
-        }
+        let entries = (entries + n) as f64;
+        FillEstimate { entries, flops, symbolic_bytes, factor_bytes, peak_bytes }
     }
 
     /// Computes the pattern of the factor.
