@@ -63,8 +63,6 @@ impl Driver {
                 self.enter(self.cheapest_engine().0);
             }
             (Engine::Factor, ..) if !self.choice.is_direct() => self.abandon_factor(),
-            // A correction of the old `x` may have failed where a solve from zero does not.
-            (Engine::Factor, _, Ok(())) if self.attempt.rounds == 1 && !self.attempt.is_first => {}
             (Engine::Factor, _, Ok(())) => {
                 let reason = self.precision_limit();
                 return self.escalate(Halt::Failed(reason), work);

@@ -225,14 +225,10 @@ impl Driver {
     }
 
     pub(super) fn predict_setup(&self, kind: SetupKind, may_detach: bool) -> NextStep {
-        let (work, bytes, _) = self.setup_cost(kind);
+        let ((work, bytes, _), snapshot) = (self.setup_cost(kind), self.snapshot_bytes());
         match may_detach && self.can_detach(kind) {
             // Only the snapshot is taken in the foreground.
-            true => NextStep {
-                work: self.passes(1),
-                is_setup: false,
-                bytes: bytes + self.snapshot_bytes(),
-            },
+            true => NextStep { work: self.passes(1), is_setup: false, bytes: bytes + snapshot },
             false => NextStep { work, is_setup: true, bytes },
         }
     }

@@ -177,6 +177,9 @@ impl System {
     /// length.
     pub fn write(&mut self, edits: &Edits) {
         self.storage.write(edits);
+        for PlannedEdit { position, .. } in &edits.entries {
+            self.components.take_if(|roots| roots.get(position.row) != roots.get(position.col));
+        }
         if !self.digests.is_empty() {
             for PlannedEdit { position, current, value, .. } in &edits.rhs {
                 self.digests[position.row].update_rhs(*current, *value);
@@ -229,6 +232,7 @@ impl System {
         }
         if let Some(values) = values {
             self.storage.drop_columns();
+            self.components.take_if(|roots| !roots.is_empty());
             self.storage.row_values_mut(0..self.x.len()).copy_from_slice(values);
             if !self.digests.is_empty() {
                 self.enable_verification();

@@ -72,7 +72,8 @@ impl Push {
         // `x` grows at least to the size of the steps that are waiting.
         let step = |&row: &u32| system.r[row as usize].abs() * system.inverse_norms[row as usize];
         let x_max = queue.iter().map(step).fold(system.measurement.x_max, f64::max);
-        let limit = system.relaxation_limit(goal, rhs_norm, x_max);
+        let (by_norm, by_row) = system.relaxation_limits(goal, rhs_norm, x_max);
+        let limit = by_norm.min(by_row);
         let System { storage, x, r, .. } = &mut *system;
         let is_strict = goal.update_limit < limit;
         if is_strict && reached.is_empty() {
@@ -142,10 +143,10 @@ fn advance(x: &mut f64, step: f64) -> f64 {
 }
 
 impl System {
-    /// Returns the residual above which a row is relaxed.
-    fn relaxation_limit(&self, goal: &Goal, rhs_norm: f64, x_max: f64) -> f64 {
-        let by_norm = goal.tolerance * rhs_norm / (self.order() as f64).sqrt();
-        TOLERANCE_SHARE * by_norm.min(goal.row_limit(x_max) / self.max_inverse_norm)
+    /// Returns the residual above which a row is relaxed, for `‖r‖₂` and for the row test.
+    fn relaxation_limits(&self, goal: &Goal, rhs_norm: f64, x_max: f64) -> (f64, f64) {
+        let by_norm = TOLERANCE_SHARE * goal.tolerance * rhs_norm / (self.order() as f64).sqrt();
+        (by_norm, TOLERANCE_SHARE * goal.row_limit(x_max) / self.max_inverse_norm)
     }
 
     /// Relaxes the rows with large residuals once each, in order. Returns the number of entries
@@ -156,15 +157,21 @@ impl System {
             self.measure();
         }
         self.storage.build_columns();
-        let limit = self.relaxation_limit(goal, rhs_norm, kernel::max_abs(&self.x));
-        let limit = limit.min(TOLERANCE_SHARE * goal.update_limit);
+        let (by_norm, by_row) = self.relaxation_limits(goal, rhs_norm, kernel::max_abs(&self.x));
+        // The rows that are solved leave room for the others in the 2-norm.
+        let is_norm_small = kernel::norm2(&self.r) <= by_norm * (self.order() as f64).sqrt();
+        let limit = by_row.min(TOLERANCE_SHARE * goal.update_limit);
+        let limit = if is_norm_small { limit } else { limit.min(by_norm) };
         let columns = self.storage.columns().expect("the columns were just built");
         let (entries, overlay) = (columns.entries(), self.storage.overlay());
         let (x, r, mut work) = (&mut self.x[..], &mut self.r[..], 0);
         for i in 0..r.len() {
             if r[i].abs() > limit {
                 let step = advance(&mut x[i], r[i] * columns.inverse_diagonal[i]);
-                entries.entries(i).for_each(|(row, value)| r[row as usize] -= value * step);
+                for (row, value) in entries.entries(i) {
+                    // SAFETY: every index of a matrix is less than its order, the length of `r`.
+                    *unsafe { r.get_unchecked_mut(row as usize) } -= value * step;
+                }
                 if overlay.has_column(i) {
                     overlay.column(i).for_each(|it| r[it.row as usize] -= it.value * step);
                 }

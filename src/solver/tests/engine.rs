@@ -6,6 +6,7 @@ use super::support::*;
 use crate::advanced::{LinearSystem, Strategy};
 use crate::factor::{Factor, FactorOptions};
 use crate::sparse::system::Rows;
+use crate::system::{Edits, System};
 use crate::{
     BoundKind, CancelToken, ErrorBound, Factorization, Matrix, MethodName, Options, Orientation,
     Solver, Update, gallery,
@@ -107,6 +108,49 @@ fn factor_notices_that_symmetry_was_lost_after_the_ordering() {
             description = factor.prepare(rows, &cancel).unwrap().description;
         }
         assert!(description.starts_with("LDU"), "{description}");
+    }
+}
+
+#[test]
+fn block_solve_is_accurate_after_an_entry_has_grown() {
+    let system = gallery::poisson_2d(20, 1).unwrap();
+    for penalty in [1.1e9, 1.1e12] {
+        let mut solver = live_solver(&system, options_for(MethodName::Direct));
+        solver.apply(&Update::new().set_entry(210, 210, penalty)).unwrap();
+        solver.settle().unwrap();
+        let block = solver.solve_block(system.rhs(), Orientation::Normal).unwrap();
+        assert!(residual_norm(&current_system(&solver), &block.x) < 1e-11, "{penalty:e}");
+    }
+}
+
+#[test]
+fn stored_zero_that_becomes_nonzero_joins_its_components() {
+    let entries = [(0, 0, 1.0), (0, 1, 0.0), (1, 1, 1.0), (1, 2, 0.0), (2, 2, 1.0)];
+    let system = Matrix::from_triplets(3, entries).into_system(vec![1.0; 3]).unwrap();
+    let mut system = System::new(system, vec![0.0; 3]);
+    assert_eq!(system.components(), [0, 1, 2]);
+    let entry = |row, col| system.storage().get(row, col);
+    let update = Update::new().set_entry(0, 1, 0.5);
+    let edits = Edits::plan(&update, &[1.0; 3], entry, (5, 5)).unwrap();
+    system.write(&edits);
+    assert_eq!(system.components(), [0, 0, 2]);
+    system.overwrite(Some(&[1.0; 5]), None);
+    assert!(system.components().is_empty());
+}
+
+#[test]
+fn small_link_changes_in_a_large_graph_are_solved_by_sweeps() {
+    let (n, mut rng) = (1 << 14, TestRng::seeded(2));
+    let system = gallery::page_rank(14, 16 * n, 1).unwrap();
+    let mut solver = live_solver(&system, Options::default());
+    for step in 0..8 {
+        // Page 0 is a hub, so that the change reaches most rows.
+        let update = Update::new().add_entry(1 + rng.below(n - 1), 0, -1e-4);
+        solver.apply(&update).unwrap();
+        settle(&mut solver).unwrap();
+        assert_eq!(take_work(&mut solver).strategy, Some(Strategy::Relaxation), "step {step}");
+        let b_norm = system.rhs().iter().map(|b| b * b).sum::<f64>().sqrt();
+        assert!(residual_norm(&current_system(&solver), &solver.x()) <= 1e-8 * b_norm);
     }
 }
 
