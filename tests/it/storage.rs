@@ -132,11 +132,15 @@ impl Redis {
 
     /// Runs a command with `redis-cli` and returns its output.
     pub fn command(&self, arguments: &[&str]) -> String {
+        self.try_command(arguments).expect("Redis responds")
+    }
+
+    /// Works like [`command`](Self::command), but returns `None` if the connection fails.
+    pub fn try_command(&self, arguments: &[&str]) -> Option<String> {
         let port = self.port.to_string();
         let output =
             Command::new("redis-cli").args(["-p", &port]).args(arguments).output().unwrap();
-        assert!(output.status.success());
-        String::from_utf8(output.stdout).unwrap()
+        output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
     }
 
     pub fn signal(&self, name: &str) {

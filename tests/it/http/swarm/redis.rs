@@ -146,7 +146,9 @@ fn nodes_leave_a_running_primary_that_sentinel_has_replaced() {
         let fail_over = || sentinel.command(&["SENTINEL", "FAILOVER", "main"]);
         eventually("the failover starts", || (fail_over() == "OK\n").then_some(()));
         eventually("the nodes have moved", || {
-            (replica.command(&["CLIENT", "LIST"]).matches("cmd=eval").count() >= 2).then_some(())
+            // Sentinel closes all client connections when it promotes the replica.
+            let clients = replica.try_command(&["CLIENT", "LIST"])?;
+            (clients.matches("cmd=eval").count() >= 2).then_some(())
         });
         assert!(primary.command(&["ROLE"]).starts_with("master"), "it still accepts writes");
     });
