@@ -242,9 +242,12 @@ impl Driver {
         let goal = Goal::new(self.options.tolerance, 1.0);
         let verdict =
             if is_exact { Verdict::Solved } else { self.system.judge(&goal, Scope::Global) };
+        // A pinned row collects the rounding errors of all others, so only the norm shows its floor.
+        let measured = self.system.measure();
+        let is_at_floor = (measured.norm..=measured.rhs_norm).contains(&measured.rounding);
         match (failure, verdict) {
             (None, Verdict::Solved | Verdict::AtFloor) => self.settle(Engine::Surrogate, work),
-            (None, Verdict::RowsSolved) if is_accurate && !is_scaled => {
+            (None, Verdict::RowsSolved) if (is_accurate || is_at_floor) && !is_scaled => {
                 self.settle(Engine::Surrogate, work)
             }
             (None, Verdict::RowsSolved | Verdict::Unsolved) => {
