@@ -150,8 +150,8 @@ impl System {
     }
 
     /// Relaxes the rows with large residuals once each, in order. Returns the number of entries
-    /// read, which is 0 if `x` did not move. Once a change has reached a sixteenth of the rows, this
-    /// is two to four times faster than a push on PageRank matrices.
+    /// read, which is 0 if `x` did not move. It needs no queue and reads the columns in order, so it
+    /// is faster than a push once a change has reached many rows.
     pub fn sweep_large_rows(&mut self, goal: &Goal, rhs_norm: f64) -> u64 {
         if !self.has_residual() {
             self.measure();
