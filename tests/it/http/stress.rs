@@ -432,11 +432,11 @@ fn http_1_0_response_is_not_chunked() {
 #[test]
 fn large_solutions_do_not_block_other_requests() {
     const SUBSCRIBERS: usize = 60;
-    /// Bytes that each subscriber reads: less than one solution of 40,000 unknowns.
-    const BYTES: usize = 600_000;
+    /// Bytes that each subscriber reads: less than one solution of 90,000 unknowns.
+    const BYTES: usize = 1_350_000;
     let server = Process::start(&["--store", "none"]);
     let options = json!({"live": true, "max_x_partial_entries": "all"});
-    let system = crate::http::systems::poisson(200, "hybrid", options);
+    let system = crate::http::systems::poisson(300, "hybrid", options);
     let opened = post_json(server.address, "/api/v1/sessions?wait_ms=20000", &system);
     let request = format!(
         "GET {}/stream HTTP/1.1\r\nhost: localhost\r\n\r\n",
