@@ -44,7 +44,7 @@ impl Driver {
             Engine::Factor => self.solve_directly(),
             Engine::Iteration | Engine::Surrogate => self.iterate(),
         };
-        if self.is_live && engine != Engine::Push {
+        if self.is_live {
             self.system.sort_rows();
         }
         self.attempt.work +=

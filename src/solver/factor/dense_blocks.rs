@@ -15,7 +15,7 @@ use faer::{Conj, MatMut, Par, Side};
 
 use super::cancellable::{CancellableF64, check_cancelled};
 use super::fill::FillEstimate;
-use super::supernodal::Ordering;
+use super::supernodal::Permutation;
 use super::{KernelError, pattern, pattern_hash, stretching};
 use crate::sparse::system::Rows;
 use crate::types::orientation::Orientation;
@@ -30,8 +30,8 @@ pub(super) struct Ldlt {
 
 impl Ldlt {
     /// Computes the symbolic factor. Returns `None` if it cannot be allocated.
-    pub fn analyze(rows: Rows, ordering: &Ordering) -> Option<(Self, FillEstimate)> {
-        let order = PermRef::new_checked(&ordering.order, &ordering.position, rows.count());
+    pub fn analyze(rows: Rows, order: &Permutation) -> Option<(Self, FillEstimate)> {
+        let order = PermRef::new_checked(&order.order, &order.position, rows.count());
         let order = SymmetricOrdering::Custom(order);
         let symbolic =
             factorize_symbolic_cholesky(pattern(rows), Side::Upper, order, Default::default())

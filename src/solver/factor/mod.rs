@@ -36,7 +36,7 @@ use dense_blocks::{Ldlt, Lu};
 use fill::FillEstimate;
 pub(crate) use refinement::Refinement;
 pub(crate) use supernodal::{EntryChange, subtract_scaled};
-use supernodal::{Ordering, Supernodal};
+use supernodal::{Ordering, Permutation, Supernodal};
 
 /// Operations per entry of `A` up to which the supernodal kernel is used. faer's dense blocks
 /// factorize faster from the first figure on, but their solves take two to eight times as long and
@@ -195,25 +195,27 @@ impl Factor {
 
     fn analyze_unpivoted(&mut self, rows: Rows) -> Result<(Kernel, FillEstimate), FactorError> {
         let is_symmetric = self.options.is_symmetric || analysis::is_symmetric(rows);
-        let ordering = Ordering::new(rows, is_symmetric, || self.check_front(rows, is_symmetric))?;
-        let fill = ordering.fill();
+        let order = Permutation::new(rows, || self.check_front(rows, is_symmetric))?;
         let per_entry = match self.options.is_single_use && is_symmetric {
             true => SINGLE_USE_FLOPS_PER_ENTRY,
             false => REUSE_FLOPS_PER_ENTRY,
         };
-        let is_sparse = fill.flops <= per_entry * rows.values.len() as f64;
-        if is_sparse && fill.entries < f64::from(u32::MAX) {
-            self.check_limits(fill)?;
-            return Ok((Kernel::Supernodal(Box::new(Supernodal::new(ordering))), fill));
+        let max_sparse_flops = per_entry * rows.values.len() as f64;
+        if !is_symmetric || order.flops <= max_sparse_flops {
+            let ordering = Ordering::new(rows, &order, is_symmetric);
+            let fill = ordering.fill();
+            if fill.flops <= max_sparse_flops && fill.entries < f64::from(u32::MAX) {
+                self.check_limits(fill)?;
+                return Ok((Kernel::Supernodal(Box::new(Supernodal::new(ordering))), fill));
+            }
+            // Neither dense blocks nor pivoting remove any fill.
+            self.check_flops(fill)?;
         }
         if !is_symmetric {
-            // Pivoting only adds fill.
-            self.check_flops(fill)?;
             self.level = Level::Pivoted;
             return self.analyze_lu(rows);
         }
-        self.check_flops(fill)?;
-        let (ldlt, fill) = Ldlt::analyze(rows, &ordering).ok_or(self.out_of_memory(u64::MAX))?;
+        let (ldlt, fill) = Ldlt::analyze(rows, &order).ok_or(self.out_of_memory(u64::MAX))?;
         self.check_limits(fill)?;
         Ok((Kernel::Ldlt(ldlt), fill))
     }

@@ -19,6 +19,7 @@ use crate::sparse::kernel;
 use crate::sparse::system::Rows;
 
 /// Returns the 1-norm of a row: the sum of the absolute values of its entries.
+#[inline]
 pub(crate) fn row_norm(rows: Rows, row: usize) -> f64 {
     rows.row(row).1.iter().map(|value| value.abs()).sum()
 }

@@ -56,25 +56,32 @@ struct Inputs<'a> {
 }
 
 impl Inputs<'_> {
-    /// Computes the residuals `r` of the rows from `start`, and passes the sums of every `STEP`
-    /// rows to `emit`.
-    fn measure<const STEP: usize>(self, start: usize, r: &mut [f64], mut emit: impl FnMut(Sums)) {
-        let mut slacks = [0.0; STEP];
+    /// Computes the residuals `r` of the rows from `start`, `BATCH` at a time, and passes the sums of
+    /// every `STEP` rows to `emit`.
+    fn measure<const BATCH: usize, const STEP: usize>(
+        self,
+        start: usize,
+        r: &mut [f64],
+        mut emit: impl FnMut(Sums),
+    ) {
+        let mut slacks = [0.0; BATCH];
         kernel::vectorized(
             #[inline(always)]
             || {
-                for (first, r) in (start..).step_by(STEP).zip(r.chunks_mut(STEP)) {
-                    let (range, slacks) = (first..first + r.len(), &mut slacks[..r.len()]);
-                    self.residuals(first, r, slacks);
-                    emit(Sums::of(RowData {
-                        r,
-                        slacks,
-                        b: &self.storage.rhs()[range.clone()],
-                        x: &self.x[range.clone()],
-                        inverse_norms: &self.inverse_norms[range.clone()],
-                        row_margins: self.row_margins.get(range.clone()).unwrap_or_default(),
-                        column_margins: self.column_margins.get(range).unwrap_or_default(),
-                    }));
+                for (first, r) in (start..).step_by(BATCH).zip(r.chunks_mut(BATCH)) {
+                    self.residuals(first, r, &mut slacks[..r.len()]);
+                    for (offset, r) in (0..).step_by(STEP).zip(r.chunks(STEP)) {
+                        let range = first + offset..first + offset + r.len();
+                        emit(Sums::of(RowData {
+                            r,
+                            slacks: &slacks[offset..][..r.len()],
+                            b: &self.storage.rhs()[range.clone()],
+                            x: &self.x[range.clone()],
+                            inverse_norms: &self.inverse_norms[range.clone()],
+                            row_margins: self.row_margins.get(range.clone()).unwrap_or_default(),
+                            column_margins: self.column_margins.get(range).unwrap_or_default(),
+                        }));
+                    }
                 }
             },
         );
@@ -197,6 +204,7 @@ impl System {
             }
             Stale::Sums | Stale::Residual => self.is_stale_leaf.fill(false),
         }
+        let is_local = matches!(stale, Stale::Leaves(_)) && self.tree.is_some();
         let (r, x) = (&mut self.r, &self.x[..]);
         let inputs = Inputs {
             storage: &self.storage,
@@ -204,30 +212,31 @@ impl System {
             inverse_norms: &self.inverse_norms,
             row_margins: self.scaling.as_ref().map_or(&[], |scaling| scaling.w()),
             column_margins: &self.column_margins,
-            row_order: if matches!(stale, Stale::Leaves(_)) { &[] } else { &self.row_order },
+            row_order: if is_local { &[] } else { &self.row_order },
         };
-        let is_local = matches!(stale, Stale::Leaves(_)) && self.tree.is_some();
         let sums = match (stale, &mut self.tree) {
             (Stale::Leaves(mut leaves), Some(tree)) => {
                 leaves.sort_unstable();
                 tree.update(leaves, |leaf| {
                     let (start, mut sums) = (leaf * LEAF_ROWS, Sums::default());
                     let r = &mut r[start..x.len().min(start + LEAF_ROWS)];
-                    inputs.measure::<LEAF_ROWS>(start, r, |leaf| sums = leaf);
+                    inputs.measure::<LEAF_ROWS, LEAF_ROWS>(start, r, |leaf| sums = leaf);
                     sums
                 });
                 tree.root()
             }
-            (Stale::Leaves(_), None) => {
+            // A change that has spread is usually followed by local ones, which need the tree.
+            (Stale::Leaves(_), None) | (Stale::Sums, Some(_)) => {
                 let mut leaves = Vec::with_capacity(x.len().div_ceil(LEAF_ROWS));
-                inputs.measure::<LEAF_ROWS>(0, r, |leaf| leaves.push(leaf));
+                inputs.measure::<BATCH_ROWS, LEAF_ROWS>(0, r, |leaf| leaves.push(leaf));
                 self.tree.insert(MeasurementTree::new(leaves)).root()
             }
             (Stale::Sums | Stale::Residual, _) => {
                 self.tree = None;
                 let chunk = |(index, r): (usize, &mut [f64])| {
                     let mut sums = Sums::default();
-                    inputs.measure::<BATCH_ROWS>(index * CHUNK, r, |it| sums = sums.merge(&it));
+                    let add = |it| sums = sums.merge(&it);
+                    inputs.measure::<BATCH_ROWS, BATCH_ROWS>(index * CHUNK, r, add);
                     sums
                 };
                 let parts: Vec<Sums> = match kernel::is_parallel(self.storage.nonzeros()) {

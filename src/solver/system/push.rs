@@ -185,12 +185,15 @@ impl System {
     /// Marks the rows that read the entries `moved` of `x` for the next measurement.
     fn record_moves(&mut self, moved: Vec<u32>) {
         let limit = self.order() / 4;
-        match moved.len() <= limit {
-            true => moved.iter().for_each(|&col| {
-                let rows = self.storage.column(col as usize);
-                rows.for_each(|(row, _)| self.stale.touch(&mut self.is_stale_leaf, row as usize));
-            }),
-            false => self.stale = Stale::Sums,
+        for &col in &moved {
+            // In its sorted order, a pass over all rows is faster than one over most of them.
+            if !matches!(&self.stale, Stale::Leaves(it) if it.len() <= self.is_stale_leaf.len() / 2 + 64)
+            {
+                self.stale = Stale::Sums;
+                break;
+            }
+            let rows = self.storage.column(col as usize);
+            rows.for_each(|(row, _)| self.stale.touch(&mut self.is_stale_leaf, row as usize));
         }
         self.moved_rows.take_if(|rows| rows.len() + moved.len() > limit);
         self.moved_rows.iter_mut().for_each(|rows| rows.extend(&moved));

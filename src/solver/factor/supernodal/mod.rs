@@ -23,7 +23,7 @@ use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 
 use numeric::NumericFactor;
-pub(super) use ordering::Ordering;
+pub(super) use ordering::{Ordering, Permutation};
 use placement::Placement;
 pub(crate) use substitution::subtract_scaled;
 use symbolic::SymbolicFactor;

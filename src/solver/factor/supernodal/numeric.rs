@@ -157,14 +157,14 @@ impl NumericFactor {
     ) {
         let last = structure.columns[first].last as usize;
         let list =
-            (first..=last).chain(rows_below(structure, last).iter().map(|&row| row as usize));
+            (first..=last).chain(structure.row_indices(last).iter().map(|&row| row as usize));
         for (index, row) in (0..).zip(list) {
             scratch.relative_indices[row] = index;
         }
         let mut source = std::mem::replace(&mut scratch.heads[last], NONE);
         while source != NONE {
             let next_source = scratch.next[source as usize];
-            let source_rows = rows_below(structure, source as usize);
+            let source_rows = structure.row_indices(source as usize);
             let from = scratch.rows_done[source as usize] as usize;
             let reached = source_rows[from..].iter().take_while(|&&row| row as usize <= last);
             let to = from + reached.count();
@@ -266,9 +266,12 @@ impl NumericFactor {
         scratch: &mut Scratch,
     ) {
         scratch.terms.clear();
-        scratch.terms.extend(sources.map(|source| self.term(structure, source, rest)));
-        let add = |(sum, size): (f64, f64), it: &Term| (sum + it.pivot, size + it.pivot.abs());
-        let (sum, magnitude) = scratch.terms.iter().fold((0.0, 0.0), add);
+        let (mut sum, mut magnitude) = (0.0, 0.0);
+        for source in sources {
+            let term = self.term(structure, source, rest);
+            (sum, magnitude) = (sum + term.pivot, magnitude + term.pivot.abs());
+            scratch.terms.push(term);
+        }
         self.pivots[target] -= sum;
         scratch.magnitudes[target] += magnitude;
     }
@@ -309,17 +312,12 @@ impl Scratch {
     /// `rows_done` of the list of rows below it. Does nothing if no rows remain.
     #[inline(always)]
     fn enqueue(&mut self, structure: &SymbolicFactor, supernode: usize, rows_done: usize) {
-        if let Some(&row) = rows_below(structure, supernode).get(rows_done) {
+        if let Some(&row) = structure.row_indices(supernode).get(rows_done) {
             let target = structure.columns[row as usize].last as usize;
             self.rows_done[supernode] = rows_done as u32;
             self.next[supernode] = std::mem::replace(&mut self.heads[target], supernode as u32);
         }
     }
-}
-
-/// Returns the row indices below the supernode that ends at column `last`.
-fn rows_below(structure: &SymbolicFactor, last: usize) -> &[u32] {
-    structure.row_indices(last)
 }
 
 /// Adds the columns of `terms` in `values` to `sums`, four terms per pass. There is no fused

@@ -13,11 +13,19 @@ use crate::sparse::system::Rows;
 /// Number of consecutive supernodes that are reordered together. Their data stays in the cache.
 const WINDOW: usize = 2_048;
 
-/// A fill-reducing order of `A + Aᵀ`, which is a postorder of its elimination tree.
-pub(crate) struct Ordering {
+/// A fill-reducing order of `A + Aᵀ`.
+pub(crate) struct Permutation {
     /// The row of `A` that is eliminated at each step. `position` is the inverse permutation.
     pub order: Vec<u32>,
     pub position: Vec<u32>,
+    /// The operations of a symmetric factorization as minimum degree estimates them, or 0 for the
+    /// natural order.
+    pub flops: f64,
+}
+
+/// A [`Permutation`], rearranged into a postorder of its elimination tree.
+pub(crate) struct Ordering {
+    order: Vec<u32>,
     pub(super) is_symmetric: bool,
     nonzeros: usize,
     /// The graph in the numbering of `A`.
@@ -26,7 +34,7 @@ pub(crate) struct Ordering {
     supernodes: Vec<Supernode>,
 }
 
-impl Ordering {
+impl Permutation {
     /// Orders by approximate minimum degree (Amestoy, Davis and Duff 1996), unless the natural
     /// order has no fill.
     ///
@@ -34,34 +42,46 @@ impl Ordering {
     /// Returns the error of `check_size`, which is called before minimum degree starts.
     pub fn new(
         rows: Rows,
-        is_symmetric: bool,
         check_size: impl FnOnce() -> Result<(), FactorError>,
     ) -> Result<Self, FactorError> {
         let too_large = FactorError::OutOfMemory { needed_bytes: u64::MAX, limit_bytes: 0 };
         if rows.indices.len() > (u32::MAX / 2) as usize {
             return Err(too_large);
         }
-        let (n, graph) = (rows.count(), Graph::from_rows(rows));
-        let adjacency = Rows::new(&graph.pointers, &graph.neighbors, &[]);
-        let mut order = Vec::from_iter(0..n as u32);
-        let mut position = order.clone();
-        if !fill::has_no_fill(adjacency) {
+        let order = Vec::from_iter(0..rows.count() as u32);
+        let mut this = Self { position: order.clone(), order, flops: 0.0 };
+        // The upper triangle alone rules out the natural order for most matrices.
+        let graph = fill::has_no_fill(rows).then(|| Graph::from_rows(rows));
+        if !graph.is_some_and(|it| fill::has_no_fill(Rows::new(&it.pointers, &it.neighbors, &[]))) {
             check_size()?;
             let mut memory =
-                MemBuffer::new(amd::order_scratch::<u32>(n, graph.neighbors.len() / 2));
+                MemBuffer::new(amd::order_scratch::<u32>(rows.count(), rows.indices.len()));
             let (control, stack) = (amd::Control::default(), MemStack::new(&mut memory));
-            amd::order(&mut order, &mut position, pattern(adjacency), control, stack)
-                .map_err(|_| too_large)?;
+            let count =
+                amd::order(&mut this.order, &mut this.position, pattern(rows), control, stack);
+            this.flops = 2.0 * count.map_err(|_| too_large)?.n_mult_subs_ldl;
         }
-        let parents = elimination_tree::parents(&graph.permuted(&order, &position));
+        Ok(this)
+    }
+}
+
+impl Ordering {
+    /// Finds the elimination tree and the supernodes. O(nnz α(n)).
+    pub fn new(
+        rows: Rows,
+        Permutation { order, position, .. }: &Permutation,
+        is_symmetric: bool,
+    ) -> Self {
+        let graph = Graph::from_rows(rows);
+        let parents = elimination_tree::parents(&graph.permuted(order, position));
         let postorder = elimination_tree::postorder(&parents);
         let parent_rows = Vec::from_iter(parents.iter().map(|&step| order.get(step as usize)));
-        let (order, position) = compose(&order, postorder.iter().copied());
+        let (order, position) = compose(order, postorder.iter().copied());
         let renumber = |step: u32| parent_rows[step as usize].map(|&row| position[row as usize]);
         let parents = Vec::from_iter(postorder.iter().map(|&step| renumber(step).unwrap_or(NONE)));
         let counts = elimination_tree::column_counts(&graph.permuted(&order, &position), &parents);
         let (supernodes, nonzeros) = (symbolic::supernodes(&parents, &counts), rows.values.len());
-        Ok(Self { order, position, is_symmetric, nonzeros, graph, parents, supernodes })
+        Self { order, is_symmetric, nonzeros, graph, parents, supernodes }
     }
 
     /// Returns the cost of the supernodal factorization in this order.
