@@ -134,6 +134,32 @@ def test_a_sample_of_every_family_matches_the_oracle(side: str) -> None:
     tally.finish()
 
 
+def test_singular_system_is_solved_at_the_rounding_floor() -> None:
+    tally = Tally()
+    run(tally, "laplacian-2d-periodic", 484, [1e-15], sides=("in-process",))
+    assert not tally.violations
+
+
+def test_solution_with_an_entry_that_underflows_is_returned() -> None:
+    A = sparse.csc_array([[1e230, 0.0], [1e229, 1e120]])
+    solution = weir.solve(A, np.array([1e-150, 1e-150]))
+    np.testing.assert_allclose(solution.x, [0, 9e-271], rtol=1e-14)
+    assert solution.rounding_limited
+
+
+@pytest.mark.parametrize("method", ["hybrid", "cg"])
+@pytest.mark.parametrize("scale", [1e-305, 1e-315])
+def test_bound_covers_the_error_of_a_solution_near_underflow(method: str, scale: float) -> None:
+    A, b = sparse.diags([-1.0, 3.0, -1.0], [-1, 0, 1], shape=(2_000, 2_000), format="csc"), np.ones(2_000)
+    with weir.live(A, b, method=method) as system:
+        assert system.x.all()
+        system.update(b=scale * b)
+        assert system.x.all()
+        system.add(7, scale)
+        b[7] = 2
+        assert np.abs(system.x / scale - linalg.spsolve(A, b)).max() <= system.error_bound / scale
+
+
 @pytest.mark.system
 def test_every_family_matches_the_oracle_at_every_size_and_tolerance() -> None:
     tally = Tally()
@@ -202,6 +228,10 @@ def test_time_stepping_conserves_increments_at_every_size(backend: Backend,
 @pytest.mark.parametrize("method", ["direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"])
 def test_time_stepping_conserves_increments_with_every_method(backend: Backend, method: str, increment: float) -> None:
     check_conservation(backend, 2, 900, 0.25, increment, method=method)
+
+
+def test_first_solve_of_a_stationary_method_does_not_hide_small_increments(backend: Backend) -> None:
+    check_conservation(backend, 2, 900, 0.25, 1e-10, method="jacobi")
 
 
 def test_a_factorization_conserves_small_increments_during_a_large_transient(backend: Backend) -> None:

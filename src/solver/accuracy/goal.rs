@@ -34,6 +34,6 @@ impl Goal {
 
     /// Returns the largest acceptable `|rᵢ| / ‖aᵢ‖₁` where the unknowns have the magnitude `x_max`.
     pub fn row_limit(&self, x_max: f64) -> f64 {
-        self.tolerance.max(ROW_ROUNDING) * x_max
+        (self.tolerance.max(ROW_ROUNDING) * x_max).max(f64::MIN_POSITIVE)
     }
 }

@@ -122,12 +122,11 @@ impl Measurement {
     /// Reads `r` or `b` only if its squares have underflowed or overflowed.
     pub fn new(sums: Sums, r: &[f64], b: &[f64]) -> Self {
         let is_zero = sums.r_max == 0.0 && sums.r_square == 0.0;
-        Self {
-            sums,
-            norm: if is_zero { 0.0 } else { kernel::norm_from_square(sums.r_square, r) },
-            rhs_norm: kernel::norm_from_square(sums.b_square, b),
-            rounding: sums.slack_square.sqrt(),
-        }
+        let norm = if is_zero { 0.0 } else { kernel::norm_from_square(sums.r_square, r) };
+        let rhs_norm = kernel::norm_from_square(sums.b_square, b);
+        // The squares of the slacks may have underflowed, but each covers the rounding of its `bᵢ`.
+        let least = f64::EPSILON * rhs_norm.max(f64::MIN_POSITIVE);
+        Self { sums, norm, rhs_norm, rounding: sums.slack_square.sqrt().max(least) }
     }
 }
 

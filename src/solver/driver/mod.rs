@@ -42,7 +42,7 @@ use crate::sparse::{huge_pages, kernel};
 use crate::system::{Push, Scope, System, Verdict};
 use crate::types::accuracy::Accuracy;
 use crate::types::cancel::CancelToken;
-use crate::types::options::Options;
+use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{MethodError, StopReason, Work};
 
 pub use alternatives::AlternativeMethod;
@@ -248,6 +248,9 @@ impl Driver {
         let max_entries = update::growth_limit(&system, &options);
         // In time stepping, the error of the first solution carries into every later state.
         let aim = Some(options.update_tolerance).filter(|it| *it > 0.0 && mode == Mode::Live);
+        // The residual of a stationary method has one sign, so it does not cancel in a conserved sum.
+        let is_stationary = matches!(options.method, MethodName::Jacobi | MethodName::GaussSeidel);
+        let aim = aim.map(|aim| if is_stationary { aim / (x.len() as f64).sqrt() } else { aim });
         let goal = Goal::new(options.tolerance, role.aim().or(aim).unwrap_or(1.0));
         let mut driver = Self {
             system: System::new(system, x),

@@ -87,7 +87,7 @@ impl InverseNorm {
     /// Estimates the error of `x` from `maxᵢ |rᵢ| / ‖aᵢ‖₁`, if this is Skeel's condition number. It
     /// allows for the rounding of the residual, and for a norm that is 3 times too small.
     pub fn error(&self, scaled_residual: f64, x_max: f64) -> f64 {
-        3.0 * self.value * (scaled_residual + f64::EPSILON * x_max)
+        3.0 * self.value * (scaled_residual + f64::EPSILON * x_max.max(f64::MIN_POSITIVE))
     }
 }
 
