@@ -1,7 +1,6 @@
 //! The biconjugate gradient stabilized method (BiCGStab) with right preconditioning.
 
 use crate::iterative::preconditioner::Preconditioner;
-use crate::iterative::rate::ConvergenceRate;
 use crate::sparse::huge_pages;
 use crate::sparse::iterate::{Halt, Iterate, Problem};
 use crate::sparse::kernel::{self, chunk_sum};
@@ -22,7 +21,6 @@ const MIN_SHADOW_COSINE: f64 = 1e-14;
 /// Source: van der Vorst, *SIAM J. Sci. Stat. Comput.* 13 (1992) 631; Saad, Algorithm 7.7.
 #[derive(Debug)]
 pub(crate) struct Bicgstab {
-    rate: ConvergenceRate,
     shadow: Vec<f64>,
     shadow_norm: f64,
     p: Vec<f64>,
@@ -53,13 +51,11 @@ struct Coefficients {
 }
 
 impl Bicgstab {
-    pub fn new(order: usize, preconditioner: &Preconditioner, max_flops: f64) -> Self {
+    pub fn new(order: usize, preconditioner: &Preconditioner) -> Self {
         let [shadow, p, v, t] = [order; 4].map(huge_pages::zeros);
         let is_plain = matches!(preconditioner, Preconditioner::Identity);
         let [p_hat, s_hat] = [if is_plain { 0 } else { order }; 2].map(huge_pages::zeros);
-        let rate = ConvergenceRate::with_budget(max_flops);
         Self {
-            rate,
             shadow,
             shadow_norm: 0.0,
             p,
@@ -78,23 +74,6 @@ impl Bicgstab {
         problem: &Problem,
         iterate: &mut Iterate,
     ) -> Result<(), Halt> {
-        if let Some(reason) =
-            self.rate.check_budget(problem, iterate.norm, Self::work(preconditioner, problem))
-        {
-            return Err(Halt::TooExpensive(reason));
-        }
-        let breakdown = self.iterate(preconditioner, problem, iterate);
-        breakdown.map_or(Ok(()), |it| Err(Halt::breakdown(MethodName::Bicgstab, problem, it)))
-    }
-
-    /// Runs one BiCGStab iteration, updating `x` and the residual. On a fatal breakdown, returns
-    /// the name of the quantity that became zero.
-    fn iterate(
-        &mut self,
-        preconditioner: &mut Preconditioner,
-        problem: &Problem,
-        iterate: &mut Iterate,
-    ) -> Option<&'static str> {
         let rho = self.next_direction(preconditioner, iterate);
         let p_hat = match preconditioner {
             Preconditioner::Identity => &self.p,
@@ -106,7 +85,7 @@ impl Bicgstab {
         };
         let alpha = rho / problem.product_dot(p_hat, &self.shadow, &mut self.v);
         if !alpha.is_finite() {
-            return self.restart_after_breakdown("r̂ · A M⁻¹ p");
+            return self.restart_after_breakdown(problem, "r̂ · A M⁻¹ p");
         }
         // From here on, `iterate.r` holds `s = r − α v`.
         let half_square = match preconditioner {
@@ -136,13 +115,15 @@ impl Bicgstab {
         if omega == 0.0 || !omega.is_finite() {
             kernel::add_scaled(&mut iterate.x, alpha, p_hat);
             iterate.track(half_norm);
-            let converged = half_norm <= problem.threshold;
-            return if converged { None } else { self.restart_after_breakdown("s · A M⁻¹ s") };
+            return match half_norm <= problem.threshold {
+                true => Ok(()),
+                false => self.restart_after_breakdown(problem, "s · A M⁻¹ s"),
+            };
         }
         let [square, rho_next] = self.finish_step(preconditioner, alpha, omega, iterate);
         iterate.track(kernel::norm_from_square(square, &iterate.r));
         self.previous = Some(Coefficients { rho, alpha, omega, rho_next: Some(rho_next) });
-        None
+        Ok(())
     }
 
     /// Computes `p = r + β (p − ω v)`, fused with `M⁻¹ p` if `M` is diagonal, and returns
@@ -225,12 +206,16 @@ impl Bicgstab {
         })
     }
 
-    /// Makes the next BiCGStab iteration restart after a breakdown (a zero divisor). Returns
-    /// `quantity`, the divisor's name, if the method had just restarted, which makes the breakdown
-    /// fatal.
-    fn restart_after_breakdown(&mut self, quantity: &'static str) -> Option<&'static str> {
+    /// Makes the next iteration restart because the divisor `quantity` is zero. Fails if the method
+    /// has just restarted.
+    fn restart_after_breakdown(
+        &mut self,
+        problem: &Problem,
+        quantity: &'static str,
+    ) -> Result<(), Halt> {
         self.previous = None;
-        self.just_restarted.then_some(quantity)
+        let halt = || Halt::breakdown(MethodName::Bicgstab, problem, quantity);
+        if self.just_restarted { Err(halt()) } else { Ok(()) }
     }
 
     /// Returns the cost of one iteration.
@@ -245,7 +230,6 @@ impl Bicgstab {
     }
 
     pub fn restart(&mut self) {
-        self.rate.restart();
         self.previous = None;
     }
 

@@ -1,7 +1,6 @@
 //! Preconditioned conjugate gradients.
 
 use crate::iterative::preconditioner::Preconditioner;
-use crate::iterative::rate::ConvergenceRate;
 use crate::sparse::huge_pages;
 use crate::sparse::iterate::{Halt, Iterate, Problem};
 use crate::sparse::kernel::{self, chunk_sum};
@@ -27,7 +26,6 @@ use crate::types::outcome::{StopReason, Work};
 /// Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., Algorithm 9.1.
 #[derive(Debug)]
 pub(crate) struct Cg {
-    rate: ConvergenceRate,
     p: Vec<f64>,
     /// `A p`, for the search direction `p`.
     q: Vec<f64>,
@@ -44,19 +42,11 @@ pub(crate) struct Cg {
 }
 
 impl Cg {
-    pub fn new(order: usize, preconditioner: &Preconditioner, max_flops: f64) -> Self {
+    pub fn new(order: usize, preconditioner: &Preconditioner) -> Self {
         let stores_z =
             matches!(preconditioner, Preconditioner::Incomplete(_) | Preconditioner::Multigrid(_));
         let [p, q, z] = [order, order, if stores_z { order } else { 0 }].map(huge_pages::zeros);
-        Self {
-            rate: ConvergenceRate::with_budget(max_flops),
-            p,
-            q,
-            z,
-            rho: None,
-            curvature: 0.0,
-            rho_next: None,
-        }
+        Self { p, q, z, rho: None, curvature: 0.0, rho_next: None }
     }
 
     pub fn step(
@@ -65,11 +55,6 @@ impl Cg {
         problem: &Problem,
         iterate: &mut Iterate,
     ) -> Result<(), Halt> {
-        if let Some(reason) =
-            self.rate.check_budget(problem, iterate.norm, Self::work(preconditioner, problem))
-        {
-            return Err(Halt::TooExpensive(reason));
-        }
         let rho = self.next_direction(preconditioner, iterate);
         let curvature = problem.product_dot(&self.p, &self.p, &mut self.q);
         let (method, iteration) = (MethodName::Cg, problem.iteration);
@@ -148,7 +133,6 @@ impl Cg {
     }
 
     pub fn restart(&mut self) {
-        self.rate.restart();
         self.rho = None;
         self.rho_next = None;
     }

@@ -22,6 +22,7 @@ use cg::Cg;
 use gauss_seidel::GaussSeidel;
 use gmres::Gmres;
 use preconditioner::{Preconditioner, PreconditionerSpec};
+use rate::ConvergenceRate;
 pub(crate) use run::{Run, RunTarget};
 pub(crate) use sliced::Sweeps;
 
@@ -43,6 +44,7 @@ pub(crate) struct MethodSpec {
 pub(crate) struct Method {
     kind: Kind,
     preconditioner: Preconditioner,
+    rate: ConvergenceRate,
 }
 
 #[derive(Debug)]
@@ -89,10 +91,8 @@ impl Method {
                 };
                 Kind::GaussSeidel(GaussSeidel::new(damping, sweep, problem.rows))
             }
-            MethodName::Cg => Kind::Cg(Cg::new(order, &preconditioner, max_flops)),
-            MethodName::Bicgstab => {
-                Kind::Bicgstab(Bicgstab::new(order, &preconditioner, max_flops))
-            }
+            MethodName::Cg => Kind::Cg(Cg::new(order, &preconditioner)),
+            MethodName::Bicgstab => Kind::Bicgstab(Bicgstab::new(order, &preconditioner)),
             MethodName::Gmres => {
                 let gmres = gmres(preconditioner.memory_bytes())?;
                 let (requested, steps) = (restart.min(order) as u64, gmres.restart_len());
@@ -105,12 +105,16 @@ impl Method {
             }
             MethodName::Direct | MethodName::Hybrid => unreachable!("{name} is not iterative"),
         };
-        Ok((Self { kind, preconditioner }, preparation))
+        let rate = ConvergenceRate::with_budget(max_flops);
+        Ok((Self { kind, preconditioner, rate }, preparation))
     }
 
     /// Runs one iteration.
     fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Result<Work, Halt> {
         let work = self.next_work(problem);
+        if matches!(self.kind, Kind::Cg(_) | Kind::Bicgstab(_)) {
+            self.rate.check_budget(problem, iterate.norm, work).map_err(Halt::TooExpensive)?;
+        }
         match (&mut self.kind, &mut self.preconditioner) {
             (Kind::Jacobi { damping }, Preconditioner::Jacobi(inverse)) => {
                 jacobi::step(*damping, inverse, problem, iterate)
@@ -183,6 +187,7 @@ impl Method {
 
     /// Prepares for another iterate, and retains the setup.
     fn restart(&mut self) {
+        self.rate.restart();
         match &mut self.kind {
             Kind::Cg(method) => method.restart(),
             Kind::Bicgstab(method) => method.restart(),

@@ -35,14 +35,14 @@ impl ConvergenceRate {
         self.window_start = None;
     }
 
-    /// Records the residual norm before an iteration. Returns an explanation if the remaining
+    /// Records the residual norm before an iteration. Fails with an explanation if the remaining
     /// iterations are predicted to exceed the budget.
     pub fn check_budget(
         &mut self,
         problem: &Problem,
         norm: f64,
         step_work: Work,
-    ) -> Option<String> {
+    ) -> Result<(), String> {
         let (start, start_norm) =
             self.window_start.get_or_insert((problem.iteration + WARMUP_ITERATIONS, norm));
         if problem.iteration <= *start {
@@ -50,7 +50,7 @@ impl ConvergenceRate {
         }
         let (start_norm, window) = (*start_norm, problem.iteration.saturating_sub(*start));
         if !self.max_flops.is_finite() || window < WINDOW {
-            return None;
+            return Ok(());
         }
         self.window_start = Some((problem.iteration, norm));
         let log_rate = (norm / start_norm).ln() / window as f64;
@@ -58,13 +58,14 @@ impl ConvergenceRate {
             true => ((problem.threshold / norm).ln() / log_rate).max(0.0),
             false => f64::INFINITY,
         };
-        (iterations_left * step_work.flops as f64 > self.max_flops).then(|| {
+        if iterations_left * step_work.flops as f64 > self.max_flops {
             let factor = (norm / start_norm).max(0.0);
-            format!(
+            return Err(format!(
                 "convergence is too slow: the residual norm changed by a factor of {factor:.2} in \
                  {window} iterations"
-            )
-        })
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -85,7 +86,7 @@ mod tests {
             let problem = Problem::new(system.rows(), system.rhs(), &cancel);
             let problem = Problem { threshold: 1e-8, iteration, ..problem };
             let norm = factor.powi(iteration as i32);
-            rate.check_budget(&problem, norm, Work { nonzeros: 1, flops: 1 }).is_some()
+            rate.check_budget(&problem, norm, Work { nonzeros: 1, flops: 1 }).is_err()
         })
     }
 

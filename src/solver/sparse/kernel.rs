@@ -63,28 +63,30 @@ pub(crate) fn vectorized<R>(kernel: impl FnOnce() -> R) -> R {
 /// Prefetches the cache line of `slice[index]`. `index` may be out of bounds.
 #[inline(always)]
 pub(crate) fn prefetch<T>(slice: &[T], index: usize) {
-    #[cfg(target_arch = "x86_64")]
-    {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        // SAFETY: a prefetch does not dereference its address and never faults.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(slice.as_ptr().wrapping_add(index).cast()) };
-    }
-    #[cfg(not(target_arch = "x86_64"))]
-    let _ = (slice, index);
+    prefetch_into::<L1, T>(slice, index);
 }
 
-/// Prefetches like [`prefetch`], but only into L2. L2 allows enough outstanding requests to
-/// saturate memory bandwidth, which the few fill buffers of L1 do not.
+/// The cache levels of [`prefetch_into`], as x86 encodes them. L2 allows enough outstanding requests
+/// to saturate memory bandwidth, which the few fill buffers of L1 do not.
+const L1: i32 = 3;
+const L2: i32 = 2;
+
 #[inline(always)]
-fn prefetch_l2<T>(slice: &[T], index: usize) {
+fn prefetch_into<const LEVEL: i32, T>(slice: &[T], index: usize) {
+    let _address = slice.as_ptr().wrapping_add(index);
+    // SAFETY: a prefetch does not dereference its address and never faults.
     #[cfg(target_arch = "x86_64")]
-    {
-        use std::arch::x86_64::{_MM_HINT_T1, _mm_prefetch};
-        // SAFETY: a prefetch does not dereference its address and never faults.
-        unsafe { _mm_prefetch::<_MM_HINT_T1>(slice.as_ptr().wrapping_add(index).cast()) };
+    unsafe {
+        std::arch::x86_64::_mm_prefetch::<LEVEL>(_address.cast())
+    };
+}
+
+/// Prefetches the `length` values of a row that lies ahead in a stencil run.
+#[inline(always)]
+fn prefetch_run(values: &[f64], length: usize) {
+    for line in 0..length.div_ceil(VALUES_PER_CACHE_LINE) {
+        prefetch_into::<L2, _>(values, RUN_PREFETCH_DISTANCE + line * VALUES_PER_CACHE_LINE);
     }
-    #[cfg(not(target_arch = "x86_64"))]
-    let _ = (slice, index);
 }
 
 /// Two `f64` values, aligned to 16 bytes so that one instruction loads or stores both.
@@ -362,10 +364,7 @@ impl Rows<'_> {
             let i = start + offset;
             // SAFETY: `i` indexes the result, and both the result and `x` have length n.
             let product = unsafe { self.row_dot::<ACCESS>(i, x) };
-            let terms = row(i, product, out);
-            for k in 0..K {
-                sums[k] += terms[k];
-            }
+            add_terms(&mut sums, row(i, product, out));
         }
         sums
     }
@@ -400,19 +399,14 @@ impl StencilRun<'_> {
         let windows: [&[f64]; L] = std::array::from_fn(|k| self.x_window(k));
         let values = self.values[..out.len() * L].chunks_exact(L);
         for (offset, (values, out)) in values.zip(out).enumerate() {
-            for line in 0..L.div_ceil(VALUES_PER_CACHE_LINE) {
-                prefetch_l2(values, RUN_PREFETCH_DISTANCE + line * VALUES_PER_CACHE_LINE);
-            }
+            prefetch_run(values, L);
             let mut sum = 0.0;
             for k in 0..L {
                 // SAFETY: each window has one element per row of the run, and `offset` indexes
                 // those rows.
                 sum += values[k] * unsafe { windows[k].get_unchecked(offset) };
             }
-            let terms = row(self.rows.start + offset, sum, out);
-            for k in 0..K {
-                sums[k] += terms[k];
-            }
+            add_terms(sums, row(self.rows.start + offset, sum, out));
         }
     }
 
@@ -429,17 +423,12 @@ impl StencilRun<'_> {
         for (offset, out) in out.iter_mut().enumerate() {
             let i = self.rows.start + offset;
             let values = &self.values[offset * length..(offset + 1) * length];
-            for line in 0..length.div_ceil(VALUES_PER_CACHE_LINE) {
-                prefetch_l2(values, RUN_PREFETCH_DISTANCE + line * VALUES_PER_CACHE_LINE);
-            }
+            prefetch_run(values, length);
             let mut sum = 0.0;
             for (value, col_offset) in values.iter().zip(self.offsets) {
                 sum += value * self.x[i.wrapping_add_signed(*col_offset)];
             }
-            let terms = row(i, sum, out);
-            for k in 0..K {
-                sums[k] += terms[k];
-            }
+            add_terms(sums, row(i, sum, out));
         }
     }
 }
@@ -494,12 +483,13 @@ pub(crate) fn is_parallel(entries: usize) -> bool {
 
 fn sum_in_order<const K: usize>(sums: impl Iterator<Item = [f64; K]>) -> [f64; K] {
     let mut total = [0.0; K];
-    for sum in sums {
-        for k in 0..K {
-            total[k] += sum[k];
-        }
-    }
+    sums.for_each(|sum| add_terms(&mut total, sum));
     total
+}
+
+#[inline(always)]
+fn add_terms<const K: usize>(sums: &mut [f64; K], terms: [f64; K]) {
+    (0..K).for_each(|k| sums[k] += terms[k]);
 }
 
 #[cfg(test)]

@@ -94,13 +94,16 @@ impl Inputs<'_> {
         let pointers = &rows.pointers[first..=first + r.len()];
         let order = self.row_order.get(first..first + r.len()).unwrap_or_default();
         assert!(slacks.len() == r.len());
+        // Sorted rows are read in no order, so they prefetch the next batch.
+        let lead = if order.is_empty() { 0 } else { (pointers[r.len()] - pointers[0]) as usize };
         for position in 0..b.len() {
             let i = order.get(position).map_or(position, |&i| usize::from(i));
             // SAFETY: `order` is a permutation of this batch, the row pointers are within both
             // arrays, and every column is less than n.
             unsafe {
                 let (start, end) = (*pointers.get_unchecked(i), *pointers.get_unchecked(i + 1));
-                kernel::prefetch_entries::<1>(rows.indices, rows.values, start as usize);
+                let ahead = *pointers.get_unchecked(position) as usize + lead;
+                kernel::prefetch_entries::<1>(rows.indices, rows.values, ahead);
                 let mut sum = *b.get_unchecked(i);
                 let mut magnitude = sum.abs();
                 for k in start as usize..end as usize {

@@ -56,6 +56,7 @@ impl Push {
 
     /// Relaxes until no row is waiting, or about `max_entries` entries were read. Returns their
     /// number. `A` must be an H-matrix, and `rhs_norm` is `‖b‖₂`.
+    #[inline(never)]
     pub fn run(
         &mut self,
         system: &mut System,
@@ -84,45 +85,50 @@ impl Push {
 
         let columns = storage.columns().expect("the columns were just built");
         let (entries, overlay) = (columns.entries(), storage.overlay());
-        let (mut moved, mut work, mut head, mut tail) = (vec![], 0, 0, queue.len());
-        while head < tail && work < max_entries {
+        let (x, r, flags) = (&mut x[..], &mut r[..], &mut flags[..]);
+        let (mut moved, mut work, mut head) = (vec![], 0, 0);
+        while head < queue.len() && work < max_entries {
             let i = queue[head] as usize;
             head += 1;
+            // The rows are scattered, so each would wait for its pointer, and then for its column.
+            let [near, far] =
+                [4, 8].map(|ahead| queue[(head + ahead).min(queue.len() - 1)] as usize);
+            [&*x, &columns.inverse_diagonal].iter().for_each(|it| kernel::prefetch(it, far));
+            kernel::prefetch(entries.pointers, far);
+            kernel::prefetch(entries.indices, entries.pointers[near] as usize);
+            kernel::prefetch(entries.values, entries.pointers[near] as usize);
             let step = advance(&mut x[i], r[i] * columns.inverse_diagonal[i]);
-            let (rows, values) = entries.row(i);
-            let room = tail + rows.len() + overlay.len() + 1;
-            if queue.len() < room {
-                queue.resize(room + room / 2, 0);
-            }
-            let share = if is_strict { influence[i] * columns.inverse_diagonal[i] } else { 0.0 };
-            // Whether a row joins the queue is unpredictable, so this does not branch.
-            let mut reach = |row: u32, value: f64| {
-                let (r, flag) = (&mut r[row as usize], &mut flags[row as usize]);
-                *r -= value * step;
-                let mut is_large = r.abs() > limit;
-                if is_strict {
-                    let own = &mut influence[row as usize];
+            let edits = overlay.has_column(i).then(|| overlay.column(i));
+            let edits = edits.into_iter().flatten().map(|entry| (entry.row, entry.value));
+            let column = entries.entries(i).chain(edits);
+            let mut join = |row: u32, is_large: bool| {
+                if u8::from(is_large) & !flags[row as usize] == QUEUED {
+                    flags[row as usize] |= QUEUED;
+                    queue.push(row);
+                }
+            };
+            let mut subtract = |row: u32, value: f64| {
+                r[row as usize] -= value * step;
+                r[row as usize].abs()
+            };
+            if is_strict {
+                let share = influence[i] * columns.inverse_diagonal[i];
+                column.for_each(|(row, value)| {
+                    let (size, own) = (subtract(row, value), &mut influence[row as usize]);
                     reached.extend((*own == 0.0).then_some(row));
                     *own += (value * share).abs();
-                    is_large |= r.abs().min(*own / NEGLIGIBLE_INFLUENCE) > goal.update_limit;
-                }
-                let is_new = u8::from(is_large) & !*flag;
-                (queue[tail], *flag) = (row, *flag | is_new);
-                tail += usize::from(is_new);
-            };
-            rows.iter().zip(values).for_each(|(&row, &value)| reach(row, value));
-            if overlay.has_column(i) {
-                overlay.column(i).for_each(|entry| reach(entry.row, entry.value));
-            }
-            if is_strict {
+                    let caused = size.min(*own / NEGLIGIBLE_INFLUENCE);
+                    join(row, size > limit || caused > goal.update_limit);
+                });
                 influence[i] = 0.0;
+            } else {
+                column.for_each(|(row, value)| join(row, subtract(row, value) > limit));
             }
             if replace(&mut flags[i], MOVED) & MOVED == 0 {
                 moved.push(i as u32);
             }
-            work += rows.len() as u64 + 1;
+            work += entries.cols(i).len() as u64 + 1;
         }
-        queue.truncate(tail);
         queue.drain(..head);
         moved.iter().for_each(|&row| flags[row as usize] &= QUEUED);
         system.record_moves(moved);
