@@ -38,10 +38,12 @@ pub(super) struct Costs {
 }
 
 impl Costs {
-    pub fn entries_changed(&mut self, count: u64) {
+    /// Records a change of `count` of the `nonzeros` entries of `A`. A preconditioner is of little use
+    /// after a change of more than a sixteenth, so it is rebuilt at once.
+    pub fn entries_changed(&mut self, count: u64, nonzeros: u64) {
         self.changed_since_selection += count;
         self.changed_since_search += count;
-        self.staleness.get_or_insert(0);
+        self.staleness = self.staleness.max(Some(if count > nonzeros / 16 { u64::MAX } else { 0 }));
     }
 }
 

@@ -189,7 +189,6 @@ impl Driver {
         if let Some(values) = values {
             self.system.restore_redundancy();
             self.matrix_changed(values.len(), Validity::Unsuitable);
-            self.costs.staleness = Some(u64::MAX);
             (self.analysis, self.factor_log, self.sweeps) =
                 (OnceLock::new(), None, Sweeps::default());
         }
@@ -302,6 +301,6 @@ impl Driver {
         self.validity =
             self.validity.max(if has_surrogate { Validity::Exhausted } else { validity });
         self.attempt.edited_entries += count;
-        self.costs.entries_changed(count as u64);
+        self.costs.entries_changed(count as u64, self.system.nonzeros() as u64);
     }
 }

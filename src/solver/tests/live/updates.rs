@@ -294,6 +294,22 @@ fn stale_factors_and_preconditioners_do_not_affect_accuracy() {
 }
 
 #[test]
+fn preconditioner_is_rebuilt_at_once_after_edits_of_many_entries() {
+    let system = gallery::poisson_2d(40, 1).unwrap();
+    for preconditioner in [PreconditionerName::Amg, PreconditionerName::Ilu] {
+        let (mut solver, mut model) = start(&system, preconditioned(Cg, preconditioner));
+        settle(&mut solver).unwrap();
+        let (first, mut rng) = (solver.iterations(), TestRng::seeded(1));
+        let grow = |update: Update, row| update.add_entry(row, row, 1e3 * rng.number().abs());
+        model.update(&mut solver, (0..system.order()).step_by(2).fold(Update::new(), grow));
+        check_solves(&mut solver, &model, &format!("{preconditioner}"));
+        // The larger diagonal makes the system easier, unless the preconditioner is that of the old one.
+        let second = solver.iterations() - first;
+        assert!(second < first, "{preconditioner}: {second} iterations after {first}");
+    }
+}
+
+#[test]
 fn diagonal_preconditioners_follow_large_diagonal_updates() {
     for (method, seed) in [Jacobi, GaussSeidel, Bicgstab, Gmres].into_iter().zip(60..) {
         let mut rng = TestRng::seeded(seed);
