@@ -48,8 +48,8 @@
 //! | system | strategy | one edit, compared with a solve from scratch |
 //! |---|---|---|
 //! | strongly diagonally dominant, with local structure | relaxation near the edit | up to hundreds of times faster |
-//! | sparse factors: power grids, small 2D meshes | factor update | 3 to 10 times faster |
-//! | edits affect all of `x`: PageRank, 3D meshes | warm-started iteration | 1 to 3 times faster |
+//! | sparse factors: power grids, small 2D meshes | factor update | 15 to 40 times faster |
+//! | edits affect all of `x`: PageRank, 3D meshes | warm-started iteration | 1 to 4 times faster |
 //!
 //! The looser [`Options::tolerance`] and [`Options::update_tolerance`] are, the more local an
 //! update stays.
