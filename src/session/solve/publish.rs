@@ -129,7 +129,11 @@ impl Solve {
         self.notify_observer();
         self.flops += work.flops;
         stopwatch.lap(work);
-        let iterations = u32::try_from(self.since_publish.iterations).unwrap_or(u32::MAX).max(1);
+        // One step of a live solve can take many iterations or sweeps.
+        let earlier = self.last_published.filter(|_| live.is_some()).map(|it| it.iteration);
+        let counted = earlier.map(|earlier| self.solver.iterations().saturating_sub(earlier));
+        let iterations = counted.unwrap_or(self.since_publish.iterations);
+        let iterations = u32::try_from(iterations).unwrap_or(u32::MAX).max(1);
         let elapsed = live.map_or(self.time_since_publish, |live| live.work_stats.elapsed);
         reports.push(Report::State(StateReport {
             iteration: self.solver.iterations(),
