@@ -544,8 +544,9 @@ fn pattern(rows: Rows<'_>) -> SymbolicSparseColMatRef<'_, u32> {
 fn pattern_hash(Rows { pointers, indices, .. }: Rows) -> u64 {
     let mix = |sum: u64, word: u64| (sum.rotate_left(5) ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let mut lanes = [0; 8];
-    for words in pointers.chunks(8).chain(indices.chunks(8)) {
-        lanes.iter_mut().zip(words).for_each(|(lane, &word)| *lane = mix(*lane, word.into()));
+    let [(first, rest), (second, last)] = [pointers, indices].map(<[u32]>::as_chunks::<8>);
+    for words in first.iter().chain(second) {
+        lanes = std::array::from_fn(|lane| mix(lanes[lane], words[lane].into()));
     }
-    lanes.into_iter().fold(indices.len() as u64, mix)
+    rest.iter().chain(last).map(|&word| word.into()).chain(lanes).fold(indices.len() as u64, mix)
 }

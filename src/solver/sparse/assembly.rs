@@ -56,10 +56,12 @@ pub(crate) struct CompressedArrays {
 impl CompressedArrays {
     /// Returns whether the indices of every row (or column) are strictly increasing.
     fn is_canonical(&self) -> bool {
-        self.pointers.windows(2).all(|pair| {
-            let line = &self.indices[pair[0] as usize..pair[1] as usize];
-            line.is_sorted_by(|previous, next| previous < next)
-        })
+        // They may fall only where a row starts. Counting needs no branch at the end of each row.
+        let Self { pointers, indices, .. } = self;
+        let falls = indices.windows(2).map(|pair| u32::from(pair[0] >= pair[1]));
+        let starts = pointers.windows(2).filter(|ends| 0 < ends[0] && ends[0] < ends[1]);
+        let is_fall = |start: usize| u32::from(indices[start - 1] >= indices[start]);
+        falls.sum::<u32>() == starts.map(|ends| is_fall(ends[0] as usize)).sum::<u32>()
     }
 
     /// Wraps the arrays in a CSR matrix. The indices of each row must be strictly increasing.

@@ -152,7 +152,7 @@ fn check_lengths(field: SystemField, indices: usize, values: usize, errors: &mut
 }
 
 fn check_range(field: SystemField, indices: &[u32], bound: usize, errors: &mut Vec<SystemError>) {
-    if let Some(position) = indices.iter().position(|&index| index as usize >= bound) {
+    if let Some(position) = find(indices, |index| index as usize >= bound) {
         let expected = format!("an index less than {bound}");
         errors.push(SystemError::at(field, position, expected, indices[position].to_string()));
     }
@@ -164,8 +164,14 @@ pub(crate) fn check_values(field: SystemField, values: &[f64], errors: &mut Vec<
         let expected = format!("at most {} values", u32::MAX);
         errors.push(SystemError::new(field, expected, format!("{} values", values.len())));
     }
-    if let Some(position) = values.iter().position(|value| !value.is_finite()) {
+    if let Some(position) = find(values, |value| !value.is_finite()) {
         let expected = "a finite number".to_owned();
         errors.push(SystemError::at(field, position, expected, values[position].to_string()));
     }
+}
+
+/// Returns the position of the first invalid item. Unlike a search, the test for any is vectorized.
+fn find<T: Copy>(items: &[T], is_invalid: impl Fn(T) -> bool) -> Option<usize> {
+    let has_any = items.iter().fold(false, |any, &item| any | is_invalid(item));
+    items.iter().take_while(|_| has_any).position(|&item| is_invalid(item))
 }
