@@ -14,7 +14,7 @@ const MIN_MEAN_RUN_ENTRIES: usize = 18;
 
 /// Number of runs (consecutive rows with the same shifted pattern) to collect before stencil
 /// detection may give up because they are too short.
-const MIN_SAMPLE_RUNS: usize = 1 << 10;
+const MIN_SAMPLE_RUNS: usize = 1 << 8;
 
 /// Maximum total number of offsets in all stencils. A matrix with more is not treated as a grid.
 const MAX_OFFSETS: usize = 1 << 14;

@@ -5,7 +5,7 @@
 //! Appl. 11 (1990); Gilbert, Ng and Peyton, *An efficient algorithm to compute row and column
 //! counts for sparse Cholesky factorization*, ibid. 15 (1994).
 
-use super::graph::Graph;
+use super::graph::Permuted;
 
 /// Marks the absence of a node in an array of elimination tree indices, such as the parent of a
 /// root or the end of a linked list.
@@ -13,14 +13,14 @@ pub(super) const NONE: u32 = u32::MAX;
 
 /// Computes the elimination tree of `graph`: returns the parent of each node, or [`NONE`] for a
 /// root. A parent has a larger index than its children.
-pub(super) fn parents(graph: &Graph) -> Vec<u32> {
+pub(super) fn parents(graph: &Permuted) -> Vec<u32> {
     let n = graph.count();
     let mut parents = vec![NONE; n];
     // Path compression: a shortcut from each node to an ancestor, so that no path is traversed
     // twice.
     let mut ancestors = vec![NONE; n];
     for node in 0..n as u32 {
-        for &earlier in graph.neighbors(node as usize).iter().filter(|&&other| other < node) {
+        for earlier in graph.neighbors(node).filter(|&other| other < node) {
             let mut current = earlier;
             while current != node {
                 let ancestor = std::mem::replace(&mut ancestors[current as usize], node);
@@ -37,29 +37,18 @@ pub(super) fn parents(graph: &Graph) -> Vec<u32> {
 
 /// Returns the nodes in postorder: every subtree is contiguous and ends with its root.
 pub(super) fn postorder(parents: &[u32]) -> Vec<u32> {
+    // Node n is the parent of all roots.
     let n = parents.len();
-    let mut first_child = vec![NONE; n];
-    let mut next_sibling = vec![NONE; n];
-    let mut first_root = NONE;
-    for node in (0..n as u32).rev() {
-        let head = match parents[node as usize] {
-            NONE => &mut first_root,
-            parent => &mut first_child[parent as usize],
-        };
-        next_sibling[node as usize] = std::mem::replace(head, node);
+    let (parent, mut sizes) = (|node: usize| n.min(parents[node] as usize), vec![1; n + 1]);
+    (0..n).for_each(|node| sizes[parent(node)] += sizes[node]);
+    // Each subtree takes the last free positions within that of its parent.
+    let (mut order, mut ends) = (vec![0; n], vec![n; n + 1]);
+    for node in (0..n).rev() {
+        ends[node] = ends[parent(node)] - 1;
+        ends[parent(node)] -= sizes[node];
+        order[ends[node]] = node as u32;
     }
-    let mut visited = Vec::with_capacity(n);
-    let mut stack = vec![];
-    let mut next = first_root;
-    loop {
-        while next != NONE {
-            stack.push(next);
-            next = first_child[next as usize];
-        }
-        let Some(node) = stack.pop() else { return visited };
-        visited.push(node);
-        next = next_sibling[node as usize];
-    }
+    order
 }
 
 /// Returns the number of subdiagonal entries in each column of `L`. The nodes of `graph` must be
@@ -68,7 +57,7 @@ pub(super) fn postorder(parents: &[u32]) -> Vec<u32> {
 /// The pattern of each row of `L` is a subtree, whose leaves are found from `graph`. Each leaf adds
 /// one to the counts of its ancestors, and the least common ancestor of consecutive leaves
 /// subtracts one. O(nnz α(n)).
-pub(super) fn column_counts(graph: &Graph, parents: &[u32]) -> Vec<u32> {
+pub(super) fn column_counts(graph: &Permuted, parents: &[u32]) -> Vec<u32> {
     let n = graph.count();
     let first = first_descendants(parents);
     let mut delta: Vec<i64> = (0..n).map(|node| i64::from(first[node] == node as u32)).collect();
@@ -80,7 +69,7 @@ pub(super) fn column_counts(graph: &Graph, parents: &[u32]) -> Vec<u32> {
         if parent != NONE {
             delta[parent as usize] -= 1;
         }
-        for &row in graph.neighbors(node as usize).iter().filter(|&&row| row > node) {
+        for row in graph.neighbors(node).filter(|&row| row > node) {
             let row = row as usize;
             // `node` is not a leaf of the row's subtree if one of its descendants is already in it.
             if leaf_limit[row] != NONE && first[node as usize] <= leaf_limit[row] {
@@ -129,6 +118,7 @@ fn find(sets: &mut [u32], mut node: u32) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use super::super::graph::Graph;
     use super::*;
     use rand_chacha::ChaCha8Rng;
     use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -152,11 +142,11 @@ mod tests {
 
     /// Simulates elimination on a dense pattern and returns the subdiagonal row indices of each
     /// column.
-    fn dense_fill(graph: &Graph) -> Vec<Vec<u32>> {
+    fn dense_fill(graph: &Permuted) -> Vec<Vec<u32>> {
         let n = graph.count();
         let mut full = vec![vec![false; n]; n];
         for (node, row) in full.iter_mut().enumerate() {
-            graph.neighbors(node).iter().for_each(|&other| row[other as usize] = true);
+            graph.neighbors(node as u32).for_each(|other| row[other as usize] = true);
         }
         for k in 0..n {
             let below: Vec<usize> = (k + 1..n).filter(|&i| full[i][k]).collect();
@@ -167,15 +157,11 @@ mod tests {
         (0..n).map(|k| (k + 1..n).filter(|&i| full[i][k]).map(|i| i as u32).collect()).collect()
     }
 
-    fn postordered(graph: &Graph) -> Graph {
-        let order = postorder(&parents(graph));
-        let mut position = vec![0; order.len()];
-        (0..).zip(&order).for_each(|(k, &node)| position[node as usize] = k);
-        graph.permuted(&order, &position)
-    }
-
     fn check(n: usize, edges: &[(usize, usize)]) {
-        let graph = postordered(&graph_from_edges(n, edges));
+        let (graph, mut position) = (graph_from_edges(n, edges), Vec::from_iter(0..n as u32));
+        let order = postorder(&parents(&graph.permuted(&position, &position)));
+        (0..).zip(&order).for_each(|(k, &node)| position[node as usize] = k);
+        let graph = graph.permuted(&order, &position);
         let parents = parents(&graph);
         let columns = dense_fill(&graph);
         let expected: Vec<u32> =

@@ -37,26 +37,28 @@ impl Graph {
         Self { pointers, neighbors }
     }
 
+    /// Returns a view with node `order[k]` renumbered to `k`, where `position` is the inverse of
+    /// `order`.
+    pub fn permuted<'a>(&'a self, order: &'a [u32], position: &'a [u32]) -> Permuted<'a> {
+        Permuted { graph: Rows::new(&self.pointers, &self.neighbors, &[]), order, position }
+    }
+}
+
+/// A [`Graph`] in an elimination order. Its adjacency lists are not sorted.
+pub(super) struct Permuted<'a> {
+    graph: Rows<'a>,
+    order: &'a [u32],
+    position: &'a [u32],
+}
+
+impl Permuted<'_> {
+    pub fn neighbors(&self, node: u32) -> impl Iterator<Item = u32> {
+        let adjacent = self.graph.cols(self.order[node as usize] as usize);
+        adjacent.iter().map(|&other| self.position[other as usize])
+    }
+
     pub fn count(&self) -> usize {
-        self.pointers.len() - 1
-    }
-
-    pub fn neighbors(&self, node: usize) -> &[u32] {
-        &self.neighbors[self.pointers[node] as usize..self.pointers[node + 1] as usize]
-    }
-
-    /// Returns the graph with node `order[k]` renumbered to `k`, where `position` is the inverse of
-    /// `order`. The adjacency lists are not sorted.
-    pub fn permuted(&self, order: &[u32], position: &[u32]) -> Self {
-        let mut pointers = Vec::with_capacity(self.pointers.len());
-        let mut neighbors = Vec::with_capacity(self.neighbors.len());
-        pointers.push(0);
-        for &node in order {
-            let adjacent = self.neighbors(node as usize);
-            neighbors.extend(adjacent.iter().map(|&neighbor| position[neighbor as usize]));
-            pointers.push(neighbors.len() as u32);
-        }
-        Self { pointers, neighbors }
+        self.order.len()
     }
 }
 
@@ -77,7 +79,7 @@ mod tests {
         assert_eq!(graph.pointers, [0, 2, 3, 4]);
         assert_eq!(graph.neighbors, [1, 2, 0, 0]);
         let permuted = graph.permuted(&[2, 0, 1], &[1, 2, 0]);
-        assert_eq!((permuted.neighbors(0), permuted.neighbors(2)), (&[1][..], &[1][..]));
+        assert_eq!([0, 2].map(|node| Vec::from_iter(permuted.neighbors(node))), [[1], [1]]);
         assert_eq!(permuted.count(), 3);
     }
 }

@@ -121,18 +121,19 @@ impl Ordering {
                 {
                     heights[parent as usize] = heights[parent as usize].max(height + 1);
                 }
-                keyed.push((height, it.last - it.first, it.below, it.first));
+                keyed.push([height, it.last - it.first, it.below, it.first]);
             }
         }
-        keyed.chunks_mut(WINDOW).for_each(<[_]>::sort_unstable);
-        let columns = keyed.iter().flat_map(|&(_, extent, _, first)| first..=first + extent);
+        // One integer is compared without branches.
+        let pack = |key: &[u32; 4]| key.iter().fold(0, |all, &it| all << 32 | u128::from(it));
+        keyed.chunks_mut(WINDOW).for_each(|keys| keys.sort_unstable_by_key(pack));
+        let columns = keyed.iter().flat_map(|&[_, extent, _, first]| first..=first + extent);
         let (order, position) = compose(&order, columns);
         let mut first = 0;
-        let supernodes = Vec::from_iter(keyed.iter().map(|&(_, extent, below, _)| {
+        let supernodes = Vec::from_iter(keyed.iter().map(|&[_, extent, below, _]| {
             first += extent + 1;
             Supernode { first: first - extent - 1, last: first - 1, below }
         }));
-        let graph = graph.permuted(&order, &position);
         SymbolicFactor::new(order, position, &graph, &supernodes)
     }
 }

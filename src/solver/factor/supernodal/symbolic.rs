@@ -114,15 +114,15 @@ fn should_merge(merged: Supernode, true_entries: u64) -> bool {
 }
 
 impl SymbolicFactor {
-    /// Computes the filled pattern. The nodes of `graph` must be numbered in elimination order,
-    /// in which every supernode precedes its parent. O(total length of the row lists).
+    /// Computes the filled pattern of `graph` in the elimination `order`, in which every supernode
+    /// precedes its parent. O(total length of the row lists).
     pub fn new(
         order: Vec<u32>,
         position: Vec<u32>,
         graph: &Graph,
         supernodes: &[Supernode],
     ) -> Self {
-        let n = graph.count();
+        let (n, graph) = (order.len(), graph.permuted(&order, &position));
         let mut columns = Vec::with_capacity(n);
         let total_rows: u64 = supernodes.iter().map(|supernode| supernode.row_list_len()).sum();
         let mut rows: Vec<u32> = Vec::with_capacity(total_rows as usize);
@@ -146,7 +146,7 @@ impl SymbolicFactor {
                 }
             };
             for column in supernode.first..=supernode.last {
-                graph.neighbors(column as usize).iter().for_each(|&row| visit(row, &mut rows));
+                graph.neighbors(column).for_each(|row| visit(row, &mut rows));
             }
             let mut child = first_child[supernode.last as usize];
             while child != NONE {
