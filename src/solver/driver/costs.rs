@@ -3,7 +3,7 @@
 //!
 //! A factor that the method does not need is an investment. It is built once the other engines have
 //! spent as much more than it would have cost them, which is at most twice the best cost in
-//! hindsight (the ski rental rule).
+//! hindsight (the ski rental rule). What it then saves pays for its next refactorization.
 
 use super::{Driver, Engine, Origin, State, Sweeps, Validity};
 use crate::types::options::MethodName;
@@ -160,21 +160,24 @@ impl Driver {
     /// Records the work of `engine`, which has just solved a version.
     pub(super) fn record_cost(&mut self, engine: Engine) {
         let (work, count) = (self.attempt.work, self.attempt.edited_entries);
+        let refactorization = self.refactorization_work().nonzeros;
         // A factor that is only ordered must show what it would save once it is ready.
         let upkeep = self.factor.as_ref().filter(|_| count > 0).map_or(0, |factor| {
-            let update = factor.update_work(count).map_or(u64::MAX, |work| work.nonzeros);
-            update.min(self.refactorization_work().nonzeros)
+            factor.update_work(count).map_or(u64::MAX, |it| it.nonzeros).min(refactorization)
         });
-        let saving = work.saturating_sub(self.factor_solve_cost().saturating_add(upkeep));
+        let rent = if engine == Engine::Factor { self.costs.iteration } else { work };
+        let saving = rent.saturating_sub(self.factor_solve_cost().saturating_add(upkeep));
+        let credit = self.costs.credit.saturating_add(saving);
         let cost = match engine {
             Engine::Push => &mut self.costs.push,
             Engine::Sweeps => &mut self.costs.sweeps,
             Engine::Iteration => &mut self.costs.iteration,
-            Engine::Factor | Engine::Surrogate => return,
+            Engine::Factor => return self.costs.credit = credit.min(refactorization),
+            Engine::Surrogate => return,
         };
         *cost = if *cost == 0 { work } else { cost.midpoint(work) };
         if engine != Engine::Push && !self.attempt.is_first && self.may_invest() {
-            self.costs.credit = self.costs.credit.saturating_add(saving);
+            self.costs.credit = credit;
         }
     }
 }

@@ -164,6 +164,23 @@ fn time_steps_of_a_dominant_system_end_up_on_a_factorization() {
 }
 
 #[test]
+fn factor_that_has_repaid_itself_serves_the_next_matrix_at_once() {
+    let (a, b) = gallery::poisson_3d(16, 1).unwrap().into_parts();
+    let mut solver = Solver::new(&a, b, Options::default()).unwrap();
+    solver.settle().unwrap();
+    let mut rng = TestRng::seeded(1);
+    let mut strategy = |scale: f64| {
+        let b = Vec::from_iter((0..a.rows()).map(|_| rng.number()));
+        solver.replace(Some(a.map(|value| scale * value).into()), Some(&b)).unwrap();
+        solver.settle().unwrap();
+        take_work(&mut solver).strategy
+    };
+    assert_eq!([1.0; 50].map(&mut strategy)[49], Some(Strategy::FactorUpdate));
+    // The savings pay for one factorization, however large they are.
+    assert_eq!([2.0, 3.0].map(strategy), [Strategy::FactorUpdate, Strategy::Iteration].map(Some));
+}
+
+#[test]
 fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
     let (a, b) = gallery::heat_step(300, 0.05, 1).unwrap().into_parts();
     let mut solver = Solver::new(a, b, Options::default()).unwrap();
