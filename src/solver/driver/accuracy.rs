@@ -19,6 +19,9 @@ use crate::types::outcome::Work;
 /// the directions that `A⁻¹` amplifies than the earlier ones did.
 const SAFETY_FACTOR: f64 = 30.0;
 
+/// The tolerance of an iterative solve for the error of `x`.
+const ERROR_TOLERANCE: f64 = 1e-5;
+
 /// Largest order for which every iterative solution is checked by a factorization, which takes a
 /// few milliseconds, and that for a matrix that may have tiny eigenvalues which no iteration
 /// detects.
@@ -244,8 +247,10 @@ impl Driver {
                 || self.costs.changed_since_selection >= order as u64);
         let is_small = order <= if is_suspect { MAX_SUSPECT_ORDER } else { MAX_CHECKED_ORDER };
         let hidden = if is_small { 0.0 } else { self.hidden_error() };
-        let is_doubtful = !is_tight || has_loose_proof || !self.estimated(Some(hidden)).is_tight();
-        let by_factor = (is_small || is_doubtful).then(|| self.error_from_factor()).flatten();
+        // An iterative solve for the error shrinks the hidden part with the residual.
+        let [is_doubtful, needs_factor] = [hidden, SAFETY_FACTOR * ERROR_TOLERANCE * hidden]
+            .map(|it| !is_tight || has_loose_proof || !self.estimated(Some(it)).is_tight());
+        let by_factor = (is_small || needs_factor).then(|| self.error_from_factor()).flatten();
         match by_factor {
             Some(error) => error,
             None if is_doubtful => self.error_from_iteration(),
@@ -292,7 +297,7 @@ impl Driver {
     fn error_from_iteration(&mut self) -> Option<f64> {
         let r = self.system.accurate_residual();
         let system = LinearSystem::new(self.system.merged().matrix().clone(), r).ok()?;
-        let options = Options { tolerance: 1e-5, ..self.options.clone() };
+        let options = Options { tolerance: ERROR_TOLERANCE, ..self.options.clone() };
         let mut inner = Self::new(system, None, None, options, Mode::Once).ok()?;
         inner.borrow_method(self, |inner| inner.run_within(&mut { u64::MAX }, || true));
         let (error, measured) = (kernel::max_abs(inner.x()), self.system.measure());
