@@ -19,12 +19,14 @@ pub(crate) struct Goal {
     /// Whether `update_limit` is lost in the rounding errors of the edited rows, so that the
     /// residual must be computed in twice the working precision.
     pub is_near_floor: bool,
+    /// The fraction of the tolerance that the previous version has left unused.
+    pub headroom: f64,
 }
 
 impl Goal {
     pub fn new(tolerance: f64, aim: f64) -> Self {
         let aim = aim.max(ROW_ROUNDING / tolerance).min(1.0);
-        Self { tolerance, aim, update_limit: f64::INFINITY, is_near_floor: false }
+        Self { tolerance, aim, update_limit: f64::INFINITY, ..Self::default() }
     }
 
     /// Returns the largest acceptable `‖r‖₂`.

@@ -210,11 +210,10 @@ impl Driver {
     /// Starts the attempt for the current version. It inherits the goal of an unfinished one.
     pub(super) fn begin(&mut self) {
         self.finish_run();
-        let fresh = Attempt::new(
-            self.version,
-            Goal::new(self.options.tolerance, self.role.aim().unwrap_or(1.0)),
-            self.iterations,
-        );
+        let mut goal = Goal::new(self.options.tolerance, self.role.aim().unwrap_or(1.0));
+        goal.headroom =
+            self.settlement.map_or(0.0, |it| 1.0 - it.residual_norm / it.residual_threshold);
+        let fresh = Attempt::new(self.version, goal, self.iterations);
         self.attempt = match self.state {
             State::Solving(_) => {
                 let Attempt { goal, is_first, edited_entries, is_bulk, .. } = self.attempt;

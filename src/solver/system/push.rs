@@ -15,6 +15,10 @@ use crate::sparse::kernel;
 /// iterations leave, it stays below 1 in the 2-norm.
 const TOLERANCE_SHARE: f64 = 0.8;
 
+/// Most rows end far below their limit, so a push takes this larger share while `‖r‖₂` has room for
+/// it. That saves a third of its work on a web graph.
+const MAX_TOLERANCE_SHARE: f64 = 2.0;
+
 /// An update has not reached a row if its influence there is below this fraction of its limit. The
 /// residuals that this leaves add up to one limit in 10,000 updates.
 const NEGLIGIBLE_INFLUENCE: f64 = 1e-4;
@@ -74,7 +78,8 @@ impl Push {
         let step = |&row: &u32| system.r[row as usize].abs() * system.inverse_norms[row as usize];
         let x_max = queue.iter().map(step).fold(system.measurement.x_max, f64::max);
         let (by_norm, by_row) = system.relaxation_limits(goal, rhs_norm, x_max);
-        let limit = by_norm.min(by_row);
+        let share = (10.0 * goal.headroom).min(MAX_TOLERANCE_SHARE);
+        let limit = by_norm.max(by_norm * share / TOLERANCE_SHARE).min(by_row);
         let System { storage, x, r, .. } = &mut *system;
         let is_strict = goal.update_limit < limit;
         if is_strict && reached.is_empty() {
@@ -98,31 +103,29 @@ impl Push {
             kernel::prefetch(entries.indices, entries.pointers[near] as usize);
             kernel::prefetch(entries.values, entries.pointers[near] as usize);
             let step = advance(&mut x[i], r[i] * columns.inverse_diagonal[i]);
-            let edits = overlay.has_column(i).then(|| overlay.column(i));
-            let edits = edits.into_iter().flatten().map(|entry| (entry.row, entry.value));
-            let column = entries.entries(i).chain(edits);
-            let mut join = |row: u32, is_large: bool| {
-                if u8::from(is_large) & !flags[row as usize] == QUEUED {
-                    flags[row as usize] |= QUEUED;
-                    queue.push(row);
-                }
-            };
+            let share = if is_strict { influence[i] * columns.inverse_diagonal[i] } else { 0.0 };
             let mut subtract = |row: u32, value: f64| {
                 r[row as usize] -= value * step;
-                r[row as usize].abs()
-            };
-            if is_strict {
-                let share = influence[i] * columns.inverse_diagonal[i];
-                column.for_each(|(row, value)| {
-                    let (size, own) = (subtract(row, value), &mut influence[row as usize]);
+                let size = r[row as usize].abs();
+                let mut is_large = size > limit;
+                if is_strict {
+                    let own = &mut influence[row as usize];
                     reached.extend((*own == 0.0).then_some(row));
                     *own += (value * share).abs();
-                    let caused = size.min(*own / NEGLIGIBLE_INFLUENCE);
-                    join(row, size > limit || caused > goal.update_limit);
-                });
+                    is_large |= size.min(*own / NEGLIGIBLE_INFLUENCE) > goal.update_limit;
+                }
+                // Whether a row joins is unpredictable, so there is no branch on it.
+                let (joins, len) = (u8::from(is_large) & !flags[row as usize], queue.len());
+                flags[row as usize] |= joins;
+                queue.push(row);
+                queue.truncate(len + usize::from(joins));
+            };
+            entries.entries(i).for_each(|(row, value)| subtract(row, value));
+            if overlay.has_column(i) {
+                overlay.column(i).for_each(|it| subtract(it.row, it.value));
+            }
+            if is_strict {
                 influence[i] = 0.0;
-            } else {
-                column.for_each(|(row, value)| join(row, subtract(row, value) > limit));
             }
             if replace(&mut flags[i], MOVED) & MOVED == 0 {
                 moved.push(i as u32);

@@ -211,6 +211,48 @@ fn assert_updates_stay_local(system: &LinearSystem) {
     assert!(error <= 1e-6 * max_abs(&fresh.x), "{error:e}");
 }
 
+#[test]
+fn pushes_use_most_of_the_tolerance_and_stay_local_after_covering_the_system() {
+    let (system, mut rng) = (gallery::heat_step(100, 0.05, 1).unwrap(), TestRng::seeded(3));
+    let mut solver = unsolved(&system, Options::default());
+    solver.settle().unwrap();
+    for step in 0..=10_000 {
+        solver.apply(&Update::new().add_rhs(rng.below(system.order()), rng.number())).unwrap();
+        settle(&mut solver).unwrap();
+        let touched = take_work(&mut solver).touched_entries;
+        assert!(step == 0 || touched < system.order() as u64 / 2, "step {step}: {touched} entries");
+    }
+    let system = current_system(&solver);
+    let norm = |x: &[f64]| residual_norm(&system, x);
+    let used = norm(&solver.x()) / norm(&[0.0; 10_000]) / Options::default().tolerance;
+    assert!((0.6..=1.0).contains(&used), "{used}");
+}
+
+#[test]
+fn estimate_covers_the_displacement_of_a_weakly_coupled_group() {
+    let grid = gallery::poisson_3d(9, 1).unwrap();
+    let is_inside =
+        |row: usize| [1, 9, 81].iter().all(|stride| (3..6).contains(&(row / stride % 9)));
+    for exponent in 2..=12 {
+        let mut a = to_dense(&grid);
+        for (&value, (row, col)) in grid.matrix() {
+            let (row, col) = (row as usize, col as usize);
+            if is_inside(row) != is_inside(col) {
+                a[row][col] = value * 0.1_f64.powi(exponent);
+                a[row][row] += value - a[row][col];
+            }
+        }
+        let b = Vec::from_iter((0..729).map(|row| f64::from(row < 81)));
+        let exact = dense_solution(&a, &b).unwrap();
+        let mut solver = cold_solver(&system_from_dense(&a, b), options_for(MethodName::Cg));
+        finish(&mut solver);
+        let (error, bound) = (max_difference(&solver.x(), &exact), solver.error_bound());
+        // The oracle loses as many digits as the coupling is weak.
+        let noise = f64::EPSILON * 10_f64.powi(exponent + 1);
+        assert!(error <= bound.absolute + noise, "1e-{exponent}: {error:e} > {bound}");
+    }
+}
+
 /// Returns nonsingular matrices whose condition number is about 1e16 or more.
 fn numerically_singular_matrices() -> Vec<(String, Dense)> {
     let mut matrices = vec![];
