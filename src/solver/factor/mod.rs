@@ -208,8 +208,10 @@ impl Factor {
                 self.check_limits(fill)?;
                 return Ok((Kernel::Supernodal(Box::new(Supernodal::new(ordering))), fill));
             }
-            // Neither dense blocks nor pivoting remove any fill.
-            self.check_flops(fill)?;
+            // Neither dense blocks nor pivoting remove any fill, unless it comes from `Aᵀ`.
+            if ordering.has_nearly_symmetric_pattern() {
+                self.check_flops(fill)?;
+            }
         }
         if !is_symmetric {
             self.level = Level::Pivoted;

@@ -112,6 +112,26 @@ fn factor_notices_that_symmetry_was_lost_after_the_ordering() {
 }
 
 #[test]
+fn cheap_lu_is_not_rejected_for_the_fill_of_the_symmetrized_pattern() {
+    let (n, mut rng) = (3_000, TestRng::seeded(1));
+    let mut order = Vec::from_iter(0..n);
+    (0..n).for_each(|row| order.swap(row, rng.below(row + 1)));
+    // The shuffled rows of a tridiagonal matrix.
+    let mut a = vec![vec![0.0; n]; n];
+    for (row, col) in a.iter_mut().zip(order) {
+        (row[col], row[col.abs_diff(1)], row[(col + 1) % n]) = (4.0, -1.0, -1.0);
+    }
+    let system = system_from_dense(&a, vec![1.0; n]);
+    let options = FactorOptions { max_memory_bytes: 1 << 30, max_flops: 1e7, ..Default::default() };
+    let mut factor = Factor::new(options);
+    while !factor.is_ready() {
+        factor.prepare(system.rows(), &CancelToken::new()).unwrap();
+    }
+    let x = factor.solve_refined(system.rows(), Orientation::Normal, system.rhs());
+    assert!(residual_norm(&system, &x) < 1e-12);
+}
+
+#[test]
 fn block_solve_is_accurate_after_an_entry_has_grown() {
     let system = gallery::poisson_2d(20, 1).unwrap();
     for penalty in [1.1e9, 1.1e12] {

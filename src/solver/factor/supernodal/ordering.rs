@@ -84,6 +84,11 @@ impl Ordering {
         Self { order, is_symmetric, nonzeros, graph, parents, supernodes }
     }
 
+    /// Returns whether `A + Aᵀ` has at most about one more entry per row than `A`.
+    pub fn has_nearly_symmetric_pattern(&self) -> bool {
+        self.graph.neighbors.len() <= self.nonzeros
+    }
+
     /// Returns the cost of the supernodal factorization in this order.
     pub fn fill(&self) -> FillEstimate {
         let (n, sides) = (self.order.len() as u64, if self.is_symmetric { 1 } else { 2 });
