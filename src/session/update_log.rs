@@ -373,10 +373,10 @@ impl UpdateLog {
     }
 
     /// Returns whether the store has, or is about to have, a checkpoint to restore from. Updates
-    /// applied since a store failure may be missing from it.
+    /// applied since a store failure may be missing from it. A retry in flight counts too, because
+    /// its success acknowledges the waiting updates as durable.
     pub fn is_stored(&self) -> bool {
-        self.store.has_checkpoint
-            || self.store.checkpoint_ticket.is_some() && self.store.failures == 0
+        self.store.has_checkpoint || self.store.checkpoint_ticket.is_some()
     }
 
     /// Returns whether the store has, or is about to have, a checkpoint and is not failing, so that

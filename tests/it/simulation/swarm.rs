@@ -145,6 +145,14 @@ fn regression_scenarios_pass() {
 }
 
 #[test]
+fn session_is_evicted_instead_of_ended_while_its_first_checkpoint_is_retried() {
+    let text = include_str!("../cases/simulations/memory-limit-during-first-retry-13551.yaml");
+    let outcome = run(text, 13551);
+    assert_eq!(outcome.findings.violations, []);
+    assert!(outcome.trace.contains("session_evicted third"), "{}", outcome.trace);
+}
+
+#[test]
 fn draining_node_rewrites_session_that_failed_during_quarantine() {
     let text = include_str!("../cases/simulations/drain-after-full-store-7525.yaml");
     let findings = run(text, 7525).findings;
