@@ -233,12 +233,7 @@ impl<'a> Matching<'a> {
 }
 
 fn nonzero_columns(rows: Rows<'_>, row: usize) -> impl Iterator<Item = usize> {
-    let (columns, values) = rows.row(row);
-    columns
-        .iter()
-        .zip(values)
-        .filter(|(_, value)| **value != 0.0)
-        .map(|(column, _)| *column as usize)
+    rows.entries(row).filter(|(_, value)| *value != 0.0).map(|(column, _)| column as usize)
 }
 
 #[cfg(test)]

@@ -8,4 +8,4 @@ mod scaling;
 
 pub(crate) use null_vectors::{PinnedSystem, Singularity};
 pub(crate) use pins::{Pins, may_be_singular};
-pub(crate) use scaling::Scaling;
+pub(crate) use scaling::{Scaling, ldexp};

@@ -234,12 +234,8 @@ impl<'a> PinnedSystem<'a> {
             undetermined.sort_by_key(Undetermined::is_balanced);
             undetermined.truncate(MAX_LISTED_COMPONENTS);
         }
-        Singularity {
-            undetermined,
-            omitted,
-            is_unproven,
-            may_be_regular: !self.is_exactly_singular(pins),
-        }
+        let may_be_regular = !self.is_exactly_singular(pins);
+        Singularity { undetermined, omitted, is_unproven, may_be_regular }
     }
 
     fn left_vector(&self, pin: Pin) -> Option<Vec<f64>> {
@@ -266,8 +262,8 @@ impl<'a> PinnedSystem<'a> {
         })
     }
 
-    /// Returns whether the pins that factorizations have found belong to exact null vectors. It
-    /// tests one random combination of the left ones with one of the right ones.
+    /// Returns whether the pins belong to exact null vectors. For those that factorizations have
+    /// found, it tests one random combination of the left ones with one of the right ones.
     fn is_exactly_singular(&self, pins: &Pins) -> bool {
         let found =
             || pins.list.iter().filter(|(_, kind)| *kind == PinKind::Numerical).map(|it| it.0);
@@ -283,7 +279,15 @@ impl<'a> PinnedSystem<'a> {
                 self.solve(Orientation::Transposed, found().map(|it| it.col).zip(weights(2)))?;
             Some(residual::bilinear_backward_error(rows, &w, &z) <= EXACT_SINGULARITY)
         };
-        count == 0 || test().unwrap_or(false)
+        let has_zero_sum = |&row: &u32| {
+            let terms = rows.entries(row as usize).map(|(_, value)| (value, 1.0));
+            kernel::error_free::subtract_products(0.0, terms) == 0.0
+        };
+        let is_exact = |(_, kind): &(Pin, PinKind)| match kind {
+            PinKind::Floating(part) => part.iter().all(has_zero_sum),
+            PinKind::Isolated | PinKind::Structural | PinKind::Numerical => true,
+        };
+        pins.list.iter().all(is_exact) && (count == 0 || test().unwrap_or(false))
     }
 }
 

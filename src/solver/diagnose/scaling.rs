@@ -64,7 +64,7 @@ fn exponent(values: &[f64]) -> i32 {
 }
 
 /// Returns `value · 2^exponent` without intermediate overflow.
-fn ldexp(value: f64, exponent: i32) -> f64 {
+pub(crate) fn ldexp(value: f64, exponent: i32) -> f64 {
     let half = exponent / 2;
     let rest = exponent - half;
     value

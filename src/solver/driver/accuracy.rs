@@ -6,7 +6,7 @@
 
 use super::selection::hybrid;
 use super::{Driver, Engine, Mode, State, TrackedBounds, Validity};
-use crate::factor::{FactorError, Refinement};
+use crate::factor::{FactorError, Refinement, random_probe};
 use crate::sparse::system::LinearSystem;
 use crate::sparse::{convergence, kernel};
 use crate::system::{Scope, Verdict};
@@ -253,6 +253,7 @@ impl Driver {
         let by_factor = (is_small || needs_factor).then(|| self.error_from_factor()).flatten();
         match by_factor {
             Some(error) => error,
+            None if is_suspect && !self.choice.class.is_dominant && !self.passes_probe() => None,
             None if is_doubtful => self.error_from_iteration(),
             None => error.map(|error| error.max(hidden)),
         }
@@ -293,19 +294,35 @@ impl Driver {
         Some(remaining.map(|remaining| remaining + kernel::max_abs(&x)))
     }
 
+    /// Returns `‖A⁻¹ rhs‖∞`, or `None` if the solve fails.
+    fn solution_size(&mut self, rhs: Vec<f64>, tolerance: f64) -> Option<f64> {
+        let system = LinearSystem::new(self.system.merged().matrix().clone(), rhs).ok()?;
+        let options = Options { tolerance, ..self.options.clone() };
+        let mut inner = Self::new(system, None, None, options, Mode::Once).ok()?;
+        inner.borrow_method(self, |inner| inner.run_within(&mut { u64::MAX }, || true));
+        inner.is_settled().then(|| kernel::max_abs(inner.x()))
+    }
+
+    /// Returns whether a random right-hand side has a solution of moderate size. Unlike `b`, it
+    /// excites every singular vector, with about `1 / √n` of its norm. A success is not repeated.
+    fn passes_probe(&mut self) -> bool {
+        if !self.is_probed {
+            let probe = random_probe(&convergence::row_norms(self.system.rows()));
+            let size = self.solution_size(probe, 0.01 / (self.system.order() as f64).sqrt());
+            self.is_probed = size.is_some_and(|size| f64::EPSILON * size < ERROR_TOLERANCE);
+        }
+        self.is_probed
+    }
+
     /// Solves for the error of `x` to a few digits, which costs about half a solve.
     fn error_from_iteration(&mut self) -> Option<f64> {
         let r = self.system.accurate_residual();
-        let system = LinearSystem::new(self.system.merged().matrix().clone(), r).ok()?;
-        let options = Options { tolerance: ERROR_TOLERANCE, ..self.options.clone() };
-        let mut inner = Self::new(system, None, None, options, Mode::Once).ok()?;
-        inner.borrow_method(self, |inner| inner.run_within(&mut { u64::MAX }, || true));
-        let (error, measured) = (kernel::max_abs(inner.x()), self.system.measure());
+        let (error, measured) = (self.solution_size(r, ERROR_TOLERANCE)?, self.system.measure());
         if error > 0.0 {
             // A gain from a nearly singular matrix must not outlive it.
             self.gain = self.gain.min(SAFETY_FACTOR * error / measured.norm);
         }
-        inner.is_settled().then_some(3.0 * error + convergence::ROW_ROUNDING * measured.x_max)
+        Some(3.0 * error + convergence::ROW_ROUNDING * measured.x_max)
     }
 
     /// Returns whether the iterative method is set up and idle.
@@ -335,7 +352,7 @@ impl Driver {
         }
         (self.method, self.costs.staleness, self.costs.setup) =
             (owner.method.take(), owner.costs.staleness, owner.costs.setup);
-        self.costs.iteration = owner.costs.iteration;
+        (self.costs.iteration, self.is_probed) = (owner.costs.iteration, owner.is_probed);
         let result = solve(self);
         self.finish_run();
         match is_same(self, owner) {

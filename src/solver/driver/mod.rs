@@ -89,6 +89,8 @@ pub(crate) struct Driver {
     accuracy: Option<Accuracy>,
     /// The largest `‖A⁻¹‖` that iterations have revealed, from the 2-norm to the ∞-norm.
     gain: f64,
+    /// Whether an iterative solve for a random right-hand side has shown `A` to be regular.
+    is_probed: bool,
 
     choice: MethodChoice,
     validity: Validity,
@@ -269,6 +271,7 @@ impl Driver {
             singularity: Singularity::default(),
             accuracy: None,
             gain: 0.0,
+            is_probed: false,
             choice: MethodChoice::placeholder(),
             validity: Validity::Exhausted,
             analysis: analysis.map(OnceLock::from).unwrap_or_default(),

@@ -5,6 +5,7 @@
 
 use super::{Driver, Mode};
 use crate::accuracy::{ScalingVector, ScalingVectorError};
+use crate::diagnose::ldexp;
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
 use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
@@ -103,11 +104,10 @@ impl ComparisonMatrix {
         });
         let mut values = Vec::with_capacity(rows.values.len());
         for row in 0..n {
-            let scale =
-                if is_scaled { PowerOfTwo::normalizing(diagonal(row)) } else { PowerOfTwo::NONE };
-            let (cols, entries) = rows.row(row);
-            values.extend(cols.iter().zip(entries).map(|(&col, value)| {
-                let magnitude = scale.apply(value.abs());
+            let exponent = if is_scaled { -(diagonal(row).log2().round() as i32) } else { 0 };
+            // An entry that overflows is in a row that cannot be verified anyway.
+            values.extend(rows.entries(row).map(|(col, value)| {
+                let magnitude = ldexp(value.abs(), exponent).min(f64::MAX);
                 if col as usize == row { magnitude } else { -magnitude }
             }));
         }
@@ -225,9 +225,8 @@ struct SweepOutcome {
 /// Runs one forward Gauss-Seidel sweep: `v_i ← (1 + Σ_{j≠i} |a_ij| v_j) / |a_ii|`.
 fn sweep_once(scaled: Rows, v: &mut [f64]) {
     for row in 0..v.len() {
-        let (cols, values) = scaled.row(row);
         let (mut sum, mut diagonal) = (1.0, 0.0);
-        for (&col, &value) in cols.iter().zip(values) {
+        for (col, value) in scaled.entries(row) {
             let is_diagonal = col as usize == row;
             diagonal = if is_diagonal { value } else { diagonal };
             sum -= if is_diagonal { 0.0 } else { value * v[col as usize] };
@@ -239,34 +238,10 @@ fn sweep_once(scaled: Rows, v: &mut [f64]) {
 /// Returns the largest amount by which an entry of `scaled · v` falls short of 1, without
 /// accounting for rounding errors. The result is always positive.
 fn shortfall(scaled: Rows, v: &[f64]) -> f64 {
-    let row_shortfall = |row| {
-        let (cols, values) = scaled.row(row);
-        let terms = cols.iter().zip(values).map(|(&col, value)| value * v[col as usize]);
-        1.0 - terms.sum::<f64>()
-    };
+    let product = |row| scaled.entries(row).map(|(col, a)| a * v[col as usize]).sum::<f64>();
     // `f64::max` would drop a NaN.
     let larger = |max: f64, value: f64| if value.is_nan() { f64::INFINITY } else { max.max(value) };
-    (0..v.len()).map(row_shortfall).fold(f64::MIN_POSITIVE, larger)
-}
-
-/// A power of two, split into two factors because it may be outside the range of `f64`.
-#[derive(Debug, Clone, Copy)]
-struct PowerOfTwo([f64; 2]);
-
-impl PowerOfTwo {
-    const NONE: Self = Self([1.0; 2]);
-
-    fn normalizing(magnitude: f64) -> Self {
-        let exponent = -(magnitude.log2().round() as i32);
-        let half = exponent / 2;
-        Self([2f64.powi(half), 2f64.powi(exponent - half)])
-    }
-
-    fn apply(self, value: f64) -> f64 {
-        // Entries far larger than the diagonal may overflow. Such a row cannot be verified in `f64`
-        // anyway.
-        (value * self.0[0] * self.0[1]).min(f64::MAX)
-    }
+    (0..v.len()).map(|row| 1.0 - product(row)).fold(f64::MIN_POSITIVE, larger)
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ impl InverseNorm {
         let mut best = Self { value: 0.0, row: vec![] };
         for _ in 0..steps {
             let mut x: Vec<f64> = match best.row.is_empty() {
-                true => random_probe().zip(weights).map(|(random, w)| random * w).collect(),
+                true => random_probe(weights),
                 false => weights.iter().zip(&best.row).map(|(w, it)| w.copysign(*it)).collect(),
             };
             solve(&mut x, Orientation::Normal);
@@ -153,10 +153,10 @@ impl Factor {
     }
 }
 
-/// Returns a fixed pseudorandom sequence with magnitudes from 0.5 to 1 and random signs. With equal
-/// magnitudes, it could be orthogonal to an integer null vector.
-fn random_probe() -> impl Iterator<Item = f64> {
-    random_values().map(|random| (0.5 + 0.5 * random.abs()).copysign(random))
+/// Returns `weights` times fixed pseudorandom numbers with magnitudes from 0.5 to 1 and random signs.
+/// With equal magnitudes, it could be orthogonal to an integer null vector.
+pub(crate) fn random_probe(weights: &[f64]) -> Vec<f64> {
+    random_values().zip(weights).map(|(it, w)| (0.5 + 0.5 * it.abs()).copysign(it) * w).collect()
 }
 
 /// Returns a fixed pseudorandom sequence in `[-1, 1)`. Source: Xorshift, Marsaglia 2003.

@@ -30,7 +30,7 @@ use crate::types::orientation::Orientation;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
 pub(crate) use cancellable::{Cancelled, run_cancellable};
-pub(crate) use condition::{Condition, InverseNorm};
+pub(crate) use condition::{Condition, InverseNorm, random_probe};
 use condition::{Verdict, random_values};
 use dense_blocks::{Ldlt, Lu};
 use fill::FillEstimate;

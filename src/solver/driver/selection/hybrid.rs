@@ -502,8 +502,7 @@ fn validate_cg(analysis: &Analysis, rows: Rows) -> Result<(), MethodError> {
     let Diagonal { first_zero, first_negative, .. } = analysis.diagonal;
     match first_zero.into_iter().chain(first_negative).min() {
         Some(row) => {
-            let (cols, values) = rows.row(row);
-            let value = cols.binary_search(&(row as u32)).map_or(0.0, |index| values[index]);
+            let value = rows.value_at(row, row as u32);
             Err(MethodError::NotPositiveDefinite { row, value, alternative })
         }
         None => Ok(()),

@@ -4,7 +4,7 @@
 use super::{connect, solve, undetermined};
 use crate::advanced::{Outcome, StepReport};
 use crate::tests::support::{Dense, TestRng, cold_solver, step, system_from_dense};
-use crate::{CancelToken, Options};
+use crate::{CancelToken, Matrix, Options, gallery};
 
 /// Returns the nullity of a matrix of moderately sized values, by Gaussian elimination.
 fn nullity(mut rows: Dense) -> usize {
@@ -188,5 +188,22 @@ fn large_kkt_system_is_not_reported_singular() {
         let result = solve(system_from_dense(&a, b), Options::default());
         let is_solved = matches!(result.outcome, Outcome::Converged { .. });
         assert!(is_solved && result.undetermined.is_empty(), "seed {seed}: {:?}", result.outcome);
+    }
+}
+
+#[test]
+fn regular_block_that_is_singular_to_working_precision_gets_no_small_bound() {
+    for (side, sign) in [(3, 1.0), (3, -1.0), (29, 1.0), (29, -1.0)] {
+        let (a, mut b) = gallery::poisson_3d(side, 1).unwrap().into_parts();
+        let n = b.len() as u32;
+        let corner = 1.0 + f64::EPSILON;
+        let block = [(n, n, 1.0), (n, n + 1, sign), (n + 1, n, sign), (n + 1, n + 1, corner)];
+        let entries = a.iter().map(|(value, (row, col))| (row, col, *value)).chain(block);
+        b.extend([2.0, 2.0 * sign]);
+        let a = Matrix::from_triplets(b.len(), entries);
+        let solution = crate::solve(a, b, Options::default()).unwrap();
+        // The exact solution of the block is [2, 0].
+        let error = (solution.x[n as usize] - 2.0).abs();
+        assert!(error <= solution.accuracy.error_bound.absolute, "side {side}, sign {sign}");
     }
 }
