@@ -28,6 +28,8 @@
 //! | define a system by named edges, and read flows | [`Network`], [`Solver::outputs`] |
 //! | screen outages, or rank what influences an output | [`WhatIf`] |
 //! | solve for many right-hand sides, or with `Aᵀ` | [`Factorization`], [`Solver::solve_block`] |
+//! | solve a complex system | [`ComplexFactorization`] |
+//! | compute a determinant | [`Factorization::slogdet`] |
 //! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
 //! | check the accuracy of `x` | [`ErrorBound`], [`Accuracy`] |
@@ -36,8 +38,8 @@
 //! | generate test systems | [`gallery`] |
 //! | schedule and verify the work, as a server does | [`advanced`] |
 //!
-//! `A` is square and real, and all values are `f64`. The default method analyzes `A` and chooses
-//! among sparse Cholesky, LDLᵀ and LU factorizations, and CG, BiCGStab and GMRES with Jacobi, ILU
+//! `A` is square, and a [`Solver`] works in `f64`. The default method analyzes `A` and chooses
+//! among sparse LDLᵀ and LU factorizations, and CG, BiCGStab and GMRES with Jacobi, ILU
 //! or algebraic multigrid preconditioning.
 //!
 //! The `examples` directory contains a power grid with changing loads, and implicit time stepping
@@ -98,7 +100,8 @@ mod what_if;
 extern crate self as weir_solver;
 
 pub use error::{Error, ErrorKind};
-pub use factorization::{BlockSolution, Factorization};
+pub use factor::determinant::{Complex64, LogDeterminant};
+pub use factorization::{BlockSolution, ComplexFactorization, Factorization};
 pub use network::Network;
 pub use network::islands::Island;
 pub use network::outputs::{LimitState, OutputSelection, OutputValue};

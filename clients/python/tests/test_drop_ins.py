@@ -111,6 +111,8 @@ def test_a_singular_matrix_is_caught_like_scipys(entries: Any, scale: complex) -
     assert isinstance(copy, weir.SingularMatrix) and isinstance(copy, weir.SolveError) and copy.reason == "singular"
 
 
+# With the scale 0.1, the rows sum to zero only up to rounding.
+@pytest.mark.filterwarnings("ignore:the matrix is singular to working precision")
 @pytest.mark.parametrize("scale", [0.1, 1 + 2j])
 def test_a_neumann_laplacian_is_factorized_and_solves_consistent_systems(scale: complex) -> None:
     matrix = scale * textbook.laplacian(2, "neumann", 400).tocsc()

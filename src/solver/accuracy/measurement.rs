@@ -9,6 +9,10 @@ use std::ops::Deref;
 
 use crate::sparse::kernel::{self, larger};
 
+/// A backward stable solve leaves residuals of at most this many times the rounding error of
+/// computing them.
+const STABILITY_FACTOR: f64 = 8.0;
+
 /// The reductions over a set of rows. `sᵢ` bounds the rounding error of the computed `rᵢ`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sums {
@@ -21,8 +25,8 @@ pub(crate) struct Sums {
     pub scaled_max: f64,
     /// `max |rᵢ| − sᵢ`, or 0.
     pub excess: f64,
-    /// `max |rᵢ| / sᵢ`, which is of order 1 for a backward stable solution.
-    pub backward_error: f64,
+    /// The same for [`STABILITY_FACTOR`] times `sᵢ`.
+    pub instability: f64,
     /// `max (|rᵢ| + sᵢ) / wᵢ` for the margins `w` of a scaling vector.
     pub quotient: f64,
     /// `Σ |rᵢ| + sᵢ`, and the reciprocal of the smallest margin of column dominance, which is
@@ -55,7 +59,7 @@ impl Sums {
             x_max: reduce([x], larger, |[x]| x.abs()),
             scaled_max: reduce([r, inverse_norms], larger, |[r, inverse]| r.abs() * inverse),
             excess: reduce([r, slacks], larger, |[r, s]| r.abs() - s),
-            backward_error: reduce([r, slacks], larger, |[r, s]| r.abs() / s),
+            instability: reduce([r, slacks], larger, |[r, s]| r.abs() - STABILITY_FACTOR * s),
             ..Self::default()
         };
         if !row_margins.is_empty() {
@@ -78,7 +82,7 @@ impl Sums {
             x_max: larger(self.x_max, other.x_max),
             scaled_max: larger(self.scaled_max, other.scaled_max),
             excess: larger(self.excess, other.excess),
-            backward_error: larger(self.backward_error, other.backward_error),
+            instability: larger(self.instability, other.instability),
             quotient: larger(self.quotient, other.quotient),
             r_sum: self.r_sum + other.r_sum,
             inverse_margin: larger(self.inverse_margin, other.inverse_margin),
@@ -88,7 +92,7 @@ impl Sums {
 
 /// Folds `term` of each row with `combine`, from 0, in eight lanes so that it is vectorized.
 #[inline(always)]
-fn reduce<const N: usize>(
+pub(crate) fn reduce<const N: usize>(
     inputs: [&[f64]; N],
     combine: impl Fn(f64, f64) -> f64,
     term: impl Fn([f64; N]) -> f64,

@@ -11,6 +11,6 @@ pub(crate) mod rounding;
 pub(crate) mod scaling_vector;
 
 pub(crate) use goal::Goal;
-pub(crate) use measurement::{Measurement, MeasurementTree, RowData, Sums};
+pub(crate) use measurement::{Measurement, MeasurementTree, RowData, Sums, reduce};
 pub use residual::Residual;
 pub use scaling_vector::{ScalingVector, ScalingVectorError};

@@ -86,6 +86,7 @@ pub(crate) struct LineSum {
 }
 
 impl LineSum {
+    #[inline(always)]
     pub fn new(line: u32, indices: &[u32], values: &[f64]) -> Self {
         let (mut diagonal, mut sum) = (0.0, 0.0);
         for (&index, &value) in indices.iter().zip(values) {

@@ -44,9 +44,6 @@ impl Driver {
             Engine::Factor => self.solve_directly(),
             Engine::Iteration | Engine::Surrogate => self.iterate(),
         };
-        if self.is_live {
-            self.system.sort_rows();
-        }
         self.attempt.work +=
             step.work().nonzeros * if engine == Engine::Push { PUSH_WEIGHT } else { 1 };
         if self.is_live {
@@ -169,20 +166,24 @@ impl Driver {
         let Some(factor) = self.update_factor().then(|| self.factor.clone()).flatten() else {
             return Step::Continued(work);
         };
+        if !self.attempt.is_first && self.attempt.edited_entries < self.system.order() {
+            self.system.build_slices();
+        }
         let (goal, n, edited) = (self.attempt.goal, self.system.order(), self.push.waiting());
-        let is_sparse = self.origin == Origin::Stable && edited.len() <= 1 + n / 32;
+        let is_sparse = self.origin == Origin::Stable && edited.len() <= 4 + n / 128;
         let is_first = self.attempt.is_first || goal.aim < 1.0;
         let mut refinement = Refinement::INITIAL;
         // A guess that solves the system is only refined.
         let is_solved =
             |system: &mut System| system.measure().norm <= goal.tolerance * self.rhs_norm;
         if !(is_first && kernel::max_abs(self.system.x()) > 0.0 && is_solved(&mut self.system)) {
-            let mut step = huge_pages::zeros(n);
+            let mut step = huge_pages::with_capacity(n);
             if is_sparse {
+                step.resize(n, 0.0);
                 edited.iter().for_each(|&row| step[row as usize] = self.system.r()[row as usize]);
                 factor.solve_sparse(edited.iter().copied(), step.as_chunks_mut::<1>().0);
             } else {
-                step.copy_from_slice(self.system.storage().rhs());
+                step.extend_from_slice(self.system.storage().rhs());
                 factor.solve(step.as_chunks_mut::<1>().0, Orientation::Normal);
             }
             let size = kernel::max_abs(&step);

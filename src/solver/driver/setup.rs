@@ -301,7 +301,7 @@ impl Driver {
         let options = FactorOptions {
             max_memory_bytes: self.options.max_memory_bytes,
             max_flops,
-            is_single_use: self.mode == Mode::Once && !self.is_live,
+            expects_updates: self.mode != Mode::Once || self.is_live,
             is_nonsingular: self.system.has_proof()
                 || is_classified && self.choice.class.is_nonsingular
                 || matches!(self.role, Role::Pinned { is_final: true, .. }),

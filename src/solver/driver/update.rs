@@ -35,14 +35,6 @@ pub(super) fn growth_limit(system: &LinearSystem, options: &Options) -> usize {
     by_growth.min(by_memory).max(system.nonzeros()).min(MAX_ENTRIES)
 }
 
-/// The changes of residuals in one connected component, and their rounding errors.
-#[derive(Clone, Copy, Default)]
-struct Size {
-    sum: f64,
-    noise: f64,
-    count: f64,
-}
-
 impl Driver {
     /// Checks whether the system can accept updates.
     pub fn check_live(&self) -> Result<(), LiveStartError> {
@@ -166,23 +158,11 @@ impl Driver {
         self.catch_up();
         self.count_update(rhs.map_or(0, <[f64]>::len), values.map_or(0, <[f64]>::len));
         self.begin();
-        let system = self.system.storage().compressed();
-        let (rows, old_rhs, x) = (system.rows(), system.rhs(), self.system.x());
-        let mut changes = Vec::from_iter(
-            rhs.unwrap_or(old_rhs).iter().zip(old_rhs).map(|(new, old)| (new - old).abs()),
-        );
-        for (change, ends) in
-            changes.iter_mut().zip(rows.pointers.windows(2)).filter(|_| values.is_some())
-        {
-            let (range, values) = (ends[0] as usize..ends[1] as usize, values.unwrap_or_default());
-            let entries = values[range.clone()]
-                .iter()
-                .zip(&rows.values[range.clone()])
-                .zip(&rows.indices[range]);
-            *change +=
-                entries.map(|((new, old), &col)| (new - old) * x[col as usize]).sum::<f64>().abs();
+        let changes = self.system.residual_changes(values, rhs);
+        match self.system.components().is_empty() {
+            true => self.limit_part(self.system.total_change(&changes)),
+            false => self.limit_residual(changes.len(), |row| (row, changes[row])),
         }
-        self.limit_residual(changes.len(), |row| (row, changes[row]));
         self.system.overwrite(values, rhs);
         self.rhs_norm = kernel::norm2(self.system.storage().rhs());
         (self.origin, self.attempt.is_bulk) = (Origin::Unsolved, true);
@@ -241,24 +221,20 @@ impl Driver {
             self.system.components();
         }
         let (system, components) = (&self.system, self.system.known_components());
-        let add = |size: Size, index| {
-            let (row, amount): (usize, f64) = change(index);
-            let weight = f64::from(amount != 0.0);
-            let (sum, noise) = (size.sum + amount.abs(), size.noise + weight * system.noise(row));
-            Size { sum, noise, count: size.count + weight }
-        };
-        let mut parts = BTreeMap::<u32, Size>::new();
-        match components.is_empty() {
-            true => _ = parts.insert(0, (0..count).fold(Size::default(), add)),
-            false => (0..count).filter(|&index| change(index).1 != 0.0).for_each(|index| {
-                let part = parts.entry(components[change(index).0]).or_default();
-                *part = add(*part, index);
-            }),
+        let mut parts = BTreeMap::<u32, [f64; 3]>::new();
+        for (row, amount) in (0..count).map(change).filter(|it| it.1 != 0.0) {
+            let part = parts.entry(components.get(row).copied().unwrap_or(0)).or_default();
+            *part = [part[0] + amount.abs(), part[1] + system.noise(row), part[2] + 1.0];
         }
-        let goal = &mut self.attempt.goal;
-        for Size { sum, noise, count } in parts.into_values().filter(|part| part.count > 0.0) {
-            goal.update_limit = goal.update_limit.min(self.options.update_tolerance * sum / count);
-            goal.is_near_floor |= self.options.update_tolerance * sum < NOISE_MARGIN * noise;
+        parts.into_values().for_each(|part| self.limit_part(part));
+    }
+
+    /// Lowers the limit for `count` changes in one component, with this sum and these rounding errors.
+    fn limit_part(&mut self, [sum, noise, count]: [f64; 3]) {
+        let (goal, tolerance) = (&mut self.attempt.goal, self.options.update_tolerance);
+        if tolerance > 0.0 && count > 0.0 {
+            goal.update_limit = goal.update_limit.min(tolerance * sum / count);
+            goal.is_near_floor |= tolerance * sum < NOISE_MARGIN * noise;
         }
     }
 

@@ -2,9 +2,8 @@
 //!
 //! A faer factorization is a single call that can take minutes and accepts no callback, but it is
 //! generic over its scalar type. It requests the scalar's `1` before every dense block and at every
-//! column of LU, takes the square root of every LLᵀ pivot, and tests every LDLᵀ pivot for
-//! finiteness. [`CancellableF64`] checks for cancellation in those three operations and unwinds if
-//! it was requested. All arithmetic is delegated to `f64`, so results are bit-identical.
+//! column of LU. [`CancellableF64`] checks for cancellation there, and unwinds if it was requested.
+//! All arithmetic is delegated to `f64`, so results are bit-identical.
 //!
 //! The fill-reducing ordering uses only integers and cannot be cancelled. Instead, `separator`
 //! rejects graphs whose factor cannot fit in the memory limit before they are ordered. With a limit
@@ -284,6 +283,7 @@ impl ComplexField for CancellableF64 {
         copy_impl(value);
         conj_impl(value);
         recip_impl(value);
+        sqrt_impl(value);
         abs_impl(value);
         abs1_impl(value);
         abs2_impl(value);
@@ -291,17 +291,8 @@ impl ComplexField for CancellableF64 {
         mul_pow2_impl(left, right);
     }
 
-    /// Returns the square root, or unwinds if the factorization was cancelled. faer calls this for
-    /// every pivot of simplicial LLᵀ, which makes it cancellable.
-    fn sqrt_impl(value: &Self) -> Self {
-        check_cancelled();
-        Self(f64::sqrt_impl(&value.0))
-    }
-
-    /// Returns whether `value` is finite, or unwinds if the factorization was cancelled. faer calls
-    /// this for every pivot of simplicial LDLᵀ, which makes it cancellable.
+    #[inline(always)]
     fn is_finite_impl(value: &Self) -> bool {
-        check_cancelled();
         value.0.is_finite()
     }
 

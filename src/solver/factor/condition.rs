@@ -3,7 +3,10 @@
 //! The test measures how much a solve amplifies a random probe, so it does not depend on how the
 //! last pivot happens to round.
 
+use std::sync::Arc;
+
 use super::{Factor, Level};
+use crate::accuracy::reduce;
 use crate::sparse::system::Rows;
 use crate::sparse::{convergence, kernel, residual};
 use crate::types::orientation::Orientation;
@@ -11,6 +14,9 @@ use crate::types::orientation::Orientation;
 /// Largest backward error of a factor without pivoting. A tiny pivot can wipe out entries of `A`,
 /// which refinement does not always detect: its corrections can be tiny although `x` is wrong.
 const MAX_BACKWARD_ERROR: f64 = 1e-8;
+
+/// The same after tiny pivots were replaced, each of which changes `A` by 1e-8.
+const MAX_PERTURBED_BACKWARD_ERROR: f64 = 1e-6;
 
 /// A matrix is clearly nonsingular if the errors of its factor change `x` by less than this
 /// fraction.
@@ -20,9 +26,10 @@ const WELL_CONDITIONED: f64 = 1e-5;
 /// is no larger. Its entries would have to change by more than four ulps to make it singular.
 const RESOLUTION_LIMIT: f64 = 0.25;
 
-/// The condition is estimated again once updates have changed `ln |det A|` by this much. An update
-/// that makes `A` nearly singular shrinks the determinant by as much as `‖A⁻¹‖` grows.
-pub(super) const MAX_DRIFT: f64 = 0.5;
+/// The largest drift after which the condition is scaled instead of estimated again. The second
+/// applies to a symmetric matrix that stays well conditioned, and covers most outages of a line.
+const MAX_DRIFT: f64 = 0.5;
+const MAX_SYMMETRIC_DRIFT: f64 = 4.0;
 
 /// An estimate of `‖ |A⁻¹| w ‖∞` from below, for weights `w ≥ 0`.
 #[derive(Debug, Clone)]
@@ -56,7 +63,7 @@ impl InverseNorm {
             x.fill(0.0);
             x[index] = 1.0;
             solve(&mut x, Orientation::Transposed);
-            let value = kernel::chunk_sum(x.len(), |row| x[row].abs() * weights[row]);
+            let value = reduce([&x, weights], |sum, term| sum + term, |[x, w]| x.abs() * w);
             if !(value + largest).is_finite() {
                 return Self { value: f64::INFINITY, row: x };
             }
@@ -75,6 +82,8 @@ pub(crate) struct Condition {
     pub skeel: InverseNorm,
     /// The relative change of `x` that rounding the entries of `A` typically causes.
     pub(super) sensitivity: f64,
+    /// The backward error of the test solve.
+    pub(super) backward_error: f64,
 }
 
 impl Condition {
@@ -93,32 +102,61 @@ impl InverseNorm {
 
 pub(super) enum Verdict {
     Trusted(Condition),
-    /// The factor is unstable, or `A` may be singular.
-    Unusable,
+    /// The factor has a zero pivot or a large backward error.
+    Unstable,
+    /// The factor is accurate, and `A` may be singular.
+    Singular,
 }
 
 impl Factor {
+    /// Adjusts the condition to updates that may have multiplied it by `exp(drift)` since it was
+    /// estimated. Returns `false` if it must be estimated again.
+    pub(super) fn scale_condition(&mut self, drift: f64) -> bool {
+        let growth = (drift - self.drift.replace(drift).unwrap_or(0.0)).exp();
+        let is_symmetric = self.is_symmetric();
+        let condition = Arc::make_mut(self.condition.as_mut().expect("the factor is ready"));
+        condition.skeel.value *= growth;
+        condition.sensitivity *= growth;
+        drift
+            < if is_symmetric && !condition.is_ill_conditioned() {
+                MAX_SYMMETRIC_DRIFT
+            } else {
+                MAX_DRIFT
+            }
+    }
+
     /// Tests the factor of `rows`. Costs two solves and two passes over `A` if `A` is well
     /// conditioned.
     pub(super) fn assess(&self, rows: Rows) -> Verdict {
         let norms = convergence::row_norms(rows);
+        let is_symmetric = self.is_symmetric();
         let (mut probe, mut z) = (vec![], vec![]);
         let skeel = InverseNorm::estimate(&norms, 1, |x, orientation| {
             let is_probe = orientation == Orientation::Normal;
             probe.extend(if is_probe { &x[..] } else { &[] });
-            self.solve(x.as_chunks_mut::<1>().0, orientation);
+            match x.iter().position(|it| *it != 0.0).filter(|_| is_symmetric && !is_probe) {
+                Some(unit) => {
+                    self.solve_sparse([unit as u32].into_iter(), x.as_chunks_mut::<1>().0)
+                }
+                None => self.solve(x.as_chunks_mut::<1>().0, orientation),
+            }
             z.extend(if is_probe { &x[..] } else { &[] });
         });
         let (z_max, mut r) = (kernel::max_abs(&z), vec![0.0; z.len()]);
-        rows.residual(&z, &probe, &mut r);
-        r.iter_mut().zip(&norms).for_each(|(r, norm)| *r /= norm);
+        rows.for_each_row(0..z.len(), |row, cols, values| {
+            let terms = cols.iter().zip(values).map(|(&col, value)| value * z[col as usize]);
+            r[row] = (probe[row] - terms.sum::<f64>()) / norms[row];
+        });
         let backward_error = kernel::max_abs(&r) / z_max;
-        if !z_max.is_finite() || !(self.is_pivoted() || backward_error <= MAX_BACKWARD_ERROR) {
-            return Verdict::Unusable;
+        let is_perturbed = self.static_lu().is_some_and(|it| it.is_perturbed);
+        let limit = if is_perturbed { MAX_PERTURBED_BACKWARD_ERROR } else { MAX_BACKWARD_ERROR };
+        if !z_max.is_finite() || !(self.is_pivoted() || backward_error <= limit) {
+            return Verdict::Unstable;
         }
         let sensitivity = f64::EPSILON * z_max;
         let is_clear = z_max * backward_error.max(f64::EPSILON) < WELL_CONDITIONED;
-        let is_assumed = self.options.is_nonsingular || self.level == Level::Regular;
+        let is_assumed =
+            self.options.is_nonsingular && !is_perturbed || self.level == Level::Regular;
         let is_resolved = || {
             // `A` is nonsingular if refinement with its factor `F` contracts: `‖I − F⁻¹ A‖ < 1`.
             let r = r.as_chunks_mut::<1>().0;
@@ -130,8 +168,9 @@ impl Factor {
                     || f64::EPSILON * self.condition_for(rows, &probe, &z) <= RESOLUTION_LIMIT)
         };
         match is_clear || is_assumed || { is_resolved }() {
-            true => Verdict::Trusted(Condition { skeel, sensitivity }),
-            false => Verdict::Unusable,
+            true => Verdict::Trusted(Condition { skeel, sensitivity, backward_error }),
+            false if backward_error > 16.0 * f64::EPSILON => Verdict::Unstable,
+            false => Verdict::Singular,
         }
     }
 
@@ -156,7 +195,12 @@ impl Factor {
 /// Returns `weights` times fixed pseudorandom numbers with magnitudes from 0.5 to 1 and random signs.
 /// With equal magnitudes, it could be orthogonal to an integer null vector.
 pub(crate) fn random_probe(weights: &[f64]) -> Vec<f64> {
-    random_values().zip(weights).map(|(it, w)| (0.5 + 0.5 * it.abs()).copysign(it) * w).collect()
+    let mut probe = weights.to_vec();
+    probe
+        .iter_mut()
+        .zip(random_values())
+        .for_each(|(w, it)| *w *= (0.5 + 0.5 * it.abs()).copysign(it));
+    probe
 }
 
 /// Returns a fixed pseudorandom sequence in `[-1, 1)`. Source: Xorshift, Marsaglia 2003.

@@ -3,7 +3,6 @@
 use faer::dyn_stack::{MemBuffer, MemStack, StackReq};
 use faer::perm::PermRef;
 use faer::sparse::SymbolicSparseColMatRef;
-use faer::sparse::linalg::cholesky::{SymbolicCholesky, SymbolicCholeskyRaw};
 use faer::sparse::linalg::qr;
 
 use crate::sparse::system::Rows;
@@ -29,7 +28,7 @@ const LU_SCRATCH_ENTRY_BYTES: f64 = 32.0;
 
 /// The predicted cost of a factorization.
 ///
-/// Exact for Cholesky. For LU, entries and operations are upper bounds over all pivot choices, and
+/// Exact for static pivots. For LU, entries and operations are upper bounds over all pivot choices, and
 /// byte counts extrapolate measurements, rounded up.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct FillEstimate {
@@ -45,37 +44,6 @@ pub(crate) struct FillEstimate {
 }
 
 impl FillEstimate {
-    /// Computes the exact entries, flops and memory of a Cholesky factorization from the column
-    /// counts of its symbolic factor. O(n + supernodes).
-    pub fn for_cholesky(symbolic: &SymbolicCholesky<u32>, scratch_bytes: u64) -> Self {
-        let (mut entries, mut flops, mut indices) = (0.0, 0.0, 0_u64);
-        let mut add_column = |count: f64| {
-            entries += count;
-            flops += count * count;
-        };
-        match symbolic.raw() {
-            SymbolicCholeskyRaw::Simplicial(simplicial) => {
-                for pair in simplicial.col_ptr().windows(2) {
-                    add_column(f64::from(pair[1] - pair[0]));
-                }
-                indices += simplicial.row_idx().len() as u64;
-            }
-            SymbolicCholeskyRaw::Supernodal(supernodal) => {
-                for supernode in 0..supernodal.n_supernodes() {
-                    let width = supernodal.supernode_end()[supernode]
-                        - supernodal.supernode_begin()[supernode];
-                    let below = supernodal.supernode(supernode).pattern().len() as f64;
-                    (1..=width).for_each(|i| add_column(f64::from(i) + below));
-                }
-                indices += supernodal.row_idx().len() as u64;
-            }
-        }
-        let factor_bytes = 8 * symbolic.len_val() as u64;
-        let symbolic_bytes = 4 * (indices + 6 * symbolic.nrows() as u64);
-        let peak_bytes = factor_bytes + symbolic_bytes + scratch_bytes;
-        Self { entries, flops, symbolic_bytes, factor_bytes, peak_bytes }
-    }
-
     /// Bounds the cost of LU with partial pivoting using the Cholesky factor of `AᵀA`, whose
     /// pattern contains that of `U` (George and Ng 1985).
     ///
@@ -94,7 +62,7 @@ impl FillEstimate {
             entries += upper + lower;
             flops += lower + 2.0 * upper * lower;
         }
-        let symbolic_bytes = 4 * 8 * n as u64;
+        let symbolic_bytes = 4 * (9 * n + rows.row_idx().len()) as u64;
         let factor_bytes = (LU_FACTOR_BYTES * entries) as u64;
         let transposed_bytes = 12 * rows.row_idx().len() as u64;
         let peak_bytes = ((LU_PEAK_BYTES * entries) as u64)

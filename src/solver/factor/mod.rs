@@ -1,22 +1,26 @@
 //! [`Factor`]: the one sparse factorization behind solves, updates, block solves and what-if
 //! queries.
 //!
-//! A factor is first computed without pivoting, on a minimum degree ordering of `A + Aᵀ`. A test
-//! solve decides whether it can be trusted. If not, it escalates to LU with partial pivoting, and
-//! from there to the search for a null space. No solution is accepted without a residual.
+//! A test solve decides whether a factor can be trusted. If not, it escalates:
 //!
-//! Factorizations are single-threaded because faer partitions parallel products by thread count,
-//! which would change the last bits of the result.
+//! ```text
+//! diagonal pivots → pivots of a weighted matching → partial pivoting → search for a null space
+//! ```
+//!
+//! No solution is accepted without a residual.
 
 mod cancellable;
 mod condition;
-mod dense_blocks;
-pub(crate) mod fill;
+pub(crate) mod determinant;
+mod fill;
+mod limits;
 pub(crate) mod null_space;
+mod ordering;
+mod pivoted_lu;
 mod refinement;
 mod separator;
+mod static_lu;
 mod stretching;
-mod supernodal;
 
 use std::sync::Arc;
 
@@ -32,34 +36,19 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 pub(crate) use cancellable::{Cancelled, run_cancellable};
 pub(crate) use condition::{Condition, InverseNorm, random_probe};
 use condition::{Verdict, random_values};
-use dense_blocks::{Ldlt, Lu};
 use fill::FillEstimate;
+pub(crate) use limits::FactorOptions;
+pub(crate) use ordering::minimum_degree;
+use pivoted_lu::PivotedLu;
 pub(crate) use refinement::Refinement;
-pub(crate) use supernodal::{EntryChange, subtract_scaled};
-use supernodal::{Ordering, Permutation, Supernodal};
+pub(crate) use static_lu::EntryChange;
+use static_lu::{NetChanges, Plan, StaticLu};
 
-/// Operations per entry of `A` up to which the supernodal kernel is used. faer's dense blocks
-/// factorize faster from the first figure on, but their solves take two to eight times as long and
-/// they cannot be updated, so a factor that is reused tolerates the second.
-const SINGLE_USE_FLOPS_PER_ENTRY: f64 = 300.0;
-const REUSE_FLOPS_PER_ENTRY: f64 = 10_000.0;
+/// Operations per entry of `A` above which a second ordering costs little in comparison.
+const HEAVY_FLOPS_PER_ENTRY: f64 = 30_000.0;
 
 /// The relative perturbation of the entries of `A` whose factor reveals the null space.
 const PERTURBATION: f64 = 1e-8;
-
-/// What a factorization may cost, and what is known about its matrix.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct FactorOptions {
-    pub max_memory_bytes: u64,
-    /// Infinite if there is no other method to try.
-    pub max_flops: f64,
-    /// Whether the factor serves one solve only.
-    pub is_single_use: bool,
-    /// Whether `A` is to be treated as nonsingular, however ill-conditioned it is.
-    pub is_nonsingular: bool,
-    /// Whether `A` is known to be symmetric up to rounding. Otherwise that is tested.
-    pub is_symmetric: bool,
-}
 
 /// Why a matrix was not factorized.
 #[derive(Debug, Clone, PartialEq)]
@@ -97,15 +86,18 @@ pub(crate) struct Factor {
     /// How much updates have changed `A` since `condition` was estimated. `None` if there were no
     /// updates since the factorization.
     drift: Option<f64>,
-    /// Whether `A` has changed since the ordering tested its symmetry.
+    changes: NetChanges,
+    /// Whether `A` has changed since its analysis.
     has_changed: bool,
 }
 
 /// How far a factorization has escalated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Level {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum Level {
     #[default]
-    Unpivoted,
+    Diagonal,
+    /// Static pivots from a weighted matching. Tiny ones are replaced.
+    Matched,
     Pivoted,
     /// The LU factor of a perturbed `A`. It reveals the null space, whereas the factor of `A` shows
     /// little more than the direction of its smallest pivot.
@@ -116,9 +108,8 @@ enum Level {
 
 #[derive(Debug, Clone)]
 enum Kernel {
-    Supernodal(Box<Supernodal>),
-    Ldlt(Ldlt),
-    Lu(Lu),
+    Static(Box<StaticLu>),
+    Pivoted(PivotedLu),
 }
 
 /// Why a kernel computed no factor.
@@ -141,7 +132,7 @@ impl Factor {
     }
 
     pub fn is_pivoted(&self) -> bool {
-        self.level != Level::Unpivoted
+        self.level >= Level::Pivoted
     }
 
     /// Returns whether entries were changed by [`update`](Self::update) since the factorization.
@@ -160,7 +151,7 @@ impl Factor {
     ) -> Result<Preparation, FactorError> {
         let work = self.next_work(rows.values.len());
         let description = match self.kernel {
-            None => self.analyze(rows)?,
+            None => self.analyze(rows, cancel)?,
             Some(_) => run_cancellable(cancel, || self.factorize(rows, cancel))
                 .map_err(|Cancelled| FactorError::Cancelled)??,
         };
@@ -180,11 +171,14 @@ impl Factor {
         *self = Self { level: Level::Pivoted, ..Self::new(self.options) };
     }
 
-    fn analyze(&mut self, rows: Rows) -> Result<String, FactorError> {
+    fn analyze(&mut self, rows: Rows, cancel: &CancelToken) -> Result<String, FactorError> {
         let (kernel, fill) = match self.level {
-            Level::Unpivoted => self.analyze_unpivoted(rows)?,
+            Level::Diagonal | Level::Matched => self.analyze_static(rows, cancel)?,
             Level::Pivoted | Level::Perturbed | Level::Regular => self.analyze_lu(rows)?,
         };
+        if matches!(kernel, Kernel::Pivoted(_)) {
+            self.level = self.level.max(Level::Pivoted);
+        }
         let (name, flops) = (kernel.name(), Decimal(fill.flops));
         (self.kernel, self.has_changed) = (Some((kernel, fill)), false);
         Ok(format!(
@@ -193,137 +187,89 @@ impl Factor {
         ))
     }
 
-    fn analyze_unpivoted(&mut self, rows: Rows) -> Result<(Kernel, FillEstimate), FactorError> {
-        let is_symmetric = self.options.is_symmetric || analysis::is_symmetric(rows);
-        let order = Permutation::new(rows, || self.check_front(rows, is_symmetric))?;
-        let per_entry = match self.options.is_single_use && is_symmetric {
-            true => SINGLE_USE_FLOPS_PER_ENTRY,
-            false => REUSE_FLOPS_PER_ENTRY,
-        };
-        let max_sparse_flops = per_entry * rows.values.len() as f64;
-        if !is_symmetric || order.flops <= max_sparse_flops {
-            let ordering = Ordering::new(rows, &order, is_symmetric);
-            let fill = ordering.fill();
-            if fill.flops <= max_sparse_flops && fill.entries < f64::from(u32::MAX) {
-                self.check_limits(fill)?;
-                return Ok((Kernel::Supernodal(Box::new(Supernodal::new(ordering))), fill));
-            }
-            // Neither dense blocks nor pivoting remove any fill, unless it comes from `Aᵀ`.
-            if ordering.has_nearly_symmetric_pattern() {
-                self.check_flops(fill)?;
-            }
-        }
-        if !is_symmetric {
-            self.level = Level::Pivoted;
+    fn analyze_static(
+        &mut self,
+        rows: Rows,
+        cancel: &CancelToken,
+    ) -> Result<(Kernel, FillEstimate), FactorError> {
+        let Some(plan) = Plan::new(rows, self.level, self.options, cancel)? else {
             return self.analyze_lu(rows);
+        };
+        let fill = plan.fill();
+        let verdict = self.options.check_limits(fill);
+        // Partial pivoting has less fill only if most of this comes from `Aᵀ`.
+        if !plan.has_nearly_symmetric_pattern()
+            && (verdict.is_err() || fill.flops > HEAVY_FLOPS_PER_ENTRY * rows.values.len() as f64)
+            && let Ok(pivoted) = self.analyze_lu(rows)
+            && pivoted.1.flops < fill.flops
+        {
+            return Ok(pivoted);
         }
-        let (ldlt, fill) = Ldlt::analyze(rows, &order).ok_or(self.out_of_memory(u64::MAX))?;
-        self.check_limits(fill)?;
-        Ok((Kernel::Ldlt(ldlt), fill))
+        self.level = plan.level();
+        let (kernel, fill) = verdict.and_then(|()| plan.build())?;
+        self.options.check_limits(fill).map(|()| (Kernel::Static(Box::new(kernel)), fill))
     }
 
     fn analyze_lu(&self, rows: Rows) -> Result<(Kernel, FillEstimate), FactorError> {
-        self.check_front(rows, false)?;
-        let (lu, fill) = Lu::analyze(rows).ok_or(self.out_of_memory(u64::MAX))?;
-        self.check_limits(fill)?;
-        Ok((Kernel::Lu(lu), fill))
-    }
-
-    /// Rejects a large matrix before it is ordered if its largest dense block (front) is estimated
-    /// to exceed a limit. On a graph without small separators, minimum degree would take minutes
-    /// only to predict a factor that does not fit.
-    fn check_front(&self, rows: Rows, is_symmetric: bool) -> Result<(), FactorError> {
-        let FactorOptions { max_flops, max_memory_bytes, .. } = self.options;
-        if rows.count() < separator::MIN_ORDER {
-            return Ok(());
-        }
-        let max_width = (3.0 * max_flops / separator::FRONT_COST_FACTOR).cbrt();
-        if max_flops.is_finite()
-            && separator::estimate_front_fast(rows, max_width as usize) as f64 > max_width
-        {
-            let reason = "a factorization would exceed the operation limit".to_owned();
-            return Err(FactorError::TooExpensive(reason));
-        }
-        let entry_bytes = if is_symmetric { 4 } else { 8 };
-        let cutoff = (max_memory_bytes / entry_bytes).isqrt() as usize;
-        if max_width <= cutoff as f64 {
-            return Ok(());
-        }
-        self.check_memory((separator::estimate_front(rows, cutoff) as u64).pow(2) * entry_bytes)
-    }
-
-    fn check_limits(&self, fill: FillEstimate) -> Result<(), FactorError> {
-        self.check_memory(fill.peak_bytes)?;
-        self.check_flops(fill)
-    }
-
-    fn check_flops(&self, fill: FillEstimate) -> Result<(), FactorError> {
-        if fill.flops <= self.options.max_flops {
-            return Ok(());
-        }
-        Err(FactorError::TooExpensive(format!(
-            "a factorization would need {:.2} operations and {:.2} factor entries",
-            Decimal(fill.flops),
-            Decimal(fill.entries)
-        )))
-    }
-
-    fn check_memory(&self, needed_bytes: u64) -> Result<(), FactorError> {
-        match needed_bytes <= self.options.max_memory_bytes {
-            true => Ok(()),
-            false => Err(self.out_of_memory(needed_bytes)),
-        }
-    }
-
-    fn out_of_memory(&self, needed_bytes: u64) -> FactorError {
-        FactorError::OutOfMemory { needed_bytes, limit_bytes: self.options.max_memory_bytes }
+        self.options.check_front(rows, rows.count(), false)?;
+        let (lu, fill) = PivotedLu::analyze(rows).ok_or(FactorError::TOO_LARGE)?;
+        self.options.check_limits(fill).map(|()| (Kernel::Pivoted(lu), fill))
     }
 
     fn factorize(&mut self, rows: Rows, cancel: &CancelToken) -> Result<String, FactorError> {
         let (kernel, fill) = self.kernel.as_mut().expect("the ordering comes first");
-        let (name, fill) = (kernel.name(), *fill);
-        let is_in_doubt = kernel.is_symmetric() && self.has_changed && !self.options.is_symmetric;
         let result = match kernel {
-            _ if is_in_doubt && !analysis::is_symmetric(rows) => Err(KernelError::Mismatch),
-            Kernel::Supernodal(kernel) => kernel.factorize(rows, cancel),
-            Kernel::Ldlt(kernel) => kernel.factorize(rows),
-            Kernel::Lu(kernel) if self.level == Level::Perturbed => {
+            Kernel::Static(kernel) if self.has_changed && !kernel.fits(rows) => {
+                Err(KernelError::Mismatch)
+            }
+            Kernel::Static(kernel) => kernel.factorize(rows, cancel),
+            Kernel::Pivoted(kernel) if self.level == Level::Perturbed => {
                 let perturb = |(value, random): (&f64, f64)| value * (1.0 + PERTURBATION * random);
                 let values = Vec::from_iter(rows.values.iter().zip(random_values()).map(perturb));
                 kernel.factorize(Rows { values: &values, ..rows })
             }
-            Kernel::Lu(kernel) => kernel.factorize(rows),
+            Kernel::Pivoted(kernel) => kernel.factorize(rows),
         };
+        let (name, fill) = (kernel.name(), *fill);
         let verdict = match result {
             Err(KernelError::Cancelled) => return Err(FactorError::Cancelled),
-            Err(KernelError::OutOfMemory) => return Err(self.out_of_memory(fill.peak_bytes)),
+            Err(KernelError::OutOfMemory) => {
+                return Err(self.options.out_of_memory(fill.peak_bytes));
+            }
             Err(KernelError::Mismatch) => {
                 self.kernel = None;
                 return Ok("the structure of the matrix has changed, so it is ordered again".into());
             }
-            Err(KernelError::ZeroPivot) => Verdict::Unusable,
+            Err(KernelError::ZeroPivot) => Verdict::Unstable,
             Ok(()) if self.level == Level::Perturbed => return self.search_null_space(rows),
             Ok(()) => self.assess(rows),
         };
         let remark = match (verdict, self.level) {
             (Verdict::Trusted(condition), _) => {
                 self.condition = Some(Arc::new(condition));
-                let inertia = match self.kernel.as_ref().map_or(0, |it| it.0.negative_eigenvalues())
-                {
-                    0 => String::new(),
-                    count => format!(", {count} negative eigenvalues"),
-                };
+                let negative = self.static_lu().and_then(StaticLu::negative_eigenvalues);
+                self.changes = NetChanges::new(negative);
+                let inertia = negative
+                    .filter(|count| *count > 0)
+                    .map_or(String::new(), |count| format!(", {count} negative eigenvalues"));
                 return Ok(format!("{name} factorization, {:.0} entries{inertia}", fill.entries));
             }
-            (Verdict::Unusable, Level::Unpivoted) => {
+            // A matching of earlier values may not suit these.
+            (Verdict::Unstable, level)
+                if level == Level::Diagonal || level == Level::Matched && self.has_changed =>
+            {
+                *self = Self { level: Level::Matched, ..Self::new(self.options) };
+                "is unstable, so large entries are permuted to the diagonal"
+            }
+            (_, Level::Diagonal | Level::Matched) => {
                 self.require_pivoting();
                 "is unstable without pivoting; falling back to LU with partial pivoting"
             }
-            (Verdict::Unusable, Level::Pivoted) => {
+            (_, Level::Pivoted) => {
                 self.level = Level::Perturbed;
                 "appears singular, so the entries are perturbed by 1e-8 to find the null space"
             }
-            (Verdict::Unusable, Level::Perturbed | Level::Regular) => {
+            (_, Level::Perturbed | Level::Regular) => {
                 return Err(FactorError::Singular(vec![]));
             }
         };
@@ -357,11 +303,12 @@ impl Factor {
     pub fn next_work(&self, nonzeros: usize) -> Work {
         match &self.kernel {
             None => Self::ordering_work(nonzeros),
-            Some((Kernel::Supernodal(_), fill)) => Work {
-                nonzeros: (fill.flops / 8.0 + 8.0 * fill.entries) as u64,
-                flops: fill.flops as u64,
-            },
-            Some((Kernel::Ldlt(_) | Kernel::Lu(_), fill)) => fill.numeric_work(),
+            Some((Kernel::Static(kernel), fill)) => {
+                let flops_per_entry = if kernel.is_multifrontal() { 24.0 } else { 3.0 };
+                let nonzeros = (fill.flops / flops_per_entry + 6.0 * fill.entries) as u64;
+                Work { nonzeros, flops: fill.flops as u64 }
+            }
+            Some((Kernel::Pivoted(_), fill)) => fill.numeric_work(),
         }
     }
 
@@ -377,9 +324,8 @@ impl Factor {
     pub fn memory_bytes(&self) -> u64 {
         let Some((kernel, fill)) = &self.kernel else { return 0 };
         let has_values = match kernel {
-            Kernel::Supernodal(kernel) => return kernel.memory_bytes(),
-            Kernel::Ldlt(kernel) => kernel.has_values(),
-            Kernel::Lu(kernel) => kernel.has_values(),
+            Kernel::Static(kernel) => kernel.has_values(),
+            Kernel::Pivoted(kernel) => kernel.has_values(),
         };
         fill.symbolic_bytes + if has_values { fill.factor_bytes } else { 0 }
     }
@@ -392,26 +338,30 @@ impl Factor {
     /// Returns the predicted work of [`update`](Self::update) for `count` changed entries, or
     /// `None` if this factor cannot be updated.
     pub fn update_work(&self, count: usize) -> Option<Work> {
-        self.supernodal().map(|kernel| kernel.update_work() * count as u64)
+        Some(self.static_lu()?.update_work()? * count as u64)
     }
 
     /// Applies `changes`, sorted by position, to the ready factor, which then belongs to `rows`. If
     /// that is impossible or would lose too many digits, the factor is no longer ready.
     pub fn update(&mut self, changes: &[EntryChange], rows: Rows) {
-        let drift = match &mut self.kernel {
-            Some((Kernel::Supernodal(kernel), _)) => kernel.update(changes, rows),
-            Some((Kernel::Ldlt(_) | Kernel::Lu(_), _)) | None => None,
+        let Some((Kernel::Static(kernel), fill)) = &mut self.kernel else {
+            return self.invalidate();
         };
-        self.drift = drift.map(|drift| drift + self.drift.unwrap_or(0.0));
-        match self.drift {
-            Some(drift) if drift < condition::MAX_DRIFT => {}
-            Some(_) => match self.assess(rows) {
-                Verdict::Trusted(condition) if !condition.is_ill_conditioned() => {
-                    (self.condition, self.drift) = (Some(Arc::new(condition)), Some(0.0));
-                }
-                Verdict::Trusted(_) | Verdict::Unusable => self.invalidate(),
-            },
-            None => self.invalidate(),
+        let had_one_side = kernel.has_one_side();
+        let drift = kernel.update(changes, rows, &mut self.changes);
+        if had_one_side && !kernel.is_symmetric() {
+            (fill.factor_bytes, fill.peak_bytes, fill.flops) =
+                (2 * fill.factor_bytes, 2 * fill.peak_bytes, 2.0 * fill.flops);
+        }
+        if drift.is_some_and(|drift| self.scale_condition(drift)) {
+            return;
+        }
+        match drift.map(|_| self.assess(rows)) {
+            Some(Verdict::Trusted(condition)) if !condition.is_ill_conditioned() => {
+                (self.condition, self.drift) = (Some(Arc::new(condition)), Some(0.0));
+                self.changes.clear();
+            }
+            Some(_) | None => self.invalidate(),
         }
     }
 
@@ -423,33 +373,31 @@ impl Factor {
         self.condition.as_ref().expect("the factor is ready")
     }
 
-    fn supernodal(&self) -> Option<&Supernodal> {
+    fn is_symmetric(&self) -> bool {
+        self.static_lu().is_some_and(|it| it.is_plain() && it.is_symmetric())
+    }
+
+    fn static_lu(&self) -> Option<&StaticLu> {
         match &self.kernel {
-            Some((Kernel::Supernodal(kernel), _)) => Some(kernel),
-            Some((Kernel::Ldlt(_) | Kernel::Lu(_), _)) | None => None,
+            Some((Kernel::Static(kernel), _)) => Some(kernel),
+            Some((Kernel::Pivoted(_), _)) | None => None,
         }
     }
 
     /// Returns whether several right-hand sides share one pass over the factor.
     pub fn solves_blocks(&self) -> bool {
-        self.supernodal().is_some()
+        self.static_lu().is_some_and(StaticLu::solves_blocks)
     }
 
     /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᵀ block`, without refinement. Each
     /// column's result is independent of the other columns.
     pub fn solve<const K: usize>(&self, block: &mut [[f64; K]], orientation: Orientation) {
-        let solve = |column: &mut [f64]| match &self.kernel {
-            Some((Kernel::Ldlt(kernel), _)) => kernel.solve(column),
-            Some((Kernel::Lu(kernel), _)) => kernel.solve(column, orientation),
-            Some((Kernel::Supernodal(_), _)) | None => unreachable!("the factor is one of faer's"),
-        };
-        if let Some(kernel) = self.supernodal() {
-            return kernel.solve(block, orientation);
-        }
-        for lane in 0..K {
-            let mut column = Vec::from_iter(block.iter().map(|row| row[lane]));
-            solve(&mut column);
-            block.iter_mut().zip(column).for_each(|(row, value)| row[lane] = value);
+        match &self.kernel.as_ref().expect("the matrix is factorized").0 {
+            Kernel::Static(kernel) => {
+                cancellable::check_cancelled();
+                kernel.solve(block, orientation);
+            }
+            Kernel::Pivoted(kernel) => for_each_column(block, |it| kernel.solve(it, orientation)),
         }
     }
 
@@ -460,8 +408,8 @@ impl Factor {
         support: impl Iterator<Item = u32>,
         block: &mut [[f64; K]],
     ) {
-        match self.supernodal() {
-            Some(kernel) => kernel.solve_sparse(support, block),
+        match self.static_lu().and_then(|it| Some((it, it.paths(support)?))) {
+            Some((kernel, paths)) => kernel.solve_from(&paths, block),
             None => self.solve(block, Orientation::Normal),
         }
     }
@@ -474,7 +422,7 @@ impl Factor {
     ) -> Vec<f64> {
         let size = unknowns.len();
         let mut entries = vec![0.0; size * size];
-        let paths = self.supernodal().map(|it| (it, it.paths(unknowns.iter().copied())));
+        let paths = self.static_lu().and_then(|it| Some((it, it.paths(unknowns.iter().copied())?)));
         for (first, cols) in (0..).step_by(K).zip(unknowns.chunks(K)) {
             cols.iter().enumerate().for_each(|(lane, &col)| scratch[col as usize][lane] = 1.0);
             match &paths {
@@ -486,7 +434,10 @@ impl Factor {
                     .copy_from_slice(&scratch[unknown as usize][..cols.len()]);
             }
             match &paths {
-                Some((kernel, paths)) => kernel.clear_along(paths, scratch),
+                Some((kernel, paths)) => paths
+                    .iter()
+                    .flat_map(|it| kernel.nodes(it.clone()))
+                    .for_each(|it| scratch[it] = [0.0; K]),
                 None => scratch.fill([0.0; K]),
             }
         }
@@ -495,29 +446,19 @@ impl Factor {
 }
 
 impl Kernel {
-    /// Counts the negative pivots of a symmetric factor (Sylvester's law of inertia), or returns 0.
-    fn negative_eigenvalues(&self) -> usize {
-        match self {
-            Self::Supernodal(kernel) if kernel.is_symmetric() => kernel.negative_pivots(),
-            Self::Ldlt(kernel) => kernel.negative_pivots(),
-            Self::Supernodal(_) | Self::Lu(_) => 0,
-        }
-    }
-
-    fn is_symmetric(&self) -> bool {
-        matches!(self, Self::Ldlt(_)) || matches!(self, Self::Supernodal(it) if it.is_symmetric())
-    }
-
     fn name(&self) -> &'static str {
         match self {
-            Self::Supernodal(kernel) if !kernel.is_symmetric() => "LDU",
-            Self::Supernodal(_) | Self::Ldlt(_) => "LDLᵀ",
-            Self::Lu(_) => "LU",
+            Self::Static(kernel) if kernel.is_symmetric() => "LDLᵀ",
+            Self::Static(_) => "LDU",
+            Self::Pivoted(_) => "LU",
         }
     }
 }
 
 impl FactorError {
+    /// The indices of the factor would overflow.
+    const TOO_LARGE: Self = Self::OutOfMemory { needed_bytes: u64::MAX, limit_bytes: 0 };
+
     /// Returns the reason with which a solve stops after this error, if it is a final one.
     pub fn stop_reason(&self) -> Option<StopReason> {
         match *self {
@@ -542,13 +483,23 @@ fn pattern(rows: Rows<'_>) -> SymbolicSparseColMatRef<'_, u32> {
     SymbolicSparseColMatRef::new_checked(n, n, rows.pointers, None, rows.indices)
 }
 
-/// Hashes the sparsity pattern, in independent lanes. O(nnz), much cheaper than an ordering.
-fn pattern_hash(Rows { pointers, indices, .. }: Rows) -> u64 {
-    let mix = |sum: u64, word: u64| (sum.rotate_left(5) ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    let mut lanes = [0; 8];
-    let [(first, rest), (second, last)] = [pointers, indices].map(<[u32]>::as_chunks::<8>);
-    for words in first.iter().chain(second) {
-        lanes = std::array::from_fn(|lane| mix(lanes[lane], words[lane].into()));
+/// Applies `solve` to each column of `block`.
+fn for_each_column<const K: usize>(block: &mut [[f64; K]], solve: impl Fn(&mut [f64])) {
+    for lane in 0..K {
+        let mut column = Vec::from_iter(block.iter().map(|row| row[lane]));
+        solve(&mut column);
+        block.iter_mut().zip(column).for_each(|(row, value)| row[lane] = value);
     }
-    rest.iter().chain(last).map(|&word| word.into()).chain(lanes).fold(indices.len() as u64, mix)
+}
+
+/// Computes `target −= factor · values`.
+#[inline(always)]
+pub(crate) fn subtract_scaled<const K: usize>(
+    target: &mut [f64; K],
+    factor: f64,
+    values: &[f64; K],
+) {
+    for lane in 0..K {
+        target[lane] -= factor * values[lane];
+    }
 }

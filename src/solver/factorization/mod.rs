@@ -1,11 +1,13 @@
 //! [`Factorization`]: solves with a fixed matrix, for many right-hand sides and for its transpose.
 
+mod complex;
 mod operator;
 
 use std::sync::{Arc, OnceLock};
 
 use crate::driver::{AlternativeMethod, Driver, Mode};
 use crate::error::{Diagnosis, Error};
+use crate::factor::determinant::{Complex64, Field, LogDeterminant};
 use crate::factor::{Factor, FactorError, FactorOptions};
 use crate::sparse::assembly::check_values;
 use crate::sparse::huge_pages;
@@ -17,6 +19,7 @@ use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::StopReason;
 
+pub use complex::ComplexFactorization;
 use operator::Operator;
 
 /// Number of right-hand sides that share one pass over a factor.
@@ -27,7 +30,7 @@ const ITERATIVE_TOLERANCE: f64 = 1e-12;
 
 /// A factorization of a fixed matrix `A`, which solves `A X = B` and `Aᵀ X = B`.
 ///
-/// It does not pivot if a test shows that to be safe, and otherwise uses LU with partial pivoting.
+/// It uses static pivots if a test shows that to be safe, and otherwise partial pivoting.
 /// Each solution is checked against its residual. If it appears to have fewer than 12 correct
 /// digits, it is refined with residuals in twice the working precision. Solves take `&self`, so
 /// threads can share one factorization, and a result does not depend on earlier solves.
@@ -63,9 +66,9 @@ enum Inverse {
 /// The solutions for k right-hand sides.
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
-pub struct BlockSolution {
+pub struct BlockSolution<T = f64> {
     /// The k solutions of length n, one after another. All entries are finite.
-    pub x: Vec<f64>,
+    pub x: Vec<T>,
     /// The computed `‖b − A x‖₂` of each solution.
     pub residual_norms: Vec<f64>,
     /// The bound on the error of each entry, for each solution.
@@ -96,20 +99,12 @@ impl Factorization {
         max_memory_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let (max_flops, defaults) = (f64::INFINITY, FactorOptions::default());
-        let options = FactorOptions { max_memory_bytes, max_flops, ..defaults };
-        let mut factor = earlier.map_or_else(|| Factor::new(options), Arc::unwrap_or_clone);
-        factor.options = options;
-        factor.invalidate();
-        while matrix.rows() > 0 && !factor.is_ready() {
-            match factor.prepare(Rows::from_matrix(&matrix), cancel) {
-                Ok(_) if cancel.is_cancelled() => return Err(Diagnosis::Cancelled.into()),
-                Ok(_) => {}
-                Err(FactorError::OutOfMemory { .. }) => break,
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(Self::from_factor(matrix, factor.is_ready().then(|| Arc::new(factor)), max_memory_bytes))
+        let build = || build_factor(Rows::from_matrix(&matrix), earlier, max_memory_bytes, cancel);
+        let factor = match (matrix.rows() > 0).then(build).transpose() {
+            Err(FactorError::OutOfMemory { .. }) => None,
+            result => result?,
+        };
+        Ok(Self::from_factor(matrix, factor, max_memory_bytes))
     }
 
     /// Wraps `matrix` with its ready factor, or without one.
@@ -162,6 +157,41 @@ impl Factorization {
         }
     }
 
+    /// Returns the sign and the logarithm of the determinant, like NumPy's `slogdet`. O(n), unless `A`
+    /// needs partial pivoting. It is then factorized again, by a slower kernel.
+    ///
+    /// # Errors
+    /// Fails if no factor fits in memory, or if `cancel` is triggered.
+    ///
+    /// # Examples
+    /// ```
+    /// use weir_solver::{CancelToken, Factorization, Matrix, Options};
+    ///
+    /// let (a, cancel) = (Matrix::from_triplets(2, [(0, 1, 2.0), (1, 0, 4.0)]), CancelToken::new());
+    /// let determinant = Factorization::new(a, &Options::default(), &cancel)?.slogdet(&cancel)?;
+    /// assert!((determinant.sign * determinant.log_abs.exp() + 8.0).abs() < 1e-12);
+    /// # Ok::<(), weir_solver::Error>(())
+    /// ```
+    pub fn slogdet(&self, cancel: &CancelToken) -> Result<LogDeterminant, Error> {
+        let LogDeterminant { sign, log_abs } = self.determinant(Field::Real, cancel)?;
+        Ok(LogDeterminant { sign: sign.re, log_abs })
+    }
+
+    fn determinant(
+        &self,
+        field: Field,
+        cancel: &CancelToken,
+    ) -> Result<LogDeterminant<Complex64>, Error> {
+        let rows = Rows::from_matrix(self.matrix());
+        let factor = match self.factor() {
+            Some(factor) => factor.clone(),
+            None if self.order() == 0 => return Ok(LogDeterminant::from_pivots(&[], &[])),
+            // This fails again, and reports how much memory is needed.
+            None => build_factor(rows, None, self.max_memory_bytes, cancel)?,
+        };
+        Ok(factor.determinant(rows, field, cancel)?)
+    }
+
     /// Solves for the k right-hand sides of length n that `b` holds one after another. Each eight
     /// of them cost one pass over the factor and one over `A`, and again as much per refinement.
     ///
@@ -186,18 +216,8 @@ impl Factorization {
         orientation: Orientation,
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
-        let n = self.order();
-        if !b.len().is_multiple_of(n) {
-            let expected = format!("a multiple of {n} values (one per row and right-hand side)");
-            let error = SystemError::new(SystemField::Rhs, expected, b.len().to_string());
-            return Err(Diagnosis::System(vec![error]).into());
-        }
-        // An entry that is not finite makes the solve fail, so a valid `b` needs no extra pass.
-        self.solve_blocks(owner, b, orientation, cancel).map_err(|error| {
-            let mut errors = vec![];
-            check_values(SystemField::Rhs, b, &mut errors);
-            if errors.is_empty() { error } else { Diagnosis::System(errors).into() }
-        })
+        check_block_length(b.len(), self.order())?;
+        self.solve_blocks(owner, b, orientation, cancel).map_err(|error| blame_rhs(error, b))
     }
 
     fn solve_blocks(
@@ -285,6 +305,42 @@ impl Factorization {
         }
         Ok(result)
     }
+}
+
+fn check_block_length(len: usize, n: usize) -> Result<(), Error> {
+    if len.is_multiple_of(n) {
+        return Ok(());
+    }
+    let expected = format!("a multiple of {n} values (one per row and right-hand side)");
+    Err(Diagnosis::System(vec![SystemError::new(SystemField::Rhs, expected, len.to_string())])
+        .into())
+}
+
+/// Replaces the `error` of a solve if an entry of `b` is not finite. Such an entry always makes the
+/// solve fail, so a valid `b` needs no extra pass.
+fn blame_rhs(error: Error, b: &[f64]) -> Error {
+    let mut errors = vec![];
+    check_values(SystemField::Rhs, b, &mut errors);
+    if errors.is_empty() { error } else { Diagnosis::System(errors).into() }
+}
+
+fn build_factor(
+    rows: Rows,
+    earlier: Option<Arc<Factor>>,
+    max_memory_bytes: u64,
+    cancel: &CancelToken,
+) -> Result<Arc<Factor>, FactorError> {
+    let mut factor = earlier.map(Arc::unwrap_or_clone).unwrap_or_default();
+    factor.options =
+        FactorOptions { max_memory_bytes, max_flops: f64::INFINITY, ..Default::default() };
+    factor.invalidate();
+    while !factor.is_ready() {
+        factor.prepare(rows, cancel)?;
+        if cancel.is_cancelled() {
+            return Err(FactorError::Cancelled);
+        }
+    }
+    Ok(Arc::new(factor))
 }
 
 /// Solves for the up to `K` columns of `block`, and appends them to `result`.

@@ -61,7 +61,10 @@ fn changes<'a>(old: &'a [f64], new: &'a [f64]) -> impl Iterator<Item = usize> + 
 }
 
 fn count_changes(old: &[f64], new: &[f64]) -> usize {
-    old.iter().zip(new).map(|(old, new)| usize::from(old != new)).sum()
+    kernel::vectorized(
+        #[inline(always)]
+        || old.iter().zip(new).map(|(old, new)| usize::from(old != new)).sum(),
+    )
 }
 
 /// Returns the values of `a` at the entries of `stored`, and adds its other nonzeros to `outside`.

@@ -26,7 +26,11 @@ pub(crate) fn row_norm(rows: Rows, row: usize) -> f64 {
 
 /// Returns the 1-norm of every row. One pass over `A`.
 pub(crate) fn row_norms(rows: Rows) -> Vec<f64> {
-    (0..rows.count()).map(|row| row_norm(rows, row)).collect()
+    let mut norms = vec![0.0; rows.count()];
+    rows.for_each_row(0..rows.count(), |row, _, values| {
+        norms[row] = values.iter().map(|it| it.abs()).sum()
+    });
+    norms
 }
 
 /// The per-row convergence test uses `‖x‖∞`, capped at this multiple of the largest entry of `x` in

@@ -5,6 +5,7 @@
 //! order, so results are bitwise identical for any number of threads.
 
 pub(crate) mod error_free;
+pub(crate) mod simd;
 mod vectors;
 
 use std::ops::Range;
@@ -66,6 +67,12 @@ pub(crate) fn prefetch<T>(slice: &[T], index: usize) {
     prefetch_into::<L1, T>(slice, index);
 }
 
+/// Prefetches the cache line of `address`, which need not be valid.
+#[inline(always)]
+pub(crate) fn prefetch_address<T>(address: *const T) {
+    prefetch_line::<L1, T>(address);
+}
+
 /// The cache levels of [`prefetch_into`], as x86 encodes them. L2 allows enough outstanding requests
 /// to saturate memory bandwidth, which the few fill buffers of L1 do not.
 const L1: i32 = 3;
@@ -73,7 +80,11 @@ const L2: i32 = 2;
 
 #[inline(always)]
 fn prefetch_into<const LEVEL: i32, T>(slice: &[T], index: usize) {
-    let _address = slice.as_ptr().wrapping_add(index);
+    prefetch_line::<LEVEL, T>(slice.as_ptr().wrapping_add(index));
+}
+
+#[inline(always)]
+fn prefetch_line<const LEVEL: i32, T>(_address: *const T) {
     // SAFETY: a prefetch does not dereference its address and never faults.
     #[cfg(target_arch = "x86_64")]
     unsafe {

@@ -10,5 +10,6 @@ pub mod kernel;
 pub mod parallel;
 pub mod random;
 pub mod residual;
+pub mod row_order;
 pub mod stencils;
 pub mod system;

@@ -2,6 +2,7 @@
 //! that it is well formed.
 
 use crate::sparse::assembly::{self, check_values, matrix_errors};
+use crate::sparse::row_order;
 use crate::sparse::stencils::Stencils;
 use crate::types::outcome::Work;
 
@@ -93,6 +94,8 @@ pub struct LinearSystem {
     matrix: CsrMatrix,
     /// The repeated row patterns of `matrix`, if it has any.
     stencils: Option<Stencils>,
+    /// See [`Rows::order`].
+    row_order: Vec<u8>,
     rhs: Vec<f64>,
 }
 
@@ -136,7 +139,12 @@ impl LinearSystem {
 
     pub(crate) fn new_unchecked(matrix: CsrMatrix, rhs: Vec<f64>) -> Self {
         let stencils = Stencils::detect(matrix.indptr().into_raw_storage(), matrix.indices());
-        Self { matrix, stencils, rhs }
+        let row_order = if stencils.is_some() {
+            vec![]
+        } else {
+            row_order::sort_by_length(matrix.indptr().into_raw_storage())
+        };
+        Self { matrix, stencils, row_order, rhs }
     }
 
     /// Returns the n × n matrix `A`.
@@ -156,7 +164,11 @@ impl LinearSystem {
 
     /// Returns a view of `A` as raw CSR slices.
     pub fn rows(&self) -> Rows<'_> {
-        Rows { stencils: self.stencils.as_ref(), ..Rows::from_matrix(&self.matrix) }
+        Rows {
+            stencils: self.stencils.as_ref(),
+            order: &self.row_order,
+            ..Rows::from_matrix(&self.matrix)
+        }
     }
 
     /// Returns the right-hand side `b`, of length n.
@@ -182,7 +194,7 @@ impl LinearSystem {
     /// Returns the size of `A` and `b` in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let stencils = self.stencils.as_ref().map_or(0, Stencils::memory_bytes);
-        (self.nonzeros() * 12 + self.order() * 12 + 4) as u64 + stencils
+        (self.nonzeros() * 12 + self.order() * 12 + 4 + self.row_order.len()) as u64 + stencils
     }
 }
 
@@ -195,12 +207,14 @@ pub struct Rows<'a> {
     pub values: &'a [f64],
     /// Repeated row patterns, if known. They let products skip the column indices.
     pub(crate) stencils: Option<&'a Stencils>,
+    /// The rows of each batch, sorted by length. Empty for the natural order.
+    pub(crate) order: &'a [u8],
 }
 
 impl<'a> Rows<'a> {
     /// Creates a view of CSR arrays without stencils.
     pub(crate) fn new(pointers: &'a [u32], indices: &'a [u32], values: &'a [f64]) -> Self {
-        Self { pointers, indices, values, stencils: None }
+        Self { pointers, indices, values, stencils: None, order: &[] }
     }
 
     /// Creates a view of a CSR matrix. Panics if the matrix is in CSC form.

@@ -1,20 +1,15 @@
 //! The fused measurement of `r = b − A x`, and the test of whether it meets a goal.
 
+use super::slices::Slices;
 use super::{Stale, Storage, System};
 use crate::accuracy::rounding::slack_of;
-use crate::accuracy::{Goal, Measurement, MeasurementTree, Residual, RowData, Sums};
+use crate::accuracy::{Goal, Measurement, MeasurementTree, Residual, RowData, Sums, reduce};
 use crate::sparse::kernel::{self, CHUNK};
 use crate::sparse::parallel::prelude::*;
+use crate::sparse::row_order::BATCH_ROWS;
 use crate::sparse::{convergence, residual};
 
 const LEAF_ROWS: usize = MeasurementTree::LEAF_ROWS;
-
-/// Number of rows whose residuals are reduced together, while they are in the L1 cache.
-const BATCH_ROWS: usize = 256;
-
-/// A backward stable solve leaves residuals of at most this many times the rounding error of
-/// computing them.
-const STABILITY_FACTOR: f64 = 8.0;
 
 /// Which rows a change of `x` has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +34,7 @@ pub(crate) enum Verdict {
 impl Measurement {
     /// Returns whether the componentwise backward error is near the unit roundoff.
     pub fn is_backward_stable(&self) -> bool {
-        self.backward_error <= STABILITY_FACTOR && self.norm.is_finite()
+        self.instability == 0.0 && self.norm.is_finite()
     }
 }
 
@@ -47,12 +42,11 @@ impl Measurement {
 #[derive(Clone, Copy)]
 struct Inputs<'a> {
     storage: &'a Storage,
+    slices: Option<&'a Slices>,
     x: &'a [f64],
     inverse_norms: &'a [f64],
     row_margins: &'a [f64],
     column_margins: &'a [f64],
-    /// See [`System::sort_rows`]. Empty for the natural order.
-    row_order: &'a [u8],
 }
 
 impl Inputs<'_> {
@@ -92,27 +86,20 @@ impl Inputs<'_> {
         let (rows, b) = (self.storage.compressed().rows(), &self.storage.rhs()[first..][..r.len()]);
         assert!(self.x.len() == rows.count());
         let pointers = &rows.pointers[first..=first + r.len()];
-        let order = self.row_order.get(first..first + r.len()).unwrap_or_default();
         assert!(slacks.len() == r.len());
-        // Sorted rows are read in no order, so they prefetch the next batch.
-        let lead = if order.is_empty() { 0 } else { (pointers[r.len()] - pointers[0]) as usize };
-        for position in 0..b.len() {
-            let i = order.get(position).map_or(position, |&i| usize::from(i));
-            // SAFETY: `order` is a permutation of this batch, the row pointers are within both
-            // arrays, and every column is less than n.
-            unsafe {
-                let (start, end) = (*pointers.get_unchecked(i), *pointers.get_unchecked(i + 1));
-                let ahead = *pointers.get_unchecked(position) as usize + lead;
-                kernel::prefetch_entries::<1>(rows.indices, rows.values, ahead);
-                let mut sum = *b.get_unchecked(i);
+        match self.slices.filter(|_| r.len() == BATCH_ROWS) {
+            // SAFETY: `x` has length n.
+            Some(slices) => unsafe { slices.residuals(first, b, self.x, r, slacks) },
+            // SAFETY: each row is in this batch, and every column is less than n.
+            None => rows.for_each_row(first..first + r.len(), |row, cols, values| unsafe {
+                let (i, mut sum) = (row - first, *b.get_unchecked(row - first));
                 let mut magnitude = sum.abs();
-                for k in start as usize..end as usize {
-                    let col = *rows.indices.get_unchecked(k) as usize;
-                    let term = rows.values.get_unchecked(k) * self.x.get_unchecked(col);
+                for (&col, value) in cols.iter().zip(values) {
+                    let term = value * self.x.get_unchecked(col as usize);
                     (sum, magnitude) = (sum - term, magnitude + term.abs());
                 }
                 (*r.get_unchecked_mut(i), *slacks.get_unchecked_mut(i)) = (sum, magnitude);
-            }
+            }),
         }
         for ((slack, start), end) in slacks.iter_mut().zip(pointers).zip(&pointers[1..]) {
             // Unlike `usize`, `i32` is converted by one vector instruction. A longer row
@@ -156,20 +143,6 @@ impl System {
         self.stale.touch(&mut self.is_stale_leaf, row);
     }
 
-    /// Sorts the rows of each batch by length, so that the processor predicts where each ends. That
-    /// halves the time of a pass over an irregular matrix, and changes no result. O(n).
-    pub fn sort_rows(&mut self) {
-        let rows = self.storage.compressed().rows();
-        if self.row_order.is_empty() && rows.stencils.is_none() {
-            self.row_order.extend((0..rows.count()).map(|row| (row % BATCH_ROWS) as u8));
-            for (first, order) in
-                (0..).step_by(BATCH_ROWS).zip(self.row_order.chunks_mut(BATCH_ROWS))
-            {
-                order.sort_by_key(|&row| rows.cols(first + usize::from(row)).len());
-            }
-        }
-    }
-
     /// Returns the last measurement, whether or not it is current.
     pub fn last_measurement(&self) -> &Measurement {
         &self.measurement
@@ -211,11 +184,12 @@ impl System {
         let (r, x) = (&mut self.r, &self.x[..]);
         let inputs = Inputs {
             storage: &self.storage,
+            // A verification reads `A` itself.
+            slices: self.storage.slices.as_ref().filter(|_| stale == Stale::Residual),
             x,
             inverse_norms: &self.inverse_norms,
             row_margins: self.scaling.as_ref().map_or(&[], |scaling| scaling.w()),
             column_margins: &self.column_margins,
-            row_order: if is_local { &[] } else { &self.row_order },
         };
         let sums = match (stale, &mut self.tree) {
             (Stale::Leaves(mut leaves), Some(tree)) => {
@@ -322,8 +296,52 @@ impl System {
         r
     }
 
+    /// Returns how much new `values` of `A` and a new `rhs` would each change the residual of every
+    /// row, as the sum of their absolute values.
+    pub fn residual_changes(&self, values: Option<&[f64]>, rhs: Option<&[f64]>) -> Vec<f64> {
+        let (rows, old, x) = (self.storage.compressed().rows(), self.storage.rhs(), &self.x[..]);
+        let mut changes =
+            Vec::from_iter(rhs.unwrap_or(old).iter().zip(old).map(|(new, old)| (new - old).abs()));
+        if let Some(values) = values {
+            rows.for_each_row(0..x.len(), |row, cols, old| {
+                let entries =
+                    values[rows.pointers[row] as usize..][..old.len()].iter().zip(old).zip(cols);
+                changes[row] += entries
+                    .map(|((new, old), &col)| (new - old) * x[col as usize])
+                    .sum::<f64>()
+                    .abs();
+            });
+        }
+        changes
+    }
+
+    /// Returns the sum of the `changes` of all residuals, and the [noise](Self::noise) and the number
+    /// of those that are not 0.
+    pub fn total_change(&self, changes: &[f64]) -> [f64; 3] {
+        let (add, inputs) =
+            (|sum, term| sum + term, [changes, &self.x, &self.inverse_norms, self.storage.rhs()]);
+        let masked = |change: f64, value| if change == 0.0 { 0.0 } else { value };
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                [
+                    reduce([changes], add, |[it]| it),
+                    reduce(inputs, add, |[it, x, inverse_norm, b]| {
+                        masked(it, noise(x, inverse_norm, b))
+                    }),
+                    reduce([changes], add, |[it]| masked(it, 1.0)),
+                ]
+            },
+        )
+    }
+
     /// Returns the rounding error that the terms of a row typically cause in its residual. O(1).
     pub fn noise(&self, row: usize) -> f64 {
-        f64::EPSILON * (self.x[row].abs() / self.inverse_norms[row] + self.storage.rhs()[row].abs())
+        noise(self.x[row], self.inverse_norms[row], self.storage.rhs()[row])
     }
+}
+
+#[inline(always)]
+fn noise(x: f64, inverse_norm: f64, b: f64) -> f64 {
+    f64::EPSILON * (x.abs() / inverse_norm + b.abs())
 }

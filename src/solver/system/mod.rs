@@ -7,6 +7,7 @@ mod measure;
 mod overlay;
 mod profile;
 mod push;
+mod slices;
 mod storage;
 
 use crate::accuracy::digest::RowDigest;
@@ -48,7 +49,6 @@ pub(crate) struct System {
     measurement: Measurement,
     stale: Stale,
     is_stale_leaf: Vec<bool>,
-    row_order: Vec<u8>,
     tree: Option<MeasurementTree>,
     /// Whether the measurement was computed from all rows.
     is_measured_in_full: bool,
@@ -90,7 +90,6 @@ impl System {
             measurement: Measurement::default(),
             stale: Stale::Residual,
             tree: None,
-            row_order: vec![],
             is_measured_in_full: false,
             components: None,
             digests: vec![],
@@ -167,6 +166,10 @@ impl System {
         huge_pages::collapse(pointers);
         huge_pages::collapse(indices);
         huge_pages::collapse(values);
+    }
+
+    pub fn build_slices(&mut self) {
+        self.storage.build_slices();
     }
 
     pub fn build_columns(&mut self) {
@@ -345,9 +348,7 @@ impl System {
     pub fn memory_bytes(&self) -> u64 {
         let words = self.digests.len() + self.components.as_ref().map_or(0, Vec::len);
         self.storage.memory_bytes()
-            + (8 * (3 * self.order() + self.column_margins.len())
-                + 4 * words
-                + self.row_order.len()) as u64
+            + (8 * (3 * self.order() + self.column_margins.len()) + 4 * words) as u64
             + self.scaling.as_ref().map_or(0, ScalingVector::memory_bytes)
             + self.tree.as_ref().map_or(0, MeasurementTree::memory_bytes)
     }

@@ -45,14 +45,19 @@ pub(super) enum Columns {
 
 pub(super) fn scan(rows: Rows, columns: Columns) -> Scan {
     let n = rows.count();
-    let (mut inverse_norms, mut diagonal) = (Vec::with_capacity(n), Vec::with_capacity(n));
-    let (row_margins, mut gap) = margins((0..n).map(|row| {
-        let (cols, values) = rows.row(row);
+    let (mut inverse_norms, mut diagonal) = (vec![0.0; n], vec![0.0; n]);
+    rows.for_each_row(0..n, |row, cols, values| {
         let sum = LineSum::new(row as u32, cols, values);
-        inverse_norms.push(inverse_norm(sum.diagonal.abs() + sum.off_diagonal));
-        diagonal.push(sum.diagonal);
-        sum
-    }));
+        (diagonal[row], inverse_norms[row]) = (sum.diagonal, sum.off_diagonal);
+    });
+    let (row_margins, mut gap) =
+        margins((0..n).map(|row| {
+            LineSum::from_parts(diagonal[row], inverse_norms[row], rows.cols(row).len())
+        }));
+    inverse_norms
+        .iter_mut()
+        .zip(&diagonal)
+        .for_each(|(sum, it)| *sum = inverse_norm(it.abs() + *sum));
     let mut column_margins = vec![];
     if columns == Columns::Scan && gap < STRONG_DOMINANCE_GAP && !diagonal.contains(&0.0) {
         let sums = columns::sums(rows).into_iter().zip(&diagonal);
@@ -89,7 +94,10 @@ fn margins(sums: impl ExactSizeIterator<Item = LineSum>) -> (Vec<f64>, f64) {
         // A margin that is not positive, or NaN, gives a gap of 0.
         let relative = if margin > 0.0 { margin / sum.diagonal.abs() } else { 0.0 };
         gap = if relative < gap { relative } else { gap };
+        if gap == 0.0 {
+            return (vec![], 0.0);
+        }
         margins.push(margin);
     }
-    (if gap > 0.0 { margins } else { vec![] }, gap)
+    (margins, gap)
 }

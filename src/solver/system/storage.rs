@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use super::Edits;
 use super::overlay::Overlay;
+use super::slices::Slices;
 use crate::sparse::assembly::CompressedArrays;
 use crate::sparse::huge_pages;
 use crate::sparse::iterate::EntryDifference;
@@ -22,6 +23,7 @@ pub(crate) struct Storage {
     compressed: LinearSystem,
     overlay: Overlay,
     columns: Option<Columns>,
+    pub(super) slices: Option<Slices>,
 }
 
 /// The compressed entries by columns.
@@ -40,7 +42,7 @@ impl Columns {
 
 impl Storage {
     pub fn new(compressed: LinearSystem) -> Self {
-        Self { compressed, overlay: Overlay::default(), columns: None }
+        Self { compressed, overlay: Overlay::default(), columns: None, slices: None }
     }
 
     pub fn order(&self) -> usize {
@@ -94,7 +96,11 @@ impl Storage {
 
     pub fn set(&mut self, row: usize, col: usize, value: f64) {
         match slot(self.compressed.rows(), row, col) {
-            Some(slot) => self.compressed.values_mut().0[slot] = value,
+            Some(slot) => {
+                self.compressed.values_mut().0[slot] = value;
+                let index = slot - self.compressed.rows().pointers[row] as usize;
+                self.slices.iter_mut().for_each(|it| it.set(row, index, value));
+            }
             None => self.overlay.set(row as u32, col as u32, value),
         }
         let Some(columns) = &mut self.columns else { return };
@@ -142,12 +148,18 @@ impl Storage {
         }
     }
 
+    /// Builds the copy in slices unless it exists. O(nnz).
+    pub fn build_slices(&mut self) {
+        self.slices.get_or_insert_with(|| Slices::new(self.compressed.rows()));
+    }
+
     pub fn drop_columns(&mut self) {
         self.columns = None;
     }
 
     /// Returns the values of some compressed rows, for changes that bypass the columns.
     pub fn row_values_mut(&mut self, rows: Range<usize>) -> &mut [f64] {
+        self.slices = None;
         let pointers = self.compressed.rows().pointers;
         let range = pointers[rows.start] as usize..pointers[rows.end] as usize;
         &mut self.compressed.values_mut().0[range]
@@ -199,7 +211,9 @@ impl Storage {
 
     pub fn memory_bytes(&self) -> u64 {
         let compressed = self.compressed.memory_bytes();
-        compressed * (1 + u64::from(self.columns.is_some())) + self.overlay.memory_bytes() as u64
+        compressed * (1 + u64::from(self.columns.is_some()))
+            + self.overlay.memory_bytes() as u64
+            + self.slices.as_ref().map_or(0, Slices::memory_bytes)
     }
 }
 

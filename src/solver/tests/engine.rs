@@ -93,7 +93,7 @@ fn factor_notices_that_symmetry_was_lost_after_the_ordering() {
         let options = FactorOptions {
             max_memory_bytes,
             max_flops,
-            is_single_use: true,
+            expects_updates: false,
             ..Default::default()
         };
         let (mut factor, rows) = (Factor::new(options), system.rows());

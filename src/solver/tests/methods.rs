@@ -410,7 +410,7 @@ fn predicted_bytes(system: &LinearSystem) -> u64 {
     let mut factor = Factor::new(FactorOptions {
         max_memory_bytes: 1_000_000,
         max_flops: f64::INFINITY,
-        is_single_use: true,
+        expects_updates: false,
         ..FactorOptions::default()
     });
     factor.require_pivoting();

@@ -12,6 +12,7 @@ mod engine;
 mod error_bounds;
 mod factorization;
 mod hard_systems;
+mod kernels;
 mod live;
 mod methods;
 mod networks;

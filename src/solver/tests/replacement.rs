@@ -165,7 +165,7 @@ fn time_steps_of_a_dominant_system_end_up_on_a_factorization() {
 
 #[test]
 fn factor_that_has_repaid_itself_serves_the_next_matrix_at_once() {
-    let (a, b) = gallery::poisson_3d(16, 1).unwrap().into_parts();
+    let (a, b) = gallery::poisson_3d(22, 1).unwrap().into_parts();
     let mut solver = Solver::new(&a, b, Options::default()).unwrap();
     solver.settle().unwrap();
     let mut rng = TestRng::seeded(1);

@@ -7,6 +7,7 @@
 ``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
 ``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
 ``splu``         Drop-in replacement for ``scipy.sparse.linalg.splu``.
+``slogdet``      Compute the sign and the logarithm of a determinant.
 ``connect``      Use a shared server. ``Server.open`` gives access to its named live systems.
 ``weir.aio``     ``solve``, ``live``, ``network`` and ``connect`` for ``asyncio``.
 ===============  ==================================================================================
@@ -45,7 +46,7 @@ from weir._network import Outputs
 from weir._outputs import Edge, Output, OutputValue, OutputValues, Sensitivities, Watch
 from weir._remote import RemoteLive
 from weir._reports import Aggregation
-from weir._scipy import Factorization, SingularMatrix, factorized, splu, spsolve
+from weir._scipy import Factorization, SingularMatrix, factorized, slogdet, splu, spsolve
 from weir._server import Server, connect
 from weir._solve import Method, Preconditioner, Solution, Undetermined
 from weir._states import State
@@ -103,6 +104,7 @@ __all__ = [
     "from_pandapower",
     "live",
     "network",
+    "slogdet",
     "solve",
     "splu",
     "spsolve",

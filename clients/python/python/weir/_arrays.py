@@ -177,8 +177,8 @@ def as_indices(indices: Any, size: int, name: str) -> Array:
     if isinstance(indices, slice):
         return np.arange(size)[indices]
     array = np.array(indices)
-    if array.ndim == 1 and 0 < len(array) <= _SHORT and array.dtype.kind == "i":
-        items = array.tolist()
+    if array.ndim == 1 and len(array) and array.dtype.kind == "i":
+        items = array.tolist() if len(array) <= _SHORT else (array.min(), array.max())
         if min(items) >= 0 and max(items) < size:
             return array.astype(np.int64, copy=False)
     array = np.atleast_1d(array)

@@ -88,15 +88,15 @@ class RealForm:
         inverse = self._rotations[: len(b) // 2].conj()
         return sparse.csr_array((A[::2, ::2] + 1j * A[1::2, ::2]).multiply(inverse[:, None])), join(b) * inverse
 
-    def solve(self, solve_real: Callable[[Vector, bool], Vector], b: Array, trans: str) -> Array:
-        """Solve with ``A``, ``A.T`` or ``A.T.conj()``, for a `trans` of ``"N"``, ``"T"`` or ``"H"``."""
+    def solve(self, solve_real: Callable[[Vector, bool], Vector], b: Array, transposed: bool) -> Array:
+        """Solve with ``A`` or ``A.T``."""
         with _complex_errors():
-            if trans == "N":
+            if not transposed:
                 return join(solve_real(self.rhs(b), False))
             # The transpose of the real form represents the conjugate transpose, in which the columns are rotated.
-            y = join(solve_real(split(b.conj() if trans == "T" else b), True))
+            y = join(solve_real(split(b.conj()), True))
         x: Array = (y.T * self._rotations[: len(b)].conj()).T
-        return x.conj() if trans == "T" else x
+        return x.conj()
 
 
 @contextmanager
@@ -208,7 +208,7 @@ class ComplexBackend:
             return self._real.residual_norm()
 
     def solve(self, B: Array, transposed: bool) -> Array:
-        return self._form.solve(self._real.solve, B, "T" if transposed else "N")
+        return self._form.solve(self._real.solve, B, transposed)
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
         # The bounds on both parts must hold together.

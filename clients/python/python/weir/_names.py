@@ -74,9 +74,9 @@ def broadcast(array: np.ndarray[Any, Any], count: int, name: str) -> list[Any]:
 
 def has_labels(index: Any) -> bool:
     """Return whether a NumPy-style index is a label, or a one-dimensional collection that contains one."""
-    if isinstance(index, int | str):
+    if isinstance(index, (int, str)):
         return isinstance(index, str)
-    if isinstance(index, list | tuple):
+    if isinstance(index, (list, tuple)):
         return any(isinstance(item, str) for item in index)
     return getattr(getattr(index, "dtype", None), "kind", "") in ("U", "T", "O") and has_labels(as_list(index))
 

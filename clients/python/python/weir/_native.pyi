@@ -5,7 +5,17 @@ from typing import Any, Literal, NoReturn, TypeVar, final
 
 import numpy as np
 
-__all__ = ["Cancellation", "CaseResults", "Factorization", "Solver", "Status", "Watch", "WhatIf", "panic"]
+__all__ = [
+    "Cancellation",
+    "CaseResults",
+    "ComplexFactorization",
+    "Factorization",
+    "Solver",
+    "Status",
+    "Watch",
+    "WhatIf",
+    "panic",
+]
 
 _T = TypeVar("_T")
 _Array = np.ndarray[Any, Any]
@@ -25,6 +35,15 @@ class Factorization:
     @property
     def is_iterative(self) -> bool: ...
     def solve(self, b: _Vector, transposed: bool) -> tuple[_Vector, float]: ...
+    def slogdet(self) -> tuple[float, float, float]: ...
+
+@final
+class ComplexFactorization:
+    def __new__(cls, real: Any, imaginary: Any, options: dict[str, Any]) -> ComplexFactorization: ...
+    @property
+    def is_iterative(self) -> bool: ...
+    def solve(self, b: _Array, transposed: bool) -> tuple[_Array, float]: ...
+    def slogdet(self) -> tuple[float, float, float]: ...
 
 @final
 class Status:

@@ -6,6 +6,7 @@ Error messages contain the phrases of SciPy's, because existing programs match t
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -84,6 +85,7 @@ def spsolve(
     if is_sparse and (b.ndim == 1 or b.shape[1] <= 1):
         b, is_sparse = as_dense(b, "b"), b.ndim == 2 and b.shape[1] == 0
     factorization = Factorization(A, max_memory)
+    factorization._warn_if_iterative()
     if not is_sparse:
         x = factorization.solve(b)
         return x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x
@@ -142,6 +144,7 @@ def splu(
     (array([1., 1.]), array([1., 1.]))
     """
     factorization = Factorization(A, max_memory)
+    factorization._warn_if_iterative()
     factorization._check_rank()
     factorization._matrix = factorization._matrix.copy()
     return factorization
@@ -160,6 +163,43 @@ def factorized(A: Any, *, max_memory: int | None = None) -> Callable[..., Array]
     array([0.091, 0.636])
     """
     return splu(A, max_memory=max_memory).solve
+
+
+def slogdet(A: Any, *, max_memory: int | None = None) -> tuple[Any, float]:
+    """Compute the sign and the logarithm of the determinant of a sparse matrix, like :func:`numpy.linalg.slogdet`.
+
+    It costs one factorization. To solve with `A` too, call the ``slogdet`` method of :func:`splu` instead.
+
+    Parameters
+    ----------
+    A : sparse array or array_like, shape (n, n)
+        Real or complex square matrix.
+    max_memory : int, optional
+        See :func:`splu`.
+
+    Returns
+    -------
+    sign : float or complex
+        1 or -1 for a real matrix, and a number of modulus 1 for a complex one. It is 0 if `A` is singular to working
+        precision.
+    logabsdet : float
+        The natural logarithm of the absolute value of the determinant, or ``-inf`` if `sign` is 0.
+
+    Raises
+    ------
+    InvalidSystem
+        If `A` is not square, or an entry is not a finite number.
+    SolveError
+        If the factorization does not fit in memory.
+
+    Examples
+    --------
+    >>> import weir
+    >>> sign, logabsdet = weir.slogdet([[0, 2], [4, 1]])
+    >>> sign, round(logabsdet, 4)
+    (-1.0, 2.0794)
+    """
+    return Factorization(A, max_memory).slogdet()
 
 
 class Factorization:
@@ -181,19 +221,21 @@ class Factorization:
             raise InvalidSystem(f"can only factor square matrices, but A has shape {A.shape}", "invalid_system")
         self._options = {} if max_memory is None else {"max_memory_bytes": int(max_memory)}
         self._is_single = _is_single(A)
-        self._real_form = RealForm() if is_complex(A) else None
-        matrix = as_compressed(A, np.complex128 if self._real_form else np.float64)
+        self._is_complex = is_complex(A)
+        self._matrix = matrix = as_compressed(A, np.complex128 if self._is_complex else np.float64)
         self.shape: tuple[int, int] = matrix.shape
-        if self._real_form:
-            matrix = self._real_form.matrix(matrix)
-        self._matrix = matrix
-        self._factor: _native.Factorization | None = None
+        self._factor: _native.Factorization | _native.ComplexFactorization | None = None
         """None if the matrix appears to be singular."""
         try:
-            self._factor = _native.Factorization(matrix, self._options)
+            if self._is_complex:
+                self._factor = _native.ComplexFactorization(matrix.real, matrix.imag, self._options)
+            else:
+                self._factor = _native.Factorization(matrix, self._options)
         except SolveError as error:
             if error.reason != "singular":
                 raise
+
+    def _warn_if_iterative(self) -> None:
         if self._factor and self._factor.is_iterative:
             warn("the factorization does not fit in memory, so an iterative method is used; see max_memory")
 
@@ -223,27 +265,35 @@ class Factorization:
         if trans not in ("N", "T", "H", "n", "t", "h"):
             raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
         rhs, trans = as_dense(rhs, "b"), trans.upper()
-        if type(rhs) is np.ndarray and rhs.dtype == np.float64 and self._factor and not self._real_form:
+        if type(rhs) is np.ndarray and rhs.dtype == np.float64 and self._factor and not self._is_complex:
             b = rhs  # The solver finds entries that are not finite without a pass of its own.
         else:
-            b = as_floats(rhs, "b", dtype=np.complex128 if is_complex(rhs) else np.float64)
+            b = as_floats(rhs, "b", dtype=np.complex128 if self._is_complex or is_complex(rhs) else np.float64)
         if b.ndim not in (1, 2) or len(b) != self.shape[0]:
             problem = "object too deep for desired array" if b.ndim > 2 else "b is of incompatible size"
             detail = f"{problem}: expected b as a vector or matrix with {self.shape[0]:,} rows, found shape {b.shape}"
             raise InvalidSystem(detail, "invalid_system")
         x: Array
-        if self._real_form:
-            x = self._real_form.solve(self._solve_real, b, trans)
-        elif b.dtype.kind == "c":
+        if self._is_complex and trans == "H":
+            x = self._solve(b.conj(), True).conj()
+        elif b.dtype.kind == "c" and not self._is_complex:
             # The real and imaginary parts are separate right-hand sides.
-            x = join(self._solve_real(split(np.atleast_2d(b.T)).T, trans != "N").T).T.reshape(b.shape)
+            x = join(self._solve(split(np.atleast_2d(b.T)).T, trans != "N").T).T.reshape(b.shape)
         else:
-            x = self._solve_real(b, trans != "N")
+            x = self._solve(b, trans != "N")
         if self._is_single and _is_single(rhs):
             return x.astype(np.complex64 if x.dtype.kind == "c" else np.float32)
         return x
 
-    def _solve_real(self, b: Vector, transposed: bool) -> Vector:
+    def slogdet(self) -> tuple[Any, float]:
+        """Return the sign and the logarithm of the determinant, as :func:`slogdet` does.
+
+        It takes O(n) time, unless the matrix needs partial pivoting and has to be factorized again.
+        """
+        real, imaginary, logarithm = self._factor.slogdet() if self._factor else (0.0, 0.0, -np.inf)
+        return complex(real, imaginary) if self._is_complex else real, logarithm
+
+    def _solve(self, b: Array, transposed: bool) -> Array:
         if self._factor is not None:
             try:
                 x, error = self._factor.solve(b.ravel("F"), transposed)
@@ -252,7 +302,13 @@ class Factorization:
                 raise
             if error < INACCURATE:
                 return x if b.ndim == 1 else x.reshape(b.shape, order="F")
-        matrix = self._matrix.T if transposed else self._matrix
+        if self._is_complex:
+            form = RealForm()
+            return form.solve(partial(self._solve_columns, form.matrix(self._matrix)), b, transposed)
+        return self._solve_columns(self._matrix, b, transposed)
+
+    def _solve_columns(self, matrix: Any, b: Vector, transposed: bool) -> Vector:
+        matrix = matrix.T if transposed else matrix
         solutions = [self._solve_from_scratch(matrix, column) for column in np.atleast_2d(b.T)]
         return np.array(solutions).T.reshape(b.shape)
 
@@ -278,7 +334,7 @@ class Factorization:
         """
         if self._factor is not None:
             return
-        matrix = self._matrix
+        matrix = RealForm().matrix(self._matrix) if self._is_complex else self._matrix
         ones = np.ones(matrix.shape[0])
         norms = abs(matrix) @ ones
         if norms.all() and (abs(matrix @ ones) <= ZERO_ROW_SUM * norms).all():

@@ -2,13 +2,7 @@
 //! predicts the iteration count, because each iteration propagates information along one edge. The
 //! fill-in of a small subgraph predicts whether a factorization is cheap.
 
-use faer::Side;
-use faer::sparse::SymbolicSparseColMatRef;
-use faer::sparse::linalg::cholesky::{
-    CholeskySymbolicParams, SymmetricOrdering, factorize_symbolic_cholesky,
-};
-
-use crate::factor::fill::FillEstimate;
+use crate::factor::minimum_degree;
 use crate::sparse::system::Rows;
 
 /// Breadth-first search depth above which the diameter is classified as large, and simple
@@ -73,13 +67,9 @@ impl Diameter {
 /// power grids, based on the neighborhood of unknown n/2. Takes about 0.3 ms.
 pub(super) fn has_low_fill(rows: Rows) -> bool {
     let (pointers, indices) = sample_pattern(rows);
-    let n = pointers.len() - 1;
-    let pattern = SymbolicSparseColMatRef::new_checked(n, n, &pointers, None, &indices);
-    let (ordering, params) = (SymmetricOrdering::Amd, CholeskySymbolicParams::default());
-    let symbolic = factorize_symbolic_cholesky(pattern, Side::Upper, ordering, params);
-    symbolic.is_ok_and(|symbolic| {
-        FillEstimate::for_cholesky(&symbolic, 0).flops <= LOW_FILL_SAMPLE_FLOPS * n as f64
-    })
+    let sample = Rows::new(&pointers, &indices, &[]);
+    minimum_degree(sample)
+        .is_ok_and(|(_, flops)| flops <= LOW_FILL_SAMPLE_FLOPS * sample.count() as f64)
 }
 
 /// Returns the CSR pattern of `A` restricted to a neighborhood of at most [`SAMPLE_SIZE`] unknowns.

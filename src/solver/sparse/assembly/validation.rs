@@ -1,5 +1,6 @@
 //! Validation of a matrix's input arrays, before anything is allocated for it.
 
+use crate::sparse::kernel;
 use crate::sparse::system::{MatrixArrays, SystemError, SystemField};
 
 /// Maximum amount by which the row count of COO input may exceed its entry count. Without this
@@ -172,6 +173,9 @@ pub(crate) fn check_values(field: SystemField, values: &[f64], errors: &mut Vec<
 
 /// Returns the position of the first invalid item. Unlike a search, the test for any is vectorized.
 fn find<T: Copy>(items: &[T], is_invalid: impl Fn(T) -> bool) -> Option<usize> {
-    let has_any = items.iter().fold(false, |any, &item| any | is_invalid(item));
+    let has_any = kernel::vectorized(
+        #[inline(always)]
+        || items.iter().fold(false, |any, &item| any | is_invalid(item)),
+    );
     items.iter().take_while(|_| has_any).position(|&item| is_invalid(item))
 }

@@ -82,9 +82,10 @@ pub(crate) fn add_scaled(y: &mut [f64], a: f64, x: &[f64]) {
     let entries = y.len();
     fold_chunks(y, entries, |start, part| {
         let x = &x[start..start + part.len()];
-        for (value, x) in part.iter_mut().zip(x) {
-            *value += a * x;
-        }
+        super::vectorized(
+            #[inline(always)]
+            move || part.iter_mut().zip(x).for_each(|(value, x)| *value += a * x),
+        );
         []
     });
 }

@@ -1,116 +1,30 @@
-//! faer's factorizations, which work on dense blocks: LDLᵀ for large fronts, and LU with partial
-//! pivoting. Call them inside [`run_cancellable`](super::run_cancellable) to make them cancellable.
+//! faer's LU with partial pivoting. Call it inside [`run_cancellable`](super::run_cancellable) to make
+//! it cancellable. It uses one thread, because faer's results depend on the thread count.
 
 use std::sync::Arc;
 
 use faer::dyn_stack::{MemBuffer, MemStack, StackReq};
-use faer::perm::PermRef;
 use faer::sparse::SparseColMatRef;
 use faer::sparse::linalg::LuError;
-use faer::sparse::linalg::cholesky::{
-    LdltRef, SymbolicCholesky, SymbolicCholeskyRaw, SymmetricOrdering, factorize_symbolic_cholesky,
-};
 use faer::sparse::linalg::lu::{LuRef, NumericLu, SymbolicLu, factorize_symbolic_lu};
-use faer::{Conj, MatMut, Par, Side};
+use faer::{Conj, MatMut, Par};
 
 use super::cancellable::{CancellableF64, check_cancelled};
 use super::fill::FillEstimate;
-use super::supernodal::Permutation;
-use super::{KernelError, pattern, pattern_hash, stretching};
+use super::ordering::Graph;
+use super::{KernelError, pattern, stretching};
 use crate::sparse::system::Rows;
 use crate::types::orientation::Orientation;
 
-/// `P A Pᵀ = L D Lᵀ`, without pivoting.
-#[derive(Debug, Clone)]
-pub(super) struct Ldlt {
-    symbolic: Arc<SymbolicCholesky<u32>>,
-    pattern_hash: u64,
-    values: Option<Arc<Vec<f64>>>,
-}
-
-impl Ldlt {
-    /// Computes the symbolic factor. Returns `None` if it cannot be allocated.
-    pub fn analyze(rows: Rows, order: &Permutation) -> Option<(Self, FillEstimate)> {
-        let order = PermRef::new_checked(&order.order, &order.position, rows.count());
-        let order = SymmetricOrdering::Custom(order);
-        let symbolic =
-            factorize_symbolic_cholesky(pattern(rows), Side::Upper, order, Default::default())
-                .ok()?;
-        let fill =
-            FillEstimate::for_cholesky(&symbolic, ldlt_scratch(&symbolic).size_bytes() as u64);
-        let (symbolic, pattern_hash) = (Arc::new(symbolic), pattern_hash(rows));
-        Some((Self { symbolic, pattern_hash, values: None }, fill))
-    }
-
-    pub fn has_values(&self) -> bool {
-        self.values.is_some()
-    }
-
-    pub fn factorize(&mut self, rows: Rows) -> Result<(), KernelError> {
-        self.values = None;
-        if pattern_hash(rows) != self.pattern_hash {
-            return Err(KernelError::Mismatch);
-        }
-        let mut values = vec![0.0; self.symbolic.len_val()];
-        self.symbolic
-            .factorize_numeric_ldlt(
-                CancellableF64::from_mut_slice(&mut values),
-                SparseColMatRef::new(pattern(rows), CancellableF64::from_slice(rows.values)),
-                Side::Upper,
-                Default::default(),
-                Par::Seq,
-                MemStack::new(&mut MemBuffer::new(ldlt_scratch(&self.symbolic))),
-                Default::default(),
-            )
-            .map_err(|_| KernelError::ZeroPivot)?;
-        self.values = Some(Arc::new(values));
-        Ok(())
-    }
-
-    pub fn negative_pivots(&self) -> usize {
-        let values = self.values.as_ref().expect("the matrix is factorized");
-        let indices: Vec<usize> = match self.symbolic.raw() {
-            SymbolicCholeskyRaw::Simplicial(it) => {
-                it.col_ptr()[..it.ncols()].iter().map(|&it| it as usize).collect()
-            }
-            SymbolicCholeskyRaw::Supernodal(it) => (0..it.n_supernodes())
-                .flat_map(|node| {
-                    let width = (it.supernode_end()[node] - it.supernode_begin()[node]) as usize;
-                    let height = width + it.supernode(node).pattern().len();
-                    (0..width)
-                        .map(move |col| it.col_ptr_for_val()[node] as usize + col * (height + 1))
-                })
-                .collect(),
-        };
-        indices.into_iter().filter(|&index| values[index] < 0.0).count()
-    }
-
-    pub fn solve(&self, r: &mut [f64]) {
-        check_cancelled();
-        let values = self.values.as_ref().expect("the matrix is factorized");
-        let scratch = self.symbolic.solve_in_place_scratch::<CancellableF64>(1, Par::Seq);
-        LdltRef::new(&self.symbolic, CancellableF64::from_slice(values)).solve_in_place_with_conj(
-            Conj::No,
-            as_column(r),
-            Par::Seq,
-            MemStack::new(&mut MemBuffer::new(scratch)),
-        );
-    }
-}
-
-fn ldlt_scratch(symbolic: &SymbolicCholesky<u32>) -> StackReq {
-    symbolic.factorize_numeric_ldlt_scratch::<CancellableF64>(Par::Seq, Default::default())
-}
-
 /// `P A Q = L U`, with partial pivoting. Dense rows are [stretched](stretching) first.
 #[derive(Debug, Clone)]
-pub(super) struct Lu {
+pub(super) struct PivotedLu {
     symbolic: Arc<SymbolicLu<u32>>,
-    pattern_hash: u64,
+    pattern: Graph,
     numeric: Option<Arc<NumericLu<u32, CancellableF64>>>,
 }
 
-impl Lu {
+impl PivotedLu {
     /// Computes the column ordering. Returns `None` if it cannot be allocated.
     pub fn analyze(rows: Rows) -> Option<(Self, FillEstimate)> {
         let stretched = stretching::stretch_dense_rows(rows);
@@ -119,8 +33,8 @@ impl Lu {
         let columns = pattern(Rows::from_matrix(&transposed));
         let symbolic = factorize_symbolic_lu(columns, Default::default()).ok()?;
         let fill = FillEstimate::for_lu(pattern(rows), columns, symbolic.col_perm(), rows.count());
-        let (symbolic, pattern_hash) = (Arc::new(symbolic), pattern_hash(rows));
-        Some((Self { symbolic, pattern_hash, numeric: None }, fill))
+        let (symbolic, pattern) = (Arc::new(symbolic), Graph::from_pattern(rows));
+        Some((Self { symbolic, pattern, numeric: None }, fill))
     }
 
     pub fn has_values(&self) -> bool {
@@ -131,7 +45,7 @@ impl Lu {
         self.numeric = None;
         let stretched = stretching::stretch_dense_rows(rows);
         let rows = stretched.as_ref().map_or(rows, Rows::from_matrix);
-        if pattern_hash(rows) != self.pattern_hash {
+        if !self.pattern.is_pattern_of(rows) {
             return Err(KernelError::Mismatch);
         }
         let transposed = rows.transposed();

@@ -9,7 +9,7 @@ use super::graph::Permuted;
 
 /// Marks the absence of a node in an array of elimination tree indices, such as the parent of a
 /// root or the end of a linked list.
-pub(super) const NONE: u32 = u32::MAX;
+pub(crate) const NONE: u32 = u32::MAX;
 
 /// Computes the elimination tree of `graph`: returns the parent of each node, or [`NONE`] for a
 /// root. A parent has a larger index than its children.
@@ -52,22 +52,24 @@ pub(super) fn postorder(parents: &[u32]) -> Vec<u32> {
 }
 
 /// Returns the number of subdiagonal entries in each column of `L`. The nodes of `graph` must be
-/// numbered in postorder.
+/// numbered in postorder, and stand for `widths` rows each.
 ///
 /// The pattern of each row of `L` is a subtree, whose leaves are found from `graph`. Each leaf adds
 /// one to the counts of its ancestors, and the least common ancestor of consecutive leaves
 /// subtracts one. O(nnz α(n)).
-pub(super) fn column_counts(graph: &Permuted, parents: &[u32]) -> Vec<u32> {
+pub(super) fn column_counts(graph: &Permuted, parents: &[u32], widths: &[u32]) -> Vec<u32> {
     let n = graph.count();
     let first = first_descendants(parents);
-    let mut delta: Vec<i64> = (0..n).map(|node| i64::from(first[node] == node as u32)).collect();
+    let width = |node: usize| i64::from(widths[node]);
+    let mut delta: Vec<i64> =
+        (0..n).map(|node| width(node) * i64::from(first[node] == node as u32)).collect();
     let mut leaf_limit = vec![NONE; n];
     let mut last_leaf = vec![NONE; n];
     let mut sets: Vec<u32> = (0..n as u32).collect();
     for node in 0..n as u32 {
         let parent = parents[node as usize];
         if parent != NONE {
-            delta[parent as usize] -= 1;
+            delta[parent as usize] -= width(node as usize);
         }
         for row in graph.neighbors(node).filter(|&row| row > node) {
             let row = row as usize;
@@ -76,10 +78,10 @@ pub(super) fn column_counts(graph: &Permuted, parents: &[u32]) -> Vec<u32> {
                 continue;
             }
             leaf_limit[row] = first[node as usize];
-            delta[node as usize] += 1;
+            delta[node as usize] += width(row);
             let previous = std::mem::replace(&mut last_leaf[row], node);
             if previous != NONE {
-                delta[find(&mut sets, previous) as usize] -= 1;
+                delta[find(&mut sets, previous) as usize] -= width(row);
             }
         }
         if parent != NONE {
@@ -91,7 +93,7 @@ pub(super) fn column_counts(graph: &Permuted, parents: &[u32]) -> Vec<u32> {
             delta[parents[node] as usize] += delta[node];
         }
     }
-    delta.into_iter().map(|count| (count - 1) as u32).collect()
+    (0..n).map(|node| (delta[node] - width(node)) as u32).collect()
 }
 
 /// Returns the smallest node in each subtree of a postordered forest.
@@ -158,10 +160,9 @@ mod tests {
     }
 
     fn check(n: usize, edges: &[(usize, usize)]) {
-        let (graph, mut position) = (graph_from_edges(n, edges), Vec::from_iter(0..n as u32));
-        let order = postorder(&parents(&graph.permuted(&position, &position)));
-        (0..).zip(&order).for_each(|(k, &node)| position[node as usize] = k);
-        let graph = graph.permuted(&order, &position);
+        let (graph, identity) = (graph_from_edges(n, edges), Vec::from_iter(0..n as u32));
+        let order = postorder(&parents(&graph.permuted(&identity)));
+        let graph = graph.permuted(&order);
         let parents = parents(&graph);
         let columns = dense_fill(&graph);
         let expected: Vec<u32> =
@@ -169,7 +170,7 @@ mod tests {
         assert_eq!(parents, expected, "parents of {edges:?}");
         assert_eq!(postorder(&parents), (0..n as u32).collect::<Vec<_>>());
         let expected: Vec<u32> = columns.iter().map(|column| column.len() as u32).collect();
-        assert_eq!(column_counts(&graph, &parents), expected, "counts of {edges:?}");
+        assert_eq!(column_counts(&graph, &parents, &vec![1; n]), expected, "counts of {edges:?}");
     }
 
     #[test]

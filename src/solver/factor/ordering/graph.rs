@@ -1,0 +1,113 @@
+//! Sparsity patterns as adjacency lists.
+
+use crate::sparse::system::Rows;
+
+/// A directed graph. Node `i` has edges to `neighbors[pointers[i]..pointers[i + 1]]`.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Graph {
+    pub pointers: Vec<u32>,
+    pub neighbors: Vec<u32>,
+}
+
+impl Graph {
+    /// Builds the lists of `count` nodes in order. `append` adds the neighbors of one node.
+    pub fn from_lists(count: usize, mut append: impl FnMut(usize, &mut Vec<u32>)) -> Self {
+        let (mut pointers, mut neighbors) = (vec![0; count + 1], vec![]);
+        for node in 0..count {
+            append(node, &mut neighbors);
+            pointers[node + 1] = neighbors.len() as u32;
+        }
+        Self { pointers, neighbors }
+    }
+
+    /// Builds the graph with the edges from `sources` to `targets`, by a stable counting sort.
+    pub fn from_edges(count: usize, sources: &[u32], targets: impl Iterator<Item = u32>) -> Self {
+        let (mut pointers, mut neighbors) = (vec![0; count + 2], vec![0; sources.len()]);
+        sources.iter().for_each(|&source| pointers[source as usize + 2] += 1);
+        (2..count + 2).for_each(|node| pointers[node] += pointers[node - 1]);
+        targets.enumerate().for_each(|(edge, target)| {
+            let next = &mut pointers[sources[edge] as usize + 1];
+            neighbors[*next as usize] = target;
+            *next += 1;
+        });
+        pointers.pop();
+        Self { pointers, neighbors }
+    }
+
+    pub fn from_pattern(rows: Rows) -> Self {
+        Self { pointers: rows.pointers.to_vec(), neighbors: rows.indices.to_vec() }
+    }
+
+    pub fn is_pattern_of(&self, rows: Rows) -> bool {
+        self.pointers == rows.pointers && self.neighbors == rows.indices
+    }
+
+    /// Returns the pattern of the transpose of `rows`, with sorted lists.
+    pub fn transposed(rows: Rows) -> Self {
+        let targets =
+            (0..rows.count()).flat_map(|row| rows.cols(row).iter().map(move |_| row as u32));
+        Self::from_edges(rows.count(), rows.indices, targets)
+    }
+
+    /// Merges the sorted lists of two patterns, without the edges between different `stages`.
+    pub fn union(first: Rows, second: Rows, stages: &[u32]) -> Self {
+        Self::from_lists(first.count(), |node, list| {
+            let (mut left, mut right) = (first.cols(node), second.cols(node));
+            while let Some(&next) = left.first().into_iter().chain(right.first()).min() {
+                left = left.strip_prefix(&[next]).unwrap_or(left);
+                right = right.strip_prefix(&[next]).unwrap_or(right);
+                if stages[next as usize] == stages[node] {
+                    list.push(next);
+                }
+            }
+        })
+    }
+
+    /// Views the graph as a matrix without values.
+    pub fn rows(&self) -> Rows<'_> {
+        Rows::new(&self.pointers, &self.neighbors, &[])
+    }
+
+    /// Returns a view with node `order[k]` renumbered to `k`.
+    pub fn permuted<'a>(&'a self, order: &'a [u32]) -> Permuted<'a> {
+        Permuted { graph: self.rows(), order, position: inverse(order) }
+    }
+}
+
+/// A [`Graph`] in an elimination order. Its adjacency lists are not sorted.
+pub(crate) struct Permuted<'a> {
+    graph: Rows<'a>,
+    order: &'a [u32],
+    position: Vec<u32>,
+}
+
+impl Permuted<'_> {
+    pub fn neighbors(&self, node: u32) -> impl Iterator<Item = u32> {
+        let adjacent = self.graph.cols(self.order[node as usize] as usize);
+        adjacent.iter().map(|&other| self.position[other as usize])
+    }
+
+    pub fn count(&self) -> usize {
+        self.order.len()
+    }
+}
+
+pub(crate) fn inverse(permutation: &[u32]) -> Vec<u32> {
+    let mut inverse = vec![0; permutation.len()];
+    (0..).zip(permutation).for_each(|(index, &image)| inverse[image as usize] = index);
+    inverse
+}
+
+pub(super) fn select(values: &[u32], indices: &[u32]) -> Vec<u32> {
+    indices.iter().map(|&index| values[index as usize]).collect()
+}
+
+/// Sorts `indices` by their small `keys`, and preserves the order of equal ones. O(n).
+pub(super) fn sort_by_keys(indices: &[u32], keys: &[u32]) -> Vec<u32> {
+    match keys.iter().copied().max().unwrap_or(0) as usize {
+        0 => indices.to_vec(),
+        max => {
+            Graph::from_edges(max + 1, &select(keys, indices), indices.iter().copied()).neighbors
+        }
+    }
+}

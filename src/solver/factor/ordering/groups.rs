@@ -1,0 +1,79 @@
+//! Groups of unknowns with the same sparsity pattern (supervariables), such as the displacements of
+//! a mesh node, or the angle and the voltage of a bus. The graph of the groups is ordered faster, and
+//! often with less fill. Any grouping gives a valid ordering.
+//!
+//! Source: Ashcraft, *Compressed graphs and the minimum degree algorithm*, SIAM J. Sci. Comput. 16
+//! (1995).
+
+use super::{Graph, NONE};
+use crate::sparse::system::Rows;
+
+/// Smaller matrices are not grouped. It is also the number of blocks that are sampled.
+const MIN_ORDER: usize = 64;
+
+/// The least fraction of the entries of a block matrix that are stored. It is 0.5 for blocks of two
+/// neighbors on a scalar grid.
+const MIN_BLOCK_DENSITY: f64 = 0.66;
+
+/// Returns the members of each group and the graph of the groups, or `None` if that would not have a
+/// quarter fewer nodes. O(nnz).
+pub(super) fn find(rows: Rows) -> Option<(Graph, Graph)> {
+    let n = Some(rows.count()).filter(|n| *n >= MIN_ORDER)?;
+    let groups = match [6, 5, 4, 3, 2].into_iter().find(|&size| has_blocks(rows, size)) {
+        Some(size) => (0..n).map(|row| (row / size) as u32).collect(),
+        None => equal_rows(rows),
+    };
+    let count = Some(1 + *groups.iter().max()? as usize).filter(|count| 4 * count <= 3 * n)?;
+    let (members, mut marks) = (Graph::from_edges(count, &groups, 0..n as u32), vec![NONE; count]);
+    let quotient = Graph::from_lists(count, |group, list| {
+        let mut previous = &[][..];
+        for cols in members.rows().cols(group).iter().map(|&row| rows.cols(row as usize)) {
+            if std::mem::replace(&mut previous, cols) != cols {
+                let mut end = list.len();
+                list.resize(end + cols.len(), 0);
+                for other in cols.iter().map(|&col| groups[col as usize]) {
+                    list[end] = other;
+                    let mark = std::mem::replace(&mut marks[other as usize], group as u32);
+                    end += usize::from(mark != group as u32);
+                }
+                list.truncate(end);
+            }
+        }
+    });
+    Some((members, quotient))
+}
+
+/// Tests on a sample whether the matrix consists of `size` × `size` blocks. Assembly often drops
+/// zeros from them, so their rows need not be equal.
+fn has_blocks(rows: Rows, size: usize) -> bool {
+    if !rows.count().is_multiple_of(size) {
+        return false;
+    }
+    let (mut stored, mut filled) = (0, 0);
+    for first in (0..rows.count()).step_by(size * (rows.count() / MIN_ORDER)) {
+        let cols =
+            &rows.indices[rows.pointers[first] as usize..rows.pointers[first + size] as usize];
+        let mut blocks = Vec::from_iter(cols.iter().map(|col| col / size as u32));
+        blocks.sort_unstable();
+        blocks.dedup();
+        (stored, filled) = (stored + cols.len(), filled + size * size * blocks.len());
+    }
+    stored as f64 > MIN_BLOCK_DENSITY * filled as f64
+}
+
+/// Numbers the sets of adjacent rows whose patterns have the same hash.
+fn equal_rows(rows: Rows) -> Vec<u32> {
+    let mix = |sum: u32, col: &u32| (sum ^ col).wrapping_mul(0x9E37_79B1);
+    let hashes = Vec::from_iter((0..rows.count()).map(|row| rows.cols(row).iter().fold(NONE, mix)));
+    let (mut groups, mut count) = (vec![NONE; rows.count()], 0);
+    for row in 0..rows.count() {
+        if groups[row] == NONE {
+            for col in rows.cols(row).iter().map(|&col| col as usize) {
+                let is_equal = (hashes[col] == hashes[row]) & (groups[col] == NONE);
+                groups[col] = std::hint::select_unpredictable(is_equal, count, groups[col]);
+            }
+            (groups[row], count) = (count, count + 1);
+        }
+    }
+    groups
+}

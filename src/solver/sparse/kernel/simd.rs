@@ -1,0 +1,103 @@
+//! Arithmetic on four values at once. There is no fused multiply-add, so the instruction set changes
+//! no bit.
+
+pub(crate) type Quad = [f64; 4];
+
+/// The instruction set. It is a constant in all code that is inlined into [`Simd::run`].
+#[derive(Clone, Copy)]
+pub(crate) enum Simd {
+    Portable,
+    #[cfg(target_arch = "x86_64")]
+    Avx2(pulp::x86::V3),
+}
+
+macro_rules! operation {
+    ($name:ident, $avx2:ident, $operator:tt) => {
+        #[inline(always)]
+        pub fn $name(self, a: Quad, b: Quad) -> Quad {
+            match self {
+                Self::Portable => {
+                    [a[0] $operator b[0], a[1] $operator b[1], a[2] $operator b[2], a[3] $operator b[3]]
+                }
+                #[cfg(target_arch = "x86_64")]
+                Self::Avx2(it) => pulp::cast!(it.$avx2(pulp::cast!(a), pulp::cast!(b))),
+            }
+        }
+    };
+}
+
+impl Simd {
+    /// Runs `kernel` with the best instruction set. The closure needs `#[inline(always)]`.
+    pub fn run<R>(kernel: impl FnOnce(Self) -> R) -> R {
+        #[cfg(target_arch = "x86_64")]
+        if let Some(avx2) = pulp::x86::V3::try_new() {
+            #[target_feature(enable = "avx2,bmi1,bmi2")]
+            fn with_avx2<R>(avx2: pulp::x86::V3, kernel: impl FnOnce(Simd) -> R) -> R {
+                kernel(Simd::Avx2(avx2))
+            }
+            // SAFETY: `V3` proves that the processor has these features.
+            return unsafe { with_avx2(avx2, kernel) };
+        }
+        kernel(Self::Portable)
+    }
+
+    operation!(add, add_f64x4, +);
+    operation!(sub, sub_f64x4, -);
+    operation!(mul, mul_f64x4, *);
+
+    #[inline(always)]
+    pub fn abs(self, a: Quad) -> Quad {
+        match self {
+            Self::Portable => a.map(f64::abs),
+            #[cfg(target_arch = "x86_64")]
+            Self::Avx2(it) => pulp::cast!(it.abs_f64x4(pulp::cast!(a))),
+        }
+    }
+
+    /// Returns `sum − a b`.
+    #[inline(always)]
+    pub fn sub_product(self, sum: Quad, a: Quad, b: Quad) -> Quad {
+        self.sub(sum, self.mul(a, b))
+    }
+
+    /// Multiplies real numbers (`P = 1`), or complex numbers given by their two parts.
+    #[inline(always)]
+    pub fn product<const P: usize>(self, a: [Quad; P], b: [Quad; P]) -> [Quad; P] {
+        let mut product = [self.mul(a[0], b[0]); P];
+        if P == 2 {
+            product[0] = self.sub_product(product[0], a[1], b[1]);
+            product[1] = self.add(self.mul(a[0], b[1]), self.mul(a[1], b[0]));
+        }
+        product
+    }
+}
+
+/// Builds an array like `std::array::from_fn`, but without a closure, which would not be compiled
+/// for the instruction set of its caller unless it is inlined.
+macro_rules! array {
+    ($index:ident < $len:expr => $value:expr) => {{
+        let mut array = [$crate::sparse::kernel::simd::Zero::ZERO; $len];
+        for $index in 0..$len {
+            array[$index] = $value;
+        }
+        array
+    }};
+}
+pub(crate) use array;
+
+/// The initial value of an element of [`array!`].
+pub(crate) trait Zero: Copy {
+    const ZERO: Self;
+}
+
+impl Zero for f64 {
+    const ZERO: Self = 0.0;
+}
+
+impl Zero for usize {
+    const ZERO: Self = 0;
+}
+
+impl<T: Zero, const N: usize> Zero for [T; N] {
+    const ZERO: Self = [T::ZERO; N];
+}

@@ -1,0 +1,407 @@
+//! The kernels of the factorization. Solves are not refined here, so that nothing hides a wrong
+//! factor. The entries have few bits, so `b = A x` is exact for an integer `x`.
+//!
+//! `.ci/run kernels` also runs the module `memory` under valgrind, and without AVX2.
+
+use std::collections::BTreeMap;
+
+use super::error_bounds::exact;
+use super::support::{TestRng, max_abs, max_difference, power_grid};
+use crate::factor::{EntryChange, Factor, FactorError, FactorOptions};
+use crate::sparse::system::Rows;
+use crate::{
+    CancelToken, Complex64, ComplexFactorization, CsrMatrix, Factorization, Matrix, MethodName,
+    Options, Orientation, Solver, Update, gallery,
+};
+
+#[derive(Clone)]
+struct Case {
+    n: usize,
+    entries: BTreeMap<(usize, usize), f64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Kind {
+    Symmetric,
+    Nonsymmetric,
+    Reducible,
+    Permuted,
+}
+
+const KINDS: [Kind; 4] = [Kind::Symmetric, Kind::Nonsymmetric, Kind::Reducible, Kind::Permuted];
+
+/// The number of nodes, their links and their unknowns: for networks, pairs, fronts and large fronts.
+const SHAPES: [[usize; 3]; 7] =
+    [[1, 1, 1], [9, 2, 1], [70, 1, 1], [50, 1, 2], [120, 5, 1], [50, 3, 3], [100, 12, 5]];
+
+impl Case {
+    /// Returns a random indefinite matrix with dominant rows, up to their order.
+    fn random(rng: &mut TestRng, [nodes, links, size]: [usize; 3], kind: Kind) -> Self {
+        // The last node may lack unknowns.
+        let (n, mut entries) = (nodes * size - rng.below(size), BTreeMap::new());
+        for (a, link) in (0..nodes).flat_map(|a| (0..=links).map(move |link| (a, link))) {
+            let b = if link == 0 { a } else { rng.below(nodes) };
+            let block =
+                (0..size * size).map(|k| (a.max(b) * size + k / size, a.min(b) * size + k % size));
+            for (i, j) in block.filter(|&(i, j)| j < i && i < n) {
+                entries.insert((i, j), rng.integer(4));
+                if kind == Kind::Symmetric {
+                    entries.insert((j, i), entries[&(i, j)]);
+                } else if kind == Kind::Nonsymmetric || a == b || a.min(b) > nodes / 5 {
+                    entries.insert((j, i), rng.integer(4));
+                }
+            }
+        }
+        for i in 0..n {
+            let count = entries.range((i, 0)..(i, n)).count();
+            entries.insert((i, i), (64.0 + 8.0 * count as f64).copysign(rng.number()));
+        }
+        let shift = if kind == Kind::Permuted { n / 3 } else { 0 };
+        Self {
+            n,
+            entries: entries.into_iter().map(|((i, j), a)| (((i + shift) % n, j), a)).collect(),
+        }
+    }
+
+    /// Returns a matrix with the same pattern and symmetry.
+    fn imaginary_part(&self) -> Self {
+        let entry = |(&(i, j), a): (&(usize, usize), &f64)| ((i, j), a * ((i + j) % 3) as f64 - a);
+        Self { n: self.n, entries: self.entries.iter().map(entry).collect() }
+    }
+
+    fn real_form(&self) -> Self {
+        let block = |((&(i, j), &p), q): ((&(usize, usize), &f64), f64)| {
+            [(0, 0, p), (0, 1, -q), (1, 0, q), (1, 1, p)]
+                .map(|(r, c, a)| ((2 * i + r, 2 * j + c), a))
+        };
+        let parts = self.entries.iter().zip(self.imaginary_part().entries.into_values());
+        Self { n: 2 * self.n, entries: parts.flat_map(block).collect() }
+    }
+
+    fn matrix(&self) -> CsrMatrix {
+        Matrix::from_triplets(self.n, self.entries.iter().map(|(&(i, j), &a)| (i, j, a)))
+            .into_csr()
+            .unwrap()
+    }
+
+    fn dense(&self) -> Vec<f64> {
+        (0..self.n * self.n)
+            .map(|k| *self.entries.get(&(k / self.n, k % self.n)).unwrap_or(&0.0))
+            .collect()
+    }
+
+    /// Checks single, block, transposed and sparse solves.
+    fn check(&self, factor: &Factor, rng: &mut TestRng) {
+        assert!(factor.is_ready() && !factor.is_pivoted());
+        for orientation in [Orientation::Normal, Orientation::Transposed] {
+            let (x, mut b) =
+                (Vec::from_iter((0..self.n).map(|_| rng.integer(9))), vec![0.0; self.n]);
+            for (&(i, j), a) in &self.entries {
+                let (i, j) = if orientation == Orientation::Normal { (i, j) } else { (j, i) };
+                b[i] += a * x[j];
+            }
+            let spread =
+                |it: &f64| [1.0, -1.0, 2.0, -2.0, 4.0, -4.0, 8.0, -8.0].map(|scale| scale * it);
+            let mut block = Vec::from_iter(b.iter().map(spread));
+            factor.solve::<1>(b.as_chunks_mut().0, orientation);
+            factor.solve(&mut block, orientation);
+            assert!(
+                max_difference(&b, &x) < 1e-11,
+                "{orientation:?}: {:e}",
+                max_difference(&b, &x)
+            );
+            assert!(b.iter().map(spread).eq(block), "a column depends on its neighbors");
+        }
+        let (col, mut b) = (rng.below(self.n), vec![[0.0; 2]; self.n]);
+        let column = self.entries.iter().filter(|it| it.0.1 == col);
+        column.clone().for_each(|(&(i, _), &a)| b[i] = [a; 2]);
+        factor.solve_sparse(column.map(|it| it.0.0 as u32), &mut b);
+        assert!(b.iter().enumerate().all(|(i, x)| (x[1] - f64::from(i == col)).abs() < 1e-12));
+    }
+
+    /// Adds small amounts to `count` entries, and to their mirror images for a symmetric `kind`.
+    fn edit(&mut self, rng: &mut TestRng, count: usize, kind: Kind) -> Vec<EntryChange> {
+        let (positions, mut changes) =
+            (Vec::from_iter(self.entries.keys().copied()), BTreeMap::new());
+        for _ in 0..count {
+            let ((i, j), amount) = (
+                positions[rng.below(positions.len())],
+                (rng.eighths() / 4.0).copysign(rng.number()),
+            );
+            changes.insert((i, j), amount);
+            changes.extend((kind == Kind::Symmetric).then_some(((j, i), amount)));
+        }
+        changes
+            .iter()
+            .for_each(|(position, amount)| *self.entries.get_mut(position).unwrap() += amount);
+        changes
+            .into_iter()
+            .map(|((i, j), difference)| EntryChange { row: i as u32, col: j as u32, difference })
+            .collect()
+    }
+}
+
+fn new_factor() -> Factor {
+    Factor::new(FactorOptions {
+        max_memory_bytes: u64::MAX,
+        max_flops: f64::INFINITY,
+        ..Default::default()
+    })
+}
+
+/// Returns the number of orderings and numeric factorizations.
+fn refactorize(factor: &mut Factor, a: &CsrMatrix) -> usize {
+    factor.invalidate();
+    let step = || {
+        (!factor.is_ready())
+            .then(|| factor.prepare(Rows::from_matrix(a), &CancelToken::new()).unwrap())
+    };
+    std::iter::from_fn(step).count()
+}
+
+fn factorize(a: &CsrMatrix) -> Factor {
+    let mut factor = new_factor();
+    refactorize(&mut factor, a);
+    factor
+}
+
+fn check_kernels(seed: u64, shapes: &[[usize; 3]]) {
+    let rng = &mut TestRng::seeded(seed);
+    for (shape, kind) in shapes.iter().flat_map(|&shape| KINDS.map(|kind| (shape, kind))) {
+        println!("seed {seed}, {shape:?}, {kind:?}");
+        let mut case = Case::random(rng, shape, kind);
+        let (mut factor, complex) = (new_factor(), case.real_form());
+        if kind == Kind::Permuted && shape[0] < 10 {
+            // Such a matrix may do without a matching, at the expense of a few digits.
+            continue;
+        }
+        complex.check(&factorize(&complex.matrix()), rng);
+        refactorize(&mut factor, &case.matrix());
+        for (count, edit) in [(1, kind), (40, kind), (3, Kind::Nonsymmetric)] {
+            case.check(&factor, rng);
+            let (changes, a) = (case.edit(rng, count, edit), case.matrix());
+            factor.update(&changes, Rows::from_matrix(&a));
+            // An entry outside the diagonal blocks takes a refactorization.
+            if factor.is_ready() || matches!(kind, Kind::Symmetric | Kind::Nonsymmetric) {
+                case.check(&factor, rng);
+            }
+            assert_eq!(refactorize(&mut factor, &a), 1, "the analysis is reused");
+        }
+        case.check(&factor, rng);
+    }
+}
+
+mod memory {
+    #[test]
+    fn every_kernel_factorizes_solves_and_updates() {
+        super::check_kernels(0, &super::SHAPES);
+    }
+}
+
+#[test]
+fn refactorizations_updates_and_downdates_give_the_exact_solution() {
+    (1..30).for_each(|seed| check_kernels(seed, &SHAPES[..6]));
+}
+
+#[test]
+fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
+    for seed in 0..48 {
+        let (rng, kind) = (&mut TestRng::seeded(seed), KINDS[seed as usize % 4]);
+        let mut case = Case::random(rng, if seed < 8 { [32, 40, 1] } else { [12, 2, 1] }, kind);
+        let n = case.n;
+        let scales = Vec::from_iter((0..n).map(|_| rng.integer(20).exp2()));
+        match seed / 4 % 2 {
+            0 => case.entries.iter_mut().for_each(|(&(i, j), a)| *a *= scales[i] * scales[j]),
+            _ => (0..n).for_each(|i| {
+                let sum: f64 = case.entries.range((i, 0)..(i, n)).map(|it| it.1).sum();
+                *case.entries.entry((i, i)).or_default() -= sum - 2f64.powi(-16);
+            }),
+        }
+        let b = Vec::from_iter((0..n).map(|_| rng.eighths()));
+        let options = Options { method: MethodName::Direct, ..Options::default() };
+        let mut solver = Solver::new(case.matrix(), b.clone(), options).unwrap();
+        for scale in [1.0, 1.5, 0.25] {
+            let index = rng.below(case.entries.len());
+            let (&(i, j), a) = case.entries.iter_mut().nth(index).unwrap();
+            *a *= scale;
+            solver.apply(&Update::new().set_entry(i, j, *a)).unwrap();
+            solver.settle().unwrap();
+            let (dense, block) =
+                (case.dense(), solver.solve_block(&b, Orientation::Transposed).unwrap());
+            let transposed = Vec::from_iter((0..n * n).map(|k| dense[k % n * n + k / n]));
+            for (a, x, bound) in [
+                (dense, solver.x(), solver.error_bound()),
+                (transposed, block.x, block.error_bounds[0]),
+            ] {
+                let limit = bound.absolute.min(1e-6 * max_abs(&x));
+                for (exact, x) in exact::solution(&a, &b).unwrap().iter().zip(x) {
+                    exact::assert_within(&exact::error(exact, x), limit, (seed, scale));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn pivot_that_becomes_zero_leads_to_a_new_matching() {
+    let rng = &mut TestRng::seeded(1);
+    for shape in [SHAPES[2], SHAPES[4]] {
+        let (base, mut factor) = (Case::random(rng, shape, Kind::Nonsymmetric), new_factor());
+        let n = base.n;
+        for shift in [0, 1, 2, 0] {
+            // On one pattern, the only nonzero of the first three diagonals moves.
+            let mut case = base.clone();
+            case.entries.extend(
+                (0..3 * n)
+                    .map(|k| ((k / 3, (k / 3 + k % 3) % n), 512.0 * f64::from(k % 3 == shift))),
+            );
+            refactorize(&mut factor, &case.matrix());
+            case.check(&factor, rng);
+        }
+    }
+}
+
+#[test]
+fn cancelled_pivot_is_replaced_and_refined_away() {
+    // Both orders of elimination meet the pivot 1 − 1, and every entry is as good a match as another.
+    let chain =
+        (0..4).flat_map(|i: usize| (i.saturating_sub(1)..4.min(i + 2)).map(move |j| (i, j, 1.0)));
+    let (a, cancel) = (Matrix::from_triplets(4, chain), CancelToken::new());
+    let lu = Factorization::new(a, &Options::default(), &cancel).unwrap();
+    assert!(!lu.factor().unwrap().is_pivoted());
+    let x = lu.solve(&[3.0, 6.0, 9.0, 7.0], Orientation::Normal, &cancel).unwrap().x;
+    assert!(max_difference(&x, &[1.0, 2.0, 3.0, 4.0]) < 1e-14);
+    let determinant = lu.slogdet(&cancel).unwrap();
+    assert!(determinant.sign == -1.0 && determinant.log_abs.abs() < 1e-14);
+}
+
+#[test]
+fn triangular_matrix_and_dense_row_cause_no_fill() {
+    let (n, rng) = (2_000, &mut TestRng::seeded(1));
+    let triangular = Vec::from_iter((5..5 * n).map(|k| (k / 5, rng.below(k / 5))));
+    let arrow = Vec::from_iter((1..n).flat_map(|i| [(0, i), (i, 0)]));
+    for positions in [triangular, arrow] {
+        let entries =
+            positions.into_iter().map(|it| (it, 1.0)).chain((0..n).map(|i| ((i, i), 4096.0)));
+        let case = Case { n, entries: entries.collect() };
+        let factor = factorize(&case.matrix());
+        assert!(factor.solve_work().unwrap().nonzeros <= 2 * case.entries.len() as u64);
+        case.check(&factor, rng);
+    }
+}
+
+#[test]
+fn dropped_zeros_do_not_change_the_ordering_of_blocks() {
+    let mesh = gallery::poisson_2d(30, 1).unwrap().into_parts().0;
+    let fill = [&[0, 1, 2, 3][..], &[0, 3]].map(|kept| {
+        let entries = mesh.iter().flat_map(|(&a, (i, j))| {
+            let lanes = if (i + j) % 3 == 0 { kept } else { &[0, 1, 2, 3] };
+            lanes
+                .iter()
+                .map(move |k| (2 * i + k / 2, 2 * j + k % 2, if k % 3 == 0 { a } else { 1e-4 }))
+        });
+        factorize(&Matrix::from_triplets(1_800, entries).into_csr().unwrap()).solve_work()
+    });
+    assert_eq!(fill[0], fill[1]);
+}
+
+#[test]
+fn thread_count_changes_no_bit_and_a_cancelled_factorization_resumes() {
+    let (symmetric, b) = gallery::poisson_3d(20, 1).unwrap().into_parts();
+    let mut nonsymmetric = symmetric.clone();
+    nonsymmetric.data_mut()[1] = -0.5;
+    for a in [symmetric, nonsymmetric] {
+        let solve = || {
+            let (mut factor, mut x, cancel) = (new_factor(), b.clone(), CancelToken::new());
+            factor.prepare(Rows::from_matrix(&a), &cancel).unwrap();
+            cancel.cancel();
+            assert_eq!(factor.prepare(Rows::from_matrix(&a), &cancel), Err(FactorError::Cancelled));
+            assert_eq!(refactorize(&mut factor, &a), 1);
+            factor.solve::<1>(x.as_chunks_mut().0, Orientation::Normal);
+            x
+        };
+        let [one, two, five] = [1, 2, 5].map(|threads| {
+            rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap().install(solve)
+        });
+        assert!(one == two && one == five);
+    }
+}
+
+/// Returns the logarithm of the determinant, by dense elimination with partial pivoting.
+fn dense_log_determinant(n: usize, mut a: Vec<Complex64>) -> Complex64 {
+    let mut sum = Complex64::ZERO;
+    for k in 0..n {
+        let row =
+            (k..n).max_by(|i, j| a[i * n + k].norm().total_cmp(&a[j * n + k].norm())).unwrap();
+        (0..n).for_each(|j| a.swap(k * n + j, row * n + j));
+        sum += (if row == k { a[k * n + k] } else { -a[k * n + k] }).ln();
+        for i in k + 1..n {
+            let multiple = a[i * n + k] / a[k * n + k];
+            (k..n).for_each(|j| a[i * n + j] = a[i * n + j] - multiple * a[k * n + j]);
+        }
+    }
+    sum
+}
+
+#[test]
+fn determinants_match_dense_elimination() {
+    let (rng, options, cancel) =
+        (&mut TestRng::seeded(3), &Options::default(), &CancelToken::new());
+    for (shape, kind) in SHAPES[..6].iter().flat_map(|&shape| KINDS.map(|kind| (shape, kind))) {
+        let real = Case::random(rng, shape, kind);
+        let (n, imaginary) = (real.n, real.imaginary_part());
+        let check = |sign: Complex64, log_abs: f64, expected: Complex64| {
+            assert!((sign * (log_abs - expected).exp() - 1.0).norm() < 1e-10, "{shape:?} {kind:?}");
+        };
+        let expected = dense_log_determinant(n, real.dense().into_iter().map(Into::into).collect());
+        let mut pivoted = new_factor();
+        pivoted.require_pivoting();
+        for earlier in [None, Some(pivoted.into())] {
+            let found = Factorization::factorize(real.matrix(), earlier, u64::MAX, cancel)
+                .unwrap()
+                .slogdet(cancel)
+                .unwrap();
+            check(found.sign.into(), found.log_abs, expected);
+        }
+        let parts = real.dense().into_iter().zip(imaginary.dense());
+        let expected = dense_log_determinant(n, parts.map(|(p, q)| Complex64::new(p, q)).collect());
+        let found = ComplexFactorization::new(real.matrix(), imaginary.matrix(), options, cancel)
+            .unwrap()
+            .slogdet(cancel)
+            .unwrap();
+        check(found.sign, found.log_abs, expected);
+        let found = Factorization::new(real.real_form().matrix(), options, cancel)
+            .unwrap()
+            .slogdet(cancel)
+            .unwrap();
+        check(found.sign.into(), found.log_abs, (2.0 * expected.re).into());
+    }
+}
+
+#[test]
+fn hundred_thousand_outages_and_restorations_do_not_drift() {
+    let (a, b) = power_grid("ieee118").into_parts();
+    let (n, rng) = (b.len() as u32, &mut TestRng::seeded(1));
+    let get = |i: u32, j: u32| *a.get(i as usize, j as usize).unwrap_or(&0.0);
+    // The outage of a line in a triangle leaves no island.
+    let is_meshed = |&(i, j): &(u32, u32)| {
+        i < j && (0..n).filter(|&k| get(i, k) * get(j, k) != 0.0).count() > 2
+    };
+    let lines = Vec::from_iter(a.iter().map(|it| it.1).filter(is_meshed));
+    let options = Options { method: MethodName::Direct, ..Options::default() };
+    let mut solver = Solver::new(&a, b, options).unwrap();
+    solver.settle().unwrap();
+    let first = solver.x();
+    for _ in 0..100_000 {
+        let (i, j) = lines[rng.below(lines.len())];
+        for change in [get(i, j), 0.0] {
+            let edits = [(i, i, change), (j, j, change), (i, j, -change), (j, i, -change)];
+            let set = |update: Update, (i, j, change): (u32, u32, f64)| {
+                update.set_entry(i as usize, j as usize, get(i, j) + change)
+            };
+            solver.apply(&edits.into_iter().fold(Update::new(), set)).unwrap();
+            solver.settle().unwrap();
+        }
+        assert!(max_difference(&solver.x(), &first) <= 1e-12 * max_abs(&first));
+    }
+}
