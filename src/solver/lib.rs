@@ -39,8 +39,8 @@
 //! | schedule and verify the work, as a server does | [`advanced`] |
 //!
 //! `A` is square, and a [`Solver`] works in `f64`. The default method analyzes `A` and chooses
-//! among sparse LDLᵀ and LU factorizations, and CG, BiCGStab and GMRES with Jacobi, ILU
-//! or algebraic multigrid preconditioning.
+//! among sparse LDLᵀ and LU factorizations, Gauss-Seidel, and CG, BiCGStab and GMRES with Jacobi,
+//! SSOR, ILU or algebraic multigrid preconditioning.
 //!
 //! The `examples` directory contains a power grid with changing loads, and implicit time stepping
 //! for the heat equation.

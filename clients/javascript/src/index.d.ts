@@ -41,7 +41,7 @@ export interface SolveOptions extends Abortable {
    * down, another one is used.
    */
   method?: Method;
-  preconditioner?: 'none' | 'jacobi' | 'ilu' | 'amg';
+  preconditioner?: 'none' | 'jacobi' | 'ssor' | 'ilu' | 'amg';
   /** The solve has converged when ‖b − A x‖₂ ≤ tolerance · ‖b‖₂. Default: 1e-8. */
   tolerance?: number;
   /** Default: 10,000. */

@@ -132,7 +132,7 @@ export interface components {
          * @description A preconditioner `M` for an iterative method.
          * @enum {string}
          */
-        PreconditionerName: "none" | "jacobi" | "ilu" | "amg";
+        PreconditionerName: "none" | "jacobi" | "ssor" | "ilu" | "amg";
         /**
          * @description The order in which `gauss_seidel` visits the rows in one iteration.
          * @enum {string}

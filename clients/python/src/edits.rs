@@ -14,11 +14,12 @@ impl Edits {
     /// the client of a server does.
     pub fn to_additions(&self) -> Update {
         let Some(cols) = &self.cols else { return self.to_update(Change::Add) };
-        let positions = self.rows.iter().copied().zip(cols.iter().copied());
+        let positions =
+            self.rows.iter().zip(cols).map(|(&row, &col)| (row as u64) << 32 | col as u64);
         let mut terms: Vec<_> = positions.zip(self.values.iter().copied()).collect();
         terms.sort_by_key(|&(position, _)| position);
         terms.chunk_by(|one, next| one.0 == next.0).fold(Update::new(), |update, group| {
-            let (row, col) = group[0].0;
+            let (row, col) = ((group[0].0 >> 32) as usize, group[0].0 as u32 as usize);
             update.add_entry(row, col, group.iter().map(|(_, value)| value).sum())
         })
     }

@@ -278,7 +278,7 @@ fn updates_apply_during_and_after_failed_background_setup() {
 
 #[test]
 fn updates_are_accepted_during_cold_solve_setup() {
-    let mut session = TestSession::with_system(grid(70), false);
+    let mut session = TestSession::with_system(grid(120), false);
     assert_eq!(session.setups.len(), 1, "the first setup runs in the background");
     (0..3).for_each(|row| session.add_to(row));
     assert_eq!(session.version(), 3);

@@ -123,6 +123,13 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
+    /// Returns only the norms and the largest entries of `r`, `b` and `x`.
+    pub fn of_vectors(r: &[f64], b: &[f64], x: &[f64]) -> Self {
+        let (r_square, b_square) = (kernel::dot(r, r), kernel::dot(b, b));
+        let (r_max, x_max) = (kernel::max_abs(r), kernel::max_abs(x));
+        Self::new(Sums { r_square, b_square, r_max, x_max, ..Sums::default() }, r, b)
+    }
+
     /// Reads `r` or `b` only if its squares have underflowed or overflowed.
     pub fn new(sums: Sums, r: &[f64], b: &[f64]) -> Self {
         let is_zero = sums.r_max == 0.0 && sums.r_square == 0.0;

@@ -6,7 +6,10 @@
 
 use super::selection::hybrid;
 use super::{Driver, Engine, Mode, State, TrackedBounds, Validity};
+use crate::accuracy::reduce;
+use crate::analysis::dominance::LineSum;
 use crate::factor::{FactorError, Refinement, random_probe};
+use crate::sparse::kernel::larger;
 use crate::sparse::system::LinearSystem;
 use crate::sparse::{convergence, kernel};
 use crate::system::{Scope, Verdict};
@@ -26,7 +29,7 @@ const ERROR_TOLERANCE: f64 = 1e-5;
 /// few milliseconds, and that for a matrix that may have tiny eigenvalues which no iteration
 /// detects.
 const MAX_CHECKED_ORDER: usize = 500;
-const MAX_SUSPECT_ORDER: usize = 20_000;
+pub(super) const MAX_SUSPECT_ORDER: usize = 20_000;
 
 /// The condition of an outdated factor is used while it implies at most a tenfold growth of `‖A⁻¹‖`.
 const MIN_MARGIN: f64 = 0.1;
@@ -80,7 +83,7 @@ impl Driver {
     /// Returns the predicted work of [`residual_norm`](Self::residual_norm) and of a bound.
     pub fn publish_work(&self) -> Work {
         let preview = match (&self.run, &self.method) {
-            (Some(run), Some(method)) => run.preview_work(method, &self.problem()),
+            (Some(_), Some(method)) => method.form_solution_work(&self.problem()),
             _ => Work::default(),
         };
         match () {
@@ -370,15 +373,18 @@ impl Driver {
     fn hidden_error(&mut self) -> f64 {
         self.system.merged();
         let (rows, r) = (self.system.storage().compressed().rows(), self.system.r());
-        let norms = convergence::row_norms(rows);
-        let entries = (0..rows.count()).flat_map(|row| {
-            let noise = convergence::ROW_ROUNDING * norms[row];
-            rows.row(row).1.iter().map(|value| value.abs()).filter(move |value| *value > noise)
+        let (mut margins, mut weakest) = (vec![0.0; r.len()], f64::INFINITY);
+        rows.for_each_row(0..r.len(), |row, cols, values| {
+            let sum = LineSum::new(row as u32, cols, values);
+            let noise = convergence::ROW_ROUNDING * (sum.diagonal.abs() + sum.off_diagonal);
+            margins[row] = sum.gap();
+            for size in values.iter().map(|it| it.abs()) {
+                if size < weakest && size > noise {
+                    std::hint::cold_path();
+                    weakest = size;
+                }
+            }
         });
-        let weakest = entries.fold(f64::INFINITY, f64::min);
-        let margin = |row: usize| 2.0 * rows.diagonal(row).unwrap_or(0.0).abs() - norms[row];
-        10.0 * (0..rows.count())
-            .map(|row| r[row].abs() / margin(row).max(weakest))
-            .fold(0.0, f64::max)
+        10.0 * reduce([r, &margins], larger, |[r, margin]| r.abs() / larger(weakest, margin))
     }
 }

@@ -127,7 +127,7 @@ impl Driver {
     /// Turns the system back into the version that is being solved.
     pub(super) fn hide_current(&mut self) {
         let View { undo, x } = std::mem::take(&mut self.view);
-        undo.iter().for_each(|edits| self.system.write(edits));
+        undo.iter().for_each(|edits| _ = self.system.write(edits));
         x.into_iter().for_each(|x| *self.system.x_mut() = x);
     }
 
@@ -171,7 +171,7 @@ impl Driver {
         }
         let mut storage = Storage::new(self.system.storage().to_system());
         storage.rhs_mut().copy_from_slice(self.rhs());
-        self.backlog.entries.iter().for_each(|(it, &value)| storage.set(it.row, it.col, value));
+        self.backlog.entries.iter().for_each(|(it, &value)| _ = storage.set(it.row, it.col, value));
         storage.into_system()
     }
 

@@ -1,7 +1,7 @@
 //! Verification, and the corrections that a caller applies to a solve that drifts, stagnates or
 //! diverges.
 
-use super::{Driver, Engine, Origin, State, Sweeps};
+use super::{Driver, Engine, Origin, State};
 use crate::types::correction::{
     AvailableCorrections, Correction, CorrectionReport, DAMPING_FACTOR,
 };
@@ -88,8 +88,8 @@ impl Driver {
             None => self.apply_correction(correction, available),
         }
         if repaired_rows > 0 {
-            (self.factor_log, self.sweeps, self.costs.staleness) =
-                (None, Sweeps::default(), Some(u64::MAX));
+            (self.factor_log, self.costs.staleness) = (None, Some(u64::MAX));
+            self.method.take_if(|it| it.as_single().is_some());
             self.system.rescan();
         }
         let norm = self.system.measure().norm;
@@ -126,9 +126,7 @@ impl Driver {
                 self.fallbacks();
                 self.choice.pop_next().into_iter().for_each(|next| self.choice.switch_to(next));
             }
-            Correction::Restart | Correction::SwitchMethod => {
-                (self.factor_log, self.sweeps) = (None, Sweeps::default())
-            }
+            Correction::Restart | Correction::SwitchMethod => self.factor_log = None,
             Correction::Damp | Correction::Precondition => {}
         }
         self.reset_method();

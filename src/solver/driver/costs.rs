@@ -5,7 +5,7 @@
 //! spent as much more than it would have cost them, which is at most twice the best cost in
 //! hindsight (the ski rental rule). What it then saves pays for its next refactorization.
 
-use super::{Driver, Engine, Origin, State, Sweeps, Validity};
+use super::{Driver, Engine, Origin, State, Validity};
 use crate::types::options::MethodName;
 
 /// The cost of one entry in a push, relative to one in a product.
@@ -16,10 +16,8 @@ const MAX_PUSH_FAILURES: u32 = 6;
 
 #[derive(Debug, Default)]
 pub(super) struct Costs {
-    /// The smoothed work of each engine for one version, or 0 if it has not run. Sweeps that do not
-    /// suit the matrix cost `u64::MAX`.
+    /// The smoothed work of each engine for one version, or 0 if it has not run.
     pub push: u64,
-    pub sweeps: u64,
     pub iteration: u64,
     pub push_failures: u32,
     /// The work that a factor would have saved, less the work spent on one.
@@ -97,17 +95,9 @@ impl Driver {
         if self.choice.is_direct() {
             return (Engine::Factor, solve.saturating_add(setup));
         }
-        let mut best = (Engine::Iteration, self.costs.iteration);
+        let best = (Engine::Iteration, self.costs.iteration);
         if self.attempt.is_first || self.validity == Validity::Exhausted {
             return best;
-        }
-        let Self { system, attempt, .. } = self;
-        let is_plain = !attempt.goal.is_near_floor && attempt.goal.aim == 1.0;
-        let is_dominant = self.may_relax() && system.profile().is_strongly_dominant();
-        let suits_sweeps = is_dominant && (Sweeps::suits(system) || !attempt.is_bulk);
-        if is_plain && suits_sweeps && self.costs.sweeps <= best.1 {
-            best =
-                (Engine::Sweeps, if self.costs.sweeps == 0 { best.1 } else { self.costs.sweeps });
         }
         let is_repaid = solve < best.1
             && solve.saturating_add(setup) <= best.1.saturating_add(self.costs.credit);
@@ -170,7 +160,6 @@ impl Driver {
         let credit = self.costs.credit.saturating_add(saving);
         let cost = match engine {
             Engine::Push => &mut self.costs.push,
-            Engine::Sweeps => &mut self.costs.sweeps,
             Engine::Iteration => &mut self.costs.iteration,
             Engine::Factor => return self.costs.credit = credit.min(refactorization),
             Engine::Surrogate => return,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::costs::PUSH_WEIGHT;
 use super::{Driver, Engine, Mode, Origin, Step, Strategy};
 use crate::factor::{EntryChange, Refinement};
-use crate::iterative::{Run, RunTarget, Sweeps};
+use crate::iterative::{Run, RunTarget};
 use crate::sparse::iterate::{Halt, Problem};
 use crate::sparse::{huge_pages, kernel};
 use crate::system::{Scope, System, Verdict};
@@ -32,15 +32,15 @@ impl Driver {
     pub(super) fn improve(&mut self, engine: Engine) -> Step {
         let (predicted, strategy) = match engine {
             Engine::Push => (self.costs.push, Strategy::Relaxation),
-            Engine::Sweeps => (self.costs.sweeps, Strategy::Relaxation),
             Engine::Factor => (self.factor_solve_cost(), Strategy::FactorUpdate),
+            Engine::Iteration if self.choice.candidate.method == MethodName::GaussSeidel => {
+                (self.costs.iteration, Strategy::Relaxation)
+            }
             Engine::Iteration => (self.costs.iteration, Strategy::Iteration),
             Engine::Surrogate => return self.step_surrogate(),
         };
         let step = match engine {
             Engine::Push => self.relax_locally(),
-            Engine::Sweeps if Sweeps::suits(&self.system) => self.sweep(),
-            Engine::Sweeps => self.sweep_large_rows(),
             Engine::Factor => self.solve_directly(),
             Engine::Iteration | Engine::Surrogate => self.iterate(),
         };
@@ -59,7 +59,7 @@ impl Driver {
         let slice = |cost: u64| if self.is_live { cost.min(SLICE_ENTRIES) } else { 0 };
         match (engine, &self.method) {
             (Engine::Push, _) if self.system.storage().columns().is_none() => self.passes(3),
-            (Engine::Push, _) => Work::from_entries(slice(self.costs.push / PUSH_WEIGHT)),
+            (Engine::Push, _) => Work::from_entries(slice(self.costs.push) / PUSH_WEIGHT),
             (Engine::Iteration, Some(method)) => {
                 let work = method.next_work(&self.problem());
                 Work { nonzeros: work.nonzeros.max(slice(self.costs.iteration)), ..work }
@@ -67,7 +67,7 @@ impl Driver {
             (Engine::Factor, _) => {
                 Work::from_entries(self.factor_solve_cost() + self.factor_setup_cost())
             }
-            (Engine::Sweeps | Engine::Iteration | Engine::Surrogate, _) => self.passes(6),
+            (Engine::Iteration | Engine::Surrogate, _) => self.passes(6),
         }
     }
 
@@ -96,7 +96,7 @@ impl Driver {
     fn relax_locally(&mut self) -> Step {
         self.x_moves(Origin::Unsolved);
         let budget = self.push_budget().saturating_sub(self.attempt.work) / PUSH_WEIGHT;
-        let max_entries = budget.clamp(1, SLICE_ENTRIES);
+        let max_entries = budget.clamp(1, SLICE_ENTRIES / PUSH_WEIGHT);
         let work = self.push.run(&mut self.system, &self.attempt.goal, self.rhs_norm, max_entries);
         // A push counts as one iteration, and not against the limit of the method after it.
         self.iterations += u64::from(self.attempt.work == 0);
@@ -109,33 +109,6 @@ impl Driver {
             () => None,
         };
         Step::Continued(Work::from_entries(work))
-    }
-
-    /// Takes one sweep, and gives up once the sweeps have cost as much as an iterative solve.
-    fn sweep_large_rows(&mut self) -> Step {
-        self.x_moves(Origin::Unsolved);
-        let entries = self.system.sweep_large_rows(&self.attempt.goal, self.rhs_norm);
-        self.iterations += 1;
-        self.attempt.first_iteration = self.iterations;
-        let failure = (self.attempt.work > self.costs.iteration).then(String::new);
-        self.attempt.end =
-            if entries == 0 { Some(Ok(())) } else { failure.map(Halt::TooExpensive).map(Err) };
-        Step::Continued(Work::from_entries(entries + self.system.order() as u64))
-    }
-
-    fn sweep(&mut self) -> Step {
-        self.x_moves(Origin::Unsolved);
-        let (work, goal, measured) =
-            (self.system.measure_cost(), self.attempt.goal, self.system.measure());
-        let target = (TARGET_FRACTION * goal.threshold(&measured)).min(goal.update_limit);
-        let sweeps = match measured.norm {
-            0.0 => Some(0),
-            norm => self.sweeps.correct(&mut self.system, target.min(0.1 * norm)),
-        };
-        self.iterations += sweeps.unwrap_or(0);
-        self.attempt.first_iteration = self.iterations;
-        self.attempt.end = Some(sweeps.map(drop).ok_or(Halt::TooExpensive(String::new())));
-        Step::Continued(Work::from_entries(work) + self.passes(2 + sweeps.unwrap_or(0) / 3))
     }
 
     /// Applies the logged changes of `A` to the factor, if that is cheaper than a refactorization.
@@ -164,6 +137,8 @@ impl Driver {
         let mut work = Work::from_entries(self.factor_setup_cost());
         self.spend_credit(work);
         let Some(factor) = self.update_factor().then(|| self.factor.clone()).flatten() else {
+            // The update has failed, and a refactorization may cost more than iterating.
+            self.reconsider_factor();
             return Step::Continued(work);
         };
         if !self.attempt.is_first && self.attempt.edited_entries < self.system.order() {
@@ -227,7 +202,7 @@ impl Driver {
     fn iterate(&mut self) -> Step {
         let mut work = Work::default();
         if self.run.is_none() {
-            work += Work::from_entries(self.system.measure_cost());
+            work += Work::from_entries(self.system.measure_cost().min(self.passes(1).nonzeros));
             if let Err(end) = self.start_run() {
                 self.attempt.end = Some(end);
                 return Step::Continued(work);
@@ -294,7 +269,7 @@ impl Driver {
     /// Returns the end of the round if there is nothing to run.
     fn start_run(&mut self) -> Result<(), Result<(), Halt>> {
         let (goal, name) = (self.attempt.goal, self.choice.candidate.method);
-        let mut measured = self.system.measure();
+        let mut measured = self.system.norms();
         let is_useful = measured.norm * f64::EPSILON <= measured.rhs_norm;
         if self.attempt.rounds == 0 && !is_useful {
             // Removing this `x` would take more digits than a run has.
@@ -314,13 +289,21 @@ impl Driver {
             0 if goal.is_near_floor => Some(self.system.accurate_residual()),
             0 if measured.norm <= norm && measured.r_max <= target.max => return Err(Ok(())),
             0 => None,
+            // The estimate on which the last run has stopped was too small.
+            _ if measured.rounding < 0.1 * measured.norm
+                && (measured.norm > goal.threshold(&measured)
+                    || measured.excess > goal.update_limit) =>
+            {
+                target.norm = norm.min(0.3 * measured.norm);
+                None
+            }
             _ => Some(self.masked_residual(&mut target)),
         };
         if self.choice.candidate.is_relaxation() {
             self.system.merged();
         }
+        let start_norm = r.as_deref().map_or(measured.norm, kernel::norm2);
         let r = r.as_deref().unwrap_or(self.system.r());
-        let start_norm = kernel::norm2(r);
         let has_halved =
             start_norm < 0.5 * std::mem::replace(&mut self.attempt.start_norm, start_norm);
         if !has_halved {

@@ -17,9 +17,6 @@ use crate::types::outcome::{MethodError, MethodSwitch, StopReason, Work};
 /// sets a low limit wants only that much work.
 const SLOW_ITERATIONS: u64 = 1_000;
 
-/// The most corrections by single-precision sweeps for one version. Each gains up to five digits.
-const MAX_SWEEP_ROUNDS: u32 = 4;
-
 impl Driver {
     /// Measures the result of `engine`, which has ended, and settles or takes the next rung.
     pub(super) fn judge(&mut self, engine: Engine, work: Work) -> Step {
@@ -30,7 +27,7 @@ impl Driver {
         let end = self.attempt.end.take().expect("only an engine that has ended is judged");
         let verdict = match (engine, &end) {
             (Engine::Push, Ok(())) => self.system.judge(&self.attempt.goal, Scope::Local),
-            (Engine::Push | Engine::Sweeps, Err(_)) => Verdict::Unsolved,
+            (Engine::Push, Err(_)) => Verdict::Unsolved,
             _ => self.system.judge(&self.attempt.goal, Scope::Global),
         };
         (self.attempt.verdict, self.attempt.rounds) = (verdict, self.attempt.rounds + 1);
@@ -55,11 +52,6 @@ impl Driver {
             }
             (Engine::Push, ..) => {
                 self.costs.push_failures += 1;
-                self.enter(self.cheapest_engine().0);
-            }
-            (Engine::Sweeps, _, Ok(())) if self.attempt.rounds < MAX_SWEEP_ROUNDS => {}
-            (Engine::Sweeps, ..) => {
-                self.costs.sweeps = u64::MAX;
                 self.enter(self.cheapest_engine().0);
             }
             (Engine::Factor, ..) if !self.choice.is_direct() => self.abandon_factor(),
@@ -102,6 +94,9 @@ impl Driver {
             Halt::Failed(_) if is_at_floor => {
                 let reason = self.precision_limit();
                 (reason.to_string(), Some(reason))
+            }
+            Halt::Failed(_) if self.choice.candidate.is_single => {
+                ("the corrections in single precision have stagnated".to_owned(), None)
             }
             Halt::Failed(reason) => {
                 (format!("{reason}; the solve recovers automatically"), Some(reason))
@@ -253,7 +248,7 @@ impl Driver {
     pub(super) fn needs_selection(&self, engine: Engine) -> bool {
         let may_be_singular = self.validity >= Validity::MayBeSingular && !self.system.has_proof();
         match engine {
-            Engine::Push | Engine::Sweeps | Engine::Surrogate => false,
+            Engine::Push | Engine::Surrogate => false,
             _ if self.validity == Validity::Exhausted || self.attempt.needs_selection => true,
             Engine::Iteration => self.validity == Validity::Unsuitable || may_be_singular,
             // A factor without pivoting detects a singular matrix. The structure then explains it
@@ -309,7 +304,7 @@ impl Driver {
         };
         let keeps_setup = self.validity != Validity::Exhausted && choice.resume(&self.choice);
         (self.choice, self.validity) = (choice, Validity::Current);
-        (self.costs.changed_since_selection, self.costs.sweeps) = (0, 0);
+        self.costs.changed_since_selection = 0;
         if !keeps_setup {
             self.reset_method();
         }
@@ -328,9 +323,9 @@ impl Driver {
         self.origin = match engine {
             Engine::Factor if measured.is_backward_stable() => Origin::Stable,
             Engine::Surrogate => Origin::Unsolved,
-            Engine::Push | Engine::Sweeps | Engine::Factor | Engine::Iteration => Origin::Solved,
+            Engine::Push | Engine::Factor | Engine::Iteration => Origin::Solved,
         };
-        if self.choice.candidate.method == MethodName::GaussSeidel
+        if self.options.method == MethodName::GaussSeidel
             && (engine != Engine::Iteration || self.attempt.is_first)
         {
             // Its vectors are a fifth of a live system, and take one pass to set up again.

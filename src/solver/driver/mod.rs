@@ -7,7 +7,7 @@
 //!                 when the engine has ended: measure and judge
 //!                     solved  => settled
 //!                     else    => the next rung
-//! rungs:          push, sweeps, another round, rebuild, next method, pivoted factor, diagnosis, error
+//! rungs:          push, another round, rebuild, next method, pivoted factor, diagnosis, error
 //! ```
 //!
 //! Within one version the rung only rises, and each rung has a work limit, so every version ends
@@ -35,7 +35,7 @@ use crate::accuracy::Goal;
 use crate::analysis::Analysis;
 use crate::diagnose::{Scaling, Singularity};
 use crate::factor::{Factor, Pin, Refinement};
-use crate::iterative::{Method, Run, Sweeps};
+use crate::iterative::{Method, Run};
 use crate::sparse::iterate::Halt;
 use crate::sparse::system::LinearSystem;
 use crate::sparse::{huge_pages, kernel};
@@ -98,7 +98,6 @@ pub(crate) struct Driver {
     costs: Costs,
     /// The edited rows, and then those that their push reaches.
     push: Push,
-    sweeps: Sweeps,
     /// The iterative method of `choice`. Absent for `direct`, and before its setup.
     method: Option<Box<Method>>,
     run: Option<Run>,
@@ -130,7 +129,6 @@ enum State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Engine {
     Push,
-    Sweeps,
     Factor,
     Iteration,
     /// Another driver solves a scaled or pinned copy of the system.
@@ -277,7 +275,6 @@ impl Driver {
             analysis: analysis.map(OnceLock::from).unwrap_or_default(),
             costs: Costs::default(),
             push: Push::default(),
-            sweeps: Sweeps::default(),
             method: None,
             run: None,
             factor: None,
@@ -498,7 +495,7 @@ impl Driver {
         self.accuracy = Some(self.accuracy());
         self.keep_view();
         (self.method, self.run, self.factor, self.surrogate) = (None, None, None, None);
-        (self.push, self.sweeps, self.costs) = Default::default();
+        (self.push, self.costs) = Default::default();
         self.costs.proof_wait = u64::MAX;
     }
 
@@ -509,7 +506,6 @@ impl Driver {
             + self.backlog.memory_bytes()
             + self.view.memory_bytes()
             + self.push.memory_bytes()
-            + self.sweeps.memory_bytes()
             + self.method.as_ref().map_or(0, |it| it.memory_bytes())
             + self.run.as_ref().map_or(0, Run::memory_bytes)
             + self.factor.as_ref().map_or(0, |it| it.memory_bytes())

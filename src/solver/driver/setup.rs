@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::search::{self, SearchLimits};
-use super::selection::graph_shape::Diameter;
+use super::selection::graph_shape::{Diameter, MAX_BFS_DEPTH};
 use super::selection::hybrid;
 use super::{Driver, Engine, Mode, NextStep, Role, State, Step, Strategy, Task, Validity};
 use crate::factor::{Factor, FactorError, FactorOptions};
@@ -14,7 +14,7 @@ use crate::sparse::iterate::{Halt, Problem};
 use crate::sparse::system::LinearSystem;
 use crate::types::cancel::CancelToken;
 use crate::types::orientation::Orientation;
-use crate::types::outcome::{Preparation, StopReason, Work};
+use crate::types::outcome::{Preparation, Work};
 
 /// The most entries that a setup touches in the foreground: about 1 ms. Up to this length, making
 /// updates wait costs less than detaching it.
@@ -74,7 +74,7 @@ pub struct SetupResult {
 
 #[derive(Debug)]
 enum Output {
-    Method(Result<(Box<Method>, String), Option<StopReason>>),
+    Method(Result<(Box<Method>, String), Option<Halt>>),
     Factor(Arc<Factor>, Result<String, FactorError>),
     Proof(Result<Vec<f64>, String>),
 }
@@ -125,7 +125,7 @@ impl Setup {
                 let has_heavy_fill = is_optional
                     && factor.solve_work().is_none()
                     && Diameter::small_diameter_factor_flops(n) > factor.options.max_flops
-                    && Diameter::estimate(rows) == Diameter::Small;
+                    && Diameter::estimate(rows, MAX_BFS_DEPTH) == Diameter::Small;
                 let result = match has_heavy_fill {
                     true => Err(FactorError::TooExpensive(
                         "the graph has no small separators".to_owned(),
@@ -154,7 +154,7 @@ impl Driver {
     /// Returns the setup that `engine` needs before its next step.
     pub(super) fn missing_setup(&self, engine: Engine) -> Option<SetupKind> {
         match engine {
-            Engine::Push | Engine::Sweeps | Engine::Surrogate => None,
+            Engine::Push | Engine::Surrogate => None,
             Engine::Factor => {
                 let cost = self.factor_log.as_ref().and_then(|log| self.update_cost(log.len()));
                 cost.is_none().then_some(SetupKind::Factor)
@@ -203,8 +203,8 @@ impl Driver {
         let (order, problem) = (self.system.order(), self.problem());
         match kind {
             SetupKind::Method => {
-                let spec = self.choice.method_spec(&self.options).preconditioner;
-                (spec.build_work(&problem), spec.peak_bytes(&problem), 0)
+                let (work, bytes) = self.choice.method_spec(&self.options).build_cost(&problem);
+                (work, bytes, 0)
             }
             SetupKind::Factor => {
                 let bytes =
@@ -270,7 +270,9 @@ impl Driver {
         match kind {
             SetupKind::Method => {
                 (self.method, self.costs.staleness) = (None, None);
-                self.system.move_to_huge_pages();
+                if !self.choice.candidate.is_single {
+                    self.system.move_to_huge_pages();
+                }
                 Setup::Method(self.choice.method_spec(&self.options))
             }
             SetupKind::Factor => {
@@ -375,7 +377,7 @@ impl Driver {
     }
 
     /// Chooses the engine again after a step of a factor that the method does not need.
-    fn reconsider_factor(&mut self) {
+    pub(super) fn reconsider_factor(&mut self) {
         if self.state == State::Solving(Engine::Factor) && !self.choice.is_direct() {
             self.enter(self.cheapest_engine().0);
         }
@@ -402,8 +404,8 @@ impl Driver {
                 description
             }
             Output::Method(Err(None)) => "the multigrid setup was cancelled".to_owned(),
-            Output::Method(Err(Some(reason))) => {
-                return self.halt_setup(Engine::Iteration, Halt::Failed(reason), work);
+            Output::Method(Err(Some(halt))) => {
+                return self.halt_setup(Engine::Iteration, halt, work);
             }
             Output::Factor(factor, result) => match self.keep_factor(factor, result) {
                 Ok(description) => {

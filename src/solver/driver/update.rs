@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use super::{Attempt, Driver, Engine, Origin, State, Sweeps, Validity};
+use super::{Attempt, Driver, Engine, Origin, State, Validity};
 use crate::accuracy::Goal;
 use crate::analysis::SYMMETRY_ROUNDING;
+use crate::iterative::EntryEdit;
 use crate::sparse::system::{LinearSystem, Rows};
 use crate::sparse::{floating, kernel};
 use crate::system::{Edits, MAX_ENTRIES, Scope, Verdict};
@@ -123,9 +124,9 @@ impl Driver {
         let entries = edits.entries.iter();
         let entries =
             entries.map(|it| (it.position.row, (it.value - it.current) * x[it.position.col]));
-        let changes = Vec::from_iter(rhs.chain(entries));
-        self.limit_residual(changes.len(), |index| changes[index]);
-        self.system.write(edits);
+        self.limit_residual(&Vec::from_iter(rhs.chain(entries)));
+        let indices = self.system.write(edits);
+        self.update_method(edits, indices);
         edits.rows().for_each(|row| self.push.enqueue(row, self.system.order()));
         self.attempt.is_bulk |= 2 * edits.rhs.len() > self.system.order();
         if !edits.entries.is_empty() {
@@ -159,9 +160,9 @@ impl Driver {
         self.count_update(rhs.map_or(0, <[f64]>::len), values.map_or(0, <[f64]>::len));
         self.begin();
         let changes = self.system.residual_changes(values, rhs);
-        match self.system.components().is_empty() {
+        match self.system.is_connected() {
             true => self.limit_part(self.system.total_change(&changes)),
-            false => self.limit_residual(changes.len(), |row| (row, changes[row])),
+            false => self.limit_residual(&Vec::from_iter(changes.into_iter().enumerate())),
         }
         self.system.overwrite(values, rhs);
         self.rhs_norm = kernel::norm2(self.system.storage().rhs());
@@ -169,8 +170,8 @@ impl Driver {
         if let Some(values) = values {
             self.system.restore_redundancy();
             self.matrix_changed(values.len(), Validity::Unsuitable);
-            (self.analysis, self.factor_log, self.sweeps) =
-                (OnceLock::new(), None, Sweeps::default());
+            (self.analysis, self.factor_log) = (OnceLock::new(), None);
+            self.method.take_if(|it| it.as_single().is_some());
         }
         self.plan();
     }
@@ -210,21 +211,20 @@ impl Driver {
         self.surrogate.iter_mut().for_each(|surrogate| surrogate.has_old_rhs = true);
     }
 
-    /// Lowers the limit of the goal for an update that changes `count` residuals. `change` returns
-    /// the row and the amount of each. If they are in several connected components, which may be in
-    /// different units, the smallest part sets the limit.
-    fn limit_residual(&mut self, count: usize, change: impl Fn(usize) -> (usize, f64)) {
-        if self.options.update_tolerance == 0.0 || count == 0 {
+    /// Lowers the limit of the goal for an update that makes these `changes` of residuals, each a
+    /// row and an amount. If they are in several connected components, which may be in different
+    /// units, the smallest part sets the limit.
+    fn limit_residual(&mut self, changes: &[(usize, f64)]) {
+        if self.options.update_tolerance == 0.0 {
             return;
         }
-        if (1..count).any(|index| change(index).0 != change(0).0) {
-            self.system.components();
-        }
-        let (system, components) = (&self.system, self.system.known_components());
         let mut parts = BTreeMap::<u32, [f64; 3]>::new();
-        for (row, amount) in (0..count).map(change).filter(|it| it.1 != 0.0) {
-            let part = parts.entry(components.get(row).copied().unwrap_or(0)).or_default();
-            *part = [part[0] + amount.abs(), part[1] + system.noise(row), part[2] + 1.0];
+        for group in changes.chunk_by(|a, b| a.0 == b.0) {
+            let (row, amounts) = (group[0].0, group.iter().map(|it| it.1.abs()));
+            let root = if group.len() == changes.len() { 0 } else { self.system.component(row) };
+            let (part, noise) = (parts.entry(root).or_default(), self.system.noise(row));
+            let add = |it: [f64; 3], amount| [it[0] + amount, it[1] + noise, it[2] + 1.0];
+            *part = amounts.filter(|it| *it != 0.0).fold(*part, add);
         }
         parts.into_values().for_each(|part| self.limit_part(part));
     }
@@ -236,6 +236,15 @@ impl Driver {
             goal.update_limit = goal.update_limit.min(tolerance * sum / count);
             goal.is_near_floor |= tolerance * sum < NOISE_MARGIN * noise;
         }
+    }
+
+    /// Applies `edits` to the method's copy of `A` if it has one, or discards the method.
+    fn update_method(&mut self, edits: &Edits, indices: Vec<usize>) {
+        let mut edits = edits.entries.iter().zip(indices).map(|(it, index)| {
+            let EntryIndex { row, col } = it.position;
+            EntryEdit { row, col, index, old: it.current, value: it.value }
+        });
+        self.method.take_if(|it| it.as_single().is_some_and(|it| !edits.all(|edit| it.set(edit))));
     }
 
     /// Records what the edits of entries, which are written already, have made out of date.
@@ -262,7 +271,6 @@ impl Driver {
             {
                 validity = Validity::MayBeSingular;
             }
-            self.sweeps.row_changed(row);
             if let Some(log) = &mut self.factor_log {
                 log.entry((row as u32, col as u32)).or_insert(edit.current);
             }

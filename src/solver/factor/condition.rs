@@ -82,8 +82,6 @@ pub(crate) struct Condition {
     pub skeel: InverseNorm,
     /// The relative change of `x` that rounding the entries of `A` typically causes.
     pub(super) sensitivity: f64,
-    /// The backward error of the test solve.
-    pub(super) backward_error: f64,
 }
 
 impl Condition {
@@ -130,7 +128,7 @@ impl Factor {
     pub(super) fn assess(&self, rows: Rows) -> Verdict {
         let norms = convergence::row_norms(rows);
         let is_symmetric = self.is_symmetric();
-        let (mut probe, mut z) = (vec![], vec![]);
+        let [mut probe, mut z]: [Vec<f64>; 2] = Default::default();
         let skeel = InverseNorm::estimate(&norms, 1, |x, orientation| {
             let is_probe = orientation == Orientation::Normal;
             probe.extend(if is_probe { &x[..] } else { &[] });
@@ -144,9 +142,12 @@ impl Factor {
         });
         let (z_max, mut r) = (kernel::max_abs(&z), vec![0.0; z.len()]);
         rows.for_each_row(0..z.len(), |row, cols, values| {
-            let terms = cols.iter().zip(values).map(|(&col, value)| value * z[col as usize]);
-            r[row] = (probe[row] - terms.sum::<f64>()) / norms[row];
+            // SAFETY: every column is less than n, the length of `z`.
+            let term =
+                |(&col, value): (&u32, &f64)| value * unsafe { z.get_unchecked(col as usize) };
+            r[row] = cols.iter().zip(values).map(term).sum();
         });
+        r.iter_mut().zip(&probe).zip(&norms).for_each(|((r, b), norm)| *r = (b - *r) / norm);
         let backward_error = kernel::max_abs(&r) / z_max;
         let is_perturbed = self.static_lu().is_some_and(|it| it.is_perturbed);
         let limit = if is_perturbed { MAX_PERTURBED_BACKWARD_ERROR } else { MAX_BACKWARD_ERROR };
@@ -157,6 +158,12 @@ impl Factor {
         let is_clear = z_max * backward_error.max(f64::EPSILON) < WELL_CONDITIONED;
         let is_assumed =
             self.options.is_nonsingular && !is_perturbed || self.level == Level::Regular;
+        // The errors of static pivots can hide a null vector among the small entries of `z`.
+        if !(is_clear || is_assumed || self.is_pivoted())
+            && (is_perturbed || self.componentwise_error(rows) > MAX_BACKWARD_ERROR)
+        {
+            return Verdict::Unstable;
+        }
         let is_resolved = || {
             // `A` is nonsingular if refinement with its factor `F` contracts: `‖I − F⁻¹ A‖ < 1`.
             let r = r.as_chunks_mut::<1>().0;
@@ -168,10 +175,27 @@ impl Factor {
                     || f64::EPSILON * self.condition_for(rows, &probe, &z) <= RESOLUTION_LIMIT)
         };
         match is_clear || is_assumed || { is_resolved }() {
-            true => Verdict::Trusted(Condition { skeel, sensitivity, backward_error }),
+            true => Verdict::Trusted(Condition { skeel, sensitivity }),
             false if backward_error > 16.0 * f64::EPSILON => Verdict::Unstable,
             false => Verdict::Singular,
         }
+    }
+
+    /// Returns the componentwise backward error of a solve in which all columns of `A` contribute
+    /// equally to `b`. It does not depend on their scaling.
+    pub(super) fn componentwise_error(&self, rows: Rows) -> f64 {
+        let (mut norms, mut b) = (vec![0.0; rows.count()], vec![0.0; rows.count()]);
+        rows.indices.iter().zip(rows.values).for_each(|(&col, a)| norms[col as usize] += a.abs());
+        norms.iter_mut().for_each(|it: &mut f64| *it = it.recip());
+        rows.product(&random_probe(&norms), &mut b);
+        let mut x = b.clone();
+        self.solve(x.as_chunks_mut::<1>().0, Orientation::Normal);
+        let error = |(row, b): (usize, &f64)| {
+            let terms = rows.entries(row).map(|(col, a)| a * x[col as usize]);
+            let (r, size) = terms.fold((*b, b.abs()), |(r, size), it| (r - it, size + it.abs()));
+            (r / size).abs().min(1.0)
+        };
+        b.iter().enumerate().map(error).fold(0.0, f64::max)
     }
 
     /// Estimates `‖ |A⁻¹| (|A| |x| + |b|) ‖∞ / ‖x‖∞`, the condition number for one solution, as

@@ -56,7 +56,7 @@ pub(crate) enum Field {
 }
 
 impl Factor {
-    /// Returns the determinant of the matrix `rows` of this ready factor. O(n) with accurate static
+    /// Returns the determinant of the matrix `rows` of this ready factor. One solve with accurate static
     /// pivots. Otherwise the matrix is eliminated again, because faer's LU does not expose its pivots.
     pub fn determinant(
         &self,
@@ -64,7 +64,7 @@ impl Factor {
         field: Field,
         cancel: &CancelToken,
     ) -> Result<LogDeterminant<Complex64>, FactorError> {
-        let is_accurate = self.condition().backward_error <= MAX_BACKWARD_ERROR;
+        let is_accurate = self.componentwise_error(rows) <= MAX_BACKWARD_ERROR;
         match (self.static_lu().filter(|it| is_accurate && !it.is_perturbed), field) {
             // The determinant of a real form is the squared modulus of the complex one.
             (Some(it), Field::Real) if it.is_complex => {
@@ -93,6 +93,7 @@ impl Factor {
         let stack = MemStack::new(&mut memory);
         colamd::order(&mut order, &mut pivot_cols, super::pattern(rows), control, stack)
             .map_err(|_| FactorError::TOO_LARGE)?;
+        let weights = column_weights(rows, |entry| value(entry).l1_norm());
         // For each column: its value in the current row, the last row that had it, and its step.
         let mut cells = vec![(Complex64::ZERO, NONE, NONE); n];
         let (mut upper, mut pivots, mut bytes) = (Vec::<Vec<(u32, Complex64)>>::new(), vec![], 0);
@@ -118,7 +119,7 @@ impl Factor {
                     .pop()
                     .map(|Reverse((step, col))| (&upper[step as usize], -cells[col as usize].0));
             }
-            let size = |col: &u32| cells[*col as usize].0.l1_norm();
+            let size = |col: &u32| cells[*col as usize].0.l1_norm() * weights[*col as usize];
             let largest = free.iter().copied().max_by(|a, b| size(a).total_cmp(&size(b)));
             let col = largest.filter(|col| size(col) > 0.0).ok_or(FactorError::Singular(vec![]))?;
             (pivot_cols[row as usize], cells[col as usize].2) = (col, step);
@@ -134,4 +135,23 @@ impl Factor {
         }
         Ok(LogDeterminant::from_pivots(&pivots, &pivot_cols))
     }
+}
+
+/// Returns factors that equilibrate the columns, so that their scaling does not decide the pivots.
+///
+/// Source: Sinkhorn and Knopp, Pacific J. Math. 21 (1967).
+fn column_weights(rows: Rows, size: impl Fn(usize) -> f64) -> Vec<f64> {
+    let mut weights = vec![1.0; rows.count()];
+    for _ in 0..50 {
+        let mut sums = vec![0.0; rows.count()];
+        for row in 0..rows.count() {
+            let entries = (rows.pointers[row] as usize..).zip(rows.cols(row));
+            let terms =
+                entries.map(|(entry, &col)| (col as usize, size(entry) * weights[col as usize]));
+            let norm: f64 = terms.clone().map(|it| it.1).sum();
+            terms.for_each(|(col, term)| sums[col] += term / norm);
+        }
+        weights.iter_mut().zip(sums).filter(|it| it.1.is_normal()).for_each(|(it, sum)| *it /= sum);
+    }
+    weights
 }

@@ -157,7 +157,7 @@ impl Factorization {
         }
     }
 
-    /// Returns the sign and the logarithm of the determinant, like NumPy's `slogdet`. O(n), unless `A`
+    /// Returns the sign and the logarithm of the determinant, like NumPy's `slogdet`. One solve, unless `A`
     /// needs partial pivoting. It is then factorized again, by a slower kernel.
     ///
     /// # Errors

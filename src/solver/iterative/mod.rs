@@ -9,13 +9,14 @@ mod jacobi;
 pub(crate) mod preconditioner;
 mod rate;
 mod run;
-mod sliced;
+mod single;
 mod stall;
 
 use crate::sparse::iterate::{Halt, Iterate, Problem};
+use crate::sparse::kernel;
 use crate::sparse::system::Rows;
 use crate::types::options::{MethodName, PreconditionerName, Sweep};
-use crate::types::outcome::{Preparation, StopReason, Work};
+use crate::types::outcome::{Preparation, Work};
 
 use bicgstab::Bicgstab;
 use cg::Cg;
@@ -24,7 +25,7 @@ use gmres::Gmres;
 use preconditioner::{Preconditioner, PreconditionerSpec};
 use rate::ConvergenceRate;
 pub(crate) use run::{Run, RunTarget};
-pub(crate) use sliced::Sweeps;
+pub(crate) use single::{EntryEdit, SinglePrecision};
 
 /// Everything but the matrix that determines a [`Method`].
 #[derive(Debug, Clone, Copy)]
@@ -32,11 +33,25 @@ pub(crate) struct MethodSpec {
     /// An iterative method.
     pub name: MethodName,
     pub preconditioner: PreconditionerSpec,
+    /// Whether to use the [`SinglePrecision`] form of `cg` or `gauss_seidel`.
+    pub is_single: bool,
     /// CG and BiCGStab give up if they are predicted to need more operations.
     pub max_flops: f64,
     pub damping: f64,
     pub sweep: Sweep,
     pub restart: usize,
+}
+
+impl MethodSpec {
+    /// Returns the predicted work of the setup, and its peak memory if that must be reserved.
+    pub fn build_cost(self, problem: &Problem) -> (Work, u64) {
+        match self.is_single {
+            true => (problem.product_work() * SinglePrecision::SETUP_PRODUCTS, 0),
+            false => {
+                (self.preconditioner.build_work(problem), self.preconditioner.peak_bytes(problem))
+            }
+        }
+    }
 }
 
 /// An iterative method with its work vectors and its preconditioner.
@@ -54,6 +69,7 @@ enum Kind {
     Cg(Cg),
     Bicgstab(Bicgstab),
     Gmres(Gmres),
+    Single(Box<SinglePrecision>),
 }
 
 impl Method {
@@ -61,12 +77,18 @@ impl Method {
     ///
     /// # Errors
     /// See [`Preconditioner::build`].
-    pub fn build(
-        spec: MethodSpec,
-        problem: &Problem,
-    ) -> Result<(Self, Preparation), Option<StopReason>> {
-        let MethodSpec { name, preconditioner: mut wanted, max_flops, damping, sweep, restart } =
-            spec;
+    pub fn build(spec: MethodSpec, problem: &Problem) -> Result<(Self, Preparation), Option<Halt>> {
+        let MethodSpec { name, preconditioner: mut wanted, damping, sweep, restart, .. } = spec;
+        let rate = ConvergenceRate::with_budget(spec.max_flops);
+        if spec.is_single {
+            let method = SinglePrecision::new(name, problem);
+            let kind =
+                Kind::Single(method.map_err(|it| Halt::TooExpensive(it.to_string()))?.into());
+            let (description, work) =
+                ("sorted copy of the rows".to_owned(), spec.build_cost(problem).0);
+            let method = Self { kind, preconditioner: Preconditioner::Identity, rate };
+            return Ok((method, Preparation { description, work }));
+        }
         let order = problem.order();
         let gmres = |used_bytes| {
             Gmres::new(
@@ -75,13 +97,15 @@ impl Method {
                 used_bytes,
                 problem,
             )
+            .map_err(Halt::Failed)
         };
         if name == MethodName::Gmres {
             gmres(wanted.predicted_bytes(problem))?;
         } else if name == MethodName::Jacobi {
             wanted.name = PreconditionerName::Jacobi;
         }
-        let (preconditioner, mut preparation) = Preconditioner::build(wanted, name, problem)?;
+        let (preconditioner, mut preparation) =
+            Preconditioner::build(wanted, name, problem).map_err(|it| it.map(Halt::Failed))?;
         let kind = match name {
             MethodName::Jacobi => Kind::Jacobi { damping },
             MethodName::GaussSeidel => {
@@ -105,7 +129,6 @@ impl Method {
             }
             MethodName::Direct | MethodName::Hybrid => unreachable!("{name} is not iterative"),
         };
-        let rate = ConvergenceRate::with_budget(max_flops);
         Ok((Self { kind, preconditioner, rate }, preparation))
     }
 
@@ -124,6 +147,7 @@ impl Method {
             (Kind::Cg(method), inverse) => method.step(inverse, problem, iterate)?,
             (Kind::Bicgstab(method), inverse) => method.step(inverse, problem, iterate)?,
             (Kind::Gmres(method), inverse) => method.step(inverse, problem, iterate)?,
+            (Kind::Single(method), _) => method.step(problem, iterate)?,
         }
         Ok(work)
     }
@@ -136,6 +160,7 @@ impl Method {
             Kind::Cg(_) => Cg::work(&self.preconditioner, problem),
             Kind::Bicgstab(_) => Bicgstab::work(&self.preconditioner, problem),
             Kind::Gmres(method) => method.work(&self.preconditioner, problem),
+            Kind::Single(_) => SinglePrecision::work(problem),
         }
     }
 
@@ -155,23 +180,53 @@ impl Method {
                 Kind::Cg(method) => method.memory_bytes(),
                 Kind::Bicgstab(method) => method.memory_bytes(),
                 Kind::Gmres(method) => method.memory_bytes(),
+                Kind::Single(method) => method.memory_bytes(),
             }
     }
 
-    /// Returns GMRES if it is within a cycle, where the iterate lags behind its residual norm.
-    fn deferred(&self) -> Option<&Gmres> {
+    /// Returns the method if it has its own copy of `A`, which must follow every change.
+    pub fn as_single(&mut self) -> Option<&mut SinglePrecision> {
+        if let Kind::Single(method) = &mut self.kind { Some(method) } else { None }
+    }
+
+    /// Returns whether the method is within a cycle, where the iterate lags behind its residual norm.
+    fn is_deferred(&self) -> bool {
         match &self.kind {
-            Kind::Gmres(method) if method.has_deferred_solution() => Some(method),
-            _ => None,
+            Kind::Gmres(method) => method.has_deferred_solution(),
+            kind => matches!(kind, Kind::Single(_)),
+        }
+    }
+
+    /// Returns `‖r‖∞`, as far as the method knows it.
+    fn peak(&self, iterate: &Iterate) -> f64 {
+        match &self.kind {
+            Kind::Single(method) => method.peak_ratio() * iterate.norm,
+            _ if self.is_deferred() => iterate.norm,
+            _ => kernel::max_abs(&iterate.r),
         }
     }
 
     /// Returns the `x` that belongs to the residual norm, if `iterate` lags behind it.
     fn form_solution(&mut self, iterate: &Iterate) -> Option<Vec<f64>> {
-        let Kind::Gmres(method) = &self.kind else { return None };
-        method
-            .has_deferred_solution()
-            .then(|| method.form_solution(&mut self.preconditioner, iterate))
+        match &mut self.kind {
+            Kind::Gmres(method) if method.has_deferred_solution() => {
+                Some(method.form_solution(&mut self.preconditioner, iterate))
+            }
+            Kind::Single(method) => {
+                let mut x = iterate.x.clone();
+                method.add_correction(&mut x);
+                Some(x)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the work of forming that `x`, beyond a pass over the vectors.
+    pub fn form_solution_work(&self, problem: &Problem) -> Work {
+        match &self.kind {
+            Kind::Gmres(method) if self.is_deferred() => method.form_solution_work(problem),
+            _ => Work::default(),
+        }
     }
 
     /// Notifies the method that `r` was replaced by the true residual of the same `x`. CG and
@@ -181,7 +236,7 @@ impl Method {
             Kind::Cg(method) => method.on_residual_replaced(),
             Kind::Bicgstab(method) => method.on_residual_replaced(),
             Kind::Gmres(method) => method.restart(),
-            Kind::Jacobi { .. } | Kind::GaussSeidel(_) => {}
+            Kind::Jacobi { .. } | Kind::GaussSeidel(_) | Kind::Single(_) => {}
         }
     }
 
@@ -193,6 +248,7 @@ impl Method {
             Kind::Bicgstab(method) => method.restart(),
             Kind::Gmres(method) => method.restart(),
             Kind::GaussSeidel(method) => method.restart(),
+            Kind::Single(method) => method.restart(),
             Kind::Jacobi { .. } => {}
         }
     }
@@ -201,7 +257,7 @@ impl Method {
     /// for stagnation.
     fn stall_window(&self, order: usize) -> u64 {
         match &self.kind {
-            Kind::Jacobi { .. } | Kind::GaussSeidel(_) => 200,
+            Kind::Jacobi { .. } | Kind::GaussSeidel(_) | Kind::Single(_) => 200,
             // The residual norm of CG can oscillate for about √κ iterations before it decreases.
             Kind::Cg(_) => (order as u64).clamp(100, 2_000),
             Kind::Bicgstab(_) => 300,

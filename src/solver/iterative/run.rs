@@ -10,7 +10,7 @@ use crate::accuracy::residual_gap::ResidualGap;
 use crate::sparse::iterate::{Halt, Iterate, Problem};
 use crate::sparse::{huge_pages, kernel, residual};
 use crate::types::options::MethodName;
-use crate::types::outcome::{Progress, Work};
+use crate::types::outcome::Progress;
 
 /// Number of iterations after which a tracked residual is replaced by the true one.
 const MEASURE_INTERVAL: u64 = 50;
@@ -60,8 +60,7 @@ impl Run {
     ) -> Self {
         method.restart();
         let start_norm = kernel::norm2(r);
-        let exponent = start_norm.to_bits() & f64::INFINITY.to_bits();
-        let scale = f64::from_bits(exponent).max(f64::MIN_POSITIVE);
+        let scale = kernel::power_of_two_below(start_norm);
         let scaled = || {
             let mut scaled = huge_pages::with_capacity(r.len());
             scaled.extend(r.iter().map(|r| r * scale.recip()));
@@ -122,7 +121,7 @@ impl Run {
             peak_norm: self.history.peak_norm.max(iterate.norm),
             iterations: previous + 1,
         };
-        let is_deferred = method.deferred().is_some();
+        let is_deferred = method.is_deferred();
         let mut tracked = previous_norm.filter(|_| iterate.is_true_residual);
         if previous + 1 >= MEASURE_INTERVAL && !is_deferred && iterate.norm.is_finite() {
             if !iterate.is_true_residual {
@@ -146,8 +145,7 @@ impl Run {
             let x = method.form_solution(iterate);
             self.checkpoint = Some((x.unwrap_or_else(|| iterate.x.clone()), iterate.norm));
         }
-        let is_peak_small =
-            || !is_deferred && self.scale * kernel::max_abs(&iterate.r) <= self.target.max;
+        let is_peak_small = || self.scale * method.peak(iterate) <= self.target.max;
         let is_reached = norm <= self.target.norm && (norm <= self.target.max || is_peak_small());
         // The true residual no longer follows the recurrence.
         let is_at_floor = tracked.is_some_and(|tracked| iterate.norm > 2.0 * tracked);
@@ -165,11 +163,6 @@ impl Run {
         let is_true_residual = iterate.is_true_residual && !is_deferred;
         let progress = Progress { iteration, residual_norm: norm, is_true_residual, work };
         norm.is_finite().then_some(progress)
-    }
-
-    /// Returns the work of [`preview`](Self::preview).
-    pub fn preview_work(&self, method: &Method, problem: &Problem) -> Work {
-        method.deferred().map_or(Work::default(), |gmres| gmres.form_solution_work(problem))
     }
 
     /// Returns `x` with the correction so far, which may not be finite.

@@ -215,7 +215,10 @@ pub fn replay<'a>(
                 (|row, col| storage.get(row, col), (storage.nonzeros(), MAX_ENTRIES));
             let edits =
                 Edits::plan(edits, storage.rhs(), entry, capacity).map_err(Diagnosis::Update)?;
-            storage.write(&edits);
+            edits.rhs.iter().for_each(|it| storage.rhs_mut()[it.position.row] = it.value);
+            for edit in &edits.entries {
+                storage.set(edit.position.row, edit.position.col, edit.value);
+            }
             Ok(())
         };
         Network::apply(network, order, update, apply)

@@ -35,7 +35,7 @@ pub(crate) fn row_norms(rows: Rows) -> Vec<f64> {
 
 /// The per-row convergence test uses `‖x‖∞`, capped at this multiple of the largest entry of `x` in
 /// the row's connected component.
-const COMPONENT_SPREAD: f64 = 10.0;
+pub(crate) const COMPONENT_SPREAD: f64 = 10.0;
 
 /// Returns, for each row, the value that the row test uses for `‖x‖∞`. It is capped per connected
 /// component, so unrelated unknowns have little influence. `roots` names the component of each row,

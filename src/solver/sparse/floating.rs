@@ -58,21 +58,34 @@ pub(crate) fn is_zero_sum(sum: f64, magnitude: f64, entries: usize) -> bool {
 /// Labels each unknown with the first unknown of its connected component. O(nnz).
 pub(crate) fn component_roots(rows: Rows) -> Vec<u32> {
     let mut parents: Vec<u32> = (0..rows.count() as u32).collect();
-    let find_root = |parents: &mut [u32], mut node: u32| {
-        while parents[node as usize] != node {
-            parents[node as usize] = parents[parents[node as usize] as usize];
-            node = parents[node as usize];
-        }
-        node
-    };
     for row in 0..rows.count() {
-        let (cols, values) = rows.row(row);
-        for (&col, _) in cols.iter().zip(values).filter(|(_, value)| **value != 0.0) {
-            let (a, b) = (find_root(&mut parents, row as u32), find_root(&mut parents, col));
-            parents[a.max(b) as usize] = a.min(b);
+        let mut root = row as u32;
+        for (col, value) in rows.entries(row) {
+            if parents[col as usize] != root && value != 0.0 {
+                root = join(&mut parents, root, col);
+            }
         }
     }
-    (0..rows.count() as u32).map(|node| find_root(&mut parents, node)).collect()
+    (0..rows.count()).for_each(|node| parents[node] = parents[parents[node] as usize]);
+    parents
+}
+
+/// Returns the root of `node` in a union-find forest, and halves its path.
+#[inline]
+pub(crate) fn find_root(parents: &mut [u32], mut node: u32) -> u32 {
+    while parents[node as usize] != node {
+        parents[node as usize] = parents[parents[node as usize] as usize];
+        node = parents[node as usize];
+    }
+    node
+}
+
+/// Joins the trees of two nodes, and returns their root, which is their smallest node.
+#[inline]
+pub(crate) fn join(parents: &mut [u32], a: u32, b: u32) -> u32 {
+    let (a, b) = (find_root(parents, a), find_root(parents, b));
+    parents[a.max(b) as usize] = a.min(b);
+    a.min(b)
 }
 
 /// Estimates the most probable state of the Markov chain that contains `start`. `rows` is its

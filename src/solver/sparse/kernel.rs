@@ -503,6 +503,11 @@ fn add_terms<const K: usize>(sums: &mut [f64; K], terms: [f64; K]) {
     (0..K).for_each(|k| sums[k] += terms[k]);
 }
 
+/// Returns the largest power of two that is at most `value`, but not a subnormal one.
+pub(crate) fn power_of_two_below(value: f64) -> f64 {
+    f64::from_bits(value.to_bits() & f64::INFINITY.to_bits()).max(f64::MIN_POSITIVE)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,6 +4,7 @@ use super::slices::Slices;
 use super::{Stale, Storage, System};
 use crate::accuracy::rounding::slack_of;
 use crate::accuracy::{Goal, Measurement, MeasurementTree, Residual, RowData, Sums, reduce};
+use crate::sparse::convergence::COMPONENT_SPREAD;
 use crate::sparse::kernel::{self, CHUNK};
 use crate::sparse::parallel::prelude::*;
 use crate::sparse::row_order::BATCH_ROWS;
@@ -44,6 +45,8 @@ struct Inputs<'a> {
     storage: &'a Storage,
     slices: Option<&'a Slices>,
     x: &'a [f64],
+    /// Whether `x` is known to be 0, so that `A` need not be read.
+    is_x_zero: bool,
     inverse_norms: &'a [f64],
     row_margins: &'a [f64],
     column_margins: &'a [f64],
@@ -63,7 +66,7 @@ impl Inputs<'_> {
             #[inline(always)]
             || {
                 for (first, r) in (start..).step_by(BATCH).zip(r.chunks_mut(BATCH)) {
-                    self.residuals(first, r, &mut slacks[..r.len()]);
+                    self.residuals::<BATCH>(first, r, &mut slacks[..r.len()]);
                     for (offset, r) in (0..).step_by(STEP).zip(r.chunks(STEP)) {
                         let range = first + offset..first + offset + r.len();
                         emit(Sums::of(RowData {
@@ -82,12 +85,15 @@ impl Inputs<'_> {
     }
 
     #[inline(always)]
-    fn residuals(self, first: usize, r: &mut [f64], slacks: &mut [f64]) {
+    fn residuals<const BATCH: usize>(self, first: usize, r: &mut [f64], slacks: &mut [f64]) {
         let (rows, b) = (self.storage.compressed().rows(), &self.storage.rhs()[first..][..r.len()]);
         assert!(self.x.len() == rows.count());
         let pointers = &rows.pointers[first..=first + r.len()];
         assert!(slacks.len() == r.len());
         match self.slices.filter(|_| r.len() == BATCH_ROWS) {
+            _ if self.is_x_zero => {
+                (0..r.len()).for_each(|i| (r[i], slacks[i]) = (b[i], b[i].abs()))
+            }
             // SAFETY: `x` has length n.
             Some(slices) => unsafe { slices.residuals(first, b, self.x, r, slacks) },
             // SAFETY: each row is in this batch, and every column is less than n.
@@ -101,20 +107,18 @@ impl Inputs<'_> {
                 (*r.get_unchecked_mut(i), *slacks.get_unchecked_mut(i)) = (sum, magnitude);
             }),
         }
-        for ((slack, start), end) in slacks.iter_mut().zip(pointers).zip(&pointers[1..]) {
+        let mut added = [0; BATCH];
+        for entry in self.storage.overlay().rows(first..first + r.len()) {
+            let (i, term) = (entry.row as usize - first, entry.value * self.x[entry.col as usize]);
+            (r[i], slacks[i]) = (r[i] - term, slacks[i] + term.abs());
+            added[i] += 1;
+        }
+        for (((slack, start), end), added) in
+            slacks.iter_mut().zip(pointers).zip(&pointers[1..]).zip(&added)
+        {
             // Unlike `usize`, `i32` is converted by one vector instruction. A longer row
             // would take 24 GiB.
-            *slack = slack_of(f64::from((end - start) as i32), *slack);
-        }
-        if !self.storage.overlay().is_empty() {
-            let mut last = None;
-            for row in self.storage.overlay().rows(first..first + r.len()).map(|it| it.row as usize)
-            {
-                if last.replace(row) != Some(row) {
-                    let Residual { value, slack } = self.storage.residual(row, self.x);
-                    (r[row - first], slacks[row - first]) = (value, slack + f64::MIN_POSITIVE);
-                }
-            }
+            *slack = slack_of(f64::from((end - start + added) as i32), *slack);
         }
     }
 }
@@ -187,6 +191,7 @@ impl System {
             // A verification reads `A` itself.
             slices: self.storage.slices.as_ref().filter(|_| stale == Stale::Residual),
             x,
+            is_x_zero: stale == Stale::Residual && x.iter().all(|x| *x == 0.0),
             inverse_norms: &self.inverse_norms,
             row_margins: self.scaling.as_ref().map_or(&[], |scaling| scaling.w()),
             column_margins: &self.column_margins,
@@ -228,6 +233,37 @@ impl System {
         self.measurement
     }
 
+    /// Returns at least [the norms](Measurement::of_vectors) of a measurement. It does not read `A`
+    /// after edits and pushes, which maintain `r`.
+    pub fn norms(&mut self) -> Measurement {
+        match self.has_residual() && self.stale != Stale::Leaves(vec![]) {
+            true => Measurement::of_vectors(&self.r, self.storage.rhs(), &self.x),
+            false => self.measure(),
+        }
+    }
+
+    /// Returns whether every row passes its test with one of the 64 nearest unknowns that it depends
+    /// on. They are in its connected component, which then need not be known.
+    fn passes_locally(&self, goal: &Goal) -> bool {
+        let (factor, mut nearest) = (goal.tolerance * COMPONENT_SPREAD, vec![]);
+        let rows = self.r.iter().zip(&self.inverse_norms).zip(&self.x);
+        rows.enumerate().all(|(row, ((r, inverse_norm), x))| {
+            let passes = |x: f64| r.abs() * inverse_norm <= factor * x.abs();
+            passes(*x) || {
+                nearest.splice(.., [row]);
+                (0..64).any(|index| {
+                    let (Some(&next), room) = (nearest.get(index), 64 - nearest.len()) else {
+                        return false;
+                    };
+                    let cols =
+                        self.storage.row(next).filter(|it| it.1 != 0.0).map(|it| it.0 as usize);
+                    nearest.extend(cols.filter(|col| *col != next).take(room));
+                    passes(self.x[next])
+                })
+            }
+        })
+    }
+
     /// Measures all rows again. Returns how much the norm differs from that of the residual that
     /// was maintained, beyond rounding. Only corrupted memory causes a difference.
     pub fn remeasure(&mut self) -> f64 {
@@ -260,7 +296,11 @@ impl System {
         if !(is_resolved && m.norm.is_finite() && m.scaled_max <= goal.row_limit(m.x_max)) {
             return Verdict::Unsolved;
         }
-        if scope == Scope::Global && !m.is_backward_stable() && !self.components().is_empty() {
+        if scope == Scope::Global
+            && !m.is_backward_stable()
+            && self.components.as_ref().is_none_or(|it| !it.is_empty())
+            && !self.passes_locally(goal)
+        {
             let limits = self.row_limits(goal);
             if self.r.iter().zip(limits).any(|(r, limit)| r.abs() > limit) {
                 return Verdict::Unsolved;
@@ -279,9 +319,9 @@ impl System {
 
     /// Returns the largest `|rᵢ|` that passes the row test, for each row. O(n).
     pub fn row_limits(&mut self, goal: &Goal) -> Vec<f64> {
-        self.components();
-        let components = self.components.as_deref().unwrap_or_default();
-        let mut limits = convergence::x_scales(components, self.storage.rhs(), &self.x);
+        let count = if self.is_connected() { 0 } else { self.order() };
+        let roots = Vec::from_iter((0..count).map(|row| self.component(row)));
+        let mut limits = convergence::x_scales(&roots, self.storage.rhs(), &self.x);
         let norms = limits.iter_mut().zip(&self.inverse_norms);
         norms.for_each(|(scale, inverse_norm)| *scale = goal.row_limit(*scale) / inverse_norm);
         limits

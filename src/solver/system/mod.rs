@@ -52,8 +52,8 @@ pub(crate) struct System {
     tree: Option<MeasurementTree>,
     /// Whether the measurement was computed from all rows.
     is_measured_in_full: bool,
-    /// The connected component of each row, or nothing if there is only one. Computed on demand,
-    /// and not updated for edits.
+    /// The connected components as a union-find forest, or nothing if there is only one. Computed
+    /// on demand. Edits join components, but do not split them.
     components: Option<Vec<u32>>,
     /// The checksum of each row. Empty unless verification is enabled.
     digests: Vec<RowDigest>,
@@ -177,11 +177,13 @@ impl System {
     }
 
     /// Applies `edits`, and recomputes what depends on the edited rows, at the cost of their
-    /// length.
-    pub fn write(&mut self, edits: &Edits) {
-        self.storage.write(edits);
-        for PlannedEdit { position, .. } in &edits.entries {
-            self.components.take_if(|roots| roots.get(position.row) != roots.get(position.col));
+    /// length. Returns the result of [`Storage::set`] for each entry.
+    pub fn write(&mut self, edits: &Edits) -> Vec<usize> {
+        if let Some(parents) = self.components.as_mut().filter(|it| !it.is_empty()) {
+            for PlannedEdit { position, .. } in edits.entries.iter().filter(|it| it.current == 0.0)
+            {
+                floating::join(parents, position.row as u32, position.col as u32);
+            }
         }
         if !self.digests.is_empty() {
             for PlannedEdit { position, current, value, .. } in &edits.rhs {
@@ -191,19 +193,30 @@ impl System {
                 self.digests[position.row].update_entry(position.col, *current, *value);
             }
         }
+        for edit in &edits.rhs {
+            self.storage.rhs_mut()[edit.position.row] = edit.value;
+            self.refresh_residual(edit.position.row);
+        }
+        let mut indices = Vec::with_capacity(edits.entries.len());
         for group in edits.entries.chunk_by(|a, b| a.position.row == b.position.row) {
             let row = group[0].position.row;
-            let norm = self.storage.row(row).map(|(_, value)| value.abs()).sum();
-            self.inverse_norms[row] = profile::inverse_norm(norm);
+            indices.extend(group.iter().map(|it| self.storage.set(row, it.position.col, it.value)));
+            self.inverse_norms[row] = profile::inverse_norm(self.refresh_residual(row));
             self.max_inverse_norm = self.max_inverse_norm.max(self.inverse_norms[row]);
             self.scaling.iter_mut().for_each(|it| it.refresh_row(row, self.storage.row(row)));
         }
         self.refresh_column_margins(edits);
-        for row in edits.rows() {
-            let terms = self.storage.row(row).map(|(col, value)| value * self.x[col as usize]);
-            self.r[row] = self.storage.rhs()[row] - terms.sum::<f64>();
-            self.touch(row);
-        }
+        indices
+    }
+
+    /// Recomputes the residual of an edited row, and returns the 1-norm of the row.
+    fn refresh_residual(&mut self, row: usize) -> f64 {
+        let add =
+            |(sum, norm), (col, a): (u32, f64)| (sum + a * self.x[col as usize], norm + a.abs());
+        let (sum, norm) = self.storage.row(row).fold((0.0, 0.0), add);
+        self.r[row] = self.storage.rhs()[row] - sum;
+        self.touch(row);
+        norm
     }
 
     fn refresh_column_margins(&mut self, edits: &Edits) {
@@ -211,13 +224,13 @@ impl System {
             return;
         }
         self.storage.build_columns();
-        let mut cols = Vec::from_iter(edits.entries.iter().map(|it| it.position.col));
-        cols.sort_unstable();
-        cols.dedup();
-        for col in cols {
+        // NaN marks the columns that are listed.
+        let take = |col: usize| (col, std::mem::replace(&mut self.column_margins[col], f64::NAN));
+        let cols = edits.entries.iter().map(|it| it.position.col).map(take);
+        for (col, old) in Vec::from_iter(cols.filter(|it| !it.1.is_nan())) {
             let (rows, values): (Vec<_>, Vec<_>) = self.storage.column(col).unzip();
             let margin = profile::margin(&LineSum::new(col as u32, &rows, &values));
-            let old = std::mem::replace(&mut self.column_margins[col], margin);
+            self.column_margins[col] = margin;
             self.violated_columns += usize::from(margin <= 0.0);
             self.violated_columns -= usize::from(old <= 0.0);
             self.touch(col);
@@ -324,19 +337,22 @@ impl System {
         }
     }
 
-    /// Returns the connected component of each row, or nothing if there is only one.
-    pub fn components(&mut self) -> &[u32] {
+    /// Returns whether `A` has only one connected component. O(nnz) the first time.
+    pub fn is_connected(&mut self) -> bool {
         if self.components.is_none() {
             let roots = floating::component_roots(self.rows());
             self.components =
                 Some(if roots.iter().all(|root| *root == 0) { vec![] } else { roots });
         }
-        self.known_components()
+        self.components.as_ref().is_some_and(Vec::is_empty)
     }
 
-    /// Works like [`components`](Self::components), but returns nothing if they are not computed.
-    pub fn known_components(&self) -> &[u32] {
-        self.components.as_deref().unwrap_or_default()
+    /// Returns the first row of the connected component of `row`.
+    pub fn component(&mut self, row: usize) -> u32 {
+        match (self.is_connected(), &mut self.components) {
+            (false, Some(parents)) => floating::find_root(parents, row as u32),
+            _ => 0,
+        }
     }
 
     /// Returns every row in which `x` may have changed since the last call, possibly with repeats,

@@ -11,8 +11,8 @@ pub(crate) struct Overlay {
     rows: BTreeMap<(u32, u32), f64>,
     /// The values of the newly added entries of `A`, keyed by `(col, row)` for access by column.
     columns: BTreeMap<(u32, u32), f64>,
-    /// One bit for each column that has an entry.
-    column_bits: Vec<u64>,
+    /// One bit for each row, and for each column, that has an entry. They save most searches.
+    bits: Vec<[u64; 2]>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -50,13 +50,22 @@ impl Overlay {
     pub fn set(&mut self, row: u32, col: u32, value: f64) {
         self.rows.insert((row, col), value);
         self.columns.insert((col, row), value);
-        self.column_bits.resize(self.column_bits.len().max(col as usize / 64 + 1), 0);
-        self.column_bits[col as usize / 64] |= 1 << (col % 64);
+        self.bits.resize(self.bits.len().max(row.max(col) as usize / 64 + 1), [0; 2]);
+        self.bits[row as usize / 64][0] |= 1 << (row % 64);
+        self.bits[col as usize / 64][1] |= 1 << (col % 64);
     }
 
     /// Returns whether [`column`](Self::column) has entries, without its search.
     pub fn has_column(&self, col: usize) -> bool {
-        self.column_bits.get(col / 64).is_some_and(|bits| bits >> (col % 64) & 1 == 1)
+        self.bits.get(col / 64).is_some_and(|bits| bits[1] >> (col % 64) & 1 == 1)
+    }
+
+    /// Returns the `(column, value)` pairs of a row.
+    #[inline]
+    pub fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
+        let has_row = self.bits.get(row / 64).is_some_and(|bits| bits[0] >> (row % 64) & 1 == 1);
+        let range = has_row.then(|| self.rows.range((row as u32, 0)..=(row as u32, u32::MAX)));
+        range.unwrap_or_default().map(|(&(_, col), &value)| (col, value))
     }
 
     /// Returns the entries of some rows, in row-major order.
@@ -73,6 +82,6 @@ impl Overlay {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        ENTRY_BYTES * self.len() + 8 * self.column_bits.len()
+        ENTRY_BYTES * self.len() + 16 * self.bits.len()
     }
 }

@@ -2,7 +2,7 @@
 //! that raises above a limit. Rows that the change does not reach are never read.
 //!
 //! Source: Southwell 1940; Andersen, Chung and Lang, *Local graph partitioning using PageRank
-//! vectors*, FOCS 2006; for the sweep, Wu, Gan, Wei and Zhang, *Unifying the global and local
+//! vectors*, FOCS 2006; for the change to sweeps, Wu, Gan, Wei and Zhang, *Unifying the global and local
 //! approaches*, SIGMOD 2021.
 
 use std::mem::replace;
@@ -156,39 +156,6 @@ impl System {
     fn relaxation_limits(&self, goal: &Goal, rhs_norm: f64, x_max: f64) -> (f64, f64) {
         let by_norm = TOLERANCE_SHARE * goal.tolerance * rhs_norm / (self.order() as f64).sqrt();
         (by_norm, TOLERANCE_SHARE * goal.row_limit(x_max) / self.max_inverse_norm)
-    }
-
-    /// Relaxes the rows with large residuals once each, in order. Returns the number of entries
-    /// read, which is 0 if `x` did not move. It needs no queue and reads the columns in order, so it
-    /// is faster than a push once a change has reached many rows.
-    pub fn sweep_large_rows(&mut self, goal: &Goal, rhs_norm: f64) -> u64 {
-        if !self.has_residual() {
-            self.measure();
-        }
-        self.storage.build_columns();
-        let (by_norm, by_row) = self.relaxation_limits(goal, rhs_norm, kernel::max_abs(&self.x));
-        // The rows that are solved leave room for the others in the 2-norm.
-        let is_norm_small = kernel::norm2(&self.r) <= by_norm * (self.order() as f64).sqrt();
-        let limit = by_row.min(TOLERANCE_SHARE * goal.update_limit);
-        let limit = if is_norm_small { limit } else { limit.min(by_norm) };
-        let columns = self.storage.columns().expect("the columns were just built");
-        let (entries, overlay) = (columns.entries(), self.storage.overlay());
-        let (x, r, mut work) = (&mut self.x[..], &mut self.r[..], 0);
-        for i in 0..r.len() {
-            if r[i].abs() > limit {
-                let step = advance(&mut x[i], r[i] * columns.inverse_diagonal[i]);
-                for (row, value) in entries.entries(i) {
-                    // SAFETY: every index of a matrix is less than its order, the length of `r`.
-                    *unsafe { r.get_unchecked_mut(row as usize) } -= value * step;
-                }
-                if overlay.has_column(i) {
-                    overlay.column(i).for_each(|it| r[it.row as usize] -= it.value * step);
-                }
-                work += if step == 0.0 { 0 } else { entries.cols(i).len() as u64 + 1 };
-            }
-        }
-        (self.stale, self.moved_rows) = (Stale::Sums, None);
-        work
     }
 
     /// Marks the rows that read the entries `moved` of `x` for the next measurement.

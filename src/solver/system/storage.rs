@@ -3,7 +3,6 @@
 
 use std::ops::Range;
 
-use super::Edits;
 use super::overlay::Overlay;
 use super::slices::Slices;
 use crate::sparse::assembly::CompressedArrays;
@@ -86,36 +85,31 @@ impl Storage {
         stored.or_else(|| self.overlay.get(row as u32, col as u32))
     }
 
-    pub fn write(&mut self, edits: &Edits) {
-        edits.rhs.iter().for_each(|edit| self.rhs_mut()[edit.position.row] = edit.value);
-        edits
-            .entries
-            .iter()
-            .for_each(|edit| self.set(edit.position.row, edit.position.col, edit.value));
-    }
-
-    pub fn set(&mut self, row: usize, col: usize, value: f64) {
-        match slot(self.compressed.rows(), row, col) {
-            Some(slot) => {
-                self.compressed.values_mut().0[slot] = value;
-                let index = slot - self.compressed.rows().pointers[row] as usize;
-                self.slices.iter_mut().for_each(|it| it.set(row, index, value));
-            }
-            None => self.overlay.set(row as u32, col as u32, value),
+    /// Sets an entry, and returns its index in the compressed row, or where it would be inserted.
+    pub fn set(&mut self, row: usize, col: usize, value: f64) -> usize {
+        let rows = self.compressed.rows();
+        let (first, found) =
+            (rows.pointers[row] as usize, rows.cols(row).binary_search(&(col as u32)));
+        let (Ok(index) | Err(index)) = found;
+        if found.is_ok() {
+            self.compressed.values_mut().0[first + index] = value;
+            self.slices.iter_mut().for_each(|it| it.set(row, index, value));
+        } else {
+            self.overlay.set(row as u32, col as u32, value);
         }
-        let Some(columns) = &mut self.columns else { return };
+        let Some(columns) = &mut self.columns else { return index };
         if let Some(slot) = slot(columns.entries(), col, row) {
             columns.transposed.data_mut()[slot] = value;
         }
         if row == col {
             columns.inverse_diagonal[row] = 1.0 / value;
         }
+        index
     }
 
     /// Returns the `(column, value)` pairs of a row, with those of the overlay last.
     pub fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
-        let overlaid = self.overlay.rows(row..row + 1).map(|entry| (entry.col, entry.value));
-        self.compressed.rows().entries(row).chain(overlaid)
+        self.compressed.rows().entries(row).chain(self.overlay.row(row))
     }
 
     /// Returns the `(row, value)` pairs of a column.

@@ -190,8 +190,8 @@ fn shifted_grid(side: usize, shift: f64) -> LinearSystem {
 }
 
 #[test]
-fn hybrid_selects_amg_for_3d_poisson() {
-    let system = gallery::poisson_3d(40, 1).unwrap();
+fn hybrid_selects_amg_for_a_large_mesh() {
+    let system = gallery::poisson_2d(250, 1).unwrap();
     let cold = cold_solver(&system, Options::default());
     let selection = cold.selection();
     assert_eq!((selection.method, selection.preconditioner), (Cg, PreconditionerName::Amg));

@@ -129,7 +129,7 @@ fn overrelaxed_jacobi_converges_after_correction() {
     let expected = [
         (Correction::Damp, MethodName::Jacobi, PreconditionerName::None, Some(0.8 * 1.1)),
         (Correction::Precondition, MethodName::Cg, PreconditionerName::Ilu, None),
-        (Correction::SwitchMethod, MethodName::Cg, PreconditionerName::Jacobi, None),
+        (Correction::SwitchMethod, MethodName::Cg, PreconditionerName::Ssor, None),
     ];
     for (correction, method, preconditioner, damping) in expected {
         let options = Options { method: MethodName::Jacobi, damping: 1.1, ..Options::default() };

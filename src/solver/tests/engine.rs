@@ -148,14 +148,14 @@ fn stored_zero_that_becomes_nonzero_joins_its_components() {
     let entries = [(0, 0, 1.0), (0, 1, 0.0), (1, 1, 1.0), (1, 2, 0.0), (2, 2, 1.0)];
     let system = Matrix::from_triplets(3, entries).into_system(vec![1.0; 3]).unwrap();
     let mut system = System::new(system, vec![0.0; 3]);
-    assert_eq!(system.components(), [0, 1, 2]);
+    assert_eq!([0, 1, 2].map(|row| system.component(row)), [0, 1, 2]);
     let entry = |row, col| system.storage().get(row, col);
     let update = Update::new().set_entry(0, 1, 0.5);
     let edits = Edits::plan(&update, &[1.0; 3], entry, (5, 5)).unwrap();
     system.write(&edits);
-    assert_eq!(system.components(), [0, 0, 2]);
+    assert_eq!([0, 1, 2].map(|row| system.component(row)), [0, 0, 2]);
     system.overwrite(Some(&[1.0; 5]), None);
-    assert!(system.components().is_empty());
+    assert_eq!([0, 1, 2].map(|row| system.component(row)), [0; 3]);
 }
 
 #[test]

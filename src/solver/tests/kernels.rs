@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::error_bounds::exact;
 use super::support::{TestRng, max_abs, max_difference, power_grid};
+use crate::factor::determinant::Field;
 use crate::factor::{EntryChange, Factor, FactorError, FactorOptions};
 use crate::sparse::system::Rows;
 use crate::{
@@ -192,6 +193,11 @@ fn check_kernels(seed: u64, shapes: &[[usize; 3]]) {
 }
 
 mod memory {
+    #[test]
+    fn single_precision_kernels_iterate_and_follow_edits() {
+        crate::tests::single_precision::check_edits(1_000, 3);
+    }
+
     #[test]
     fn every_kernel_factorizes_solves_and_updates() {
         super::check_kernels(0, &super::SHAPES);
@@ -403,5 +409,51 @@ fn hundred_thousand_outages_and_restorations_do_not_drift() {
             solver.settle().unwrap();
         }
         assert!(max_difference(&solver.x(), &first) <= 1e-12 * max_abs(&first));
+    }
+}
+
+#[test]
+fn scaled_columns_hide_neither_a_singularity_nor_an_unstable_pivot() {
+    let (rng, options, cancel) =
+        (&mut TestRng::seeded(1), &Options::default(), &CancelToken::new());
+    let factorize = |a: &[f64], scales: &[f64]| {
+        let n = scales.len();
+        let entries = (0..n * n).map(|k| (k / n, k % n, a[k] * scales[k % n]));
+        Factorization::new(Matrix::from_triplets(n, entries), options, cancel)
+    };
+    assert!(
+        factorize(&[-2.0, -2.0, 2.0, 2.0, 2.0, -1.0, -2.0, -2.0, -1.0], &[1e4, 1e4, 1e-4]).is_err()
+    );
+    for _ in 0..2_000 {
+        let mut a = Vec::from_iter((0..25).map(|_| [-2.0, -1.0, 1.0, 2.0][rng.below(4)]));
+        let expected = dense_log_determinant(5, a.iter().map(Into::into).collect()).exp().re;
+        if expected.abs() > 0.5 {
+            let found =
+                factorize(&a, &[1.0, 1e6, 1e-6, 1.0, 1.0]).unwrap().slogdet(cancel).unwrap();
+            assert!((found.sign * found.log_abs.exp() / expected - 1.0).abs() < 1e-8, "{a:?}");
+        }
+        (0..5).for_each(|row| a[5 * row + 1] = a[5 * row]);
+        let singular = factorize(&a, &[1e6, 1e6, 1e-6, 1.0, 1.0]);
+        assert!(singular.is_err(), "{a:?}");
+    }
+}
+
+#[test]
+fn determinant_with_partial_pivoting_does_not_depend_on_the_scaling() {
+    let (rng, n, cancel) = (&mut TestRng::seeded(1), 100, &CancelToken::new());
+    for _ in 0..20 {
+        let band = (0..7 * n)
+            .map(|k| ((k / 7, (k / 7 + k % 7) % n), rng.number() * rng.integer(12).exp2()));
+        let mut case = Case { n, entries: band.collect() };
+        let scales = Vec::from_iter((0..n).map(|_| rng.integer(12).exp2()));
+        let expected = dense_log_determinant(n, case.dense().into_iter().map(Into::into).collect())
+            .re
+            + scales.iter().map(|it| it.ln()).sum::<f64>();
+        case.entries.iter_mut().for_each(|(&(_, j), a)| *a *= scales[j]);
+        let (a, mut factor) = (case.matrix(), new_factor());
+        factor.require_pivoting();
+        refactorize(&mut factor, &a);
+        let found = factor.determinant(Rows::from_matrix(&a), Field::Real, cancel).unwrap();
+        assert!((found.log_abs - expected).abs() < 1e-11, "{found:?}, {expected}");
     }
 }

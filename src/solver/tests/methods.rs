@@ -759,7 +759,7 @@ fn hybrid_reports_selection_and_reasons() {
         (selection.method, selection.preconditioner)
     };
     let dominant = gallery::diagonally_dominant(2_000, 10_000, 1).unwrap();
-    assert_eq!(chosen(dominant), (Bicgstab, PreconditionerName::Jacobi));
+    assert_eq!(chosen(dominant), (GaussSeidel, PreconditionerName::None));
     assert_eq!(chosen(gallery::poisson_2d(14, 1).unwrap()), (Direct, PreconditionerName::None));
 }
 
@@ -1168,6 +1168,6 @@ fn hybrid_selects_amg_only_for_large_poisson_problems() {
     };
     let multigrid = (Cg, PreconditionerName::Amg);
     assert_eq!(chosen(gallery::poisson_2d(300, 1).unwrap()), multigrid);
-    assert_eq!(chosen(gallery::poisson_3d(60, 1).unwrap()), multigrid);
-    assert_eq!(chosen(gallery::poisson_3d(10, 1).unwrap()), (Cg, PreconditionerName::Jacobi));
+    assert_eq!(chosen(gallery::poisson_3d(70, 1).unwrap()), multigrid);
+    assert_eq!(chosen(gallery::poisson_3d(10, 1).unwrap()), (Cg, PreconditionerName::Ssor));
 }

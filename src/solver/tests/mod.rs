@@ -19,4 +19,5 @@ mod networks;
 mod oracle;
 mod replacement;
 mod selection;
+mod single_precision;
 mod support;

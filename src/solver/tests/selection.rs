@@ -11,33 +11,45 @@ fn first_candidate(system: &LinearSystem) -> (MethodName, PreconditionerName) {
 
 #[test]
 fn first_candidate_follows_graph_structure() {
-    use MethodName::{Bicgstab, Cg, Direct};
-    use PreconditionerName::{Amg, Ilu, Jacobi};
+    use MethodName::{Bicgstab, Cg, Direct, GaussSeidel};
+    use PreconditionerName::{Amg, Ssor};
     for (name, system, expected) in [
-        ("2D mesh", gallery::poisson_2d(100, 1), (Cg, Amg)),
-        ("large 3D mesh", gallery::poisson_3d(40, 1), (Cg, Amg)),
+        ("2D mesh", gallery::poisson_2d(200, 1), (Cg, Amg)),
+        ("large 3D mesh", gallery::poisson_3d(40, 1), (Cg, Ssor)),
         ("convection", gallery::convection_diffusion(100, 50.0, 1), (Bicgstab, Amg)),
-        ("small 3D mesh", gallery::poisson_3d(20, 1), (Cg, Jacobi)),
-        ("dominant", gallery::diagonally_dominant(20_000, 100_000, 3), (Bicgstab, Jacobi)),
-        ("random graph", gallery::resistor_graph(10_000, 20_000, 1), (Cg, Ilu)),
+        ("small 3D mesh", gallery::poisson_3d(20, 1), (Cg, Ssor)),
+        (
+            "dominant",
+            gallery::diagonally_dominant(20_000, 100_000, 3),
+            (GaussSeidel, PreconditionerName::None),
+        ),
+        ("random graph", gallery::resistor_graph(10_000, 20_000, 1), (Cg, Ssor)),
         ("chain", gallery::resistor_graph(10_000, 10_000, 1), (Direct, PreconditionerName::None)),
     ] {
         assert_eq!(first_candidate(&system.unwrap()), expected, "{name}");
     }
 }
 
-fn assert_solved_by_multigrid(system: &LinearSystem) {
+fn assert_solved_by_multigrid(system: &LinearSystem, max_iterations: u64) {
     let mut solver = cold_solver(system, Options::default());
     assert!(matches!(finish(&mut solver), Outcome::Converged { .. }));
     assert_eq!(solver.selection().preconditioner, PreconditionerName::Amg);
-    assert!(solver.iterations() < 60, "{} iterations", solver.iterations());
+    assert!(solver.iterations() < max_iterations, "{} iterations", solver.iterations());
 }
 
 #[test]
 fn slow_iteration_switches_to_multigrid() {
-    let system = gallery::resistor_grid(57, 1).unwrap();
-    assert_eq!(first_candidate(&system).1, PreconditionerName::Jacobi);
-    assert_solved_by_multigrid(&system);
+    let (mesh, b) = gallery::poisson_2d(70, 1).unwrap().into_parts();
+    let mut rng = TestRng::seeded(1);
+    let edges = mesh.iter().filter(|(_, (i, j))| i < j).flat_map(|(_, (i, j))| {
+        let (i, j, weight) = (i as usize, j as usize, f64::from(1 << rng.below(10)));
+        [(i, i, weight), (j, j, weight), (i, j, -weight), (j, i, -weight)]
+    });
+    let a = crate::Matrix::from_triplets(b.len(), edges.chain([(0, 0, 1.0)]));
+    let system = LinearSystem::new(a.into_csr().unwrap(), b).unwrap();
+    assert_eq!(first_candidate(&system).1, PreconditionerName::Ssor);
+    // An iteration with SSOR costs a third of one with Jacobi.
+    assert_solved_by_multigrid(&system, 120);
 }
 
 #[test]
@@ -47,5 +59,5 @@ fn slightly_perturbed_grid_still_uses_multigrid() {
         let factor = if row % 2 == 0 { 1.001 } else { 0.999 };
         entries.iter_mut().take(1).for_each(|(_, value)| *value *= factor);
     }
-    assert_solved_by_multigrid(&LinearSystem::new(matrix, rhs).unwrap());
+    assert_solved_by_multigrid(&LinearSystem::new(matrix, rhs).unwrap(), 60);
 }

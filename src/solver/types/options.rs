@@ -57,6 +57,8 @@ pub enum PreconditionerName {
     /// Diagonal preconditioning, `M = diag(A)`: divides each entry of the residual by the diagonal
     /// entry of its row.
     Jacobi,
+    /// Symmetric Gauss-Seidel: SSOR with the relaxation factor 1.
+    Ssor,
     /// Incomplete LU factorization, ILU(0). With `cg`, incomplete Cholesky factorization, IC(0).
     Ilu,
     /// One cycle of algebraic multigrid, for M-matrices and similar matrices.
@@ -64,13 +66,14 @@ pub enum PreconditionerName {
 }
 
 impl PreconditionerName {
-    pub const ALL: [Self; 4] = [Self::None, Self::Jacobi, Self::Ilu, Self::Amg];
+    pub const ALL: [Self; 5] = [Self::None, Self::Jacobi, Self::Ssor, Self::Ilu, Self::Amg];
 
     /// Returns the preconditioner's name in JSON and on the command line, such as `ilu`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",
             Self::Jacobi => "jacobi",
+            Self::Ssor => "ssor",
             Self::Ilu => "ilu",
             Self::Amg => "amg",
         }

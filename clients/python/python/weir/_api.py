@@ -49,7 +49,7 @@ def solve(
     method : {"hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"}, optional
         Solution method. The default, ``"hybrid"``, analyzes `A`, selects one of the other methods, and switches if
         progress stalls. ``"cg"`` requires a symmetric positive definite matrix.
-    preconditioner : {"none", "jacobi", "ilu", "amg"}, optional
+    preconditioner : {"none", "jacobi", "ssor", "ilu", "amg"}, optional
         Preconditioner of an iterative method. By default it is selected automatically.
     tolerance : float, optional
         Relative tolerance. The solve converges when ``norm(b - A @ x) <= tolerance * norm(b)`` and the residual of each

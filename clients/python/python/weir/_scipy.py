@@ -288,7 +288,7 @@ class Factorization:
     def slogdet(self) -> tuple[Any, float]:
         """Return the sign and the logarithm of the determinant, as :func:`slogdet` does.
 
-        It takes O(n) time, unless the matrix needs partial pivoting and has to be factorized again.
+        It costs about one solve, unless the matrix needs partial pivoting and has to be factorized again.
         """
         real, imaginary, logarithm = self._factor.slogdet() if self._factor else (0.0, 0.0, -np.inf)
         return complex(real, imaginary) if self._is_complex else real, logarithm

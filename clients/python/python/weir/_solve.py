@@ -21,7 +21,7 @@ from weir._http import Buffer, ConnectionLost, Response
 from weir._npy import npy, npz, sparse_arrays
 
 Method = Literal["hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"]
-Preconditioner = Literal["none", "jacobi", "ilu", "amg"]
+Preconditioner = Literal["none", "jacobi", "ssor", "ilu", "amg"]
 BoundKind = Literal["proven", "estimated", "none"]
 
 LINGER_MS = 5_000

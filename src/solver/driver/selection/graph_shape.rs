@@ -7,7 +7,7 @@ use crate::sparse::system::Rows;
 
 /// Breadth-first search depth above which the diameter is classified as large, and simple
 /// iterations converge slowly.
-const MAX_BFS_DEPTH: usize = 64;
+pub(crate) const MAX_BFS_DEPTH: usize = 64;
 
 /// The diameter of a matrix graph is classified as small if a breadth-first search is at most this
 /// many times log₂ of the component size deep.
@@ -32,8 +32,7 @@ pub(crate) enum Diameter {
     /// Logarithmic in the number of unknowns, as in random graphs and graphs with hubs. Such graphs
     /// have no small separators, so both factorization and coarsening cause heavy fill-in.
     Small,
-    /// Deeper than logarithmic, but with at most [`MAX_BFS_DEPTH`] breadth-first search levels:
-    /// small grids, and 3D grids of up to about 30,000 unknowns.
+    /// Deeper than logarithmic, but within the limit of the search: small grids, and 3D grids.
     Medium,
     Large,
 }
@@ -41,12 +40,12 @@ pub(crate) enum Diameter {
 impl Diameter {
     /// Classifies the diameter by breadth-first search from unknown n/2. O(nnz); at most about four
     /// matrix-vector products.
-    pub fn estimate(rows: Rows) -> Self {
+    pub fn estimate(rows: Rows, max_depth: usize) -> Self {
         let mut search = BreadthFirstSearch::new(rows.count());
         let (mut largest, mut diameter) = (0, Self::Small);
         while let Some(start) = search.next_start() {
-            let (visited, depth) = search.visit_from(start, rows, usize::MAX, MAX_BFS_DEPTH + 1);
-            if depth > MAX_BFS_DEPTH {
+            let (visited, depth) = search.visit_from(start, rows, usize::MAX, max_depth + 1);
+            if depth > max_depth {
                 return Self::Large;
             }
             if visited > largest {
@@ -154,7 +153,7 @@ mod tests {
 
     #[test]
     fn classifies_diameter_of_grids_cubes_and_random_graphs() {
-        let diameter = |system: LinearSystem| Diameter::estimate(system.rows());
+        let diameter = |system: LinearSystem| Diameter::estimate(system.rows(), MAX_BFS_DEPTH);
         assert_eq!(diameter(gallery::poisson_2d(100, 1).unwrap()), Diameter::Large);
         assert_eq!(diameter(gallery::poisson_3d(15, 1).unwrap()), Diameter::Medium);
         assert_eq!(diameter(gallery::resistor_graph(20_000, 40_000, 1).unwrap()), Diameter::Small);
@@ -176,6 +175,6 @@ mod tests {
         let values = vec![1.0; row_indices.len()];
         let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
         let system = LinearSystem::assemble(3_000, 3_000, arrays, vec![1.0; 3_000]).unwrap();
-        assert_eq!(Diameter::estimate(system.rows()), Diameter::Medium);
+        assert_eq!(Diameter::estimate(system.rows(), MAX_BFS_DEPTH), Diameter::Medium);
     }
 }

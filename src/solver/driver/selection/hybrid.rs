@@ -2,10 +2,12 @@
 //! validates explicitly requested methods. The solve moves on to the next candidate when one
 //! stalls, breaks down or is too expensive.
 
-use super::graph_shape::{self, Diameter};
+use super::graph_shape::{self, Diameter, MAX_BFS_DEPTH};
 use super::{Candidate, method_label};
 use crate::analysis::{Analysis, Asymmetry, Definiteness, Diagonal, Verdict};
+use crate::driver::accuracy::MAX_SUSPECT_ORDER;
 use crate::driver::search::{self, SearchLimits};
+use crate::sparse::convergence::ROW_ROUNDING;
 use crate::sparse::system::Rows;
 use crate::system::{Profile, STRONG_DOMINANCE_GAP};
 use crate::types::decimal::Decimal;
@@ -44,6 +46,13 @@ const MULTIGRID_PRODUCTS: f64 = 350.0;
 /// choice.
 const MAX_MULTIGRID_ITERATIONS: f64 = 200.0;
 
+/// Largest breadth-first search depth for which CG with SSOR is faster than multigrid: grids of
+/// about 64³ or 100² unknowns.
+const MAX_SSOR_DEPTH: usize = 160;
+
+/// Relative margin of dominance below which CG is faster than Gauss-Seidel.
+const MAX_CG_GAP: f64 = 0.25;
+
 /// Number of matrix-vector products that may be spent on proving that a matrix is not an H-matrix.
 const MAX_REFUTATION_PRODUCTS: u64 = 512;
 
@@ -59,6 +68,7 @@ pub(crate) fn candidates(
 ) -> Result<Vec<Candidate>, MethodError> {
     if options.method == MethodName::Hybrid {
         let mut all = portfolio(analysis, rows);
+        all.retain(|it| !it.is_single || allows_single(rows, options));
         if let Some(requested) = options.preconditioner {
             prefer_preconditioner(&mut all, requested, analysis);
         }
@@ -129,7 +139,11 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
     let (none, jacobi) = (PreconditionerName::None, PreconditionerName::Jacobi);
     let (direct_budget, unlimited) =
         (max_direct_flops(analysis.order, analysis.nonzeros), f64::INFINITY);
-    let multigrid = multigrid_reason(analysis);
+    let multigrid = multigrid_reason(analysis).or_else(|| {
+        let reason = "the matrix resembles a Laplacian with some positive off-diagonal entries, so \
+             multigrid is expected to be fastest";
+        (spd_possible && resembles_laplacian(rows)).then(|| reason.to_owned())
+    });
 
     let class = if is_strongly_dominant {
         ProblemClass::StronglyDominant
@@ -139,15 +153,14 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
     let mut list = vec![];
     match class {
         ProblemClass::StronglyDominant => {
-            list.push(dominant_candidate(
-                gap,
-                krylov,
-                multigrid.as_ref().map(|_| analysis.nonzeros),
-            ));
+            let trial = multigrid.as_ref().map_or(unlimited, |_| trial_budget(analysis.nonzeros));
+            list.push(dominant_candidate(gap, symmetry_class(analysis)));
+            list.push(add(krylov, jacobi, &dominance_reason(gap), trial));
         }
         ProblemClass::SmallDiameter => {
             let reason = "the matrix graph has a small diameter, so few iterations are needed and a \
                  factorization would cause heavy fill-in";
+            list.extend(suits_ssor(analysis).then(|| Candidate::single(krylov, reason)));
             list.push(add(krylov, ilu, reason, unlimited));
         }
         ProblemClass::LowFill => {
@@ -157,7 +170,10 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
         ProblemClass::MediumDiameter => {
             let reason =
                 "the matrix graph has a moderate diameter, so few iterations may be enough";
-            list.push(add(krylov, jacobi, reason, trial_budget(analysis.nonzeros)));
+            list.push(match suits_ssor(analysis) {
+                true => Candidate::single(krylov, reason),
+                false => add(krylov, jacobi, reason, trial_budget(analysis.nonzeros)),
+            });
         }
         ProblemClass::Other => {}
     }
@@ -203,16 +219,15 @@ fn portfolio(analysis: &Analysis, rows: Rows) -> Vec<Candidate> {
 /// A quick classification of the matrix that determines which method is tried first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProblemClass {
-    /// The matrix is strongly diagonally dominant, so a Jacobi-preconditioned Krylov method needs
-    /// few iterations and is tried first.
+    /// The matrix is strongly diagonally dominant, so simple methods need few iterations.
     StronglyDominant,
-    /// The matrix graph has a small diameter, so an ILU-preconditioned Krylov method needs few
+    /// The matrix graph has a small diameter, so a Krylov method with SSOR or ILU needs few
     /// iterations and is tried first.
     SmallDiameter,
     /// Factorizing the matrix causes little fill-in, so the direct solver is tried first.
     LowFill,
     /// The matrix graph has a moderate diameter, so few iterations may be enough: a
-    /// Jacobi-preconditioned Krylov method is tried first, on a flop budget.
+    /// Krylov method with SSOR or Jacobi is tried first, on a budget.
     MediumDiameter,
     /// The matrix has no structure that favors a particular method, so multigrid is tried first if
     /// it suits, and otherwise a factorization.
@@ -229,7 +244,8 @@ impl ProblemClass {
             Diameter::small_diameter_factor_flops(analysis.order)
                 > max_direct_flops(analysis.order, analysis.nonzeros)
         };
-        match Diameter::estimate(rows) {
+        let max_depth = if suits_ssor(analysis) { MAX_SSOR_DEPTH } else { MAX_BFS_DEPTH };
+        match Diameter::estimate(rows, max_depth) {
             Diameter::Small if is_benign || has_heavy_fill() => Self::SmallDiameter,
             _ if !is_benign => Self::Other,
             _ if analysis.order >= MIN_MULTIGRID_ORDER && graph_shape::has_low_fill(rows) => {
@@ -259,10 +275,31 @@ fn multigrid_reason(analysis: &Analysis) -> Option<String> {
         }
         None => return None,
     };
-    Some(format!(
-        "the matrix is {description} and too expensive to factorize, so multigrid is expected to \
-         be fastest"
-    ))
+    Some(format!("the matrix is {description}, so multigrid is expected to be fastest"))
+}
+
+/// Returns whether a large matrix with a positive diagonal is like a Laplacian from quadratic
+/// elements or obtuse triangles, judging by a sample of its rows. A smaller one would be factorized
+/// for its error bound anyway.
+///
+/// The positive off-diagonal entries of such a row add up to 8% of the diagonal, against 70% in
+/// elasticity. Its sum is negative only at a boundary, unlike that of a Helmholtz operator.
+fn resembles_laplacian(rows: Rows) -> bool {
+    let (mut count, mut positive_share, mut negative_sums) = (0.0, 0.0, 0.0);
+    for row in (0..rows.count()).step_by(61) {
+        let (values, diagonal) = (rows.row(row).1.iter(), rows.value_at(row, row as u32));
+        count += 1.0;
+        let share = values.clone().map(|it| it.max(0.0)).sum::<f64>() / diagonal - 1.0;
+        if share > 0.5 {
+            return false; // Multigrid converges slowly on a mesh with slivers.
+        }
+        positive_share += share;
+        negative_sums += f64::from(values.sum::<f64>() < -1e-10 * diagonal);
+    }
+    rows.count() > MAX_SUSPECT_ORDER
+        && positive_share < 0.25 * count
+        && negative_sums < 0.1 * count
+        && !graph_shape::has_low_fill(rows)
 }
 
 /// Returns Gauss-Seidel if it is guaranteed to converge, however slowly. It is tried last, for
@@ -334,33 +371,44 @@ pub(super) fn for_dominant(
     rows: Rows,
     options: &Options,
 ) -> Option<(Candidate, SymmetryClass)> {
-    let is_automatic = options.method == MethodName::Hybrid && options.preconditioner.is_none();
-    if !is_automatic || !profile.is_strongly_dominant() || rows.count() <= MAX_ALWAYS_DIRECT_ORDER {
+    if !allows_single(rows, options)
+        || !profile.is_strongly_dominant()
+        || rows.count() <= MAX_ALWAYS_DIRECT_ORDER
+    {
         return None;
     }
-    let (class, krylov) = match crate::analysis::is_symmetric(rows) {
-        true if profile.has_positive_diagonal => {
-            (SymmetryClass::SymmetricPositiveDiagonal, MethodName::Cg)
-        }
-        true => (SymmetryClass::Symmetric, MethodName::Bicgstab),
-        false => (SymmetryClass::General, MethodName::Bicgstab),
+    let class = match crate::analysis::is_symmetric(rows) {
+        true if profile.has_positive_diagonal => SymmetryClass::SymmetricPositiveDiagonal,
+        true => SymmetryClass::Symmetric,
+        false => SymmetryClass::General,
     };
-    let suits_multigrid = profile.is_z_matrix && rows.count() >= MIN_MULTIGRID_ORDER;
-    let trial = suits_multigrid.then_some(rows.values.len());
-    Some((dominant_candidate(profile.dominance_gap, krylov, trial), class))
+    Some((dominant_candidate(profile.dominance_gap, class), class))
 }
 
-/// `trial` is the number of entries of `A` if multigrid is to take over from a slow iteration.
-fn dominant_candidate(gap: f64, krylov: MethodName, trial: Option<usize>) -> Candidate {
-    let reason = format!(
+/// A diagonal matrix is excluded, because one step in double precision solves it exactly.
+fn allows_single(rows: Rows, options: &Options) -> bool {
+    rows.values.len() > rows.count()
+        && options.method == MethodName::Hybrid
+        && options.preconditioner.is_none()
+        && options.tolerance > ROW_ROUNDING
+}
+
+fn suits_ssor(analysis: &Analysis) -> bool {
+    analysis.m_matrix && analysis.symmetry.holds_up_to_rounding()
+}
+
+fn dominant_candidate(gap: f64, class: SymmetryClass) -> Candidate {
+    let is_cg = class == SymmetryClass::SymmetricPositiveDiagonal && gap < MAX_CG_GAP;
+    Candidate::single(
+        if is_cg { MethodName::Cg } else { MethodName::GaussSeidel },
+        &dominance_reason(gap),
+    )
+}
+
+fn dominance_reason(gap: f64) -> String {
+    format!(
         "the matrix is strictly diagonally dominant (relative margin {gap:.3}), so few iterations are \
          needed"
-    );
-    Candidate::new(
-        krylov,
-        PreconditionerName::Jacobi,
-        &reason,
-        trial.map_or(f64::INFINITY, trial_budget),
     )
 }
 
@@ -415,7 +463,7 @@ fn default_preconditioner(method: MethodName, analysis: &Analysis) -> (Precondit
             "the matrix is not strongly diagonally dominant, so its diagonal would be a poor \
              preconditioner"
         }
-        PreconditionerName::Amg => "as requested",
+        PreconditionerName::Ssor | PreconditionerName::Amg => "as requested",
     };
     (name, reason.to_owned())
 }
@@ -432,7 +480,7 @@ fn validate_method(analysis: &Analysis, rows: Rows, options: &Options) -> Result
     let is_supported = match preconditioner {
         PreconditionerName::None => true,
         PreconditionerName::Jacobi => method != MethodName::Direct,
-        PreconditionerName::Ilu | PreconditionerName::Amg => {
+        PreconditionerName::Ssor | PreconditionerName::Ilu | PreconditionerName::Amg => {
             !needs_diagonal && method != MethodName::Direct
         }
     };

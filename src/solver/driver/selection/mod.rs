@@ -31,6 +31,8 @@ pub struct Selection {
 pub(crate) struct Candidate {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
+    /// Whether the iterations run in single precision. Only `hybrid` selects that.
+    pub is_single: bool,
     pub reason: String,
     /// The next candidate takes over if `direct`, `cg` or `bicgstab` is predicted to need more.
     pub max_flops: f64,
@@ -44,7 +46,14 @@ impl Candidate {
         max_flops: f64,
     ) -> Self {
         let reason = format!("{}: {reason}", method_label(method, preconditioner));
-        Self { method, preconditioner, reason, max_flops }
+        Self { method, preconditioner, is_single: false, reason, max_flops }
+    }
+
+    /// Returns `gauss_seidel`, or `cg` with `ssor`, in single precision.
+    pub fn single(method: MethodName, reason: &str) -> Self {
+        let is_cg = method == MethodName::Cg;
+        let name = if is_cg { PreconditionerName::Ssor } else { PreconditionerName::None };
+        Self { is_single: true, ..Self::new(method, name, reason, f64::INFINITY) }
     }
 
     pub fn direct(reason: &str, max_flops: f64) -> Self {
@@ -52,16 +61,19 @@ impl Candidate {
     }
 
     pub fn is_like(&self, other: &Self) -> bool {
-        (self.method, self.preconditioner) == (other.method, other.preconditioner)
+        (self.method, self.preconditioner, self.is_single)
+            == (other.method, other.preconditioner, other.is_single)
     }
 
+    /// Returns whether the method is a plain stationary iteration.
     pub fn is_relaxation(&self) -> bool {
-        matches!(self.method, MethodName::Jacobi | MethodName::GaussSeidel)
+        !self.is_single && matches!(self.method, MethodName::Jacobi | MethodName::GaussSeidel)
     }
 
     /// Returns whether the setup builds an incomplete factorization or a multigrid hierarchy.
     pub fn has_long_setup(&self) -> bool {
-        matches!(self.preconditioner, PreconditionerName::Ilu | PreconditionerName::Amg)
+        !self.is_single
+            && !matches!(self.preconditioner, PreconditionerName::None | PreconditionerName::Jacobi)
     }
 }
 
@@ -157,7 +169,7 @@ impl MethodChoice {
 
     /// Describes the current candidate, which must be iterative.
     pub fn method_spec(&self, options: &Options) -> MethodSpec {
-        let Candidate { method: name, preconditioner, max_flops, .. } = self.candidate;
+        let Candidate { method: name, preconditioner, is_single, max_flops, .. } = self.candidate;
         let symmetry = if self.is_symmetric() { Symmetry::Symmetric } else { Symmetry::General };
         let preconditioner = PreconditionerSpec { name: preconditioner, symmetry };
         // Methods chosen by `hybrid` run undamped, because their convergence guarantee assumes it.
@@ -165,6 +177,7 @@ impl MethodChoice {
         MethodSpec {
             name,
             preconditioner,
+            is_single,
             max_flops,
             damping,
             sweep: options.sweep,
@@ -186,6 +199,7 @@ impl MethodChoice {
         let is_contraction =
             is_h_matrix && (options.damping <= 1.0 || options.method == MethodName::Hybrid);
         match self.candidate.method {
+            _ if self.candidate.is_single => false,
             MethodName::Jacobi => is_contraction,
             MethodName::GaussSeidel => is_definite || is_contraction,
             // With multigrid, convergence depends on the quality of the hierarchy.
@@ -201,11 +215,13 @@ impl MethodChoice {
     /// Returns the current method with ILU preconditioning. Jacobi and Gauss-Seidel take no
     /// preconditioner, so they are replaced by the Krylov method that suits the matrix.
     pub fn with_ilu(&self) -> Candidate {
-        let method = match (self.candidate.is_relaxation(), self.class.symmetry) {
-            (false, _) => self.candidate.method,
-            (true, SymmetryClass::SymmetricPositiveDiagonal) => MethodName::Cg,
-            (true, SymmetryClass::Symmetric | SymmetryClass::General) => MethodName::Bicgstab,
-        };
+        let method =
+            match (self.candidate.is_relaxation() || self.candidate.is_single, self.class.symmetry)
+            {
+                (false, _) => self.candidate.method,
+                (true, SymmetryClass::SymmetricPositiveDiagonal) => MethodName::Cg,
+                (true, SymmetryClass::Symmetric | SymmetryClass::General) => MethodName::Bicgstab,
+            };
         let reason = "drift correction switched to a stronger preconditioner";
         Candidate::new(method, PreconditionerName::Ilu, reason, f64::INFINITY)
     }
@@ -266,7 +282,10 @@ impl MethodChoice {
 fn method_label(method: MethodName, preconditioner: PreconditionerName) -> String {
     match preconditioner {
         PreconditionerName::None => method.to_string(),
-        PreconditionerName::Jacobi | PreconditionerName::Ilu | PreconditionerName::Amg => {
+        PreconditionerName::Jacobi
+        | PreconditionerName::Ssor
+        | PreconditionerName::Ilu
+        | PreconditionerName::Amg => {
             format!("{method} with {preconditioner}")
         }
     }

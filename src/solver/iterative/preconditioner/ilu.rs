@@ -140,6 +140,21 @@ impl IncompleteFactor {
         Ok(factor)
     }
 
+    /// Returns symmetric Gauss-Seidel, which is ILU(0) without the elimination. The diagonal must
+    /// have no zeros.
+    pub(super) fn ssor(rows: Rows) -> Self {
+        let (mut factor, mut row_values) = (Self::with_capacity_for(rows), vec![0.0; rows.count()]);
+        for i in 0..rows.count() {
+            for (col, value) in rows.entries(i).map(|(col, value)| (col as usize, value)) {
+                row_values[col] = value * factor.inverse_pivots.get(col).unwrap_or(&1.0);
+            }
+            factor.push_row(i, rows.cols(i), &row_values, row_values[i]);
+        }
+        factor.lower.pad();
+        factor.upper.pad();
+        factor
+    }
+
     /// Prefetches the rows of `U` that the next rows of `A` need. With scattered columns, these
     /// cache misses dominate the factorization time.
     #[inline]

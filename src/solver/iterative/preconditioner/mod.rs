@@ -16,7 +16,7 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 pub(crate) use ilu::IncompleteFactor;
 pub(crate) use jacobi::refresh_diagonal;
 
-/// Which kind of preconditioner to build (none, Jacobi, ILU or multigrid), and whether it may
+/// Which kind of preconditioner to build (none, Jacobi, SSOR, ILU or multigrid), and whether it may
 /// assume that `A` is symmetric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PreconditionerSpec {
@@ -32,7 +32,7 @@ pub(crate) enum Preconditioner {
     /// The Jacobi preconditioner, stored as the reciprocal `1 / aᵢᵢ` of each diagonal entry of `A`.
     Jacobi(Vec<f64>),
     /// A preconditioner that is an incomplete LU or Cholesky factorization on the sparsity pattern
-    /// of `A`: ILU(0) or IC(0).
+    /// of `A`: ILU(0), IC(0) or SSOR.
     Incomplete(IncompleteFactor),
     /// One multigrid V-cycle. Rounding to f32 makes it a slightly different operator for each `r`.
     Multigrid(Box<Hierarchy>),
@@ -66,6 +66,10 @@ impl Preconditioner {
             (PreconditionerName::Jacobi, _) => Ok((
                 Self::Jacobi(jacobi::inverse_diagonal(problem.rows)),
                 preparation_for("inverse diagonal", problem.vector_work(1)),
+            )),
+            (PreconditionerName::Ssor, _) => Ok((
+                Self::Incomplete(IncompleteFactor::ssor(problem.rows)),
+                preparation_for("SSOR", spec.build_work(problem)),
             )),
             (PreconditionerName::Ilu, MethodName::Cg) => {
                 let (factor, preparation) = ic::factorize(problem)?;
@@ -138,7 +142,9 @@ impl PreconditionerSpec {
         match self.name {
             PreconditionerName::None => 0,
             PreconditionerName::Jacobi => 8 * problem.order() as u64,
-            PreconditionerName::Ilu => ilu::predicted_bytes(problem.rows),
+            PreconditionerName::Ssor | PreconditionerName::Ilu => {
+                ilu::predicted_bytes(problem.rows)
+            }
             PreconditionerName::Amg => Hierarchy::predicted_bytes(problem.rows.values.len() as u64),
         }
     }
@@ -156,7 +162,10 @@ impl PreconditionerSpec {
     /// preconditioner.
     pub fn peak_bytes(self, problem: &Problem) -> u64 {
         match self.name {
-            PreconditionerName::None | PreconditionerName::Jacobi | PreconditionerName::Ilu => 0,
+            PreconditionerName::None
+            | PreconditionerName::Jacobi
+            | PreconditionerName::Ssor
+            | PreconditionerName::Ilu => 0,
             PreconditionerName::Amg => {
                 let nonzeros = problem.rows.values.len() as u64;
                 Hierarchy::predicted_peak_bytes(nonzeros).min(problem.max_memory_bytes)
@@ -170,6 +179,7 @@ impl PreconditionerSpec {
         match self.name {
             PreconditionerName::None => Work::default(),
             PreconditionerName::Jacobi => problem.vector_work(1),
+            PreconditionerName::Ssor => problem.product_work() * 2,
             PreconditionerName::Ilu => ilu::build_work(problem.rows),
             PreconditionerName::Amg => Hierarchy::build_work(problem.rows.values.len() as u64),
         }
@@ -179,7 +189,7 @@ impl PreconditionerSpec {
 /// Returns the number of length-n work vectors that a method needs besides `x`, `r` and `M`.
 /// Excludes the GMRES basis, which GMRES sizes to fit the available memory.
 fn work_vector_count(method: MethodName, name: PreconditionerName) -> u64 {
-    let stores_z = matches!(name, PreconditionerName::Ilu | PreconditionerName::Amg);
+    let stores_z = !matches!(name, PreconditionerName::None | PreconditionerName::Jacobi);
     match method {
         MethodName::Cg => 2 + u64::from(stores_z),
         MethodName::Bicgstab => 4 + 2 * u64::from(name != PreconditionerName::None),

@@ -1,7 +1,8 @@
-//! Arithmetic on four values at once. There is no fused multiply-add, so the instruction set changes
+//! Arithmetic on several values at once. There is no fused multiply-add, so the instruction set changes
 //! no bit.
 
 pub(crate) type Quad = [f64; 4];
+pub(crate) type Lanes = [f32; 8];
 
 /// The instruction set. It is a constant in all code that is inlined into [`Simd::run`].
 #[derive(Clone, Copy)]
@@ -12,13 +13,11 @@ pub(crate) enum Simd {
 }
 
 macro_rules! operation {
-    ($name:ident, $avx2:ident, $operator:tt) => {
+    ($name:ident, $type:ty, $avx2:ident, $scalar:expr) => {
         #[inline(always)]
-        pub fn $name(self, a: Quad, b: Quad) -> Quad {
+        pub fn $name(self, a: $type, b: $type) -> $type {
             match self {
-                Self::Portable => {
-                    [a[0] $operator b[0], a[1] $operator b[1], a[2] $operator b[2], a[3] $operator b[3]]
-                }
+                Self::Portable => std::array::from_fn(|i| $scalar(a[i], b[i])),
                 #[cfg(target_arch = "x86_64")]
                 Self::Avx2(it) => pulp::cast!(it.$avx2(pulp::cast!(a), pulp::cast!(b))),
             }
@@ -41,9 +40,20 @@ impl Simd {
         kernel(Self::Portable)
     }
 
-    operation!(add, add_f64x4, +);
-    operation!(sub, sub_f64x4, -);
-    operation!(mul, mul_f64x4, *);
+    operation!(add, Quad, add_f64x4, |a, b| a + b);
+    operation!(sub, Quad, sub_f64x4, |a, b| a - b);
+    operation!(mul, Quad, mul_f64x4, |a, b| a * b);
+    operation!(add8, Lanes, add_f32x8, |a, b| a + b);
+    operation!(sub8, Lanes, sub_f32x8, |a, b| a - b);
+    operation!(mul8, Lanes, mul_f32x8, |a, b| a * b);
+    operation!(div8, Lanes, div_f32x8, |a, b| a / b);
+    operation!(max8, Lanes, max_f32x8, |a, b| if a > b { a } else { b });
+
+    /// Returns `sum + a b`.
+    #[inline(always)]
+    pub fn add_product8(self, sum: Lanes, a: Lanes, b: Lanes) -> Lanes {
+        self.add8(sum, self.mul8(a, b))
+    }
 
     #[inline(always)]
     pub fn abs(self, a: Quad) -> Quad {
@@ -91,6 +101,10 @@ pub(crate) trait Zero: Copy {
 }
 
 impl Zero for f64 {
+    const ZERO: Self = 0.0;
+}
+
+impl Zero for f32 {
     const ZERO: Self = 0.0;
 }
 

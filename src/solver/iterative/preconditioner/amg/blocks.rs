@@ -14,7 +14,7 @@ const BLOCK_ROWS: usize = 1_024;
 
 /// Number of blocks of matrix rows that the multigrid setup computes in parallel after each
 /// reservation from its memory budget.
-const BATCH_BLOCKS: usize = 4;
+const BATCH_BLOCKS: usize = 8;
 
 /// Sentinel for a missing column, row or aggregate.
 pub(super) const NONE: u32 = u32::MAX;
@@ -115,7 +115,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
             let bound = |range: &Range<usize>| -> Vec<u32> {
                 range.clone().map(|row| max_entries(row).min(cols) as u32).collect()
             };
-            let bounds: Vec<Vec<u32>> = ranges.par_iter().map(bound).collect();
+            let bounds: Vec<Vec<u32>> = ranges.iter().map(bound).collect();
             let totals = || bounds.iter().map(|rows| total(rows));
             // Reserve the upper bound for the blocks, plus one block of scratch space per thread.
             let max_entries: usize = totals().sum();

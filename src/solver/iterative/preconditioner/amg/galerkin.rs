@@ -24,21 +24,20 @@ pub(super) fn triple_product(
     budget: &mut MemoryBudget,
     check_entries: impl Fn(u64) -> Result<(), AmgError>,
 ) -> Result<BlockedRows<f64>, AmgError> {
-    let row_len =
-        |row: usize| (prolongation.pointers[row + 1] - prolongation.pointers[row]) as usize;
+    let longest = prolongation.pointers.windows(2).fold(0, |len, it| len.max(it[1] - it[0]));
     let product = BlockedRows::<f32>::compute(
         matrix.rows(),
         coarse_rows,
         budget,
-        |row| {
-            let off_diagonal = matrix.off_diagonal(row);
-            row_len(row) + off_diagonal.map(|(col, _)| row_len(col as usize)).sum::<usize>()
-        },
+        |row| matrix.row_entries(row) * longest as usize,
         |row, sum| {
-            for (col, value) in matrix.off_diagonal(row).chain([(row as u32, 1.0)]) {
-                let (cols, weights) = prolongation.row(col as usize);
-                for (&col, weight) in cols.iter().zip(weights) {
-                    sum.add(col, value * weight);
+            let own = (&[row as u32][..], &[1.0][..]);
+            for (cols, values) in [matrix.lower.row(row), matrix.upper.row(row), own] {
+                for (&col, value) in cols.iter().zip(values) {
+                    let (cols, weights) = prolongation.row(col as usize);
+                    cols.iter()
+                        .zip(weights)
+                        .for_each(|(&col, weight)| sum.add(col, value * weight));
                 }
             }
         },

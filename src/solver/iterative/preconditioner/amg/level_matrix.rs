@@ -131,15 +131,17 @@ impl LevelMatrix {
         let n = rows.count();
         budget.reserve(8 * n as u64)?;
         let mut scale: Vec<f64> = huge_pages::with_capacity(n);
+        let mut lower = 0;
         for row in 0..n {
-            let value = rows.diagonal(row).unwrap_or(0.0);
+            let ((cols, values), index) = (rows.row(row), lower_count(rows.cols(row), row));
+            let value = if cols.get(index) == Some(&(row as u32)) { values[index] } else { 0.0 };
+            lower += index;
             let inverse_sqrt = 1.0 / value.sqrt();
             if value <= 0.0 || !inverse_sqrt.is_finite() {
                 return Err(AmgError::NonPositiveDiagonal { row, value });
             }
             scale.push(inverse_sqrt);
         }
-        let lower: usize = (0..n).map(|row| lower_count(rows.cols(row), row)).sum();
         let upper = rows.values.len() - n - lower;
         budget.reserve(SparseRows::bytes(n, lower) + SparseRows::bytes(n, upper))?;
         let mut matrix = Self {

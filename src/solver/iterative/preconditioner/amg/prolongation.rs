@@ -7,6 +7,7 @@ use super::budget::MemoryBudget;
 use super::error::AmgError;
 use super::level_matrix::{LevelMatrix, SparseRows};
 use crate::sparse::huge_pages;
+use crate::sparse::kernel::larger;
 
 /// Damping factor of the Jacobi step that smooths the multigrid prolongator, before division by the
 /// spectral radius.
@@ -91,11 +92,13 @@ impl SparseRows {
                     let diagonal_weight = (1.0 - smoothing.factor * smoothing.diagonal) as f32;
                     sum.add(aggregate_of[row], diagonal_weight * tentative.values[row]);
                 }
-                for (col, value) in matrix.off_diagonal(row) {
-                    let aggregate = aggregate_of[col as usize];
-                    let is_strong = is_strong(value, v[row], v[col as usize], thresholds[row]);
-                    if is_strong && aggregate != NONE {
-                        sum.add(aggregate, -factor * value * tentative.values[col as usize]);
+                for (cols, values) in [matrix.lower.row(row), matrix.upper.row(row)] {
+                    for (&col, &value) in cols.iter().zip(values) {
+                        let aggregate = aggregate_of[col as usize];
+                        let is_strong = is_strong(value, v[row], v[col as usize], thresholds[row]);
+                        if is_strong && aggregate != NONE {
+                            sum.add(aggregate, -factor * value * tentative.values[col as usize]);
+                        }
                     }
                 }
             },
@@ -166,17 +169,20 @@ impl RowSmoothing {
     #[inline(always)]
     fn new(matrix: &LevelMatrix, row: usize, v: &[f64], threshold: f32) -> Self {
         let (mut weak_sum, mut strong_weight) = (0.0, 0.0);
-        for (col, value) in matrix.off_diagonal(row) {
+        matrix.off_diagonal(row).for_each(|(col, value)| {
             let weighted = f64::from(value) * v[col as usize];
             match is_strong(value, v[row], v[col as usize], threshold) {
                 true => strong_weight += weighted.abs(),
                 false => weak_sum += weighted,
             }
+        });
+        let inverse = v[row].recip();
+        let diagonal = 1.0 + weak_sum * inverse;
+        let weight = diagonal.abs() + strong_weight * inverse;
+        Self {
+            diagonal,
+            factor: DAMPING / larger(weight, 2.0 * larger(diagonal, MIN_FILTERED_DIAGONAL)),
         }
-        let diagonal = 1.0 + weak_sum / v[row];
-        let divisor = diagonal.max(MIN_FILTERED_DIAGONAL);
-        let weight = (diagonal.abs() + strong_weight / v[row]) / divisor;
-        Self { diagonal, factor: DAMPING / (weight.max(2.0) * divisor) }
     }
 }
 
@@ -186,5 +192,5 @@ impl RowSmoothing {
 /// the square root of the diagonal.
 #[inline(always)]
 fn is_strong(value: f32, v_row: f64, v_col: f64, threshold: f32) -> bool {
-    f64::from(value.abs()) * v_col.max(v_row) > f64::from(threshold) * v_row
+    f64::from(value.abs()) * larger(v_col, v_row) > f64::from(threshold) * v_row
 }

@@ -1,0 +1,229 @@
+//! CG with symmetric Gauss-Seidel in Eisenstat's form, for well-conditioned symmetric M-matrices.
+//!
+//! With `A = L + D + U`, it is CG on `(D + L)⁻¹ A (D + U)⁻¹` with the preconditioner `D`, so one
+//! iteration reads `A` once. Rows are sorted by color, which makes those of a block independent. A
+//! grounded Laplacian has one tiny eigenvalue for each connected component; the constant vectors of
+//! the components are an additive coarse space that removes them.
+//!
+//! Source: Eisenstat, SIAM J. Sci. Stat. Comput. 2 (1981); Nicolaides, SIAM J. Numer. Anal. 24
+//! (1987); for the replaced residual, van der Vorst and Ye, SIAM J. Sci. Comput. 22 (2000).
+
+use super::matrix::{GROUP_KEYS, LANES, Layout, SlicedMatrix};
+use super::{EntryEdit, Estimate, SetupError, total};
+use crate::sparse::floating;
+use crate::sparse::iterate::Problem;
+use crate::sparse::kernel::simd::{Lanes, Simd};
+use crate::sparse::system::Rows;
+
+const LOWER: usize = 0;
+const UPPER: usize = 1;
+
+#[derive(Debug)]
+pub(super) struct Eisenstat {
+    matrix: SlicedMatrix<2>,
+    /// The component of each row.
+    labels: Vec<u32>,
+    components: Vec<Component>,
+    /// Whether `A` has changed since the vectors of the components were computed.
+    is_edited: bool,
+    /// The transformed residual `r` and search direction `p`; `t = (D + U)⁻¹ p`; `q`, for which
+    /// `t + q` is the transformed product; and the solution `d`.
+    vectors: [Vec<Lanes>; 5],
+    /// `rᵀ D r`, and the same for the previous iteration with its coarse part.
+    square: f64,
+    rho: f64,
+}
+
+#[derive(Debug, Default)]
+struct Component {
+    /// `1ᵀ A 1` for the constant vector `1` of the component.
+    energy: f64,
+    /// The nonzero blocks of `(D + U) 1`.
+    vector: Vec<(u32, Lanes)>,
+    /// Its coefficient in the preconditioned residual.
+    weight: f64,
+}
+
+impl Eisenstat {
+    pub fn new(problem: &Problem) -> Result<Self, SetupError> {
+        let (rows, n) = (problem.rows, problem.order());
+        let (colors, mut lengths, mut sums) = (greedy_colors(rows), vec![[0; 2]; n], vec![0.0; n]);
+        let mut is_proper = true;
+        rows.for_each_row(0..n, |row, cols, values| {
+            let (own, mut lower, mut upper) = (colors[row], 0, 0);
+            for color in cols.iter().map(|&col| colors[col as usize]) {
+                (lower, upper) = (lower + u32::from(color < own), upper + u32::from(color > own));
+            }
+            is_proper &= (lower + upper + 1) as usize == cols.len();
+            (lengths[row], sums[row]) = ([lower, upper], values.iter().sum());
+        });
+        if !is_proper {
+            return Err(SetupError::Pattern);
+        }
+        let class = |length: u32| length.min(16 + (length | 1).ilog2()).min(31);
+        let keys = colors.iter().zip(&lengths);
+        let keys = keys.map(|(color, it)| color * GROUP_KEYS + 32 * class(it[0]) + class(it[1]));
+        let layout = Layout::new(keys.collect(), |_| ());
+        let matrix = SlicedMatrix::new(problem, layout, |row| lengths[row], 8)?;
+        let (mut labels, mut components) = (floating::component_roots(rows), vec![]);
+        for row in 0..n {
+            let root = labels[row] as usize;
+            labels[row] = if root == row { components.len() as u32 } else { labels[root] };
+            components.extend((root == row).then(Component::default));
+            components[labels[row] as usize].energy += sums[row];
+        }
+        let vectors = std::array::from_fn(|_| matrix.layout.zeros());
+        Ok(Self { matrix, labels, components, is_edited: true, vectors, square: 0.0, rho: 0.0 })
+    }
+
+    /// Sets an entry, unless it joins two components or two rows of one block.
+    pub fn set(&mut self, edit: EntryEdit) -> bool {
+        let EntryEdit { row, col, old, value, .. } = edit;
+        self.components[self.labels[row] as usize].energy += value - old;
+        self.is_edited = true;
+        self.labels[row] == self.labels[col]
+            && (row == col || self.matrix.layout.block(row) != self.matrix.layout.block(col))
+            && self.matrix.set(edit)
+    }
+
+    fn transform_constants(&mut self) {
+        let Self { matrix, labels, components, .. } = self;
+        let minus_ones = vec![[-1.0; LANES]; matrix.diagonal.len()];
+        components.iter_mut().for_each(|it| it.vector.clear());
+        for (block, rows) in matrix.layout.rows.chunks(LANES).enumerate() {
+            let own = matrix.diagonal[block];
+            let sums = matrix.subtract_product(Simd::Portable, own, (block, UPPER), &minus_ones);
+            for (lane, &row) in rows.iter().enumerate().filter(|it| *it.1 != u32::MAX) {
+                let vector = &mut components[labels[row as usize] as usize].vector;
+                if vector.last().is_none_or(|it| it.0 != block as u32) {
+                    vector.push((block as u32, [0.0; LANES]));
+                }
+                vector.last_mut().expect("the block is there").1[lane] = sums[lane];
+            }
+        }
+    }
+
+    /// Starts a cycle. The search direction of the last one, which began with `last_norm`, is
+    /// retained unless its recurrence has drifted from this residual.
+    pub fn load(&mut self, residual: &[f64], norm: f64, last_norm: Option<f64>) {
+        if std::mem::take(&mut self.is_edited) {
+            self.transform_constants();
+        }
+        let (matrix, [r, p, .., d]) = (&self.matrix, self.vectors.each_mut().map(|it| &mut it[..]));
+        // An iteration that has overflowed leaves NaN in the padding too.
+        if !self.square.is_finite() {
+            (self.vectors, self.square) = (std::array::from_fn(|_| matrix.layout.zeros()), 0.0);
+            return self.load(residual, norm, None);
+        }
+        matrix.layout.load(residual, norm, r);
+        d.fill([0.0; LANES]);
+        let square = Simd::run(
+            #[inline(always)]
+            move |simd| {
+                let mut square = [0.0; LANES];
+                for (i, diagonal) in matrix.diagonal.iter().enumerate() {
+                    let sum = matrix.subtract_product(simd, r[i], (i, LOWER), r);
+                    r[i] = simd.div8(sum, *diagonal);
+                    square = simd.add_product8(square, sum, r[i]);
+                }
+                total(square)
+            },
+        );
+        let growth =
+            last_norm.map(|it| it / norm).filter(|it| square <= 2.0 * it * it * self.square);
+        if growth.is_none() {
+            p.fill([0.0; LANES]);
+        }
+        (self.square, self.rho) = (square, growth.map_or(f64::INFINITY, |it| it * self.rho));
+    }
+
+    pub fn unload(&self, norm: f64, x: &mut [f64]) {
+        self.matrix.layout.unload(&self.vectors[4], norm, x);
+    }
+
+    pub fn step(&mut self) -> Estimate {
+        Simd::run(
+            #[inline(always)]
+            |simd| {
+                self.next_direction(simd);
+                let alpha = self.rho / self.multiply(simd);
+                self.advance(simd, [alpha as f32; LANES])
+            },
+        )
+    }
+
+    #[inline(always)]
+    fn next_direction(&mut self, simd: Simd) {
+        let ([r, p, ..], mut rho) = (self.vectors.each_mut().map(|it| &mut it[..]), self.square);
+        for Component { energy, vector, weight } in &mut self.components {
+            let mut sum = [0.0; LANES];
+            for (block, values) in &*vector {
+                sum = simd.add_product8(sum, *values, r[*block as usize]);
+            }
+            let along = total(sum);
+            *weight = if *energy > 0.0 { along * self.matrix.layout.scale / *energy } else { 0.0 };
+            rho += *weight * along;
+        }
+        let beta = [(rho / std::mem::replace(&mut self.rho, rho)) as f32; LANES];
+        for ((p, r), diagonal) in p.iter_mut().zip(&*r).zip(&self.matrix.diagonal) {
+            *p = simd.add_product8(simd.mul8(*diagonal, *r), beta, *p);
+        }
+        for Component { vector, weight, .. } in &self.components {
+            let weight = [*weight as f32; LANES];
+            for (block, values) in vector {
+                p[*block as usize] = simd.add_product8(p[*block as usize], weight, *values);
+            }
+        }
+    }
+
+    /// Computes `t` and `q`, and returns the curvature `pᵀ (t + q)`.
+    #[inline(always)]
+    fn multiply(&mut self, simd: Simd) -> f64 {
+        let (matrix, [_, p, t, q, _]) =
+            (&self.matrix, self.vectors.each_mut().map(|it| &mut it[..]));
+        let mut curvature = [0.0; LANES];
+        for (i, (diagonal, p)) in matrix.diagonal.iter().zip(&*p).enumerate().rev() {
+            t[i] = simd.div8(matrix.subtract_product(simd, *p, (i, UPPER), t), *diagonal);
+        }
+        for (i, ((diagonal, p), t)) in matrix.diagonal.iter().zip(&*p).zip(&*t).enumerate() {
+            let product = simd.div8(matrix.subtract_product(simd, *p, (i, LOWER), q), *diagonal);
+            (q[i], curvature) = (simd.sub8(product, *t), simd.add_product8(curvature, *p, product));
+        }
+        total(curvature)
+    }
+
+    #[inline(always)]
+    fn advance(&mut self, simd: Simd, alpha: Lanes) -> Estimate {
+        let diagonal = &self.matrix.diagonal[..];
+        let [r, _, t, q, d] = self.vectors.each_mut().map(|it| &mut it[..diagonal.len()]);
+        let (mut square, mut squares) = ([0.0; LANES], [[0.0; LANES]; 2]);
+        for (i, diagonal) in diagonal.iter().enumerate() {
+            d[i] = simd.add_product8(d[i], alpha, t[i]);
+            r[i] = simd.sub8(r[i], simd.mul8(alpha, simd.add8(t[i], q[i])));
+            let residual = simd.mul8(*diagonal, r[i]);
+            square = simd.add_product8(square, residual, r[i]);
+            squares = Estimate::add_squares(simd, squares, residual);
+        }
+        self.square = total(square);
+        // The true residual is `(D + L) r`, whose norm is within a few percent of that of `D r`.
+        Estimate::from_squares(squares)
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        let coarse: usize = self.components.iter().map(|it| 40 + 36 * it.vector.capacity()).sum();
+        self.matrix.memory_bytes() + 6 * 32 * self.matrix.diagonal.len() + coarse
+    }
+}
+
+/// Gives each row the first color that none of the earlier rows among its columns has. O(nnz).
+fn greedy_colors(rows: Rows) -> Vec<u32> {
+    // Color 0 stands for none. `taken` has the last row for which each color was ruled out.
+    let (mut colors, mut taken) = (vec![0; rows.count()], vec![usize::MAX]);
+    for row in 0..rows.count() {
+        rows.cols(row).iter().for_each(|&col| taken[colors[col as usize] as usize] = row);
+        let color = (1..taken.len()).find(|&color| taken[color] != row).unwrap_or(taken.len());
+        taken.extend((color == taken.len()).then_some(row));
+        colors[row] = color as u32;
+    }
+    colors
+}

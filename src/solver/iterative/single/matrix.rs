@@ -1,0 +1,225 @@
+//! A copy of `A` in single precision, in blocks of eight rows of similar length (SELL-C-σ).
+//!
+//! A row's index in the copy is its *position*. Block 0 is padding, and every vector is 0 there, so
+//! short rows are padded with entries that refer to position 0.
+//!
+//! Source: Kreutzer, Hager, Wellein, Fehske and Bishop, SIAM J. Sci. Comput. 36 (2014).
+
+use std::ops::Range;
+
+use super::{EntryEdit, SetupError};
+use crate::sparse::iterate::Problem;
+use crate::sparse::kernel::simd::{Lanes, Simd, array};
+use crate::sparse::{huge_pages, kernel};
+
+pub(super) const LANES: usize = 8;
+
+/// The number of sort keys in a group of rows. A block never holds rows of two groups.
+pub(super) const GROUP_KEYS: u32 = 1024;
+
+/// The smallest diagonal entry relative to the largest entry, and the largest growth of an entry.
+/// Within this range, no product or square of an iteration overflows.
+const RANGE: f32 = 1e9;
+
+/// A long row is summed in parts of this many entries. A hub would otherwise lose three digits.
+const PARTIAL_SUM_LEN: usize = 128;
+
+/// One entry from each row of a block.
+#[derive(Debug, Clone, Copy, Default)]
+#[repr(align(64))]
+struct Slice {
+    values: Lanes,
+    positions: [u32; LANES],
+}
+
+/// `A / scale`. Its off-diagonal entries form one part, or a lower and an upper triangle.
+#[derive(Debug)]
+pub(super) struct SlicedMatrix<const PARTS: usize> {
+    pub layout: Layout,
+    /// 1 in padding rows.
+    pub diagonal: Vec<Lanes>,
+    /// The slices of each block. The entries of a row are ordered by their column in `A`.
+    ranges: Vec<[Range<u32>; PARTS]>,
+    slices: Vec<Slice>,
+    /// The number of slices to which insertions may grow the copy, including abandoned ones.
+    max_slices: usize,
+}
+
+/// The map between vectors of the system and those of the copy.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub positions: Vec<u32>,
+    /// The row at each position, or `u32::MAX`.
+    pub rows: Vec<u32>,
+    /// A power of two.
+    pub scale: f64,
+}
+
+impl Layout {
+    /// Sorts the rows by their `keys`. `arrange` may permute the rows of each key. O(n).
+    pub fn new(mut keys: Vec<u32>, mut arrange: impl FnMut(&mut [u32])) -> Self {
+        let mut next = vec![0; keys.iter().fold(0, |max, key| max.max(*key)) as usize + 1];
+        keys.iter().for_each(|&key| next[key as usize] += 1);
+        let (mut len, mut ranges) = (LANES, vec![]);
+        for group in next.chunks_mut(GROUP_KEYS as usize) {
+            for count in group.iter_mut().filter(|count| **count > 0) {
+                ranges.push(len..len + *count);
+                len += std::mem::replace(count, len);
+            }
+            len = len.next_multiple_of(LANES);
+        }
+        let mut rows = huge_pages::filled(u32::MAX, len);
+        for (row, &key) in keys.iter().enumerate() {
+            rows[next[key as usize]] = row as u32;
+            next[key as usize] += 1;
+        }
+        for range in ranges {
+            arrange(&mut rows[range.clone()]);
+            range.for_each(|position| keys[rows[position] as usize] = position as u32);
+        }
+        Self { positions: keys, rows, scale: 1.0 }
+    }
+
+    pub fn block(&self, row: usize) -> usize {
+        self.positions[row] as usize / LANES
+    }
+
+    pub fn zeros(&self) -> Vec<Lanes> {
+        huge_pages::filled([0.0; LANES], self.rows.len() / LANES)
+    }
+
+    /// Sets `target` to `r / norm`.
+    pub fn load(&self, r: &[f64], norm: f64, target: &mut [Lanes]) {
+        let (target, factor) = (target.as_flattened_mut(), norm.recip());
+        self.positions.iter().zip(r).for_each(|(&at, r)| target[at as usize] = (r * factor) as f32);
+    }
+
+    /// Adds the solution `d` for a loaded residual of this `norm` to `x`.
+    pub fn unload(&self, d: &[Lanes], norm: f64, x: &mut [f64]) {
+        let (d, factor) = (d.as_flattened(), norm / self.scale);
+        let pairs = self.positions.iter().zip(x);
+        pairs.for_each(|(&at, x)| *x += factor * f64::from(d[at as usize]));
+    }
+}
+
+impl<const PARTS: usize> SlicedMatrix<PARTS> {
+    /// Copies `A`. `lengths` returns the number of off-diagonal entries of a row in each part, and
+    /// the method will allocate `vectors`. O(nnz).
+    pub fn new(
+        problem: &Problem,
+        mut layout: Layout,
+        lengths: impl Fn(usize) -> [u32; PARTS],
+        vectors: usize,
+    ) -> Result<Self, SetupError> {
+        let (rows, blocks) = (problem.rows, layout.rows.len() / LANES);
+        let mut ranges = vec![[const { 0..0 }; PARTS]; blocks];
+        for row in 0..rows.count() {
+            let parts = ranges[layout.block(row)].iter_mut().zip(lengths(row));
+            parts.for_each(|(range, length)| range.end = range.end.max(length));
+        }
+        // Slice 0 receives the diagonal entries, which saves a branch.
+        let mut len = 1;
+        for part in 0..PARTS {
+            for range in ranges.iter_mut().map(|it| &mut it[part]) {
+                (*range, len) = (len..len + range.end, len + range.end);
+            }
+        }
+        if 64 * u64::from(len) + 32 * (vectors as u64 + 4) * blocks as u64
+            > problem.max_memory_bytes
+        {
+            return Err(SetupError::Memory);
+        }
+        let mut slices = huge_pages::filled(Slice::default(), len as usize);
+        let mut diagonal = huge_pages::filled([1.0; LANES], blocks);
+        layout.scale = kernel::power_of_two_below(kernel::max_abs(rows.values));
+        let (positions, factor, all) =
+            (&layout.positions[..], layout.scale.recip(), &mut slices[..]);
+        rows.for_each_row(0..rows.count(), |row, cols, values| {
+            let own = positions[row];
+            let (block, lane) = (own as usize / LANES, own as usize % LANES);
+            let (mut lower, mut upper) = (ranges[block][0].start, ranges[block][PARTS - 1].start);
+            for (&col, value) in cols.iter().zip(values) {
+                let position = positions[col as usize];
+                let is_upper = u32::from(PARTS > 1 && position > own);
+                let is_lower = u32::from(col as usize != row) - is_upper;
+                let slice = &mut all[(is_lower * lower + is_upper * upper) as usize];
+                (slice.values[lane], slice.positions[lane]) = ((value * factor) as f32, position);
+                (lower, upper) = (lower + is_lower, upper + is_upper);
+            }
+            diagonal[block][lane] = std::mem::take(&mut all[0].values[lane]);
+        });
+        match diagonal.as_flattened().iter().all(|it| it.abs() >= RANGE.recip()) {
+            true => Ok(Self { layout, diagonal, ranges, max_slices: 2 * slices.len(), slices }),
+            false => Err(SetupError::Range),
+        }
+    }
+
+    /// Sets or inserts an entry. Returns `false` if the copy must be rebuilt instead.
+    pub fn set(&mut self, EntryEdit { row, col, index, value, .. }: EntryEdit) -> bool {
+        let Layout { positions, rows, scale } = &self.layout;
+        let (own, position, value) = (positions[row], positions[col], (value / scale) as f32);
+        let (block, lane) = (own as usize / LANES, own as usize % LANES);
+        if row == col {
+            self.diagonal[block][lane] = value;
+            return (RANGE.recip()..RANGE).contains(&value.abs());
+        }
+        let range = &mut self.ranges[block][usize::from(position > own).min(PARTS - 1)];
+        let old = range.start as usize..range.end as usize;
+        let slices = &mut self.slices[old.clone()];
+        // Each probe of a search misses the cache, and few entries are far from their index in `A`.
+        let mut nearby = index.saturating_sub(1)..slices.len().min(index + 8);
+        let found = nearby.find(|&at| slices[at].positions[lane] == position);
+        let col_of = |slice: &Slice| rows[slice.positions[lane] as usize];
+        match found.map_or_else(|| slices.binary_search_by_key(&(col as u32), col_of), Ok) {
+            Ok(index) => slices[index].values[lane] = value,
+            Err(index) => {
+                if slices.last().is_none_or(|last| last.positions[lane] != 0) {
+                    // The block moves to the end, with room for further entries.
+                    let (start, len) = (self.slices.len(), old.len() + old.len() / 16 + 1);
+                    if start + len > self.max_slices {
+                        return false;
+                    } else if start + len > self.slices.capacity() {
+                        self.slices.reserve_exact(len + start / 4);
+                    }
+                    self.slices.extend_from_within(old);
+                    self.slices.resize(start + len, Slice::default());
+                    *range = start as u32..(start + len) as u32;
+                }
+                let mut entry = (value, position);
+                for slice in &mut self.slices[range.start as usize + index..range.end as usize] {
+                    std::mem::swap(&mut slice.values[lane], &mut entry.0);
+                    std::mem::swap(&mut slice.positions[lane], &mut entry.1);
+                }
+            }
+        }
+        value.abs() < RANGE
+    }
+
+    /// Returns `from` less the product of one part of the rows of `block` with `x`.
+    #[inline(always)]
+    pub fn subtract_product(
+        &self,
+        simd: Simd,
+        mut from: Lanes,
+        (block, part): (usize, usize),
+        x: &[Lanes],
+    ) -> Lanes {
+        assert!(x.len() == self.ranges.len());
+        let (range, x) = (&self.ranges[block][part], x.as_flattened());
+        for slices in self.slices[range.start as usize..range.end as usize].chunks(PARTIAL_SUM_LEN)
+        {
+            let mut sum = [0.0; LANES];
+            for Slice { values, positions } in slices {
+                // SAFETY: every stored position is in one of the blocks, and `x` has them all.
+                let x = array!(i < LANES => unsafe { *x.get_unchecked(positions[i] as usize) });
+                sum = simd.add_product8(sum, *values, x);
+            }
+            from = simd.sub8(from, sum);
+        }
+        from
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        64 * self.slices.capacity() + (3 * 32 + 8 * PARTS) * self.ranges.len()
+    }
+}

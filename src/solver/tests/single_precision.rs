@@ -1,0 +1,239 @@
+//! The iterations in single precision. The solution is chosen first, and the entries have so few
+//! bits that `b = A x` is exact.
+
+use std::collections::BTreeMap;
+
+use super::support::*;
+use crate::advanced::LinearSystem;
+use crate::{BoundKind, Matrix, MethodName, Options, PreconditionerName, Solver, Update, gallery};
+
+const SWEEPS: (MethodName, PreconditionerName) =
+    (MethodName::GaussSeidel, PreconditionerName::None);
+const SSOR: (MethodName, PreconditionerName) = (MethodName::Cg, PreconditionerName::Ssor);
+
+#[derive(Clone)]
+struct Case {
+    entries: BTreeMap<(usize, usize), f64>,
+    x: Vec<f64>,
+}
+
+impl Case {
+    fn new(rng: &mut TestRng, n: usize, terms: Vec<(usize, usize, f64)>) -> Self {
+        let mut entries = BTreeMap::new();
+        terms.into_iter().for_each(|(i, j, a)| *entries.entry((i, j)).or_default() += a);
+        Self { entries, x: Vec::from_iter((0..n).map(|_| 1.0 + rng.below(64) as f64)) }
+    }
+
+    fn page_rank(rng: &mut TestRng, links: &[Vec<usize>], damping: f64) -> Self {
+        let columns = links.iter().enumerate().flat_map(|(j, targets)| {
+            let share = (damping / targets.len() as f64 * 65_536.0).floor() / 65_536.0;
+            targets.iter().map(move |&i| (i, j, -share)).chain([(j, j, 1.0)])
+        });
+        Self::new(rng, links.len(), columns.collect())
+    }
+
+    /// Node `k` is grounded by the conductance `grounds[k]`.
+    fn laplacian(rng: &mut TestRng, n: usize, edges: &[[usize; 2]], grounds: &[f64]) -> Self {
+        let terms = edges.iter().flat_map(|&[i, j]| {
+            let weight = 1.0 + ((i ^ j) % 7) as f64;
+            [(i, i, weight), (j, j, weight), (i, j, -weight), (j, i, -weight)]
+        });
+        Self::new(rng, n, terms.chain((0..).zip(grounds).map(|(k, it)| (k, k, *it))).collect())
+    }
+
+    fn system(&self) -> LinearSystem {
+        let mut b = vec![0.0; self.x.len()];
+        self.entries.iter().for_each(|(&(i, j), a)| b[i] += a * self.x[j]);
+        let a = Matrix::from_triplets(b.len(), self.entries.iter().map(|(&(i, j), &a)| (i, j, a)));
+        LinearSystem::new(a.into_csr().unwrap(), b).unwrap()
+    }
+
+    /// Changes the system of `solver` from this one to `next`. Returns the number of setups.
+    fn change_to(&mut self, next: Self, solver: &mut Solver) -> usize {
+        let removed = self.entries.keys().map(|at| (at, &0.0));
+        let entries = removed.chain(&next.entries);
+        let update = entries.fold(Update::new(), |update, (&(i, j), &a)| update.set_entry(i, j, a));
+        let rhs = (0..).zip(next.system().rhs().to_vec());
+        solver.apply(&rhs.fold(update, |update, (i, b)| update.set_rhs(i, b))).unwrap();
+        *self = next;
+        setups(&run(solver)).filter(|it| it.contains("sorted copy")).count()
+    }
+
+    fn check(&self, solver: &mut Solver, max_error: f64) -> BoundKind {
+        solver.settle().unwrap();
+        let (error, bound) = (max_difference(&solver.x(), &self.x), solver.error_bound());
+        assert!(error <= bound.absolute.min(max_error), "{error:e}, {bound:?}");
+        bound.kind
+    }
+}
+
+fn method(solver: &Solver) -> (MethodName, PreconditionerName) {
+    (solver.selection().method, solver.selection().preconditioner)
+}
+
+/// Returns the links of each page. The graph has hubs, dangling and isolated pages, and closed cycles.
+fn web(rng: &mut TestRng, n: usize) -> Vec<Vec<usize>> {
+    let links = |page: usize| match page / 5 % 4 {
+        0 => vec![],
+        1 => vec![page / 5 * 5 + (page + 1) % 5],
+        _ => Vec::from_iter(
+            (0..=rng.below(8)).map(|k| 10 + rng.below(if k == 0 { 3 } else { n - 10 })),
+        ),
+    };
+    (0..n).map(links).collect()
+}
+
+/// Returns rings with random chords. Node `i` belongs to the component `i % parts`.
+fn rings(rng: &mut TestRng, n: usize, parts: usize) -> Vec<[usize; 2]> {
+    (0..n)
+        .flat_map(|i| [1, 1 + rng.below(n / parts - 1)].map(|k| [i, (i + k * parts) % n]))
+        .collect()
+}
+
+/// Inserts and removes links and edges. The copy must follow exactly, or iterations would be lost.
+pub(super) fn check_edits(n: usize, steps: usize) {
+    let rng = &mut TestRng::seeded(1);
+    let (mut links, mut edges) = (web(rng, n), rings(rng, n, 1));
+    // A factor does not fit, so every version iterates.
+    let options = Options { max_memory_bytes: 1_000 * n as u64, ..Options::default() };
+    for expected in [SWEEPS, SSOR] {
+        let mut next = || {
+            links[rng.below(n)].push(rng.below(n));
+            links[rng.below(n)].pop();
+            edges[2 * rng.below(n) + 1] = [rng.below(n), rng.below(n)];
+            match expected {
+                SWEEPS => Case::page_rank(rng, &links, 0.85),
+                _ => Case::laplacian(rng, n, &edges, &[1.0]),
+            }
+        };
+        let (mut case, mut setups) = (next(), 0);
+        let mut solver = live_solver(&case.system(), options.clone());
+        for _ in 0..steps {
+            let before = solver.iterations();
+            setups += case.change_to(next(), &mut solver);
+            case.check(&mut solver, 1e-3);
+            let mut fresh = cold_solver(&case.system(), options.clone());
+            finish(&mut fresh);
+            assert!(solver.iterations() - before <= fresh.iterations() * 5 / 4 + 2, "{expected:?}");
+        }
+        assert_eq!(method(&solver), expected);
+        assert!(setups <= 1 + steps / 20, "{setups} setups");
+    }
+}
+
+#[test]
+fn copy_follows_inserted_and_removed_entries_without_a_new_setup() {
+    check_edits(6_000, 25);
+}
+
+#[test]
+fn proven_bounds_hold_on_web_graphs_with_any_damping_and_row_scale() {
+    for (seed, damping) in (0..12).zip([0.5, 0.85, 0.97, 0.999].repeat(3)) {
+        let (rng, n) = (&mut TestRng::seeded(seed), 1_000);
+        let mut links = web(rng, n);
+        let exponent = [0, 10, 60][seed as usize / 4];
+        let scales =
+            Vec::from_iter((0..n).map(|_| 2f64.powi(exponent * (rng.below(3) as i32 - 1))));
+        let mut next = || {
+            links[rng.below(n)].push(rng.below(n));
+            let mut case = Case::page_rank(&mut TestRng::seeded(seed), &links, damping);
+            case.x[rng.below(n)] += 1.0;
+            if exponent > 0 {
+                // The rows of the transpose are dominant at any scale.
+                case.entries =
+                    case.entries.iter().map(|(&(i, j), a)| ((j, i), a * scales[j])).collect();
+            }
+            case
+        };
+        let mut case = next();
+        let mut solver = cold_solver(&case.system(), Options::default());
+        for _ in 0..10 {
+            let kind = case.check(&mut solver, 1e-2);
+            assert_eq!(kind, BoundKind::Proven, "seed {seed}");
+            case.change_to(next(), &mut solver);
+        }
+        assert_eq!(method(&solver) == SWEEPS, exponent < 60 && damping < 0.98, "seed {seed}");
+    }
+}
+
+#[test]
+fn anderson_acceleration_removes_the_slow_mode_of_page_rank() {
+    let mut solver = cold_solver(&gallery::page_rank(12, 50_000, 1).unwrap(), Options::default());
+    finish(&mut solver);
+    // Plain sweeps need more than 50.
+    assert!(method(&solver) == SWEEPS && solver.iterations() < 20, "{}", solver.iterations());
+}
+
+#[test]
+fn weak_grounds_of_several_components_cost_no_iterations() {
+    let (rng, n) = (&mut TestRng::seeded(2), 8_000);
+    let edges = rings(rng, n, 8);
+    let case = Case::laplacian(rng, n, &edges, &Vec::from_iter((0..8).map(|k| 2f64.powi(3 - k))));
+    let [with, without] = [None, Some(PreconditionerName::Ssor)].map(|preconditioner| {
+        let mut solver =
+            cold_solver(&case.system(), Options { preconditioner, ..Options::default() });
+        case.check(&mut solver, 1e-2);
+        assert_eq!(method(&solver), SSOR);
+        solver.iterations()
+    });
+    assert!(with < 35 && without > 2 * with, "{with}, {without}");
+}
+
+#[test]
+fn double_precision_takes_over_where_single_precision_cannot_serve() {
+    let (rng, n) = (&mut TestRng::seeded(3), 4_000);
+    let (links, edges) = (web(rng, n), rings(rng, n, 1));
+    let mut case = Case::page_rank(rng, &links, 0.85);
+    let mut solver =
+        cold_solver(&case.system(), Options { tolerance: 1e-14, ..Options::default() });
+    case.check(&mut solver, 1e-9);
+    assert_ne!(method(&solver), SWEEPS);
+
+    let (mut solver, mut next) =
+        (live_solver(&case.system(), Options::default()), Case::page_rank(rng, &links, 0.85));
+    next.entries.range_mut((10, 0)..(11, 0)).for_each(|(_, a)| *a *= 2f64.powi(140));
+    case.change_to(next, &mut solver);
+    case.check(&mut solver, 1e-3);
+    assert_ne!(method(&solver), SWEEPS);
+
+    // Rounding to single precision removes this ground.
+    let case = Case { x: vec![1.0; n], ..Case::laplacian(rng, n, &edges, &[2f64.powi(-22)]) };
+    let mut solver = cold_solver(&case.system(), Options { tolerance: 1e-4, ..Options::default() });
+    case.check(&mut solver, 1e-2);
+    assert_ne!(method(&solver), SSOR);
+}
+
+#[test]
+fn thread_count_changes_no_bit() {
+    for system in
+        [gallery::page_rank(16, 600_000, 1), gallery::poisson_3d(45, 1)].map(Result::unwrap)
+    {
+        let [one, three] = [1, 3].map(|threads| {
+            let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
+            pool.install(|| live_solver(&system, Options::default()).x())
+        });
+        assert!(one == three);
+    }
+}
+
+#[test]
+fn multigrid_solves_a_mesh_with_some_positive_entries_unless_it_is_shifted() {
+    // The Laplacian of fourth order.
+    let (side, stencil) = (150_usize, [1.0, -16.0, 30.0, -16.0, 1.0]);
+    for (shift, expected) in [(0.0, PreconditionerName::Amg), (-0.5, PreconditionerName::None)] {
+        let mut terms = Vec::from_iter((0..side * side).map(|i| (i, i, shift)));
+        for (i, j, k) in (0..5 * side * side).map(|it| (it / 5 / side, it / 5 % side, it % 5)) {
+            if let Some(l) = (j + k).checked_sub(2).filter(|l| *l < side) {
+                terms.extend([
+                    (i * side + j, i * side + l, stencil[k]),
+                    (j * side + i, l * side + i, stencil[k]),
+                ]);
+            }
+        }
+        let case = Case::new(&mut TestRng::seeded(4), side * side, terms);
+        let mut solver = cold_solver(&case.system(), Options::default());
+        assert_eq!(method(&solver).1, expected);
+        case.check(&mut solver, 1e-3);
+        assert!(method(&solver).1 == expected && solver.iterations() < 20);
+    }
+}
