@@ -240,11 +240,11 @@ impl Driver {
 
     /// Applies `edits` to the method's copy of `A` if it has one, or discards the method.
     fn update_method(&mut self, edits: &Edits, indices: Vec<usize>) {
-        let mut edits = edits.entries.iter().zip(indices).map(|(it, index)| {
+        let edits = edits.entries.iter().zip(&indices).map(|(it, &index)| {
             let EntryIndex { row, col } = it.position;
             EntryEdit { row, col, index, old: it.current, value: it.value }
         });
-        self.method.take_if(|it| it.as_single().is_some_and(|it| !edits.all(|edit| it.set(edit))));
+        self.method.take_if(|it| it.as_single().is_some_and(|it| !it.apply(edits)));
     }
 
     /// Records what the edits of entries, which are written already, have made out of date.

@@ -193,6 +193,8 @@ impl System {
                 self.digests[position.row].update_entry(position.col, *current, *value);
             }
         }
+        let pointers = self.storage.compressed().rows().pointers;
+        edits.rows().for_each(|row| self.storage.prefetch(pointers[row] as usize));
         for edit in &edits.rhs {
             self.storage.rhs_mut()[edit.position.row] = edit.value;
             self.refresh_residual(edit.position.row);

@@ -6,9 +6,9 @@ use std::ops::Range;
 use super::overlay::Overlay;
 use super::slices::Slices;
 use crate::sparse::assembly::CompressedArrays;
-use crate::sparse::huge_pages;
 use crate::sparse::iterate::EntryDifference;
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::sparse::{huge_pages, kernel};
 
 /// The overlay is merged when it exceeds 1 / `OVERLAY_DIVISOR` of the compressed entries, plus a
 /// few. A merge then costs about two dozen memory accesses per new entry.
@@ -81,8 +81,17 @@ impl Storage {
     /// Returns the value at `(row, col)` if it is stored. O(log(row length)).
     pub fn get(&self, row: usize, col: usize) -> Option<f64> {
         let rows = self.compressed.rows();
-        let stored = slot(rows, row, col).map(|slot| rows.values[slot]);
+        // The edits of a large update ascend, with gaps that defeat the processor's prefetcher.
+        let prefetch = |slot: &usize| (0..4).for_each(|line| self.prefetch(slot + 256 + 8 * line));
+        let stored = slot(rows, row, col).inspect(prefetch).map(|slot| rows.values[slot]);
         stored.or_else(|| self.overlay.get(row as u32, col as u32))
+    }
+
+    /// Prefetches the compressed entry at `slot`, which may be out of range.
+    #[inline]
+    pub fn prefetch(&self, slot: usize) {
+        kernel::prefetch(self.compressed.matrix().indices(), slot);
+        kernel::prefetch(self.compressed.matrix().data(), slot);
     }
 
     /// Sets an entry, and returns its index in the compressed row, or where it would be inserted.

@@ -149,9 +149,17 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
             diagonal[block][lane] = std::mem::take(&mut all[0].values[lane]);
         });
         match diagonal.as_flattened().iter().all(|it| it.abs() >= RANGE.recip()) {
-            true => Ok(Self { layout, diagonal, ranges, max_slices: 2 * slices.len(), slices }),
+            true => {
+                Ok(Self { layout, diagonal, ranges, max_slices: 2 * slices.len() + 1024, slices })
+            }
             false => Err(SetupError::Range),
         }
+    }
+
+    /// Prefetches the two places at which the entry of `edit` most likely is.
+    pub fn prefetch(&self, edit: EntryEdit) {
+        let at = self.ranges[self.layout.block(edit.row)][0].start as usize + edit.index;
+        (at - 1..=at).for_each(|at| kernel::prefetch(&self.slices, at));
     }
 
     /// Sets or inserts an entry. Returns `false` if the copy must be rebuilt instead.
@@ -176,11 +184,13 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
                 if slices.last().is_none_or(|last| last.positions[lane] != 0) {
                     // The block moves to the end, with room for further entries.
                     let (start, len) = (self.slices.len(), old.len() + old.len() / 16 + 1);
-                    if start + len > self.max_slices {
+                    if start + len + 32 > self.max_slices {
                         return false;
                     } else if start + len > self.slices.capacity() {
                         self.slices.reserve_exact(len + start / 4);
                     }
+                    // Each iteration pays a cache miss for a moved block, however short it is.
+                    self.max_slices -= 32;
                     self.slices.extend_from_within(old);
                     self.slices.resize(start + len, Slice::default());
                     *range = start as u32..(start + len) as u32;

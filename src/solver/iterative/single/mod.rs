@@ -89,12 +89,16 @@ impl SinglePrecision {
         Ok(Self { kernel, cycle: None, iterations: 0, start_norm: 0.0 })
     }
 
-    /// Changes an entry of `A` between runs. Returns `false` if
-    /// the method must be set up again. O(log(row length)), or O(row length) for a new entry.
-    pub fn set(&mut self, edit: EntryEdit) -> bool {
+    /// Changes entries of `A` between runs. Returns `false` if the method must be set up again.
+    /// Each costs O(log(row length)), or O(row length) if it is new.
+    pub fn apply(&mut self, mut edits: impl Iterator<Item = EntryEdit> + Clone) -> bool {
+        let mut later = edits.clone().skip(16);
         match &mut self.kernel {
-            Kernel::Sweeps(kernel) => kernel.set(edit),
-            Kernel::Eisenstat(kernel) => kernel.set(edit),
+            Kernel::Sweeps(kernel) => edits.all(|edit| {
+                later.next().into_iter().for_each(|it| kernel.matrix.prefetch(it));
+                kernel.set(edit)
+            }),
+            Kernel::Eisenstat(kernel) => edits.all(|edit| kernel.set(edit)),
         }
     }
 

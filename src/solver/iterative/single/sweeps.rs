@@ -23,7 +23,7 @@ const TILE: usize = 2048;
 
 #[derive(Debug)]
 pub(super) struct Sweeps {
-    matrix: SlicedMatrix<1>,
+    pub matrix: SlicedMatrix<1>,
     /// The blocks that every sweep relaxes, in ascending order, and those that no row reads.
     coupled: Vec<u32>,
     unread: Vec<u32>,
