@@ -134,6 +134,13 @@ def test_a_sample_of_every_family_matches_the_oracle(side: str) -> None:
     tally.finish()
 
 
+@pytest.mark.parametrize(("family", "size"), [("units-blocks", 484), ("markov-1e-06", 51_000)])
+def test_drop_ins_are_accurate_on_badly_scaled_and_ill_conditioned_systems(family: str, size: int) -> None:
+    tally = Tally()
+    run(tally, family, size, [], sides=("in-process",))
+    assert not tally.violations
+
+
 def test_singular_system_is_solved_at_the_rounding_floor() -> None:
     tally = Tally()
     run(tally, "laplacian-2d-periodic", 484, [1e-15], sides=("in-process",))

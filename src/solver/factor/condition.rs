@@ -158,10 +158,8 @@ impl Factor {
         let is_clear = z_max * backward_error.max(f64::EPSILON) < WELL_CONDITIONED;
         let is_assumed =
             self.options.is_nonsingular && !is_perturbed || self.level == Level::Regular;
-        // The errors of static pivots can hide a null vector among the small entries of `z`.
-        if !(is_clear || is_assumed || self.is_pivoted())
-            && (is_perturbed || self.componentwise_error(rows) > MAX_BACKWARD_ERROR)
-        {
+        // A replaced pivot can hide a null vector among the small entries of `z`.
+        if is_perturbed && !is_clear {
             return Verdict::Unstable;
         }
         let is_resolved = || {

@@ -24,7 +24,7 @@ use crate::types::orientation::Orientation;
 const TARGET_BACKWARD_ERROR: f64 = 16.0 * f64::EPSILON;
 const TARGET_ERROR: f64 = 1e-12;
 /// Above this condition number every solution is refined, because one entry is too small a sample.
-const MAX_UNREFINED_CONDITION: f64 = 1e7;
+const MAX_UNREFINED_CONDITION: f64 = 1e6;
 /// Number of consecutive rows that are sorted by length together.
 const WINDOW: usize = 256;
 
