@@ -16,20 +16,15 @@ pub fn join<A, B>(first: impl FnOnce() -> A, second: impl FnOnce() -> B) -> (A, 
 
 #[cfg(not(feature = "rayon"))]
 pub mod prelude {
-    use std::slice::{Chunks, ChunksMut, Iter, IterMut};
+    use std::slice::{Chunks, ChunksMut, IterMut};
 
     pub trait SequentialSlice<T> {
-        fn par_iter(&self) -> Iter<'_, T>;
         fn par_iter_mut(&mut self) -> IterMut<'_, T>;
         fn par_chunks(&self, size: usize) -> Chunks<'_, T>;
         fn par_chunks_mut(&mut self, size: usize) -> ChunksMut<'_, T>;
     }
 
     impl<T> SequentialSlice<T> for [T] {
-        fn par_iter(&self) -> Iter<'_, T> {
-            self.iter()
-        }
-
         fn par_iter_mut(&mut self) -> IterMut<'_, T> {
             self.iter_mut()
         }
