@@ -1,4 +1,4 @@
-# Four sessions are opened on one node, which admits them but runs out of memory as they grow. They
+# Four sessions are opened on one node, which runs out of memory as they arrive and grow. They
 # must continue on the other nodes despite random faults. Run this over many seeds.
 name: sessions outgrow their node's memory
 time_limit: 60 s

@@ -324,9 +324,9 @@ pub struct ListStored;
 pub struct ListOrphans(pub usize);
 
 /// Node → SessionStore: releases an acquired session that cannot run here, so that other nodes can
-/// take it over.
+/// take it over. Fails while its last checkpoint is not stored.
 #[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "()")]
+#[rtype(result = "Result<(), StorageError>")]
 pub struct ReleaseSession(pub SessionId);
 
 /// SessionStore → SessionDirectory: a session that is not resident has been taken over by another

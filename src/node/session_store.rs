@@ -3,6 +3,8 @@
 //!
 //! With shared storage, it also verifies the node's sessions when a lease renewal calls for that.
 
+mod unwritten;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +36,7 @@ use crate::runtime::storage::{
 use crate::runtime::traced_message::{Label, Role};
 use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite};
 use crate::session::timer::run_later;
+use unwritten::UnwrittenCheckpoints;
 
 /// Number of deleted sessions, and of sessions taken over by other nodes, that are remembered so
 /// that their late writes are not stored. It is more than can have writes in flight.
@@ -72,8 +75,9 @@ pub struct SessionStore {
     /// Sessions with a failed write. They need a new checkpoint, because appending updates would
     /// leave a gap.
     failed: BTreeMap<SessionId, StorageError>,
-    /// Tombstones of recently deleted sessions, whose late writes are discarded.
-    deleted: VecDeque<SessionId>,
+    unwritten: UnwrittenCheckpoints,
+    /// Tombstones of recently deleted sessions, whose late writes are discarded, with their epochs.
+    deleted: VecDeque<(SessionId, Option<u64>)>,
     /// Sessions recently taken over by other nodes. Writes that they sent before learning of the
     /// takeover are rejected.
     fenced: VecDeque<SessionId>,
@@ -114,6 +118,7 @@ impl SessionStore {
             pending_acks: BTreeMap::new(),
             owned: BTreeMap::new(),
             failed: BTreeMap::new(),
+            unwritten: UnwrittenCheckpoints::default(),
             deleted: VecDeque::new(),
             fenced: VecDeque::new(),
             is_commit_due: false,
@@ -125,6 +130,10 @@ impl SessionStore {
     /// [`LeaseState`] uses to track lease expiry.
     fn now(&self) -> Duration {
         self.environment.clock.now().since(Moment::default())
+    }
+
+    fn is_deleted(&self, session: SessionId) -> bool {
+        self.deleted.iter().any(|it| it.0 == session)
     }
 
     fn commit_soon(&mut self, ctx: &mut Context<Self>) {
@@ -254,6 +263,7 @@ impl SessionStore {
         let taken_over = self.failed.extract_if(.., |_, error| *error == StorageError::Fenced);
         for (session, _) in taken_over {
             self.owned.remove(&session);
+            self.unwritten.forget(session);
             self.pending.retain(|write| write.session() != session);
             self.fenced.push_front(session);
         }
@@ -275,13 +285,22 @@ impl SessionStore {
             errors.into_iter().map(|(session, error)| (session, self.classify_error(error)));
         let errors: WriteFailures = errors.collect();
         let mut failed = errors.clone();
+        let (deletions, records): (Vec<_>, Vec<_>) =
+            writes.into_iter().partition(StorageWrite::is_deletion);
+        for write in records.into_iter().filter(|it| matches!(it, StorageWrite::Checkpoint { .. }))
+        {
+            match self.lease.is_some() && errors.contains_key(&write.session()) {
+                true => self.unwritten.retain(write),
+                false => self.unwritten.forget(write.session()),
+            }
+        }
         // Retry failed deletions, so that a storage outage cannot bring back an ended session.
-        for write in writes {
-            let StorageWrite::Delete(session) = write else { continue };
+        for write in deletions {
+            let session = write.session();
             match failed.remove(&session) {
                 None => {}
                 // The session was not deleted, because another node owns it.
-                Some(StorageError::Fenced) => self.deleted.retain(|it| *it != session),
+                Some(StorageError::Fenced) => self.deleted.retain(|it| it.0 != session),
                 Some(_) => self.pending.push(write),
             }
         }
@@ -323,7 +342,8 @@ impl SessionStore {
             self.health.with_lease(LeaseState::confirm_ownership);
         }
         // Repeat recent deletions, because the storage may have rolled them back.
-        self.pending.extend(self.deleted.iter().copied().map(StorageWrite::Delete));
+        let repeat = |&(session, epoch)| StorageWrite::DeleteAgain { session, epoch };
+        self.pending.extend(self.deleted.iter().map(repeat));
         Ok(())
     }
 
@@ -391,6 +411,17 @@ impl SessionStore {
         if self.check_verification_due() {
             self.commit(ctx);
         }
+        self.retry_unwritten(ctx);
+    }
+
+    /// Writes the rejected checkpoints of sessions that have left memory.
+    fn retry_unwritten(&mut self, ctx: &mut Context<Self>) {
+        let writes = self.unwritten.take_retries();
+        if !writes.is_empty() {
+            writes.iter().for_each(|write| _ = self.failed.remove(&write.session()));
+            self.pending.extend(writes);
+            self.commit(ctx);
+        }
     }
 
     fn close(&mut self) {
@@ -417,7 +448,7 @@ impl Handler<Persist> for SessionStore {
     fn handle(&mut self, message: Persist, ctx: &mut Self::Context) {
         let Persist { session, record: contents, ticket, reply_to } = message;
         let write = match contents {
-            _ if self.deleted.contains(&session) => {
+            _ if self.is_deleted(session) => {
                 return reply_to.do_send(PersistDone { ticket, result: Ok(()) });
             }
             _ if self.fenced.contains(&session) => {
@@ -425,6 +456,7 @@ impl Handler<Persist> for SessionStore {
             }
             StoreWrite::Checkpoint(record) => {
                 self.failed.remove(&session);
+                self.unwritten.expect(session);
                 let epoch = durability::epoch_of(record.checkpoint.version.0);
                 let is_persistent = record.stream.persistent;
                 StorageWrite::Checkpoint {
@@ -434,17 +466,14 @@ impl Handler<Persist> for SessionStore {
                     record: record.to_bytes(),
                 }
             }
-            StoreWrite::Updates(..) | StoreWrite::Close(_)
-                if self.failed.contains_key(&session) =>
-            {
-                let error = self.failed[&session].clone();
-                return reply_to.do_send(PersistDone { ticket, result: Err(error) });
-            }
             StoreWrite::Close(last) => {
                 let record = close_marker_to_bytes(session, last);
-                StorageWrite::Updates { session, number: u64::MAX, record }
+                let marker = StorageWrite::Updates { session, number: u64::MAX, record };
+                self.unwritten.close(&marker);
+                marker
             }
             StoreWrite::Updates(updates, cursors) => {
+                self.unwritten.forget(session);
                 let record = UpdateRecord::to_bytes(session, &updates);
                 let record =
                     if cursors.is_empty() { record } else { with_cursors(&record, &cursors) };
@@ -453,6 +482,9 @@ impl Handler<Persist> for SessionStore {
                 StorageWrite::Updates { session, number: ticket, record }
             }
         };
+        if let Some(error) = self.failed.get(&session) {
+            return reply_to.do_send(PersistDone { ticket, result: Err(error.clone()) });
+        }
         self.pending.push(write);
         self.owned.insert(session, (ticket, reply_to.downgrade()));
         self.pending_acks.insert(session, (ticket, reply_to));
@@ -465,8 +497,9 @@ impl Handler<DeleteStored> for SessionStore {
 
     fn handle(&mut self, message: DeleteStored, ctx: &mut Self::Context) {
         self.failed.remove(&message.0);
+        self.unwritten.forget(message.0);
         self.owned.remove(&message.0);
-        self.deleted.push_front(message.0);
+        self.deleted.push_front((message.0, self.storage.owned_epoch(message.0)));
         self.deleted.truncate(MAX_TOMBSTONES);
         self.pending.push(StorageWrite::Delete(message.0));
         self.commit_soon(ctx);
@@ -500,6 +533,7 @@ impl Handler<ReleaseAll> for SessionStore {
 
     fn handle(&mut self, _: ReleaseAll, ctx: &mut Self::Context) {
         if self.storage.lease().is_some() {
+            self.retry_unwritten(ctx);
             self.commit(ctx);
             self.close();
         }
@@ -590,13 +624,14 @@ impl Handler<ListOrphans> for SessionStore {
 }
 
 impl Handler<ReleaseSession> for SessionStore {
-    type Result = ();
+    type Result = Result<(), StorageError>;
 
-    fn handle(&mut self, message: ReleaseSession, ctx: &mut Self::Context) {
-        self.end_epoch(message.0, ctx);
+    fn handle(&mut self, message: ReleaseSession, ctx: &mut Self::Context) -> Self::Result {
+        self.end_epoch(message.0, ctx)?;
         // If the release fails, other nodes can take over the session once this node is gone.
         let _ = self.storage.release(message.0);
         self.owned.remove(&message.0);
+        Ok(())
     }
 }
 
@@ -604,10 +639,10 @@ impl Handler<AcquireSession> for SessionStore {
     type Result = Result<AcquireOutcome, StorageError>;
 
     fn handle(&mut self, message: AcquireSession, ctx: &mut Self::Context) -> Self::Result {
-        if self.deleted.contains(&message.0) {
+        if self.is_deleted(message.0) {
             return Ok(AcquireOutcome::Missing);
         }
-        self.end_epoch(message.0, ctx);
+        self.end_epoch(message.0, ctx)?;
         let acquired = match self.acquire(message.0, false)? {
             AcquireOutcome::RetryLater if self.lease_permits(LeaseState::can_take_over, ctx) => {
                 self.acquire(message.0, true)?
@@ -628,14 +663,28 @@ impl SessionStore {
     /// Commits a session's remaining writes before its next epoch starts. Writes that are still
     /// deferred after a lease expiry are discarded so that they cannot leak into that epoch, and
     /// are reported to the session as `Fenced`.
-    fn end_epoch(&mut self, session: SessionId, ctx: &mut Context<Self>) {
+    ///
+    /// # Errors
+    /// Fails while the session's last checkpoint cannot be stored.
+    fn end_epoch(
+        &mut self,
+        session: SessionId,
+        ctx: &mut Context<Self>,
+    ) -> Result<(), StorageError> {
         if self.pending_acks.contains_key(&session) {
             self.commit(ctx);
         }
+        if let Some(error) =
+            self.failed.get(&session).filter(|_| self.unwritten.is_waiting(session))
+        {
+            return Err(error.clone());
+        }
+        self.unwritten.forget(session);
+        self.pending.retain(|write| write.is_deletion() || write.session() != session);
         if let Some((ticket, reply_to)) = self.pending_acks.remove(&session) {
-            self.pending.retain(|write| write.session() != session);
             reply_to.do_send(PersistDone { ticket, result: Err(StorageError::Fenced) });
         }
+        Ok(())
     }
 
     /// Renews the lease and evaluates `check` on it. The renewal detects whether the storage has

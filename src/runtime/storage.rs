@@ -32,6 +32,9 @@ pub enum StorageWrite {
     Updates { session: SessionId, number: u64, record: Vec<u8> },
     /// Deletes all records of the session.
     Delete(SessionId),
+    /// Deletes a session again that this process has deleted in `epoch`. The store may have lost
+    /// not only the deletion, but also the takeover that started that epoch.
+    DeleteAgain { session: SessionId, epoch: Option<u64> },
 }
 
 impl StorageWrite {
@@ -39,8 +42,26 @@ impl StorageWrite {
         match self {
             Self::Checkpoint { session, .. }
             | Self::Updates { session, .. }
+            | Self::DeleteAgain { session, .. }
             | Self::Delete(session) => *session,
         }
+    }
+
+    /// Returns the encoded record, which is empty for a deletion.
+    pub fn record(&self) -> &[u8] {
+        match self {
+            Self::Checkpoint { record, .. } | Self::Updates { record, .. } => record,
+            Self::Delete(_) | Self::DeleteAgain { .. } => &[],
+        }
+    }
+
+    pub fn is_deletion(&self) -> bool {
+        matches!(self, Self::Delete(_) | Self::DeleteAgain { .. })
+    }
+
+    /// Returns the fencing token of a repeated deletion, which the storage no longer remembers.
+    pub fn deleted_epoch(&self) -> Option<u64> {
+        if let Self::DeleteAgain { epoch, .. } = self { *epoch } else { None }
     }
 }
 
@@ -296,6 +317,11 @@ pub trait Storage: Send {
 
     /// Hands over the access to the leases of a shared store. Later calls return `None`.
     fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
+        None
+    }
+
+    /// Returns the epoch in which this process owns `session` in a shared store.
+    fn owned_epoch(&self, _session: SessionId) -> Option<u64> {
         None
     }
 

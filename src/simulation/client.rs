@@ -124,6 +124,10 @@ impl Client {
             Some(Err(NodeError::Unavailable(QueryError::Session(
                 error @ (SessionError::StoreFull | SessionError::LeaseExpired),
             )))) => self.on_session_lost(&format!("rejected: {error}")).await,
+            // A 503 with `Retry-After`. A full node cannot pass a session on while it has no peers.
+            Some(Err(error @ NodeError::Rejected(OpenError::Overloaded(_)))) => {
+                self.on_session_lost(&format!("rejected: {error}")).await
+            }
             Some(Err(error)) => self.on_rejected(&error),
             Some(Ok(OpenedSession { session, frames })) => {
                 self.trace.name_session(session, &self.plan.name);

@@ -495,13 +495,7 @@ impl Contents {
 
     /// Returns the time that `writes` take to reach the store.
     fn transfer_time(&self, writes: &[StorageWrite]) -> Duration {
-        let size = |write: &StorageWrite| match write {
-            StorageWrite::Checkpoint { record, .. } | StorageWrite::Updates { record, .. } => {
-                record.len() as u64
-            }
-            StorageWrite::Delete(_) => 0,
-        };
-        let bytes: u64 = writes.iter().map(size).sum();
+        let bytes: u64 = writes.iter().map(|it| it.record().len() as u64).sum();
         Duration::from_micros(self.plan.bandwidth.map_or(0, |rate| 1_000_000 * bytes / rate))
     }
 
@@ -602,13 +596,13 @@ impl Contents {
                 entry.writes = *writes;
                 entry.updates.insert(*number, Arc::new(record.clone()));
             }
-            StorageWrite::Delete(_) => {
+            StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
                 self.reject_if_full_with(SeededBug::FullStoreRejectsDeletions)?;
-                let own = owned.remove(&session);
+                let own = owned.remove(&session).map(|it| it.0).or(write.deleted_epoch());
                 let entry = self.sessions.get_mut(&session).filter(|entry| !entry.has_ended);
                 let Some(entry) = entry else { return Ok(()) };
                 let is_own = match own {
-                    Some((epoch, _)) => entry.epoch <= epoch,
+                    Some(epoch) => entry.epoch <= epoch,
                     None => entry.owner.node == writer.node,
                 };
                 if !is_own {
@@ -791,6 +785,10 @@ impl Storage for MountedStore {
     fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
         let (store, writer, losses_seen) = (self.store.clone(), self.writer, self.losses_seen);
         Some(Box::new(MountedLeases { store, writer, losses_seen }))
+    }
+
+    fn owned_epoch(&self, session: SessionId) -> Option<u64> {
+        self.owned.get(&session).map(|(epoch, _)| *epoch)
     }
 
     fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {

@@ -590,6 +590,17 @@ fn takeover_fences_the_previous_owner() {
 }
 
 #[test]
+fn repeated_deletion_succeeds_although_the_takeover_was_lost() {
+    let (redis, session) = (Redis::start(), SessionId::from_random_bits(1));
+    let (mut first, mut second) = (open_storage(&redis, 1, 1), open_storage(&redis, 2, 2));
+    first.commit(&[checkpoint_write(session, 0)]).unwrap();
+    let deletion = |epoch| StorageWrite::DeleteAgain { session, epoch };
+    assert_eq!(write_error(&mut second, deletion(None)), Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut second, deletion(Some(1))), None);
+    assert_eq!(first.acquire(session, true).unwrap(), AcquireOutcome::Missing);
+}
+
+#[test]
 fn lease_is_revoked_only_if_key_matches() {
     let redis = Redis::start();
     let (old, current) = (identity(1, 1), NodeIdentity { lease: HOUR, ..identity(1, 2) });

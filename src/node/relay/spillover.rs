@@ -163,7 +163,7 @@ impl Node {
         let peers =
             self.peers_with_capacity(relay, shortfall.overload, shortfall.needed_bytes).await;
         let best = peers.first()?.address;
-        relay.store.address.send(ReleaseSession(session)).await.ok()?;
+        relay.store.address.send(ReleaseSession(session)).await.ok()?.ok()?;
         for peer in peers {
             let request = self.request_peer(relay, peer, Operation::TakeOver(session));
             // Try the next peer if this one is unreachable, or has capacity but cannot reach the

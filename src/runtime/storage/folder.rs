@@ -186,7 +186,7 @@ fn write_session(
             StorageWrite::Updates { number, record, .. } => {
                 encode_record(&mut buffer, *number, record)
             }
-            StorageWrite::Delete(_) => remove_if_exists(&path)?,
+            StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => remove_if_exists(&path)?,
         }
     }
     match writes {

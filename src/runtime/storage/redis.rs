@@ -115,8 +115,8 @@ impl RedisStorage {
         let (mut kind, mut records) = (None, vec![]);
         for write in writes {
             match write {
-                StorageWrite::Delete(_) => {
-                    let epoch = self.owned.get(&session).map(|(epoch, _)| *epoch);
+                StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
+                    let epoch = self.owned_epoch(session).or(write.deleted_epoch());
                     return Ok(vec![records::delete_command(
                         session,
                         epoch,
@@ -276,8 +276,7 @@ impl Storage for RedisStorage {
             let outcome = records::parse_outcome(replies.next().expect("each command has a reply"));
             let outcome =
                 replies.by_ref().take(count - 1).fold(outcome, |all, it| all.and(it.map(drop)));
-            let is_deleted =
-                by_session[&session].iter().any(|it| matches!(it, StorageWrite::Delete(_)));
+            let is_deleted = by_session[&session].iter().any(|it| it.is_deletion());
             if outcome == Err(StorageError::Fenced) || outcome.is_ok() && is_deleted {
                 gone.push(session);
             }
@@ -389,6 +388,10 @@ impl Storage for RedisStorage {
 
     fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
         self.leases.take().map(|leases| Box::new(leases) as _)
+    }
+
+    fn owned_epoch(&self, session: SessionId) -> Option<u64> {
+        self.owned.get(&session).map(|(epoch, _)| *epoch)
     }
 
     fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {

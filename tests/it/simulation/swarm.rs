@@ -102,7 +102,7 @@ fn cluster_invariants_hold_while_systems_are_replaced() {
 #[test]
 fn growing_sessions_survive_faults_without_thrashing() {
     let mut total_evictions = 0;
-    for seed in (1..=30).chain([196, 389]) {
+    for seed in (1..=30).chain([196, 269, 389]) {
         let outcome = run(include_str!("../../../scenarios/crowded_nodes.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         let evictions = outcome.trace.matches("session_evicted").count();
@@ -138,6 +138,8 @@ fn regression_scenarios_pass() {
         (6471, include_str!("../cases/simulations/reply-before-renewal-6471.yaml")),
         (9581, include_str!("../cases/simulations/resident-orphan-9581.yaml")),
         (10826, include_str!("../cases/simulations/finish-during-lost-read-10826.yaml")),
+        (5343, include_str!("../cases/simulations/store-loses-takeover-and-deletion-5343.yaml")),
+        (7781, include_str!("../cases/simulations/eviction-while-store-is-full-7781.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

@@ -1,0 +1,66 @@
+//! Checkpoints that a shared store has rejected.
+//!
+//! A resident session answers a failed write with a new checkpoint. One that was evicted for lack of
+//! memory cannot, and if the store has also lost its records, its last checkpoint is the only copy.
+
+use std::collections::BTreeMap;
+
+use crate::ids::SessionId;
+use crate::runtime::storage::StorageWrite;
+
+/// No further checkpoint is retained once this many bytes are.
+const MAX_BYTES: usize = 256 << 20;
+
+/// Each session's last checkpoint until it is written or outdated, and the close marker that
+/// follows it.
+#[derive(Default)]
+pub struct UnwrittenCheckpoints {
+    latest: BTreeMap<SessionId, Entry>,
+}
+
+#[derive(Default)]
+struct Entry {
+    /// `None` while it waits for a commit.
+    checkpoint: Option<StorageWrite>,
+    close_marker: Option<StorageWrite>,
+}
+
+impl UnwrittenCheckpoints {
+    /// Starts to track a checkpoint that is about to be committed.
+    pub fn expect(&mut self, session: SessionId) {
+        self.latest.insert(session, Entry::default());
+    }
+
+    pub fn forget(&mut self, session: SessionId) {
+        self.latest.remove(&session);
+    }
+
+    pub fn close(&mut self, marker: &StorageWrite) {
+        if let Some(entry) = self.latest.get_mut(&marker.session()) {
+            entry.close_marker = Some(marker.clone());
+        }
+    }
+
+    pub fn retain(&mut self, checkpoint: StorageWrite) {
+        let retained = self.latest.values().filter_map(|it| it.checkpoint.as_ref());
+        if retained.map(|it| it.record().len()).sum::<usize>() >= MAX_BYTES {
+            self.forget(checkpoint.session());
+        } else if let Some(entry) = self.latest.get_mut(&checkpoint.session()) {
+            entry.checkpoint = Some(checkpoint);
+        }
+    }
+
+    /// Returns whether the session has left memory with a checkpoint that is not stored yet.
+    pub fn is_waiting(&self, session: SessionId) -> bool {
+        self.latest.get(&session).is_some_and(|it| it.close_marker.is_some())
+    }
+
+    /// Takes the writes of all such sessions, for another attempt.
+    pub fn take_retries(&mut self) -> Vec<StorageWrite> {
+        let writes = |entry: &mut Entry| {
+            let marker = entry.close_marker.clone()?;
+            Some([entry.checkpoint.take()?, marker])
+        };
+        self.latest.values_mut().filter_map(writes).flatten().collect()
+    }
+}
