@@ -3,7 +3,8 @@
 `record` installs the packages into an environment of their own, runs each workload with SciPy, and
 stores its calls of `spsolve`, `splu` and `factorized`. `replay` repeats those calls with each solver,
 and reports the solver's CPU time, without the rest of the program. Every replay runs in a new
-process, so it starts with empty caches. Every answer is checked.
+process, so it starts with empty caches. Every answer is checked. `programs` times the whole
+workloads, with and without `python -m weir`.
 """
 
 from __future__ import annotations
@@ -14,13 +15,17 @@ import argparse
 import functools
 import math
 import multiprocessing
+import os
 import subprocess
 import sys
+import tempfile
 import venv
 from collections.abc import Collection
 from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
 from statistics import geometric_mean
 
+import numpy as np
 from common import ROOT, digits, timed
 from peers import systems
 from peers.in_process import Cholmod, Klu, Pardiso, has_small_residual, is_symmetric
@@ -178,6 +183,33 @@ def markdown(results: dict) -> str:
     return "\n\n".join([summary, table, *common.wrong_answers(results)])
 
 
+def run_program(name: str, *prefix: str) -> tuple[float, np.ndarray]:
+    """Returns the CPU time of a whole workload in milliseconds, and its result."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "weir").symlink_to(Path(weir.__file__).parent)
+        command = [ENVIRONMENT / "bin/python", *prefix, "-m", "workloads.timing", name, f"{folder}/run.npz"]
+        environment = os.environ | {"PYTHONPATH": folder}
+        subprocess.run(command, cwd=ROOT / "benches", env=environment, stdout=sys.stderr, check=True)
+        with np.load(command[-1]) as stored:
+            return float(stored["ms"]), stored["result"]
+
+
+def compare_programs(names: Collection[str]) -> str:
+    require_recordings(names)
+    rows, speedups = [], []
+    for name in names:
+        rounds = [(run_program(name), run_program(name, "-m", "weir")) for _ in range(2)]
+        (plain_ms, expected), (patched_ms, found) = (min(runs, key=lambda run: run[0]) for runs in zip(*rounds))
+        np.testing.assert_allclose(found, expected, rtol=0, atol=1e-6 * np.nanmax(abs(expected)), err_msg=name)
+        replays = [[measure(name, solver, math.inf) for solver in ("SciPy", "drop-in")] for _ in range(2)]
+        speedups.append([np.divide(*np.min(replays, axis=0)), plain_ms / patched_ms])
+        common.print_progress(name, {"SciPy": plain_ms, "weir": patched_ms})
+        rows.append([f"`{name}`", digits(plain_ms), digits(patched_ms), *(f"{it:.1f}" for it in speedups[-1])])
+    rows.append(["geometric mean", "", "", *(f"{geometric_mean(column):.1f}" for column in zip(*speedups))])
+    columns = "program (ms)", "under weir (ms)", "speedup of the solver", "speedup of the program"
+    return common.table(["workload", *columns], rows)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(dest="command", required=True)
@@ -187,9 +219,13 @@ def main() -> None:
     replaying = commands.add_parser("replay", help=text, description=text)
     common.add_row_options(replaying)
     common.add_run_options(replaying)
+    text = "time the whole programs, with and without `python -m weir`"
+    common.add_row_options(commands.add_parser("programs", help=text, description=text))
     arguments = parser.parse_args()
     if arguments.command == "record":
         record(common.select(arguments, WORKLOADS))
+    elif arguments.command == "programs":
+        print(compare_programs(common.select(arguments, WORKLOADS)))
     else:
         names = common.select(arguments, WORKLOADS, QUICK if arguments.quick else ())
         common.show(arguments, "applications", run(names), markdown)

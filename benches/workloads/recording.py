@@ -12,6 +12,7 @@ import json
 import logging
 import sys
 import warnings
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
@@ -75,11 +76,15 @@ class Recorder:
         return [A.format, *map(self._array, (A.data, A.indices, A.indptr))]
 
 
-def record(name: str, path: Path) -> None:
+def prepare(name: str) -> Callable[[], object]:
     sys.modules["pypardiso"] = None  # Some applications would prefer it to SciPy.
     warnings.simplefilter("ignore")
     logging.disable(logging.WARNING)
-    application, recorder = WORKLOADS[name](), Recorder()
+    return WORKLOADS[name]()
+
+
+def record(name: str, path: Path) -> None:
+    application, recorder = prepare(name), Recorder()
     # Many modules have imported the functions by name.
     for module in list(sys.modules.values()):
         for function, original in SCIPY.items():

@@ -101,7 +101,9 @@ extern crate self as weir_solver;
 
 pub use error::{Error, ErrorKind};
 pub use factor::determinant::{Complex64, LogDeterminant};
-pub use factorization::{BlockSolution, ComplexFactorization, Factorization};
+pub use factorization::{
+    BlockSolution, Cached, ComplexFactorization, Factorization, FactorizationCache, Reuse,
+};
 pub use network::Network;
 pub use network::islands::Island;
 pub use network::outputs::{LimitState, OutputSelection, OutputValue};

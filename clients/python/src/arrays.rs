@@ -12,6 +12,15 @@ use weir_solver::Matrix;
 /// Copies a square SciPy matrix in CSR or CSC format with `float64` values. The solver validates
 /// its indices and values.
 pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
+    with_values(a, &a.getattr(intern!(a.py(), "data"))?)
+}
+
+/// Copies the part `real` or `imag` of such a matrix with `complex128` values.
+pub fn part(a: &Bound<'_, PyAny>, name: &str) -> PyResult<Matrix> {
+    with_values(a, &a.getattr(intern!(a.py(), "data"))?.getattr(name)?)
+}
+
+fn with_values(a: &Bound<'_, PyAny>, values: &Bound<'_, PyAny>) -> PyResult<Matrix> {
     let py = a.py();
     let (n, _): (usize, usize) = a.getattr(intern!(py, "shape"))?.extract()?;
     let format = a.getattr(intern!(py, "format"))?;
@@ -22,7 +31,7 @@ pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
     };
     let pointers = a.getattr(intern!(py, "indptr"))?;
     let indices = a.getattr(intern!(py, "indices"))?;
-    let values = vector(&a.getattr(intern!(py, "data"))?.extract()?)?;
+    let values = vector(&values.extract()?)?;
     match (pointers.cast::<PyArray1<i32>>(), indices.cast::<PyArray1<i32>>()) {
         (Ok(pointers), Ok(indices)) => {
             compressed(layout, n, &pointers.try_readonly()?, &indices.try_readonly()?, values)

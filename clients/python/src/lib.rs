@@ -29,6 +29,7 @@ fn panic(py: Python<'_>, message: &str) -> PyResult<()> {
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     threads::initialize(module.py())?;
     module.add_function(wrap_pyfunction!(panic, module)?)?;
+    module.add_class::<factorization::Cache>()?;
     module.add_class::<factorization::ComplexFactorization>()?;
     module.add_class::<factorization::Factorization>()?;
     module.add_class::<interrupt::Cancellation>()?;

@@ -39,7 +39,7 @@ pub fn ids(given: Vec<PyId>) -> Vec<Id> {
     given.into_iter().map(Id::from).collect()
 }
 
-#[derive(FromPyObject)]
+#[derive(FromPyObject, IntoPyObject)]
 #[pyo3(from_item_all)]
 pub struct Definition {
     #[pyo3(default)]
@@ -60,8 +60,27 @@ impl Definition {
     }
 }
 
+impl From<NetworkDefinition> for Definition {
+    fn from(NetworkDefinition { labels, edges, outputs, .. }: NetworkDefinition) -> Self {
+        let columns = |edges: Vec<Edge>| {
+            let (name, from, to, weight, offset, min, max) =
+                edges.into_iter().map(edge_row).collect();
+            Edges { name, from, to, weight, offset, min, max }
+        };
+        let fields = |Output { name, terms, offset, limits: Limits { min, max } }| {
+            let (indices, values) = terms.into_iter().map(|(id, it)| (PyId::from(id), it)).unzip();
+            OutputFields { name, indices, values, offset, min, max }
+        };
+        Self {
+            labels,
+            edges: edges.map(columns),
+            outputs: outputs.into_iter().map(fields).collect(),
+        }
+    }
+}
+
 /// Columns of equal length.
-#[derive(FromPyObject)]
+#[derive(FromPyObject, IntoPyObject)]
 #[pyo3(from_item_all)]
 struct Edges {
     name: Vec<String>,
@@ -88,7 +107,7 @@ impl Edges {
     }
 }
 
-#[derive(FromPyObject)]
+#[derive(FromPyObject, IntoPyObject)]
 #[pyo3(from_item_all)]
 struct OutputFields {
     name: String,

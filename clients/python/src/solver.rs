@@ -85,6 +85,19 @@ impl Solver {
         Ok(self.checked(py)?.network().is_some())
     }
 
+    /// Returns the current definition of the network, and its injection if it has edges.
+    fn definition<'py>(
+        &mut self,
+        py: Python<'py>,
+    ) -> PyResult<Option<(Definition, Option<Vector<'py>>)>> {
+        let injection = |it: &Network| it.injection().map(|it| PyArray1::from_slice(py, it));
+        Ok(self.checked(py)?.network().map(|it| (it.definition().into(), injection(it))))
+    }
+
+    fn set_initial_version(&mut self, version: u64) {
+        self.solver.set_initial_version(version);
+    }
+
     fn labels(&mut self, py: Python<'_>) -> PyResult<Option<Vec<String>>> {
         Ok(self.checked(py)?.network().and_then(Network::labels).map(<[String]>::to_vec))
     }

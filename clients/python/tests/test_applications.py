@@ -1,7 +1,12 @@
 """Libraries that are built on SciPy give the same results with weir's drop-ins. `.ci/run system` installs them."""
 
+import re
+import subprocess
+import sys
+from pathlib import Path
 from typing import Any
 from unittest import mock
+from xml.etree import ElementTree
 
 import numpy as np
 import pytest
@@ -47,3 +52,35 @@ def test_scikit_fem_finds_the_same_temperatures() -> None:
     expected = cool_down(linalg)
     assert 0.01 < expected.max() < 0.02
     np.testing.assert_allclose(cool_down(weir), expected, rtol=1e-9, atol=1e-14)
+
+
+SUITES = {
+    "scipy.sparse.linalg._dsolve.tests.test_linsolve": "",
+    "scipy.sparse.linalg._eigen.arpack.tests.test_arpack": "",
+    "scipy.integrate._ivp.tests.test_ivp": "",
+    "scipy.integrate.tests.test_bvp": "",
+    "networkx.linalg.tests.test_algebraic_connectivity": "",
+    "networkx.algorithms.centrality.tests": "current_flow",
+    "quantecon.markov.tests.test_ddp": "",
+    "qutip.tests.solver.test_steadystate": "",
+    "qutip.tests.core.data.test_linalg": "TestSolve",
+}
+"""Test modules that packages install, each with the argument of pytest's `-k`."""
+
+KNOWN_FAILURES = {"test_lu_refcount"}
+"""The manual explains them."""
+
+
+@pytest.mark.parametrize("suite", SUITES)
+def test_a_package_passes_the_same_tests_under_the_patch(suite: str, tmp_path: Path) -> None:
+    def run(*prefix: str) -> tuple[set[tuple[str, str]], str]:
+        results = tmp_path / f"{len(prefix)}.xml"
+        options = "-q", "-p", "no:cacheprovider", "--pyargs", suite, "-k", SUITES[suite], f"--junitxml={results}"
+        command = sys.executable, *prefix, "-m", "pytest", *options
+        report = subprocess.run(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True).stderr
+        cases = ElementTree.parse(results).iter("testcase")
+        return {(case.attrib["classname"], case.attrib["name"]) for case in cases if not len(case)}, report
+
+    (expected, _), (passed, report) = run(), run("-m", "weir", "--report")
+    assert passed and re.search(r"\d (factorized|left to SciPy)", report), report
+    assert expected - passed == {case for case in expected if case[1] in KNOWN_FAILURES}

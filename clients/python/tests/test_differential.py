@@ -109,7 +109,7 @@ def run(
         (name, matrix, rhs, (oracle if matrix is A else Oracle(matrix, singular)).solve(rhs))
         for name, matrix, rhs in updates(A, b, singular, rng)
     ]
-    if method == "hybrid" and "in-process" in sides:
+    if method == "hybrid" and "in-process" in sides and not singular:  # The drop-ins diagnose no null space.
         for name, solve in interfaces.DROP_INS.items():
             result = solve(A, b)
             # A drop-in reports no bound. Unless it warns, it must be as accurate as a refined factorization.

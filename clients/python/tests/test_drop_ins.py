@@ -3,7 +3,6 @@
 import inspect
 import pickle
 import threading
-import warnings
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -52,12 +51,6 @@ def test_calls_return_what_scipy_returns(call: Any) -> None:
     np.testing.assert_allclose(call(weir), call(linalg), rtol=1e-14, strict=True)
 
 
-def test_a_solution_that_is_not_unique_has_a_rank_warning() -> None:
-    with pytest.warns(linalg.MatrixRankWarning) as caught:
-        assert weir.spsolve([[1, 1], [1, 1]], [1, 1]).sum() == pytest.approx(1)
-    assert isinstance(caught[0].message, weir.WeirWarning)
-
-
 def random_array(rng: np.random.Generator, shape: tuple[int, ...], dtype: str) -> np.ndarray:
     values = rng.standard_normal(shape)
     return (values + 1j * rng.standard_normal(shape) if dtype in "FD" else values).astype(dtype)
@@ -102,44 +95,56 @@ def test_a_singular_matrix_is_caught_like_scipys(entries: Any, scale: complex) -
     singular = sparse.csc_array(np.array(entries, float) * scale)
     for module in (linalg, weir):
         for factorize in (module.splu, module.factorized):
-            with pytest.raises(RuntimeError, match="Factor is exactly singular"):
+            with pytest.raises(RuntimeError, match="Factor is exactly singular") as raised:
                 factorize(singular)
-        with warnings.catch_warnings(), pytest.raises(linalg.MatrixRankWarning) as raised:
-            warnings.simplefilter("error", linalg.MatrixRankWarning)
-            module.spsolve(singular, np.ones(2))
+        with pytest.warns(linalg.MatrixRankWarning) as caught:
+            assert np.isnan(module.spsolve(singular, singular @ np.ones(2))).all()
+        assert [(it.category, it.filename) for it in caught] == [(linalg.MatrixRankWarning, __file__)]
     copy = pickle.loads(pickle.dumps(raised.value))
     assert isinstance(copy, weir.SingularMatrix) and isinstance(copy, weir.SolveError) and copy.reason == "singular"
 
 
-# With the scale 0.1, the rows sum to zero only up to rounding.
-@pytest.mark.filterwarnings("ignore:the matrix is singular to working precision")
+@pytest.mark.parametrize("shift", [0, 1e-16, 1e-13])
 @pytest.mark.parametrize("scale", [0.1, 1 + 2j])
-def test_a_neumann_laplacian_is_factorized_and_solves_consistent_systems(scale: complex) -> None:
-    matrix = scale * textbook.laplacian(2, "neumann", 400).tocsc()
-    rhs = matrix @ np.random.default_rng(0).random(400)
-    with pytest.warns(weir.WeirWarning, match="fix one unknown"):
+def test_a_nearly_singular_matrix_has_backward_stable_solutions_and_one_warning(scale: complex, shift: float) -> None:
+    matrix = scale * (textbook.laplacian(2, "neumann", 400) + shift * sparse.eye_array(400)).tocsc()
+    rhs = np.random.default_rng(0).random(400)
+    with pytest.warns(weir.WeirWarning, match="nearly singular") as caught:
         solve = weir.factorized(matrix)
-    with pytest.warns(weir.WeirWarning, match="not unique"):
-        x = solve(rhs)
-    assert np.ptp(abs(x - linalg.factorized(matrix)(rhs))) < 1e-10
-    with pytest.raises(weir.SingularMatrix):
-        solve(rhs + 1)
+        solutions = solve(rhs), solve(rhs, "T"), weir.spsolve(matrix, rhs)
+    assert len(caught) == 2
+    for x in solutions:
+        assert abs(rhs - matrix @ x).max() < 1e-13 * abs(x).max()
 
 
-def test_a_nearly_singular_matrix_is_factorized_and_its_solves_warn() -> None:
-    gap = 2.0**-46
-    lu = weir.splu([[1, 2], [1, 2 + gap]])
-    with pytest.warns(weir.WeirWarning, match="nearly singular"):
-        x = lu.solve([[1, 0], [2, gap]], "T")
-    np.testing.assert_allclose(x, [[1, -1], [0, 1]], atol=1e-12)
+@pytest.mark.filterwarnings("ignore")
+@pytest.mark.parametrize("layout", ["csc", "csr"])
+@pytest.mark.parametrize("special", [0, np.nan, np.inf])
+def test_singular_and_non_finite_systems_have_nan_where_scipys_have(special: float, layout: str) -> None:
+    rng, finite = np.random.default_rng(0), set()
+    for _ in range(400):
+        system = rng.integers(-2, 3, (5, 6)) * (rng.random((5, 6)) < 0.3) + np.eye(5, 6)
+        system[rng.integers(5), rng.integers(6)] = special
+        matrix, rhs = sparse.coo_array(system[:, :5]).asformat(layout), system[:, 5]
+        try:
+            expected = linalg.spsolve(matrix, rhs)
+        except RuntimeError:
+            continue
+        np.testing.assert_allclose(weir.spsolve(matrix, rhs), expected, atol=1e-12)
+        finite.add(np.isfinite(expected).all())
+    assert False in finite
+
+
+@pytest.mark.parametrize("dtype", "fdD")
+def test_the_factors_reproduce_the_matrix_as_it_was(dtype: str) -> None:
+    matrix = random_matrix(np.random.default_rng(0), 30, dtype)
+    lu, natural, dense = weir.splu(matrix), weir.splu(matrix, "NATURAL"), matrix.toarray()
+    matrix.data[:] = 0
+    np.testing.assert_allclose((lu.L @ lu.U).toarray()[lu.perm_r][:, lu.perm_c], dense, atol=1e-5, strict=True)
+    assert lu.nnz >= matrix.nnz and list(natural.perm_c) == list(range(30))
 
 
 INVALID_CALLS = {
-    r"A\[0, 1\] is nan": lambda: weir.splu(sparse.csc_array([[1, np.nan], [0, 1]])),
-    r"A\[1, 0\] is inf": lambda: weir.splu(sparse.csc_array([[1, 0], [complex(0, np.inf), 1]])),
-    r"b\[1\] is inf": lambda: weir.spsolve(A, [1, np.inf]),
-    r"b\[0, 1\] is nan": lambda: weir.splu(A).solve(np.array([[1, np.nan], [1, 1]])),
-    r"b\[1, 0\] is \(1\+nanj\)": lambda: weir.spsolve(A, [[1, 1], [complex(1, np.nan), 1]]),
     r"shape \(2, 3\)": lambda: weir.spsolve(np.ones((2, 3), complex), b),
     r"shape \(4,\)": lambda: weir.spsolve(A * 1j, np.ones(4)),
     r"shape \(3, 2\)": lambda: weir.spsolve(A, sparse.eye_array(3, 2)),
@@ -166,8 +171,7 @@ def test_a_factorization_that_does_not_fit_warns_and_iterates() -> None:
     rng = np.random.default_rng(0)
     matrix = sparse.random_array((8_000, 8_000), density=5e-4, rng=rng) + 9 * sparse.eye_array(8_000)
     expected = rng.random((8_000, 2))
-    with pytest.warns(weir.WeirWarning, match="does not fit in memory"):
-        x = weir.spsolve(matrix, matrix @ expected, max_memory=20 << 20)
+    x = weir.spsolve(matrix, matrix @ expected, max_memory=20 << 20)
     np.testing.assert_allclose(x, expected, atol=1e-10)
     with pytest.warns(weir.WeirWarning, match="does not fit in memory"):
         lu = weir.splu(matrix, max_memory=20 << 20)
@@ -200,7 +204,6 @@ def test_eigsh_finds_the_same_eigenvalues_in_shift_invert_mode(sigma: float) -> 
 
 
 KNOWN_DIFFERENCES = {
-    "TestLinsolve.test_singular": weir.SingularMatrix,
     "TestFactorized.test_call_with_cast_to_complex_without_umfpack": weir.InvalidSystem,
 }
 """SciPy's tests that fail, with their exceptions. The manual lists them under "Differences from SciPy"."""

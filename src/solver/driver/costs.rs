@@ -24,6 +24,8 @@ pub(super) struct Costs {
     pub credit: u64,
     /// The largest operation budget for which a factorization was too expensive or too large.
     pub rejected_flops: f64,
+    /// The work of a refactorization when all of `A` was first replaced.
+    pub first_factorization: Option<u64>,
     /// The work of the method's setup, and that of its iterations since `A` began to differ from
     /// the matrix of that setup.
     pub setup: u64,
@@ -145,6 +147,12 @@ impl Driver {
         let factor = self.factor.as_ref().filter(|factor| factor.is_ready())?;
         let work = if count == 0 { 0 } else { factor.update_work(count)?.nonzeros };
         (work < self.refactorization_work().nonzeros).then_some(work)
+    }
+
+    /// Returns the work of a refactorization relative to that at the first call, if there is a factor.
+    pub fn factor_growth(&mut self) -> Option<f64> {
+        let work = self.last_factor()?.next_work(self.system.nonzeros()).nonzeros;
+        Some(work as f64 / *self.costs.first_factorization.get_or_insert(work) as f64)
     }
 
     /// Records the work of `engine`, which has just solved a version.

@@ -308,6 +308,7 @@ impl Driver {
                 || is_classified && self.choice.class.is_nonsingular
                 || matches!(self.role, Role::Pinned { is_final: true, .. }),
             is_symmetric: is_classified && self.choice.is_symmetric(),
+            skips_null_space: false,
         };
         let mut factor = self.factor.take().unwrap_or_else(|| Arc::new(Factor::new(options)));
         let is_current = self.factor_log.replace(BTreeMap::new()).is_some_and(|log| log.is_empty());

@@ -188,21 +188,31 @@ impl Factor {
         rows.product(&random_probe(&norms), &mut b);
         let mut x = b.clone();
         self.solve(x.as_chunks_mut::<1>().0, Orientation::Normal);
-        let error = |(row, b): (usize, &f64)| {
-            let terms = rows.entries(row).map(|(col, a)| a * x[col as usize]);
-            let (r, size) = terms.fold((*b, b.abs()), |(r, size), it| (r - it, size + it.abs()));
-            (r / size).abs().min(1.0)
-        };
-        b.iter().enumerate().map(error).fold(0.0, f64::max)
+        residual::componentwise_error(rows, &b, &x)
+    }
+
+    pub fn is_well_conditioned(&self) -> bool {
+        self.condition.as_ref().is_some_and(|it| !it.is_ill_conditioned())
+    }
+
+    /// Returns whether a typical solution may have fewer than three correct digits. Skeel's condition
+    /// number is also large if the unknowns merely differ in scale, which one solve rules out.
+    pub fn is_nearly_singular(&self, rows: Rows) -> bool {
+        let (skeel, limit) = (&self.condition().skeel, 1e-3 / f64::EPSILON);
+        skeel.value > limit && {
+            let probe = random_probe(&convergence::row_norms(rows));
+            let mut z = probe.clone();
+            self.solve(z.as_chunks_mut::<1>().0, Orientation::Normal);
+            let terms = residual::row_sizes(rows, &probe, &z).zip(&skeel.row);
+            terms.map(|(size, it)| size * it.abs()).sum::<f64>() > limit * kernel::max_abs(&z)
+        }
     }
 
     /// Estimates `‖ |A⁻¹| (|A| |x| + |b|) ‖∞ / ‖x‖∞`, the condition number for one solution, as
     /// LAPACK's `xGERFS` does. The solves are refined, so the pivot order does not change it.
     pub fn condition_for(&self, rows: Rows, b: &[f64], x: &[f64]) -> f64 {
-        let weight = |row: usize| {
-            rows.entries(row).fold(b[row].abs(), |sum, (col, a)| sum + (a * x[col as usize]).abs())
-        };
-        let (weights, transposed) = (Vec::from_iter((0..x.len()).map(weight)), rows.transposed());
+        let (weights, transposed) =
+            (Vec::from_iter(residual::row_sizes(rows, b, x)), rows.transposed());
         let norm = InverseNorm::estimate(&weights, 3, |x, orientation| {
             let rows = match orientation {
                 Orientation::Normal => rows,

@@ -17,6 +17,8 @@ pub(crate) struct FactorOptions {
     pub is_nonsingular: bool,
     /// Whether `A` is known to be symmetric up to rounding. Otherwise that is tested.
     pub is_symmetric: bool,
+    /// Whether to fail as soon as `A` appears singular, without a search for its null space.
+    pub skips_null_space: bool,
 }
 
 impl FactorOptions {

@@ -7,11 +7,13 @@
 //! diagonal pivots → pivots of a weighted matching → partial pivoting → search for a null space
 //! ```
 //!
+//! A very sparse matrix that needed partial pivoting is refactorized with the same pivots, as in KLU.
 //! No solution is accepted without a residual.
 
 mod cancellable;
 mod condition;
 pub(crate) mod determinant;
+mod elimination;
 mod fill;
 mod limits;
 pub(crate) mod null_space;
@@ -38,6 +40,7 @@ pub(crate) use condition::{Condition, InverseNorm, random_probe};
 use condition::{Verdict, random_values};
 use fill::FillEstimate;
 pub(crate) use limits::FactorOptions;
+use ordering::MAX_NETWORK_OPERATIONS;
 pub(crate) use ordering::minimum_degree;
 use pivoted_lu::PivotedLu;
 pub(crate) use refinement::Refinement;
@@ -89,6 +92,7 @@ pub(crate) struct Factor {
     changes: NetChanges,
     /// Whether `A` has changed since its analysis.
     has_changed: bool,
+    has_replay_failed: bool,
 }
 
 /// How far a factorization has escalated.
@@ -98,6 +102,8 @@ pub(crate) enum Level {
     Diagonal,
     /// Static pivots from a weighted matching. Tiny ones are replaced.
     Matched,
+    /// Static pivots that partial pivoting has chosen, possibly for earlier values.
+    Replayed,
     Pivoted,
     /// The LU factor of a perturbed `A`. It reveals the null space, whereas the factor of `A` shows
     /// little more than the direction of its smallest pivot.
@@ -158,8 +164,28 @@ impl Factor {
         Ok(Preparation { description, work })
     }
 
+    /// Calls [`prepare`](Self::prepare) until the factor is ready, and returns the number of calls.
+    pub fn complete(&mut self, rows: Rows, cancel: &CancelToken) -> Result<u32, FactorError> {
+        let mut steps = 0;
+        while !self.is_ready() {
+            self.prepare(rows, cancel)?;
+            if cancel.is_cancelled() {
+                return Err(FactorError::Cancelled);
+            }
+            steps += 1;
+        }
+        Ok(steps)
+    }
+
     /// Discards the values, because `A` has changed. The ordering is reused if the pattern allows.
     pub fn invalidate(&mut self) {
+        if let Some((Kernel::Pivoted(_), fill)) = &self.kernel
+            && is_very_sparse(*fill)
+            && self.is_well_conditioned()
+            && !self.has_replay_failed
+        {
+            (self.level, self.kernel) = (Level::Replayed, None);
+        }
         (self.condition, self.drift, self.has_changed) = (None, None, true);
         if self.is_pivoted() {
             self.level = Level::Pivoted;
@@ -168,15 +194,19 @@ impl Factor {
 
     /// Discards the factor in favor of one with partial pivoting.
     pub fn require_pivoting(&mut self) {
-        *self = Self { level: Level::Pivoted, ..Self::new(self.options) };
+        let has_replay_failed = self.level >= Level::Replayed;
+        *self = Self { level: Level::Pivoted, has_replay_failed, ..Self::new(self.options) };
     }
 
     fn analyze(&mut self, rows: Rows, cancel: &CancelToken) -> Result<String, FactorError> {
         let (kernel, fill) = match self.level {
-            Level::Diagonal | Level::Matched => self.analyze_static(rows, cancel)?,
+            Level::Diagonal | Level::Matched | Level::Replayed => {
+                self.analyze_static(rows, cancel)?
+            }
             Level::Pivoted | Level::Perturbed | Level::Regular => self.analyze_lu(rows)?,
         };
         if matches!(kernel, Kernel::Pivoted(_)) {
+            self.has_replay_failed |= self.level == Level::Replayed;
             self.level = self.level.max(Level::Pivoted);
         }
         let (name, flops) = (kernel.name(), Decimal(fill.flops));
@@ -192,7 +222,20 @@ impl Factor {
         rows: Rows,
         cancel: &CancelToken,
     ) -> Result<(Kernel, FillEstimate), FactorError> {
-        let Some(plan) = Plan::new(rows, self.level, self.options, cancel)? else {
+        // In the equations of a pipe network, a matching picks entries that cancel around each loop.
+        if self.level == Level::Diagonal
+            && !self.options.expects_updates
+            && is_unordered_network(rows)
+            && let Ok(pivoted) = self.analyze_lu(rows)
+            && is_very_sparse(pivoted.1)
+        {
+            return Ok(pivoted);
+        }
+        let plan = match self.level == Level::Replayed {
+            true => Plan::replayed(rows, cancel),
+            false => Plan::new(rows, self.level, self.options, cancel)?,
+        };
+        let Some(plan) = plan else {
             return self.analyze_lu(rows);
         };
         let fill = plan.fill();
@@ -205,7 +248,7 @@ impl Factor {
         {
             return Ok(pivoted);
         }
-        self.level = plan.level();
+        self.level = self.level.max(plan.level());
         let (kernel, fill) = verdict.and_then(|()| plan.build())?;
         self.options.check_limits(fill).map(|()| (Kernel::Static(Box::new(kernel)), fill))
     }
@@ -254,14 +297,20 @@ impl Factor {
                     .map_or(String::new(), |count| format!(", {count} negative eigenvalues"));
                 return Ok(format!("{name} factorization, {:.0} entries{inertia}", fill.entries));
             }
+            (verdict, level)
+                if self.options.skips_null_space
+                    && (matches!(verdict, Verdict::Singular) || level == Level::Pivoted) =>
+            {
+                return Err(FactorError::Singular(vec![]));
+            }
             // A matching of earlier values may not suit these.
             (Verdict::Unstable, level)
-                if level == Level::Diagonal || level == Level::Matched && self.has_changed =>
+                if level == Level::Diagonal || level < Level::Pivoted && self.has_changed =>
             {
-                *self = Self { level: Level::Matched, ..Self::new(self.options) };
+                *self = Self { level: level.max(Level::Matched), ..Self::new(self.options) };
                 "is unstable, so large entries are permuted to the diagonal"
             }
-            (_, Level::Diagonal | Level::Matched) => {
+            (_, Level::Diagonal | Level::Matched | Level::Replayed) => {
                 self.require_pivoting();
                 "is unstable without pivoting; falling back to LU with partial pivoting"
             }
@@ -475,6 +524,18 @@ impl FactorError {
             }
         }
     }
+}
+
+fn is_very_sparse(fill: FillEstimate) -> bool {
+    fill.flops <= MAX_NETWORK_OPERATIONS * fill.entries
+}
+
+/// Returns whether the rows have only a few entries, which are mostly ±1 and off the diagonal.
+fn is_unordered_network(rows: Rows) -> bool {
+    let n = rows.count();
+    rows.values.len() <= 4 * n
+        && (0..n).filter(|&row| rows.diagonal(row).is_some()).nth(n / 4).is_none()
+        && 2 * rows.values.iter().filter(|it| it.abs() == 1.0).count() > rows.values.len()
 }
 
 /// Views the CSR pattern of `A` as the CSC pattern of `Aᵀ`, which equals `A` if it is symmetric.

@@ -1,5 +1,7 @@
 //! [`ComplexFactorization`]: a [`Factorization`] of a complex matrix.
 
+use std::sync::Arc;
+
 use super::{BlockSolution, Factorization};
 use crate::error::{Diagnosis, Error};
 use crate::factor::determinant::{Complex64, Field, LogDeterminant};
@@ -31,7 +33,7 @@ use crate::types::orientation::Orientation;
 /// # Ok::<(), weir_solver::Error>(())
 /// ```
 #[derive(Debug)]
-pub struct ComplexFactorization(Factorization);
+pub struct ComplexFactorization(pub(super) Arc<Factorization>);
 
 impl ComplexFactorization {
     /// Factorizes the n × n matrix `real + i · imaginary`. The two parts may have different patterns.
@@ -44,11 +46,13 @@ impl ComplexFactorization {
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let [real, imaginary] =
-            [real.into(), imaginary.into()].map(|it| it.into_csr().map_err(Diagnosis::System));
-        let matrix = real_form([&real?, &imaginary?].map(Rows::from_matrix))
-            .map_err(|it| Diagnosis::System(vec![it]))?;
-        Factorization::factorize(matrix, None, options.max_memory_bytes, cancel).map(Self)
+        let matrix = assemble(real.into(), imaginary.into())?;
+        Ok(Self(Arc::new(Factorization::factorize(
+            matrix,
+            None,
+            options.max_memory_bytes,
+            cancel,
+        )?)))
     }
 
     /// Returns n, the number of complex unknowns.
@@ -98,6 +102,13 @@ impl ComplexFactorization {
     pub fn slogdet(&self, cancel: &CancelToken) -> Result<LogDeterminant<Complex64>, Error> {
         self.0.determinant(Field::Complex, cancel)
     }
+}
+
+/// Validates both parts of a matrix, and returns its real form.
+pub(super) fn assemble(real: Matrix, imaginary: Matrix) -> Result<CsrMatrix, Diagnosis> {
+    let [real, imaginary] = [real, imaginary].map(|it| it.into_csr().map_err(Diagnosis::System));
+    real_form([&real?, &imaginary?].map(Rows::from_matrix))
+        .map_err(|it| Diagnosis::System(vec![it]))
 }
 
 /// Returns the matrix with the block `[[p, −q], [q, p]]` for each entry `p + qi`.

@@ -1,32 +1,42 @@
 //! [`Factorization`]: solves with a fixed matrix, for many right-hand sides and for its transpose.
 
+mod cache;
 mod complex;
+mod difference;
+mod iteration;
 mod operator;
 
 use std::sync::{Arc, OnceLock};
 
-use crate::driver::{AlternativeMethod, Driver, Mode};
+use crate::driver::Driver;
 use crate::error::{Diagnosis, Error};
 use crate::factor::determinant::{Complex64, Field, LogDeterminant};
 use crate::factor::{Factor, FactorError, FactorOptions};
 use crate::sparse::assembly::check_values;
-use crate::sparse::huge_pages;
 use crate::sparse::input::Matrix;
-use crate::sparse::system::{CsrMatrix, LinearSystem, Rows, SystemError, SystemField};
+use crate::sparse::system::{CsrMatrix, Rows, SystemError, SystemField};
+use crate::sparse::{huge_pages, residual};
 use crate::types::accuracy::ErrorBound;
 use crate::types::cancel::CancelToken;
 use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::StopReason;
 
+pub use cache::{Cached, FactorizationCache, Reuse};
 pub use complex::ComplexFactorization;
 use operator::Operator;
 
 /// Number of right-hand sides that share one pass over a factor.
 pub(crate) const BLOCK_WIDTH: usize = 8;
 
-/// The tolerance of the iteration that takes the place of a factor.
-const ITERATIVE_TOLERANCE: f64 = 1e-12;
+/// The componentwise backward error that a new factor typically stays below.
+const MAX_COMPONENTWISE_ERROR: f64 = 64.0 * f64::EPSILON;
+
+/// Entries of very different sizes can hide an unstable pivot from the test of a factor. A solution
+/// whose relative error bound exceeds the first number is stable if its componentwise backward error
+/// is below the second.
+const SUSPECT_BOUND: f64 = 1e-6;
+const STABLE_ERROR: f64 = 1e-12;
 
 /// A factorization of a fixed matrix `A`, which solves `A X = B` and `Aᵀ X = B`.
 ///
@@ -53,6 +63,12 @@ const ITERATIVE_TOLERANCE: f64 = 1e-12;
 pub struct Factorization {
     inverse: Inverse,
     max_memory_bytes: u64,
+    /// Present if the factor was updated, but must be as accurate as a new one. An update leaves the
+    /// rounding errors of the old entries behind, which can swamp small entries of `x`. This
+    /// factorization is built for the first solution in which they do.
+    refactorized: Option<Box<OnceLock<Self>>>,
+    /// Whether a solution that is not backward stable is an error, instead of having a large bound.
+    requires_stability: bool,
 }
 
 #[derive(Debug)]
@@ -120,7 +136,7 @@ impl Factorization {
             }
             None => Inverse::Iterative(matrix),
         };
-        Self { inverse, max_memory_bytes }
+        Self { inverse, max_memory_bytes, refactorized: None, requires_stability: false }
     }
 
     pub(crate) fn matrix(&self) -> &CsrMatrix {
@@ -132,6 +148,18 @@ impl Factorization {
 
     pub(crate) fn factor(&self) -> Option<&Arc<Factor>> {
         if let Inverse::Direct { factor, .. } = &self.inverse { Some(factor) } else { None }
+    }
+
+    fn refactorized(&self) -> Option<&Self> {
+        self.refactorized.as_ref()?.get()
+    }
+
+    /// Returns the factor, or fails again, in order to report how much memory it needs.
+    fn require_factor(&self, cancel: &CancelToken) -> Result<Arc<Factor>, FactorError> {
+        let rows = Rows::from_matrix(self.matrix());
+        self.factor()
+            .cloned()
+            .map_or_else(|| build_factor(rows, None, self.max_memory_bytes, cancel), Ok)
     }
 
     /// Returns n, the number of unknowns.
@@ -151,6 +179,7 @@ impl Factorization {
             Inverse::Direct { factor, normal, transposed } => {
                 factor.memory_bytes()
                     + normal.memory_bytes()
+                    + self.refactorized().map_or(0, Self::memory_bytes)
                     + transposed.get().map_or(0, |it| it.memory_bytes())
             }
             Inverse::Iterative(matrix) => (12 * matrix.nnz() + 4 * matrix.rows()) as u64,
@@ -182,14 +211,14 @@ impl Factorization {
         field: Field,
         cancel: &CancelToken,
     ) -> Result<LogDeterminant<Complex64>, Error> {
-        let rows = Rows::from_matrix(self.matrix());
-        let factor = match self.factor() {
-            Some(factor) => factor.clone(),
-            None if self.order() == 0 => return Ok(LogDeterminant::from_pivots(&[], &[])),
-            // This fails again, and reports how much memory is needed.
-            None => build_factor(rows, None, self.max_memory_bytes, cancel)?,
-        };
-        Ok(factor.determinant(rows, field, cancel)?)
+        if self.order() == 0 {
+            return Ok(LogDeterminant::from_pivots(&[], &[]));
+        }
+        Ok(self.require_factor(cancel)?.determinant(
+            Rows::from_matrix(self.matrix()),
+            field,
+            cancel,
+        )?)
     }
 
     /// Solves for the k right-hand sides of length n that `b` holds one after another. Each eight
@@ -227,13 +256,12 @@ impl Factorization {
         orientation: Orientation,
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
-        let (n, x, is_iterative) =
-            (self.order(), huge_pages::with_capacity(b.len()), self.is_iterative());
-        let mut result = BlockSolution { x, is_iterative, ..BlockSolution::default() };
+        let (n, x) = (self.order(), huge_pages::with_capacity(b.len()));
+        let mut result = BlockSolution { x, ..BlockSolution::default() };
         let (factor, operator) = match (&self.inverse, orientation) {
             _ if b.is_empty() => return Ok(result),
             (Inverse::Iterative(_), _) => {
-                return self.iterate(owner, b, orientation, cancel, result);
+                return iteration::solve(self, owner, b, orientation, cancel);
             }
             (Inverse::Direct { factor, normal, .. }, Orientation::Normal) => (factor, normal),
             (Inverse::Direct { factor, normal, transposed }, Orientation::Transposed) => {
@@ -255,55 +283,30 @@ impl Factorization {
                 _ => substitute::<BLOCK_WIDTH>(operator, factor, block, scratch, &mut result)?,
             }
         }
-        Ok(result)
-    }
-
-    /// Solves for each column of `b` from zero, all with the same setup.
-    fn iterate(
-        &self,
-        owner: Option<&mut Driver>,
-        b: &[f64],
-        orientation: Orientation,
-        cancel: &CancelToken,
-        mut result: BlockSolution,
-    ) -> Result<BlockSolution, Error> {
-        let (method, preconditioner) = owner.as_ref().map_or((MethodName::Hybrid, None), |it| {
-            (it.options().method, it.options().preconditioner)
-        });
-        let (tolerance, max_memory_bytes) = (ITERATIVE_TOLERANCE, self.max_memory_bytes);
-        // `direct` is what does not fit.
-        let method = if method == MethodName::Direct { MethodName::Hybrid } else { method };
-        let options =
-            Options { method, preconditioner, tolerance, max_memory_bytes, ..Options::default() };
-        let mut lender = owner.filter(|_| orientation == Orientation::Normal);
-        let (mut previous, transposed): (Option<Driver>, _) =
-            (None, Rows::from_matrix(self.matrix()));
-        let transposed = (orientation == Orientation::Transposed).then(|| transposed.transposed());
-        for column in b.chunks(self.order()) {
-            let matrix = transposed.as_ref().unwrap_or(self.matrix()).clone();
-            let system = LinearSystem::new(matrix, column.to_vec()).map_err(Diagnosis::System)?;
-            let analysis = previous.as_ref().and_then(Driver::known_analysis).cloned();
-            let mut driver = Driver::new(system, analysis, None, options.clone(), Mode::Once)
-                .map_err(Diagnosis::Rejected)?;
-            driver.set_cancel_token(cancel.clone());
-            let solve = |driver: &mut Driver| driver.run_within(&mut { u64::MAX }, || true);
-            let has_ended =
-                match lender.as_deref_mut().filter(|it| it.has_method()).or(previous.as_mut()) {
-                    Some(lender) => driver.borrow_method(lender, solve),
-                    None => solve(&mut driver),
-                };
-            match driver.failure() {
-                Some(failure) => return Err(Error::from_failure(failure, AlternativeMethod::None)),
-                None if !has_ended => return Err(Diagnosis::Cancelled.into()),
-                None => result.x.extend_from_slice(driver.x()),
+        let rows = Rows::from_matrix(&operator.matrix);
+        let has_error = |limit: f64| {
+            b.chunks(n)
+                .zip(result.x.chunks(n))
+                .any(|(b, x)| residual::componentwise_error(rows, b, x) > limit)
+        };
+        let is_suspect = |it: &ErrorBound| it.relative.is_none_or(|it| it > SUSPECT_BOUND);
+        match &self.refactorized {
+            Some(cell) if has_error(MAX_COMPONENTWISE_ERROR) => {
+                if cell.get().is_none() {
+                    let (matrix, earlier) = (self.matrix().clone(), Some(factor.clone()));
+                    let new = Self::factorize(matrix, earlier, self.max_memory_bytes, cancel)?;
+                    let _ = cell.set(Self { requires_stability: true, ..new });
+                }
+                cell.get().expect("it was just set").solve_blocks(None, b, orientation, cancel)
             }
-            result.residual_norms.push(driver.residual_norm());
-            result.error_bounds.push(driver.error_bound());
-            if previous.as_ref().is_none_or(|_| driver.has_method()) {
-                previous = Some(driver);
+            None if self.requires_stability
+                && result.error_bounds.iter().any(is_suspect)
+                && has_error(STABLE_ERROR) =>
+            {
+                Err(FactorError::Singular(vec![]).into())
             }
+            Some(_) | None => Ok(result),
         }
-        Ok(result)
     }
 }
 
@@ -334,12 +337,7 @@ fn build_factor(
     factor.options =
         FactorOptions { max_memory_bytes, max_flops: f64::INFINITY, ..Default::default() };
     factor.invalidate();
-    while !factor.is_ready() {
-        factor.prepare(rows, cancel)?;
-        if cancel.is_cancelled() {
-            return Err(FactorError::Cancelled);
-        }
-    }
+    factor.complete(rows, cancel)?;
     Ok(Arc::new(factor))
 }
 

@@ -12,6 +12,10 @@ use crate::types::update::{Change, MAX_VALUE, Update};
 const BULK_DIVISOR: usize = 32;
 /// The solver starts again if the new entries exceed this fraction of the stored ones.
 const MAX_NEW_FRACTION: f64 = 0.25;
+/// Entries that `A` has lost stay stored, and cause fill. A solver with a factor therefore starts
+/// again after this fraction already, or once its factorization has become this much more expensive.
+const MAX_NEW_FRACTION_WITH_FACTOR: f64 = 1.0 / 16.0;
+const MAX_WORK_GROWTH: f64 = 1.5;
 
 /// How a live system gets to a new `A` and `b` of the same order.
 pub(crate) enum Replacement<'a> {
@@ -29,12 +33,18 @@ impl<'a> Replacement<'a> {
         let (b, mut update) = (b.unwrap_or_default(), Update::new());
         let (rhs, order) = (count_changes(driver.rhs(), b), driver.order());
         a.iter().for_each(|_| _ = driver.merged());
+        let growth = a.and_then(|_| driver.factor_growth());
         let (stored, nonzeros) = (driver.compressed_rows(), driver.nonzeros());
         let values =
             a.map(|a| onto_pattern(Rows::from_matrix(a), stored, &mut update)).unwrap_or_default();
         let (new_entries, entries) = (update.len(), count_changes(stored.values, &values));
         let count = new_entries + entries + rhs;
-        if new_entries as f64 > MAX_NEW_FRACTION * nonzeros as f64
+        let max_new_fraction = match growth {
+            None => MAX_NEW_FRACTION,
+            Some(growth) if growth > MAX_WORK_GROWTH => 0.0,
+            Some(_) => MAX_NEW_FRACTION_WITH_FACTOR,
+        };
+        if new_entries as f64 > max_new_fraction * nonzeros as f64
             || new_entries > driver.max_entries().saturating_sub(nonzeros)
         {
             return (Self::Restart, count);

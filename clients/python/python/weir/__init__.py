@@ -4,6 +4,7 @@
 ``solve``        Solve a system once, and report the residual, the error bound and the method used.
 ``live``         Open a live system, whose solution is updated incrementally.
 ``network``      Open a live system from edges, with named flows, limits and what-if screening.
+``patch_scipy``  Make a program that calls SciPy's sparse direct solvers use weir instead.
 ``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
 ``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
 ``splu``         Drop-in replacement for ``scipy.sparse.linalg.splu``.
@@ -21,6 +22,7 @@ import typing as _typing
 
 from weir._adapters import from_networkx, from_pandapower
 from weir._api import live, network, solve
+from weir._cache import CacheInfo, cache_info, clear_cache, set_cache_limit
 from weir._certificates import Certificate
 from weir._directory import SessionInfo
 from weir._errors import (
@@ -44,6 +46,7 @@ from weir._feeds import Feed, FeedCursor, FeedInfo
 from weir._live import Entries, Live, Subscription, Verification
 from weir._network import Outputs
 from weir._outputs import Edge, Output, OutputValue, OutputValues, Sensitivities, Watch
+from weir._patch import CallSite, Patch, patch_scipy
 from weir._remote import RemoteLive
 from weir._reports import Aggregation
 from weir._scipy import Factorization, SingularMatrix, factorized, slogdet, splu, spsolve
@@ -55,6 +58,8 @@ from weir._what_if import Case, CaseResult, Island, WhatIfResults
 __all__ = [
     "Aggregation",
     "AuthenticationError",
+    "CacheInfo",
+    "CallSite",
     "Case",
     "CaseResult",
     "Certificate",
@@ -74,6 +79,7 @@ __all__ = [
     "OutputValue",
     "OutputValues",
     "Outputs",
+    "Patch",
     "PermissionDenied",
     "Preconditioner",
     "QuotaExceeded",
@@ -98,12 +104,16 @@ __all__ = [
     "WeirError",
     "WeirWarning",
     "WhatIfResults",
+    "cache_info",
+    "clear_cache",
     "connect",
     "factorized",
     "from_networkx",
     "from_pandapower",
     "live",
     "network",
+    "patch_scipy",
+    "set_cache_limit",
     "slogdet",
     "solve",
     "splu",

@@ -38,18 +38,18 @@ def as_compressed(A: Any, dtype: type = np.float64) -> Any:
     InvalidSystem
         If `A` is not square and finite, or is complex although `dtype` is not.
     """
-    array = _compressed(A, dtype)
+    array = compressed(A, dtype)
     if not np.isfinite(array.data).all():
         entries = check_structure(array, "A").tocoo()
         _check_finite(entries.row, entries.col, entries.data)
     return array
 
 
-def _compressed(A: Any, dtype: type = np.float64) -> Any:
-    """Like `as_compressed`, but without checking a sparse matrix for non-finite entries."""
+def compressed(A: Any, dtype: type = np.float64) -> Any:
+    """Like `as_compressed`, but without checking for non-finite entries."""
     if not sparse.issparse(A):
         _check_has_entries(A)
-        A = sparse.csr_array(as_floats(A, "A", 2, dtype))
+        A = sparse.csr_array(as_numbers(A, "A", 2, dtype))
     if A.ndim != 2 or A.shape[0] != A.shape[1]:
         raise InvalidSystem(f"expected A to be a square matrix, found shape {A.shape}", "invalid_system")
     if A.dtype.kind == "c" and dtype is np.float64:
@@ -136,8 +136,8 @@ def as_vector(b: Any, rows: int, dtype: type = np.float64) -> Vector:
     return vector.reshape(rows)
 
 
-def as_floats(values: Any, name: str, dimensions: int | None = None, dtype: type = np.float64) -> Vector:
-    """Convert `values` to a finite array of `dtype` and the same shape, without a copy if it already is one."""
+def as_numbers(values: Any, name: str, dimensions: int | None = None, dtype: type = np.float64) -> Vector:
+    """Convert `values` to an array of `dtype` and the same shape, without a copy if it already is one."""
     try:
         array = np.asarray(values)
         if array.dtype.kind == "c" and dtype is np.float64:
@@ -151,12 +151,19 @@ def as_floats(values: Any, name: str, dimensions: int | None = None, dtype: type
         raise InvalidSystem(detail, "invalid_system", hint) from error
     if dimensions is not None and floats.ndim != dimensions:
         raise InvalidSystem(f"expected {name} to have {dimensions} dimensions, found {floats.ndim}", "invalid_system")
+    return floats
+
+
+def as_floats(values: Any, name: str, dimensions: int | None = None, dtype: type = np.float64) -> Vector:
+    """Like `as_numbers`, but reject NaN and infinity."""
+    floats = as_numbers(values, name, dimensions, dtype)
     if floats.ndim == 1 and len(floats) <= _SHORT and cmath.isfinite(sum(floats.tolist())):
         return floats
     if not np.isfinite(floats).all():
         position = np.argwhere(~np.isfinite(floats))[0]
         where = f"{name}[{', '.join(map(str, position))}]" if floats.ndim else name
-        raise InvalidSystem(f"expected finite numbers, but {where} is {array[tuple(position)]}", "invalid_system")
+        found = np.asarray(values)[tuple(position)]
+        raise InvalidSystem(f"expected finite numbers, but {where} is {found}", "invalid_system")
     return floats
 
 
@@ -241,7 +248,7 @@ class Matrix:
 
         Takes O(nnz), and is fastest if `A` has the same format and sparsity pattern as before.
         """
-        new = check_structure(_compressed(A), "A")
+        new = check_structure(compressed(A), "A")
         if new.shape != (self.size, self.size):
             raise InvalidSystem(
                 f"an update cannot resize the matrix: expected shape {(self.size, self.size)}, found {new.shape}",

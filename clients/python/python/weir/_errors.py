@@ -263,8 +263,8 @@ def network_replacement_error() -> InvalidSystem:
     return InvalidSystem(detail, "invalid_system", "open a new system, or change this one in smaller updates")
 
 
-def warn(message: str, category: type[WeirWarning] = WeirWarning) -> None:
-    """Issue a :class:`WeirWarning` that is attributed to the first caller outside this package."""
+def warn(message: str, category: type[Warning] = WeirWarning) -> None:
+    """Issue a warning that is attributed to the first caller outside this package."""
     package, level = str(Path(__file__).parent), 1
     frame = sys._getframe()
     while frame.f_back and frame.f_code.co_filename.startswith(package):

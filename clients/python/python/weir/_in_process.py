@@ -13,7 +13,7 @@ from scipy import sparse
 from weir import _native, _notebook
 from weir._arrays import Array, Vector
 from weir._client import reset_after_fork
-from weir._errors import Closed, SolveError, WeirWarning, network_replacement_error, warn
+from weir._errors import Closed, SolveError, network_replacement_error, warn
 from weir._live import INACCURATE, Entries, Snapshot, Verification, warn_about_block
 from weir._names import Id
 from weir._outputs import Document, OutputValues
@@ -27,10 +27,8 @@ T = TypeVar("T")
 PROBE_ROWS = 100
 
 
-def solve_in_process(
-    A: Any, b: Vector, x0: Vector | None, options: dict[str, Any], if_singular: type[WeirWarning] = WeirWarning
-) -> Solution:
-    """Solve a validated system once. `if_singular` is the category of warnings about a solution that is not unique."""
+def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
+    """Solve a validated system once."""
     start = time.perf_counter()
     solver = _native.Solver(A, b, x0, options, is_live=False)
     if "time_budget_ms" in options:
@@ -43,7 +41,7 @@ def solve_in_process(
     snapshot, warnings = _read(solver)
     status = solver.status()
     for message in warnings:
-        warn(message, if_singular if snapshot.undetermined else WeirWarning)
+        warn(message)
     return Solution(
         x=snapshot.x,
         residual_norm=status.residual_norm,
@@ -93,6 +91,7 @@ class InProcessBackend:
             self._solver = _native.Solver(A, b, x0, options, is_live=True)
             if definition is not None:
                 self._solver.set_network(definition)
+        self._options = options
         self._closed_because = "the live system is closed"
         self.lock = threading.RLock()
         self._subscribers: set[threading.Event] = set()
@@ -102,6 +101,19 @@ class InProcessBackend:
         self.size = len(b)
         self._updates = 0
         reset_after_fork(self)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Describe the current system, which a copy solves again."""
+        with self.lock:
+            solver = self._open_solver()
+            definition, injection = solver.definition() or (None, None)
+            A, b = self.read_system() if injection is None else (None, injection)
+            arguments = A, b, solver.iterate(), self._options, definition
+            return InProcessBackend, arguments, (solver.version, self._updates)
+
+    def __setstate__(self, state: tuple[int, int]) -> None:
+        version, self._updates = state
+        self._open_solver().set_initial_version(version)
 
     def reset(self) -> None:
         """Close the system in a forked process if another thread was using it, because it may be half updated."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import math
 from collections.abc import Generator
 from contextlib import AbstractContextManager
@@ -208,6 +209,9 @@ class Live(NetworkMethods):
 
     def __len__(self) -> int:
         return self._backend.current_size()
+
+    def __copy__(self: LiveT) -> LiveT:
+        return copy.deepcopy(self)
 
     def __bool__(self) -> bool:
         return True  # The default would call `__len__`, which can query a server.

@@ -59,6 +59,9 @@ class RemoteLive(Live):
         super().__init__(RemoteBackend(session))
         self._session = session
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        raise TypeError("a system on a server cannot be pickled or copied; pass its session_id to Server.open instead")
+
     @property
     def server(self) -> ServerInterface:
         """The server that hosts this system."""

@@ -1,50 +1,52 @@
 """Drop-in replacements for ``spsolve``, ``factorized`` and ``splu`` from ``scipy.sparse.linalg``.
 
-Error messages contain the phrases of SciPy's, because existing programs match them.
+Error messages contain the phrases of SciPy's, because existing programs match them. If a matrix is singular to
+working precision, SuperLU's rounding decides whether SciPy returns numbers, and its order of elimination decides where
+NaN spreads. Those systems are therefore left to SuperLU.
 """
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
 import numpy as np
 from scipy import sparse
 from scipy.sparse.linalg import MatrixRankWarning
 from weir import _native
-from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, check_structure, is_complex
+from weir._arrays import Array, as_compressed, as_dense, as_numbers, check_structure, compressed, is_complex
+from weir._cache import CACHE, SCIPY
 from weir._complex import RealForm, join, split
-from weir._errors import InvalidOption, InvalidSystem, SolveError, WeirWarning, warn
-from weir._in_process import solve_in_process
-from weir._live import INACCURATE
+from weir._errors import InvalidOption, InvalidSystem, SolveError, warn
 
-DIRECT = {"method": "direct", "tolerance": 1e-14}
-"""The options with which a nearly singular matrix is diagnosed and solved."""
+Outcome = tuple[Any, str, bool]
+"""A result, how it was obtained (see `CallSite.methods`), and whether the matrix is nearly singular."""
 
-ZERO_ROW_SUM = 1e-14
-"""The sum of a row, relative to its norm, that counts as a rounding error."""
+NEARLY_SINGULAR = (
+    "the matrix is nearly singular or badly scaled, so solutions may be inaccurate; "
+    "weir.solve(A, b) gives a diagnosis and an error bound"
+)
 
 SPARSE_COLUMNS_PER_SOLVE = 64
 """A sparse `b` is solved in blocks, so that it is never dense as a whole."""
 
-
-class SingularMatrix(SolveError, RuntimeError, MatrixRankWarning):  # type: ignore[misc]
-    """The matrix of :func:`spsolve`, :func:`factorized` or :func:`splu` is singular.
-
-    It can be caught like SciPy's ``RuntimeError``, like ``MatrixRankWarning`` when that is raised as an error, and like
-    ``numpy.linalg.LinAlgError``.
-    """
+_COMPRESSED = sparse.csr_array, sparse.csc_array, sparse.csr_matrix, sparse.csc_matrix
+_DOUBLE = np.dtype(np.float64), np.dtype(np.complex128)
+_ONE = sparse.csc_array([[1.0]])
 
 
-class SingularMatrixWarning(WeirWarning, MatrixRankWarning):  # type: ignore[misc]
-    """The matrix of :func:`spsolve` is singular, and the result is one of many solutions."""
+class SingularMatrix(SolveError, RuntimeError):
+    """The matrix of :func:`factorized` or :func:`splu` is exactly singular. SciPy raises ``RuntimeError`` then."""
 
 
 def spsolve(
     A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = True, *, max_memory: int | None = None
 ) -> Any:
     """Solve the sparse linear system ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.spsolve`.
+
+    It reuses the factor or the analysis of an earlier matrix where it can. If a factor would be expensive, it iterates
+    until the componentwise backward error is that of a direct solver.
 
     Parameters
     ----------
@@ -53,7 +55,7 @@ def spsolve(
     b : sparse array or array_like, shape (n,), (n, 1) or (n, k)
         One or more right-hand sides.
     permc_spec, use_umfpack : optional
-        Accepted for compatibility with SciPy, and ignored. weir selects its own elimination order.
+        Accepted for compatibility with SciPy. weir selects its own elimination order.
     max_memory : int, optional
         See :func:`splu`.
 
@@ -65,35 +67,75 @@ def spsolve(
 
     Raises
     ------
-    SingularMatrix
-        If `A` is singular and no solution was found. SciPy returns NaN or huge entries instead.
     InvalidSystem
-        If a shape is wrong, or an entry is not a finite number.
+        If a shape is wrong. NaN and infinity are no error, and propagate as in SciPy.
+    SolveError
+        If the factorization does not fit in memory, and an iteration is not accurate enough.
 
     Warns
     -----
+    MatrixRankWarning
+        If `A` is exactly singular. `x` is then NaN. With a sparse `b`, this raises :class:`SingularMatrix` instead.
     WeirWarning
-        If the solution is not unique or may be inaccurate, or if the factorization does not fit in memory. In the
-        first case, the warning is also a ``MatrixRankWarning``.
+        If `A` is nearly singular. `x` has a small residual, but may have fewer than three correct digits.
 
     See Also
     --------
     splu : Factorize once, and solve many times.
     solve : Select the fastest method, and report the accuracy of the solution.
     """
-    is_sparse = sparse.issparse(b)
-    if is_sparse and (b.ndim == 1 or b.shape[1] <= 1):
-        b, is_sparse = as_dense(b, "b"), b.ndim == 2 and b.shape[1] == 0
-    factorization = Factorization(A, max_memory)
-    factorization._warn_if_iterative()
-    if not is_sparse:
-        x = factorization.solve(b)
-        return x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x
-    columns = sparse.csc_array(check_structure(b, "b"))
-    starts = range(0, max(columns.shape[1], 1), SPARSE_COLUMNS_PER_SOLVE)
-    solved = (factorization.solve(columns[:, start : start + SPARSE_COLUMNS_PER_SOLVE]) for start in starts)
+    x, _, is_nearly_singular = solve_once(A, b, permc_spec, max_memory)
+    if is_nearly_singular and (sparse.issparse(x) or not np.isnan(x).all()):
+        warn(NEARLY_SINGULAR)
+    return x
+
+
+def solve_once(A: Any, b: Any, permc_spec: Any, max_memory: int | None) -> Outcome:
+    """Work like :func:`spsolve`, without weir's own warning."""
+    if type(b) is not np.ndarray and sparse.issparse(b) and b.ndim == 2 and b.shape[1] != 1:
+        return _solve_for_sparse(A, b, max_memory)
+    (matrix, dtype), options = _as_matrix(A), _memory_option(max_memory)
+    rhs, dtype = _as_rhs(b, matrix.shape[0], dtype)
+    if permc_spec not in (None, "COLAMD", "NATURAL", "MMD_ATA", "MMD_AT_PLUS_A"):
+        _check_arguments((permc_spec,))
+    try:
+        x, method, is_nearly_singular = _solve_with_cache(matrix, rhs, options)
+    except (InvalidSystem, SolveError) as error:
+        if error.reason == "memory_budget":
+            raise
+        x, method, is_nearly_singular = None, "scipy", error.reason == "singular"
+    if x is None:
+        # Like SciPy, factorize the transpose of a CSR matrix.
+        is_csr, matrix = getattr(A, "format", None) == "csr", check_structure(matrix, "A")
+        try:
+            factor = _superlu((matrix.T if is_csr else matrix.tocsc()).astype(dtype, copy=False), (permc_spec,))
+            x = factor.solve(rhs.astype(dtype), "T" if is_csr else "N")
+        except SingularMatrix:
+            warn("Matrix is exactly singular", MatrixRankWarning)
+            x = np.full(rhs.shape, np.nan)
+    return _rounded(x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x, dtype), method, is_nearly_singular
+
+
+def _solve_with_cache(matrix: Any, b: Array, options: dict[str, Any]) -> Outcome:
+    if matrix.dtype.kind != "c":
+        x, method, is_nearly_singular = CACHE.native.solve(matrix, _real_columns(b), options)
+        return _shaped_like(b, x), method, is_nearly_singular
+    factor, method, is_nearly_singular = CACHE.native.factorize_complex(matrix, options)
+    if method != "iterated":
+        return factor.solve(b.ravel("F"), False).reshape(b.shape, order="F"), method, is_nearly_singular
+    form = RealForm()
+    return join(_solve_with_cache(form.matrix(matrix), form.rhs(b), options)[0]), method, is_nearly_singular
+
+
+def _solve_for_sparse(A: Any, b: Any, max_memory: int | None) -> Outcome:
+    lu, columns = Factorization(A, (), max_memory), sparse.csc_array(check_structure(b, "b"))
+    solved = []
+    for start in range(0, max(columns.shape[1], 1), SPARSE_COLUMNS_PER_SOLVE):
+        block = columns[:, start : start + SPARSE_COLUMNS_PER_SOLVE].toarray()
+        x, *_ = solve_once(A, block, None, max_memory) if lu._method == "iterated" else lu._solve(block, "N")
+        solved.append(sparse.csc_array(x.reshape(block.shape)))
     result_class = type(A) if sparse.issparse(A) and A.format in ("csr", "csc") else sparse.csc_array
-    return result_class(sparse.hstack([sparse.csc_array(x) for x in solved], "csc"))
+    return result_class(sparse.hstack(solved, "csc")), lu._method, lu._is_nearly_singular
 
 
 def splu(
@@ -108,12 +150,14 @@ def splu(
 ) -> Factorization:
     """Factorize a sparse matrix, as a drop-in replacement for :func:`scipy.sparse.linalg.splu`.
 
+    It reuses the factor or the analysis of an earlier matrix where it can.
+
     Parameters
     ----------
     A : sparse array or array_like, shape (n, n)
         Real or complex square matrix. It is copied.
     permc_spec, diag_pivot_thresh, relax, panel_size, options : optional
-        Accepted for compatibility with SciPy, and ignored. weir selects its own elimination order and pivots.
+        As in SciPy. They determine ``L``, ``U`` and the permutations. For solves, weir selects its own pivots.
     max_memory : int, optional
         Memory limit of the factorization, in bytes. Default is 4 GiB.
 
@@ -125,16 +169,15 @@ def splu(
     Raises
     ------
     SingularMatrix
-        If `A` is singular, unless its rows sum to zero.
+        If `A` is exactly singular.
     InvalidSystem
-        If `A` is not square, or an entry is not a finite number.
+        If `A` is not square.
 
     Warns
     -----
     WeirWarning
         If the factorization does not fit in memory. Each right-hand side is then solved by an iterative method.
-        Also if the rows of `A` sum to zero, as in a Laplacian with Neumann boundaries. Each right-hand side is then
-        solved from scratch, as by :func:`spsolve`.
+        Also if `A` is nearly singular, so that solutions may have fewer than three correct digits.
 
     Examples
     --------
@@ -143,11 +186,12 @@ def splu(
     >>> lu.solve([3, 4]), lu.solve([2, 5], trans="T")
     (array([1., 1.]), array([1., 1.]))
     """
-    factorization = Factorization(A, max_memory)
-    factorization._warn_if_iterative()
-    factorization._check_rank()
-    factorization._matrix = factorization._matrix.copy()
-    return factorization
+    lu = Factorization(A, (permc_spec, diag_pivot_thresh, relax, panel_size, options), max_memory)
+    if lu._method == "iterated":
+        warn("the factorization does not fit in memory, so an iterative method is used; see max_memory")
+    if lu._is_nearly_singular:
+        warn(NEARLY_SINGULAR)
+    return lu
 
 
 def factorized(A: Any, *, max_memory: int | None = None) -> Callable[..., Array]:
@@ -199,13 +243,28 @@ def slogdet(A: Any, *, max_memory: int | None = None) -> tuple[Any, float]:
     >>> sign, round(logabsdet, 4)
     (-1.0, 2.0794)
     """
-    return Factorization(A, max_memory).slogdet()
+    options, is_real = _memory_option(max_memory), not is_complex(A)
+    matrix = as_compressed(A, np.float64 if is_real else np.complex128)
+    try:
+        if is_real:
+            return _slogdet(_native.Factorization(matrix, options))
+        return _slogdet(_native.ComplexFactorization(matrix.real, matrix.imag, options))
+    except SolveError as error:
+        if error.reason != "singular":
+            raise
+        return 0.0 if is_real else 0j, -np.inf
+
+
+def _slogdet(factor: _native.Factorization | _native.ComplexFactorization) -> tuple[Any, float]:
+    real, imaginary, logarithm = factor.slogdet()
+    return real if isinstance(factor, _native.Factorization) else complex(real, imaginary), logarithm
 
 
 class Factorization:
-    """A factorization of a sparse matrix, as returned by :func:`splu`. Threads can use it concurrently.
+    """A factorization of a sparse matrix, as returned by :func:`splu`. It never changes, and threads can share it.
 
-    Unlike SciPy's ``SuperLU``, it does not expose its factors or permutations.
+    weir's factor does not have the form ``Pr @ A @ Pc == L @ U``. The first access to `L`, `U`, `perm_r`, `perm_c` or
+    `nnz` therefore costs a factorization by SciPy. A pickle holds the matrix, which is factorized when it is loaded.
 
     Attributes
     ----------
@@ -213,31 +272,60 @@ class Factorization:
         Shape of the matrix.
     """
 
-    def __init__(self, A: Any, max_memory: int | None = None) -> None:
-        if max_memory is not None and not (isinstance(max_memory, int | float | np.number) and 0 < max_memory < 2**64):
-            detail = f"max_memory: expected a positive number of bytes, found {max_memory!r}"
-            raise InvalidOption(detail, "invalid_request")
-        if sparse.issparse(A) and A.shape != (A.shape[0],) * 2:
-            raise InvalidSystem(f"can only factor square matrices, but A has shape {A.shape}", "invalid_system")
-        self._options = {} if max_memory is None else {"max_memory_bytes": int(max_memory)}
-        self._is_single = _is_single(A)
-        self._is_complex = is_complex(A)
-        self._matrix = matrix = as_compressed(A, np.complex128 if self._is_complex else np.float64)
+    def __init__(self, A: Any, arguments: tuple[Any, ...] = (), max_memory: int | None = None) -> None:
+        (matrix, self._dtype), options = _as_matrix(A), _memory_option(max_memory)
+        self._arguments, self._max_memory = _check_arguments(arguments), max_memory
         self.shape: tuple[int, int] = matrix.shape
         self._factor: _native.Factorization | _native.ComplexFactorization | None = None
-        """None if the matrix appears to be singular."""
+        self._scipy_factor = None
+        # Several times faster than `matrix.copy()`, and leaves the validation to the solver.
+        self._matrix = own = copy.copy(matrix)
+        own.data, own.indices, own.indptr = matrix.data.copy(), matrix.indices.copy(), matrix.indptr.copy()
+        factorize = CACHE.native.factorize_complex if self._dtype.kind == "c" else CACHE.native.factorize
         try:
-            if self._is_complex:
-                self._factor = _native.ComplexFactorization(matrix.real, matrix.imag, self._options)
-            else:
-                self._factor = _native.Factorization(matrix, self._options)
-        except SolveError as error:
-            if error.reason != "singular":
-                raise
+            self._factor, self._method, self._is_nearly_singular = factorize(matrix, options)
+        except (InvalidSystem, SolveError) as error:
+            self._method, self._is_nearly_singular = "scipy", error.reason == "singular"
+        if self._factor is None:
+            self._solving_factor = _superlu(self._original(), self._arguments)
 
-    def _warn_if_iterative(self) -> None:
-        if self._factor and self._factor.is_iterative:
-            warn("the factorization does not fit in memory, so an iterative method is used; see max_memory")
+    def _original(self) -> Any:
+        return check_structure(self._matrix, "A").tocsc().astype(self._dtype)
+
+    @property
+    def _superlu(self) -> Any:
+        """SciPy's factorization. It is not taken from the cache, because callers can modify its attributes."""
+        if self._scipy_factor is None:
+            self._scipy_factor = SCIPY["splu"](self._original(), *self._arguments)
+        return self._scipy_factor
+
+    @property
+    def L(self) -> Any:
+        """The lower triangular factor with unit diagonal, in CSC format."""
+        return self._superlu.L
+
+    @property
+    def U(self) -> Any:
+        """The upper triangular factor, in CSC format."""
+        return self._superlu.U
+
+    @property
+    def perm_r(self) -> Any:
+        """The row permutation: ``Pr[perm_r[i], i] == 1``."""
+        return self._superlu.perm_r
+
+    @property
+    def perm_c(self) -> Any:
+        """The column permutation: ``Pc[i, perm_c[i]] == 1``."""
+        return self._superlu.perm_c
+
+    @property
+    def nnz(self) -> int:
+        """The number of nonzeros in `L` and `U`."""
+        return int(self._superlu.nnz)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Factorization, (self._original(), self._arguments, self._max_memory)
 
     def __repr__(self) -> str:
         return f"<weir.Factorization of {self.shape[0]:,} unknowns>"
@@ -256,33 +344,8 @@ class Factorization:
         -------
         x : ndarray
             The solution, shaped like `rhs`. It is complex if `A` or `rhs` is, and has single precision if both do.
-
-        Warns
-        -----
-        WeirWarning
-            If `x` may have fewer than three correct digits.
         """
-        if trans not in ("N", "T", "H", "n", "t", "h"):
-            raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
-        rhs, trans = as_dense(rhs, "b"), trans.upper()
-        if type(rhs) is np.ndarray and rhs.dtype == np.float64 and self._factor and not self._is_complex:
-            b = rhs  # The solver finds entries that are not finite without a pass of its own.
-        else:
-            b = as_floats(rhs, "b", dtype=np.complex128 if self._is_complex or is_complex(rhs) else np.float64)
-        if b.ndim not in (1, 2) or len(b) != self.shape[0]:
-            problem = "object too deep for desired array" if b.ndim > 2 else "b is of incompatible size"
-            detail = f"{problem}: expected b as a vector or matrix with {self.shape[0]:,} rows, found shape {b.shape}"
-            raise InvalidSystem(detail, "invalid_system")
-        x: Array
-        if self._is_complex and trans == "H":
-            x = self._solve(b.conj(), True).conj()
-        elif b.dtype.kind == "c" and not self._is_complex:
-            # The real and imaginary parts are separate right-hand sides.
-            x = join(self._solve(split(np.atleast_2d(b.T)).T, trans != "N").T).T.reshape(b.shape)
-        else:
-            x = self._solve(b, trans != "N")
-        if self._is_single and _is_single(rhs):
-            return x.astype(np.complex64 if x.dtype.kind == "c" else np.float32)
+        x: Array = self._solve(rhs, trans)[0]
         return x
 
     def slogdet(self) -> tuple[Any, float]:
@@ -290,75 +353,100 @@ class Factorization:
 
         It costs about one solve, unless the matrix needs partial pivoting and has to be factorized again.
         """
-        real, imaginary, logarithm = self._factor.slogdet() if self._factor else (0.0, 0.0, -np.inf)
-        return complex(real, imaginary) if self._is_complex else real, logarithm
+        return _slogdet(self._factor) if self._factor else slogdet(self._matrix, max_memory=self._max_memory)
 
-    def _solve(self, b: Array, transposed: bool) -> Array:
+    def _solve(self, rhs: Any, trans: str) -> Outcome:
+        if trans not in ("N", "T", "H", "n", "t", "h"):
+            raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
+        (b, dtype), trans, is_real = _as_rhs(rhs, self.shape[0], self._dtype), trans.upper(), self._dtype.kind != "c"
+        columns, x = _real_columns(b) if is_real else b.ravel("F"), None
         if self._factor is not None:
             try:
-                x, error = self._factor.solve(b.ravel("F"), transposed)
-            except InvalidSystem:
-                as_floats(b, "b")  # Its message has the row and the column of the entry.
-                raise
-            if error < INACCURATE:
-                return x if b.ndim == 1 else x.reshape(b.shape, order="F")
-        if self._is_complex:
-            form = RealForm()
-            return form.solve(partial(self._solve_columns, form.matrix(self._matrix)), b, transposed)
-        return self._solve_columns(self._matrix, b, transposed)
-
-    def _solve_columns(self, matrix: Any, b: Vector, transposed: bool) -> Vector:
-        matrix = matrix.T if transposed else matrix
-        solutions = [self._solve_from_scratch(matrix, column) for column in np.atleast_2d(b.T)]
-        return np.array(solutions).T.reshape(b.shape)
-
-    def _solve_from_scratch(self, matrix: Any, b: Vector) -> Vector:
-        """Solve a nearly singular system. This finds its null space or measures its error, and warns."""
-        try:
-            return solve_in_process(matrix, b, None, DIRECT | self._options, SingularMatrixWarning).x
-        except SolveError as error:
-            if error.reason == "singular":
-                singular = SingularMatrix(f"Matrix is exactly singular: {error.args[0]}", error.reason, error.hint)
-                singular.x = error.x
-                raise singular from None
-            # SciPy's functions have no tolerance: they return x however ill-conditioned A is.
-            if error.reason != "precision_limit" or error.x is None:
-                raise
-            warn(str(error.args[0]))
-            return error.x
-
-    def _check_rank(self) -> None:
-        """Raise if the matrix has a null space, except in the cases that SciPy usually accepts.
-
-        These are a matrix that is only nearly singular, and a Laplacian, whose zero pivot rounding tends to hide.
-        """
-        if self._factor is not None:
-            return
-        matrix = RealForm().matrix(self._matrix) if self._is_complex else self._matrix
-        ones = np.ones(matrix.shape[0])
-        norms = abs(matrix) @ ones
-        if norms.all() and (abs(matrix @ ones) <= ZERO_ROW_SUM * norms).all():
-            warn(
-                "the rows of A sum to zero, so solutions are not unique, and each is computed from scratch; "
-                "fix one unknown to make solves much faster"
-            )
-            return
-        b = matrix @ np.random.default_rng(0).uniform(1, 2, matrix.shape[0])
-        try:
-            *_, undetermined, _ = _native.Solver(matrix, b, None, DIRECT | self._options, is_live=False).read()
-        except SolveError as error:
-            if error.reason == "precision_limit":
-                return
-            if error.reason != "singular":
-                raise
-        else:
-            if not undetermined:
-                return
-        hint = "weir.solve(A, b) reports which unknowns are undetermined, and finds a solution if there is one"
-        raise SingularMatrix("Factor is exactly singular, or singular to working precision", "singular", hint)
+                if is_real or trans != "H":
+                    x, method = self._factor.solve(columns, trans != "N"), "reused"
+                else:
+                    x, method = self._factor.solve(columns.conj(), True).conj(), "reused"
+            except (InvalidSystem, SolveError):  # `b` or `x` is not finite, or `x` is not backward stable.
+                if self._method == "iterated":
+                    raise
+        if x is None:
+            factor, block = self._superlu if self._factor else self._solving_factor, columns.reshape(-1, len(b)).T
+            x, method = factor.solve(_rounded(block, self._dtype), trans).ravel("F").astype(columns.dtype), "scipy"
+        return _rounded(_shaped_like(b, x), dtype), method, False
 
 
-def _is_single(values: Any) -> bool:
-    """Return whether single precision holds every value of the type, as it does for ``int16`` and ``bool``."""
+def _as_matrix(A: Any) -> tuple[Any, np.dtype[Any]]:
+    """Return `A` in CSR or CSC format and double precision, and the type in which SciPy would factorize it."""
+    if type(A) in _COMPRESSED and A.data.dtype in _DOUBLE and A.shape == (len(A.indptr) - 1,) * 2:
+        if A.indptr[-1] == len(A.data) == len(A.indices):
+            return A, A.data.dtype  # The general case takes a tenth of the time of a tiny solve.
+    if sparse.issparse(A) and A.shape != (A.shape[0],) * 2:
+        raise InvalidSystem(f"can only factor square matrices, but A has shape {A.shape}", "invalid_system")
+    dtype = _floating_type(A)
+    return compressed(A, np.complex128 if dtype.kind == "c" else np.float64), dtype
+
+
+def _as_rhs(rhs: Any, size: int, matrix_type: np.dtype[Any]) -> tuple[Array, np.dtype[Any]]:
+    """Return `rhs` as a dense array in double precision, and the type of the solution."""
+    if type(rhs) is np.ndarray and rhs.dtype == matrix_type in _DOUBLE and rhs.shape == (size,):
+        return rhs, matrix_type
+    dtype = np.promote_types(matrix_type, _floating_type(rhs))
+    b = as_numbers(as_dense(rhs, "b"), "b", dtype=np.complex128 if dtype.kind == "c" else np.float64)
+    if b.ndim not in (1, 2) or len(b) != size:
+        problem = "object too deep for desired array" if b.ndim > 2 else "b is of incompatible size"
+        detail = f"{problem}: expected b as a vector or matrix with {size:,} rows, found shape {b.shape}"
+        raise InvalidSystem(detail, "invalid_system")
+    return b, dtype
+
+
+def _floating_type(values: Any) -> np.dtype[Any]:
+    """Return single precision if that holds every value of the type, as it does for ``int16`` and ``bool``."""
     dtype = getattr(values, "dtype", None)
-    return isinstance(dtype, np.dtype) and dtype.char in "?bBhHefF"
+    if not isinstance(dtype, np.dtype):
+        return np.dtype("D" if is_complex(values) else "d")
+    return np.dtype(dtype.char.replace("G", "D") if dtype.kind == "c" else "f" if dtype.char in "?bBhHef" else "d")
+
+
+def _real_columns(b: Array) -> Array:
+    """Return the columns of `b` one after another. The two parts of a complex one are separate columns."""
+    return split(np.atleast_2d(b.T)).ravel() if b.dtype.kind == "c" else b.ravel("F")
+
+
+def _shaped_like(b: Array, x: Array) -> Array:
+    """Invert :func:`_real_columns` or ``b.ravel("F")``."""
+    if x.dtype != b.dtype:
+        return join(x.reshape(2 * len(np.atleast_2d(b.T)), len(b))).T.reshape(b.shape)
+    return x if b.ndim == 1 else x.reshape(b.shape, order="F")
+
+
+def _rounded(x: Array, dtype: np.dtype[Any]) -> Array:
+    if x.dtype == dtype:
+        return x
+    with np.errstate(all="ignore"):
+        return x.astype(dtype)
+
+
+def _memory_option(max_memory: Any) -> dict[str, Any]:
+    if max_memory is None:
+        return {}
+    if not (isinstance(max_memory, int | float | np.number) and 0 < max_memory < 2**64):
+        raise InvalidOption(f"max_memory: expected a positive number of bytes, found {max_memory!r}", "invalid_request")
+    return {"max_memory_bytes": int(max_memory)}
+
+
+def _check_arguments(arguments: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Return a copy of the optional arguments of ``splu``, or raise SciPy's error about them."""
+    if all(value is None for value in arguments):
+        return ()
+    SCIPY["splu"](_ONE, *arguments)
+    return tuple(map(copy.copy, arguments))
+
+
+def _superlu(matrix: Any, arguments: tuple[Any, ...]) -> Any:
+    try:
+        return CACHE.superlu(matrix, arguments)
+    except RuntimeError as error:
+        if "singular" not in str(error):
+            raise
+        hint = "weir.solve(A, b) reports which unknowns are undetermined, and finds a solution if there is one"
+        raise SingularMatrix(str(error), "singular", hint) from None

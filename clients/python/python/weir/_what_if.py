@@ -231,6 +231,9 @@ class WhatIfResults:
         if self.base_undetermined:
             warn(f"the base case has an unbalanced island; limits that cannot be checked: {self.base_undetermined:,}")
 
+    def __getstate__(self) -> dict[str, Any]:
+        return self.__dict__ | {"_case": [case for _, case in self._documents()].__getitem__}
+
     def __len__(self) -> int:
         return self._count
 

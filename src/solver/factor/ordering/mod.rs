@@ -29,7 +29,7 @@ pub(super) use pattern::{Pattern, Supernode};
 
 /// The most operations per entry of a factor for which their targets are stored. Power grids have
 /// about 4, and a mesh of 100 × 100 has 30.
-const MAX_NETWORK_OPERATIONS: f64 = 10.0;
+pub(super) const MAX_NETWORK_OPERATIONS: f64 = 10.0;
 
 /// The operations per edge above which nested dissection is tried too: for one factorization, and
 /// for a live system. It costs about 2,000, and on 2D meshes saves half of the operations and a sixth
@@ -133,6 +133,19 @@ impl Ordering {
             }
         }
         Ok(this)
+    }
+
+    /// Lays out the elimination of `rows` in the given `order`, if its factor is very sparse.
+    pub fn prescribed(rows: Rows, order: &[u32]) -> Option<Self> {
+        let members = Graph::from_lists(rows.count(), |row, list| list.push(row as u32));
+        let (graph, stages) = symmetrize(rows);
+        let (order, parents) = postorder(&graph, &sort_by_keys(order, &stages));
+        let (layout, supernodes, is_nearly_symmetric) = (Layout::Network, vec![], false);
+        let mut this =
+            Self { layout, supernodes, is_nearly_symmetric, graph, members, stages, order };
+        let columns = Some(this.columns(&parents)).filter(|it| is_very_sparse(it))?;
+        this.sort_by_height(&columns, &parents);
+        Some(this)
     }
 
     /// Returns the number of nodes of each group, in the order of elimination.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{ComplexMatrix, Kernel, Multifrontal, Network, StaticLu, with_kernel};
 use crate::analysis;
+use crate::factor::elimination::{Elimination, eliminate};
 use crate::factor::fill::FillEstimate;
 use crate::factor::ordering::{Graph, Layout, Ordering, Pairing, Supernode, inverse, match_rows};
 use crate::factor::{FactorError, FactorOptions, Level};
@@ -50,11 +51,7 @@ impl Plan {
         if needs_matching && matching.is_none() {
             return if cancel.is_cancelled() { Err(FactorError::Cancelled) } else { Ok(None) };
         }
-        let permuted = matching.as_ref().map(|matching| {
-            Graph::from_lists(rows.count(), |col, list| {
-                list.extend(rows.cols(matching[col] as usize))
-            })
-        });
+        let permuted = matching.as_ref().map(|matching| permute(rows, matching));
         let pairing = if is_symmetric || is_complex || needs_matching {
             Pairing::Forbidden
         } else {
@@ -69,6 +66,20 @@ impl Plan {
             check_size,
         )?;
         Ok(Some(Self { ordering, matching, is_complex, is_symmetric, order, nonzeros }))
+    }
+
+    /// Takes the pivots and their order from partial pivoting. Returns `None` unless that gives a very
+    /// sparse factor.
+    pub fn replayed(rows: Rows, cancel: &CancelToken) -> Option<Self> {
+        let (order, nonzeros) = (rows.count() as u64, rows.values.len() as u64);
+        let options = FactorOptions { max_memory_bytes: 128 * nonzeros, ..Default::default() };
+        let Elimination { order: steps, pivot_cols, .. } =
+            eliminate(rows, |entry| rows.values[entry].into(), options, cancel).ok()?;
+        let matching = inverse(&pivot_cols);
+        let nodes = Vec::from_iter(steps.iter().map(|&row| pivot_cols[row as usize]));
+        let ordering = Ordering::prescribed(permute(rows, &matching).rows(), &nodes)?;
+        let (matching, is_complex, is_symmetric) = (Some(matching), false, false);
+        Some(Self { ordering, matching, is_complex, is_symmetric, order, nonzeros })
     }
 
     pub fn level(&self) -> Level {
@@ -141,6 +152,11 @@ impl Plan {
         };
         Ok((factor, FillEstimate { symbolic_bytes, factor_bytes, peak_bytes, ..fill }))
     }
+}
+
+/// Returns the pattern with the matched entries on the diagonal.
+fn permute(rows: Rows, matching: &[u32]) -> Graph {
+    Graph::from_lists(rows.count(), |col, list| list.extend(rows.cols(matching[col] as usize)))
 }
 
 /// Returns whether zeros on the diagonal are unlikely to be filled before they become pivots. That

@@ -1,0 +1,130 @@
+"""What the drop-ins remember between calls."""
+
+from __future__ import annotations
+
+import os
+import threading
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+import numpy as np
+from scipy.sparse import linalg
+from weir import _native
+from weir._client import reset_after_fork
+from weir._errors import InvalidOption
+
+SCIPY = {name: getattr(linalg, name) for name in ("spsolve", "splu", "factorized")}
+"""SciPy's own functions, where :func:`patch_scipy` does not replace them."""
+
+DEFAULT_LIMIT = 1 << 30
+MAX_SUPERLU_FACTORS = 4
+
+
+class CacheInfo(NamedTuple):
+    """The memory of the drop-ins' cache, as returned by :func:`cache_info`.
+
+    Attributes
+    ----------
+    size, limit : int
+        The bytes that the cache holds, and may hold.
+    """
+
+    size: int
+    limit: int
+
+
+class _SuperLUEntry(NamedTuple):
+    key: tuple[Any, ...]
+    factor: Any
+    size: int
+
+
+class Cache:
+    """weir's factors, and those of SuperLU for the matrices that weir does not factorize."""
+
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
+        self.reset()
+        reset_after_fork(self)
+
+    def reset(self) -> None:
+        """Start empty. A forked process does so, because another thread may have held the lock."""
+        self.native = _native.Cache(self.limit)
+        self._superlu: list[_SuperLUEntry] = []
+
+    def size(self) -> int:
+        return self.native.memory_bytes() + sum(entry.size for entry in self._superlu)
+
+    def superlu(self, A: Any, arguments: tuple[Any, ...]) -> Any:
+        """Return SciPy's ``splu(A, *arguments)`` for a CSC matrix."""
+        if threading.current_thread() is not threading.main_thread():
+            return SCIPY["splu"](A.copy(), *arguments)  # SciPy leaks a factor that another thread frees.
+        arrays = A.data.tobytes(), A.indices.tobytes(), A.indptr.tobytes()
+        key, entries = (A.dtype, repr(arguments), *arrays), self._superlu
+        found = next((entry for entry in entries if entry.key == key), None)
+        if found is None:
+            factor = SCIPY["splu"](A.copy(), *arguments)
+            found = _SuperLUEntry(key, factor, (A.dtype.itemsize + 4) * factor.nnz + sum(map(len, arrays)))
+        retained, free = [], self.limit
+        for entry in [found, *(entry for entry in entries if entry is not found)][:MAX_SUPERLU_FACTORS]:
+            if entry.size <= free:
+                retained.append(entry)
+                free -= entry.size
+        self._superlu = retained
+        self.native.set_max_bytes(free)
+        return found.factor
+
+
+def _as_limit(value: Any, name: str) -> int:
+    if isinstance(value, bool) or not (isinstance(value, int | float | np.integer) and 0 <= value < 2**64):
+        detail = f"{name}: expected a number of bytes, or 0 to turn the cache off, found {value!r}"
+        raise InvalidOption(detail, "invalid_request")
+    return int(value)
+
+
+def _initial_limit() -> int:
+    value: str | float = os.environ.get("WEIR_CACHE") or 1
+    with suppress(ValueError):
+        value = float(value)
+    return DEFAULT_LIMIT if value == 1 else _as_limit(value, "WEIR_CACHE")
+
+
+def _repair_threading() -> None:
+    """Repeat the fork handler of `threading` if SciPy has made it fail, or the child would hang at its exit.
+
+    SciPy leaves a stray exception if one thread forks while a factor of another one exists, as a cached one may.
+    """
+    if threading.main_thread().ident != threading.get_ident():
+        threading._after_fork()  # type: ignore[attr-defined]
+
+
+CACHE = Cache(_initial_limit())
+os.register_at_fork(after_in_child=_repair_threading)
+
+
+def cache_info() -> CacheInfo:
+    """Return the size and the limit of the cache of :func:`spsolve`, :func:`splu` and :func:`factorized`."""
+    return CacheInfo(CACHE.size(), CACHE.limit)
+
+
+def clear_cache() -> None:
+    """Free the factors and analyses that the drop-ins remember. Factorizations that they have returned stay valid."""
+    CACHE.reset()
+
+
+def set_cache_limit(limit: float) -> None:
+    """Clear the cache of the drop-ins, and set its memory limit.
+
+    Parameters
+    ----------
+    limit : int
+        The limit in bytes, or 0 to turn the cache off. Initially it is the environment variable ``WEIR_CACHE``, or
+        1 GiB if that is unset or 1.
+
+    Raises
+    ------
+    InvalidOption
+        If `limit` is negative or not a number.
+    """
+    CACHE.limit = _as_limit(limit, "limit")
+    CACHE.reset()

@@ -1,0 +1,148 @@
+//! Iterative solves that take the place of a factor.
+
+use super::{BlockSolution, Factorization, MAX_COMPONENTWISE_ERROR};
+use crate::driver::{AlternativeMethod, Driver, Mode};
+use crate::error::{Diagnosis, Error};
+use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::sparse::{kernel, residual};
+use crate::types::accuracy::{BoundKind, ErrorBound};
+use crate::types::cancel::CancelToken;
+use crate::types::options::{MethodName, Options};
+use crate::types::orientation::Orientation;
+
+const TOLERANCE: f64 = 1e-12;
+
+/// The tolerance of each round of a componentwise solve, and the limits on all rounds together.
+const ROUND_TOLERANCE: f64 = 1e-9;
+const MAX_ROUNDS: usize = 6;
+const MAX_PASSES: u64 = 3_000;
+
+/// Solves for one right-hand side after another, each from zero, all with the same setup.
+struct Iteration<'a> {
+    matrix: &'a CsrMatrix,
+    options: Options,
+    cancel: &'a CancelToken,
+    /// A solver of the same matrix, whose preconditioner is used.
+    lender: Option<&'a mut Driver>,
+    previous: Option<Driver>,
+}
+
+impl Iteration<'_> {
+    /// Appends the solution for `b` to `result`. Running out of `budget` counts as a cancellation.
+    fn solve(
+        &mut self,
+        b: &[f64],
+        budget: &mut u64,
+        result: &mut BlockSolution,
+    ) -> Result<(), Error> {
+        let system =
+            LinearSystem::new(self.matrix.clone(), b.to_vec()).map_err(Diagnosis::System)?;
+        let analysis = self.previous.as_ref().and_then(Driver::known_analysis).cloned();
+        let mut driver = Driver::new(system, analysis, None, self.options.clone(), Mode::Once)
+            .map_err(Diagnosis::Rejected)?;
+        driver.set_cancel_token(self.cancel.clone());
+        let mut solve = |driver: &mut Driver| driver.run_within(budget, || true);
+        let has_ended = match self
+            .lender
+            .as_deref_mut()
+            .filter(|it| it.has_method())
+            .or(self.previous.as_mut())
+        {
+            Some(lender) => driver.borrow_method(lender, solve),
+            None => solve(&mut driver),
+        };
+        match driver.failure() {
+            Some(failure) => return Err(Error::from_failure(failure, AlternativeMethod::None)),
+            None if !has_ended => return Err(Diagnosis::Cancelled.into()),
+            None => result.x.extend_from_slice(driver.x()),
+        }
+        result.residual_norms.push(driver.residual_norm());
+        result.error_bounds.push(driver.error_bound());
+        if self.previous.as_ref().is_none_or(|_| driver.has_method()) {
+            self.previous = Some(driver);
+        }
+        Ok(())
+    }
+}
+
+/// Solves for each column of `b`, with the method of `owner` if there is one.
+pub(super) fn solve(
+    factorization: &Factorization,
+    owner: Option<&mut Driver>,
+    b: &[f64],
+    orientation: Orientation,
+    cancel: &CancelToken,
+) -> Result<BlockSolution, Error> {
+    let (method, preconditioner) = owner.as_ref().map_or((MethodName::Hybrid, None), |it| {
+        (it.options().method, it.options().preconditioner)
+    });
+    // `direct` is what does not fit.
+    let method = if method == MethodName::Direct { MethodName::Hybrid } else { method };
+    let (matrix, max_memory_bytes) = (factorization.matrix(), factorization.max_memory_bytes);
+    let transposed =
+        (orientation == Orientation::Transposed).then(|| Rows::from_matrix(matrix).transposed());
+    let mut iteration = Iteration {
+        matrix: transposed.as_ref().unwrap_or(matrix),
+        options: Options {
+            method,
+            preconditioner,
+            tolerance: TOLERANCE,
+            max_memory_bytes,
+            ..Options::default()
+        },
+        cancel,
+        lender: owner.filter(|_| transposed.is_none()),
+        previous: None,
+    };
+    let mut result = BlockSolution { is_iterative: true, ..BlockSolution::default() };
+    b.chunks(matrix.rows()).try_for_each(|b| iteration.solve(b, &mut { u64::MAX }, &mut result))?;
+    Ok(result)
+}
+
+/// Solves for each column of `b` until every row has the backward error of a direct solver. Returns
+/// `None` if that takes too long, or if the matrix is not clearly nonsingular.
+///
+/// Each round solves for the residual of the rows that fall short. The rounding errors of the others
+/// are left out, so that it reaches entries of `x` that are far smaller than those errors.
+pub(super) fn solve_componentwise(
+    factorization: &Factorization,
+    b: &[f64],
+    cancel: &CancelToken,
+) -> Option<BlockSolution> {
+    let (matrix, max_memory_bytes) = (factorization.matrix(), factorization.max_memory_bytes);
+    let options = Options { tolerance: ROUND_TOLERANCE, max_memory_bytes, ..Options::default() };
+    let mut iteration = Iteration { matrix, options, cancel, lender: None, previous: None };
+    let (rows, n) = (Rows::from_matrix(matrix), matrix.rows());
+    let mut result = BlockSolution { is_iterative: true, ..BlockSolution::default() };
+    for b in b.chunks(n) {
+        let (mut x, mut r, mut steps) = (vec![0.0; n], b.to_vec(), BlockSolution::default());
+        let budget = &mut (MAX_PASSES * (matrix.nnz() + n) as u64);
+        let mut error = 0.0;
+        for round in 1.. {
+            iteration.solve(&r, budget, &mut steps).ok()?;
+            error +=
+                if round == 1 { steps.error_bounds[0].absolute } else { kernel::max_abs(&steps.x) };
+            x.iter_mut().zip(steps.x.drain(..)).for_each(|(x, step)| *x += step);
+            residual::accurate_residual(rows, [b], x.as_chunks().0, r.as_chunks_mut().0);
+            let sizes = Vec::from_iter(residual::row_sizes(rows, b, &x));
+            if r.iter()
+                .zip(&sizes)
+                .all(|(r, size)| r.abs() <= MAX_COMPONENTWISE_ERROR / 16.0 * size)
+            {
+                break;
+            }
+            (round < MAX_ROUNDS).then_some(())?;
+            r.iter_mut()
+                .zip(sizes)
+                .filter(|(r, size)| r.abs() <= f64::EPSILON * size)
+                .for_each(|(r, _)| *r = 0.0);
+        }
+        let x_max = kernel::max_abs(&x);
+        let is_unique = iteration.previous.as_mut()?.accuracy().undetermined.is_empty();
+        (is_unique && error < 1e-3 * x_max).then_some(())?;
+        result.error_bounds.push(ErrorBound::new(BoundKind::Estimated, error, x_max));
+        result.residual_norms.push(kernel::norm2(&r));
+        result.x.append(&mut x);
+    }
+    Some(result)
+}
