@@ -7,7 +7,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use weir_solver::{BlockSolution, Cached, Complex64, FactorizationCache, Orientation, Reuse};
 
-use crate::{arrays, call, options};
+use crate::{arrays, call, memory, options};
 
 type Array<'py, T> = Bound<'py, PyArray1<T>>;
 
@@ -64,6 +64,7 @@ impl Cache {
     ) -> PyResult<Described<Array<'py, f64>>> {
         let (options, matrix) = (options::from_dict(options, entries(a)?)?, arrays::matrix(a)?);
         let b = &*arrays::elements(&b)?;
+        memory::require(size_of_val(b))?;
         let cached = call::run(a.py(), |cancel| self.0.solve(matrix, b, &options, cancel))?;
         Ok(describe(cached.value.is_iterative, cached, |it| PyArray1::from_vec(a.py(), it.x)))
     }
@@ -121,6 +122,8 @@ macro_rules! factorization {
             ) -> PyResult<Array<'py, $scalar>> {
                 let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
                 let columns = &*arrays::elements(&b)?;
+                // A complex solve also holds `b` and `x` in real form.
+                memory::require((size_of::<$scalar>() / 4 - 1) * size_of_val(columns))?;
                 let solution = call::run(b.py(), |cancel| self.0.solve(columns, orientation, cancel))?;
                 Ok(PyArray1::from_vec(b.py(), solution.x))
             }

@@ -2,6 +2,11 @@
 //! the solver must reject a factorization that would not fit before it starts.
 
 use std::fs;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use pyo3::PyResult;
+use pyo3::exceptions::PyMemoryError;
 
 /// Below this many matrix entries, asking the kernel would be a noticeable part of the solve.
 const MIN_ENTRIES: usize = 2_000;
@@ -16,9 +21,49 @@ pub fn limit(entries: usize) -> Option<u64> {
     if entries < MIN_ENTRIES {
         return None;
     }
-    let free = free_memory().into_iter().chain(free_address_space()).min()?;
+    let free = free_bytes()?;
     // The predicted peak is approximate, and a live system may hold two factors for a moment.
     Some((free.saturating_sub(RESERVED_BYTES + ENTRY_BYTES * entries as u64) / 2).max(1))
+}
+
+/// Raises `MemoryError` unless a result of so many `bytes` can be allocated. Small ones are not checked.
+pub fn require(bytes: usize) -> PyResult<()> {
+    match (bytes > 16 << 20).then(free_bytes).flatten().filter(|free| *free < bytes as u64 / 4 * 5)
+    {
+        Some(free) => Err(PyMemoryError::new_err(format!(
+            "the result needs {} MiB, but only {} MiB are free; split the call into several",
+            bytes >> 20,
+            free >> 20
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn free_bytes() -> Option<u64> {
+    [free_memory(), free_address_space(), free_in_cgroup()].into_iter().flatten().min()
+}
+
+/// Returns how far the process is below the limits of its cgroup (v2 or v1) and its ancestors.
+fn free_in_cgroup() -> Option<u64> {
+    static LIMIT: LazyLock<Option<u64>> = LazyLock::new(|| {
+        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+        let paths =
+            groups.lines().filter_map(|line| line.split_once("::").or(line.split_once(":memory:")));
+        let files = paths
+            .flat_map(|(_, path)| Path::new(path).ancestors().map(Path::display))
+            .flat_map(|path| {
+                [format!("{path}/memory.max"), format!("/memory{path}/memory.limit_in_bytes")]
+            });
+        let limits = files.filter_map(|file| {
+            field(&fs::read_to_string(format!("/sys/fs/cgroup{file}")).ok()?, "")
+        });
+        limits.min().filter(|limit| *limit < 1 << 60)
+    });
+    Some(
+        (*LIMIT)?.saturating_sub(
+            field(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")? << 10,
+        ),
+    )
 }
 
 fn free_memory() -> Option<u64> {

@@ -18,7 +18,7 @@ use crate::network::{Definition, Document, EdgeRow, PyId, edge_row, ids};
 use crate::outputs::{Value, Watch};
 use crate::status::Status;
 use crate::what_if::WhatIf;
-use crate::{arrays, call, entries, error, options, outputs};
+use crate::{arrays, call, entries, error, memory, options, outputs};
 
 type Vector<'py> = Bound<'py, PyArray1<f64>>;
 type Indices<'py> = Bound<'py, PyArray1<i64>>;
@@ -253,6 +253,7 @@ impl Solver {
     ) -> PyResult<(Vector<'py>, bool, f64)> {
         let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
         let columns = &*arrays::elements(&b)?;
+        memory::require(size_of_val(columns))?;
         let solution = self.run(b.py(), |this, _| this.solver.solve_block(columns, orientation))?;
         let error = largest_relative_error(&solution);
         Ok((PyArray1::from_vec(b.py(), solution.x), solution.is_iterative, error))

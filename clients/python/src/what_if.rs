@@ -8,7 +8,7 @@ use weir_solver::{CaseResult, Error, LimitState, OutputSelection, Report, Update
 
 use crate::network::{Document, PyId, ids};
 use crate::outputs::Value;
-use crate::{call, error};
+use crate::{call, error, memory};
 
 /// Maximum number of cases times values per case, as on a server.
 const MAX_VALUES: usize = 1 << 24;
@@ -63,6 +63,8 @@ impl WhatIf {
             let hint = Some("select fewer outputs, or split the cases into several calls");
             return Err(error::new(py, "InvalidOption", &message, "invalid_request", hint));
         }
+        // Each value also has a name.
+        memory::require(count * (size_of::<weir_solver::OutputValue>() + 32))?;
         call::run(py, |cancel| {
             let mut results = Vec::with_capacity(cases.len());
             for batch in cases.chunks(CASES_PER_BATCH) {

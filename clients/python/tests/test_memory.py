@@ -4,6 +4,8 @@ import subprocess
 import sys
 
 import pytest
+import weir
+from scipy import sparse
 
 SCRIPT = """
 import resource, sys, warnings
@@ -29,3 +31,31 @@ def test_an_address_space_limit_causes_a_fallback(megabytes: int, fits: bool) ->
     result = subprocess.run([sys.executable, "-c", SCRIPT, str(megabytes)], capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
     assert ("does not fit in memory" not in result.stdout) == fits
+
+
+LARGE_RESULTS = """
+import resource
+import numpy as np, pytest, weir
+from scipy import sparse
+
+A, B, nodes = sparse.eye_array(3_000, format="csc"), np.zeros((3_000, 20_000), order="F"), np.arange(3_000)
+lu, ring = weir.splu(A), weir.network(nodes, np.roll(nodes, 1), np.ones(3_000), np.ones(3_000), ground=0)
+with open("/proc/self/statm") as statm:
+    used = int(statm.read().split()[0]) * resource.getpagesize()
+resource.setrlimit(resource.RLIMIT_AS, (used + (400 << 20),) * 2)
+for call in (lu.solve, ring.solve, lambda B: weir.spsolve(A, B)):
+    pytest.raises(MemoryError, call, B)
+pytest.raises(MemoryError, ring.what_if, "each_edge", report={"outputs": "all"})
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports its limits in /proc")
+def test_a_result_that_does_not_fit_raises_memory_error() -> None:
+    subprocess.run([sys.executable, "-c", LARGE_RESULTS], check=True)
+
+
+def test_a_dia_matrix_with_too_few_offsets_is_rejected() -> None:
+    A = sparse.diags_array([1.0, 4, 1], offsets=[-1, 0, 1], shape=(3, 3))
+    A.offsets = A.offsets[:1]
+    with pytest.raises(weir.InvalidSystem, match="offset"):
+        weir.solve(A, [1, 2, 3])

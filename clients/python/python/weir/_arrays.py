@@ -95,6 +95,10 @@ def check_structure(array: Any, name: str) -> Any:
         for indices, size in ((array.row, rows), (array.col, cols)):
             require(len(indices) == len(array.data), "expected one row and one column for each value")
             check_range(indices, size)
+    elif array.format == "dia":
+        offsets = np.asarray(array.offsets)
+        require(array.data.ndim == 2 and offsets.shape == (len(array.data),), "expected one offset for each diagonal")
+        require(len(np.unique(offsets)) == len(offsets), "expected distinct offsets")
     elif array.format in ("csr", "csc", "bsr"):
         height, width = array.blocksize if array.format == "bsr" else (1, 1)
         major, minor = (cols, rows) if array.format == "csc" else (rows // height, cols // width)
