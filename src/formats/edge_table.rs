@@ -27,10 +27,10 @@ pub enum EdgeTableError {
     Csv(#[from] csv::Error),
     #[error(
         "line 1: expected a header with the columns `from`, `to` and one of `weight`, `siemens`, \
-         `ohm`, `x` or `reactance`, and optionally `name`, `offset`, `limit`, `min` and `max`, \
-         found `{found}`; name the columns in the first line, separated by commas or semicolons"
+         `ohm`, `x` or `reactance`, and optionally `name`, `offset`, `limit`, `min` and `max`; \
+         name the columns in the first line, separated by commas or semicolons"
     )]
-    MissingColumns { found: String },
+    MissingColumns,
     #[error("line {line}: expected {expected}, found `{found}`")]
     InvalidValue { line: u64, expected: &'static str, found: String },
     #[error("cannot ground or inject into the unknown node `{name}`: expected a name from the `from` or `to` column{}", format_suggestion(.suggestion.as_deref()))]
@@ -237,10 +237,7 @@ impl Columns {
                 name: find_column(&["name"]),
                 numbers: NUMBER_COLUMNS.map(|name| find_column(&[name])),
             }),
-            _ => {
-                let found: String = names.iter().collect::<Vec<_>>().join(",");
-                Err(EdgeTableError::MissingColumns { found: found.chars().take(80).collect() })
-            }
+            _ => Err(EdgeTableError::MissingColumns),
         }
     }
 

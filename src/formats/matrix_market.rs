@@ -456,8 +456,8 @@ fn read_plain<R: BufRead>(
         if values.len() == order {
             return Err(lines.trailing_data("numbers (one per matrix row)", order));
         }
-        values.push(line.real()?);
-        line.expect_end().map_err(|_| line.syntax_error("one number per line".to_owned()))?;
+        values.push(line.real().map_err(|_| line.unquoted_error("a finite number"))?);
+        line.expect_end().map_err(|_| line.unquoted_error("one number per line"))?;
     }
     if values.len() < order {
         return Err(lines.truncated("numbers (one per matrix row)", order, values.len()));

@@ -34,10 +34,7 @@ pub(super) fn read<R: BufRead>(
 ) -> Result<RawMatrix, MatrixMarketError> {
     let expected = "`%%MatrixMarket`";
     let unknown_format = match lines.next_raw()? {
-        Some(mut title) => {
-            title.next_token();
-            title.syntax_error(expected.to_owned())
-        }
+        Some(title) => title.unquoted_error(expected),
         None => return Err(lines.eof_error(expected.to_owned(), "an empty file")),
     };
     let Header { field, symmetry, rows, cols, entries: count, formats, has_rhs } =

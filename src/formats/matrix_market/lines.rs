@@ -365,6 +365,17 @@ impl<'a> Line<'a> {
         }
     }
 
+    /// Builds a syntax error for a file of unknown format. It may hold secrets, so it is not quoted.
+    pub fn unquoted_error(&self, expected: &str) -> MatrixMarketError {
+        let (line, column) = (self.line_number, self.token_start + 1);
+        MatrixMarketError::Syntax {
+            line,
+            column,
+            expected: expected.to_owned(),
+            found: "other text".to_owned(),
+        }
+    }
+
     /// Builds an error that reports the token just read as contradicting what the header
     /// `declared`.
     pub fn header_mismatch(&self, declared: &'static str, hint: &'static str) -> MatrixMarketError {

@@ -75,10 +75,10 @@ fn duplicates_are_summed() {
 #[test]
 fn syntax_errors_report_line_and_column() {
     assert_rejected("", "line 1, column 1: expected `%%MatrixMarket`, found an empty file");
-    assert_rejected("1 2 3\n", "line 1, column 1: expected `%%MatrixMarket`, found `1`");
+    assert_rejected("1 2 3\n", "line 1, column 1: expected `%%MatrixMarket`, found other text");
     assert_rejected(
         "A title\n1 2 3\n4\n",
-        "line 1, column 1: expected `%%MatrixMarket`, found `A`",
+        "line 1, column 1: expected `%%MatrixMarket`, found other text",
     );
     assert_rejected(
         "%%MatrixMarket vector coordinate real general\n",
@@ -379,7 +379,7 @@ fn rhs_of_wrong_size_is_rejected() {
             "line 4: too many numbers (one per matrix row): expected 3; remove the extra lines or \
              correct the matrix size",
         ),
-        ("1\n2,5\n3\n", "line 2, column 1: expected a number such as -1.5e3, found `2,5`"),
+        ("1\n2,5\n3\n", "line 2, column 1: expected a finite number, found other text"),
         (
             "%%MatrixMarket matrix array real symmetric\n1 1\n1\n",
             "line 1: a vector declared symmetric is not supported; write it as an n by 1 `array \
