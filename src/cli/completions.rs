@@ -1,10 +1,11 @@
 //! `weir completions`: prints a shell completion script.
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{Args, Command};
 use clap_complete::Shell;
+
+use crate::cli::output::Stdout;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -25,6 +26,6 @@ pub fn run(arguments: &CompletionsArguments, mut command: Command) -> ExitCode {
     // Buffer the script, because `clap_complete` panics on a broken pipe.
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, "weir", &mut script);
-    let _ = std::io::stdout().write_all(&script);
+    Stdout::print(&script);
     ExitCode::SUCCESS
 }

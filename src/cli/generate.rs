@@ -10,6 +10,7 @@ use weir_formats::matrix_market::{write_matrix, write_vector};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
+use crate::cli::output::Stdout;
 use crate::cli::text::format_count;
 
 const EXAMPLES: &str = "\
@@ -212,8 +213,8 @@ fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
     let comments = [format!("weir generate {} --seed {}", kind.to_command_line(), arguments.seed)];
     let system = kind.system(arguments.seed)?;
     if to_stdout {
-        let mut output = BufWriter::new(std::io::stdout().lock());
-        // Ignore a broken pipe, as with `| head`.
+        let mut output = BufWriter::new(Stdout);
+        // `Stdout` reports its own errors.
         let _ = write_matrix(&mut output, system.matrix(), &comments).and_then(|()| output.flush());
         return Ok(());
     }

@@ -6,6 +6,8 @@ use std::process::{ExitCode, Stdio};
 use clap::{Args, Command};
 use clap_mangen::Man;
 
+use crate::cli::output::Stdout;
+
 const EXAMPLES: &str = "\
 Examples:
   weir man solve
@@ -28,7 +30,6 @@ fn show_in_pager(page: &[u8]) -> bool {
     let Ok(mut viewer) = viewer.args(["-l", "-"]).stdin(Stdio::piped()).spawn() else {
         return false;
     };
-    // Ignore a broken pipe: the user may quit the pager early.
     viewer.stdin.take().map(|mut input| input.write_all(page));
     viewer.wait().is_ok_and(|status| status.success())
 }
@@ -54,7 +55,7 @@ pub fn run(arguments: &ManArguments, mut weir: Command) -> ExitCode {
         return ExitCode::FAILURE;
     }
     if !show_in_pager(&text) {
-        let _ = std::io::stdout().write_all(&text);
+        Stdout::print(&text);
     }
     ExitCode::SUCCESS
 }

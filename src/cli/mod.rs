@@ -1,11 +1,13 @@
 //! The command-line interface, with one module per command. No other layer reads flags or
 //! environment variables.
 
-/// Like `println!`, but ignores write errors such as a broken pipe instead of panicking.
+/// Like `println!`, but leaves write errors to [`main`] instead of panicking.
 macro_rules! outln {
     ($($text:tt)*) => {{
         use std::io::Write as _;
-        let _ = writeln!(std::io::stdout(), $($text)*);
+        let mut line = vec![];
+        let _ = writeln!(line, $($text)*);
+        crate::cli::output::Stdout::print(&line);
     }};
 }
 
@@ -81,6 +83,15 @@ enum Command {
 
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
+    let code = run_command();
+    let Some(error) = output::Stdout::error() else { return code };
+    fail(
+        OutputFormat::Text,
+        &format!("cannot write to standard output: {error}; redirect it to a writable file"),
+    )
+}
+
+fn run_command() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => return handle_parse_error(&error),
@@ -117,8 +128,9 @@ fn handle_parse_error(error: &clap::Error) -> ExitCode {
             &error.render().to_string().trim_start_matches("error: ").trim(),
         );
     }
-    // Ignore a broken pipe.
-    let _ = error.print();
+    if error.print().is_err_and(|it| it.kind() != std::io::ErrorKind::BrokenPipe) {
+        return ExitCode::from(2);
+    }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 

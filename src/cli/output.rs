@@ -1,22 +1,49 @@
-//! Writing the output files of the simulator's commands.
+//! Standard output, and the output files of the simulator's commands.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
+
+/// Standard output. Writes always succeed, and the first error is reported when the command ends.
+pub struct Stdout;
+
+impl Stdout {
+    pub fn print(bytes: &[u8]) {
+        if FIRST_ERROR.get().is_none()
+            && let Err(error) = io::stdout().write_all(bytes).and_then(|()| io::stdout().flush())
+        {
+            let _ = FIRST_ERROR.set(error);
+        }
+    }
+
+    /// Returns the first error, unless it is a broken pipe, as with `| head`.
+    pub fn error() -> Option<&'static io::Error> {
+        FIRST_ERROR.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
+    }
+}
+
+impl Write for Stdout {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Self::print(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// Writes `text` to `path`, or to standard output.
 pub fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {
     match path {
-        Some(path) => write_file(path, text),
-        None => match std::io::stdout().write_all(text.as_bytes()) {
-            // Ignore a broken pipe, as with `| head`.
-            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(format!(
-                "cannot write to standard output: {error}; redirect it to a writable file"
-            )),
-            _ => Ok(()),
-        },
+        Some(path) => write_file(path, text)?,
+        None => Stdout::print(text.as_bytes()),
     }
+    Ok(())
 }
 
 pub fn write_file(path: &Path, contents: impl AsRef<[u8]>) -> Result<(), String> {

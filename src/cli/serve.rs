@@ -175,7 +175,7 @@ struct LimitArguments {
     /// --trusted-proxy, nor to localhost if authentication is disabled
     #[arg(long, value_name = "COUNT", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..), env = "WEIR_MAX_CONNECTIONS_PER_ADDRESS")]
     max_connections_per_address: u32,
-    /// Maximum lifetime of a session that is not persistent
+    /// Maximum lifetime of a session, unless it is persistent, or live and named
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_SESSION_DURATION")]
     max_session_duration: Duration,
     /// Idle timeout for live sessions. A persistent session is evicted to the store instead

@@ -131,6 +131,10 @@ fn print(cluster: &ClusterStatus, page: &Page) {
     for DepartedNode { address, host, ago_ms } in &cluster.departed_nodes {
         outln!("Node {address} on {host} left the cluster {} ago.", format_uptime(ago_ms / 1_000));
     }
+    let warnings = cluster.nodes.iter().flat_map(|it| &it.report).flat_map(|it| &it.warnings);
+    for warning in std::collections::BTreeSet::from_iter(warnings) {
+        outln!("warning: {warning}");
+    }
     print_alerts(cluster);
     section("Nodes", nodes_table(cluster));
     if let Some(quorum) = cluster.quorum {

@@ -728,7 +728,7 @@ impl Node {
             .await
             .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
             .map_err(unreadable)?;
-        if !ready.prepared.stream.persistent
+        if !ready.prepared.stream.is_long_lived()
             && ready.restored.age >= self.inner.max_session_duration
         {
             return Err(RestoreError::Expired);

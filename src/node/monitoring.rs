@@ -144,6 +144,7 @@ impl Node {
         let now = inner.environment.clock.now();
         let staleness = inner.index.stale_since().map_or(Duration::ZERO, |since| now.since(since));
         NodeReport {
+            warnings: self.store_warnings(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: status.uptime_ms,
             sessions: SessionCounts {

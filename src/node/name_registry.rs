@@ -2,9 +2,11 @@
 //!
 //! A standalone node holds the names in memory, and rebuilds them from its sessions' records at
 //! startup. In a cluster they are in the shared store, and each node caches them. A name is released
-//! only when its session is gone, so a cached binding is current while that session is resident.
+//! only when its session is gone, so a cached binding is current while that session is resident,
+//! unless the store has lost data or this node's lease since the names were last verified.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use actix::{Message, Recipient};
@@ -30,11 +32,18 @@ pub struct Names {
     /// The names of the sessions that this node owns, including evicted ones.
     pub(super) owned: Mutex<BTreeMap<SessionId, (NameKey, Binding)>>,
     pub(super) shared: Option<Recipient<SyncName>>,
+    /// The number of resets of the store before the owned names were last verified.
+    pub(super) verified_resets: AtomicU64,
 }
 
 impl Names {
     pub fn new(shared: Option<Recipient<SyncName>>) -> Self {
-        Self { table: Mutex::default(), owned: Mutex::default(), shared }
+        Self {
+            table: Mutex::default(),
+            owned: Mutex::default(),
+            shared,
+            verified_resets: AtomicU64::default(),
+        }
     }
 
     /// Records that this node owns `session`. Returns the name and binding that the session needs,
@@ -59,6 +68,11 @@ impl Names {
             (key.clone(), Some(NameChange::Bind { binding: *binding, max_persistent: usize::MAX }))
         };
         lock(&self.owned).values().map(bind).collect()
+    }
+
+    /// Caches the bindings that the store has for these names. Another session may have taken one.
+    pub fn refresh(&self, found: impl Iterator<Item = (NameKey, Option<Binding>)>) {
+        lock(&self.table).0.extend(found.filter_map(|(key, binding)| Some((key, binding?))));
     }
 
     /// Returns whether `session` is one of this node's named or persistent sessions.

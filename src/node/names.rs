@@ -1,6 +1,7 @@
 //! Resolving, listing and deleting sessions by name.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use actix::Addr;
@@ -85,7 +86,7 @@ impl Node {
     }
 
     /// Spawns a task that binds the names of this node's sessions again whenever the shared store
-    /// may have lost data.
+    /// may have lost data, and before they expire there.
     pub(super) fn watch_names(&self, lease: Option<Duration>) {
         let (Some(relay), Some(store), Some(lease)) = (&self.inner.relay, &self.inner.store, lease)
         else {
@@ -93,13 +94,18 @@ impl Node {
         };
         let (names, health) = (Arc::clone(&self.inner.names), Arc::clone(&store.health));
         let (clock, store) = (self.inner.environment.clock.clone(), store.address.clone());
+        let interval = self.inner.max_session_duration / 2;
         relay.spawn_until_drain(move || async move {
-            let mut repaired = 0;
+            let mut bound_at = clock.now();
+
             loop {
                 clock.sleep(lease / 3).await;
                 let resets = health.resets();
-                if resets > repaired && store.send(RebindNames(names.clone())).await == Ok(Ok(())) {
-                    repaired = resets;
+                let is_due = resets > names.verified_resets.load(SeqCst)
+                    || clock.now().since(bound_at) > interval;
+                if is_due && store.send(RebindNames(names.clone())).await == Ok(Ok(())) {
+                    names.verified_resets.store(resets, SeqCst);
+                    bound_at = clock.now();
                 }
             }
         });
@@ -108,9 +114,17 @@ impl Node {
     /// Returns the binding of a name. Falls back to the cache while a shared store is unavailable.
     pub(super) async fn find_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
         let names = &self.inner.names;
+        let is_verified = self.outdated_ms().is_none()
+            && self
+                .inner
+                .store
+                .iter()
+                .all(|it| it.health.resets() == names.verified_resets.load(SeqCst));
         let cached = lock(&names.table).apply(key, None);
         let is_resident = cached.is_some_and(|it| self.inner.index.get(it.session).is_some());
-        let Some(store) = self.shared_store().filter(|_| !is_resident) else { return Ok(cached) };
+        let Some(store) = self.shared_store().filter(|_| !(is_resident && is_verified)) else {
+            return Ok(cached);
+        };
         let timeout = if cached.is_some() { STORE_TIMEOUT } else { TAKEOVER_TIMEOUT };
         match Box::pin(self.within(timeout, self.read_binding(store, key))).await {
             Ok(None) => {

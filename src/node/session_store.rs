@@ -458,7 +458,7 @@ impl Handler<Persist> for SessionStore {
                 self.failed.remove(&session);
                 self.unwritten.expect(session);
                 let epoch = durability::epoch_of(record.checkpoint.version.0);
-                let is_persistent = record.stream.persistent;
+                let is_persistent = record.stream.is_long_lived();
                 StorageWrite::Checkpoint {
                     session,
                     epoch,
@@ -580,7 +580,10 @@ impl Handler<RebindNames> for SessionStore {
     type Result = Result<(), StorageError>;
 
     fn handle(&mut self, RebindNames(names): RebindNames, _: &mut Self::Context) -> Self::Result {
-        self.storage.names(&names.owned_bindings()).map(drop)
+        let changes = names.owned_bindings();
+        let bindings = self.storage.names(&changes)?;
+        names.refresh(changes.into_iter().map(|(key, _)| key).zip(bindings));
+        Ok(())
     }
 }
 

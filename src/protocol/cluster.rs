@@ -64,6 +64,9 @@ pub struct NodeReport {
     pub staleness_ms: f64,
     /// The node's unresolved error reports.
     pub alerts: Vec<AlertStatus>,
+    /// Warnings about store settings that could cause sessions to be lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Number of a node's sessions in each state.

@@ -67,6 +67,10 @@ pub struct SessionStatus {
     /// Time at which a client last updated, read or subscribed to the session. Status requests do
     /// not count.
     pub last_activity: Timestamp,
+    /// Time at which the session ends by its maximum lifetime or, unless it is used, by its idle
+    /// timeout. Absent if it is persistent or has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
     pub elapsed_ms: f64,
     pub unknowns: usize,
     pub nonzeros: usize,

@@ -92,7 +92,12 @@ impl StreamOptions {
     /// Returns whether a session that is opened by a streaming request ends when its last
     /// subscriber leaves. A named live session is meant for other clients too, so it does not.
     pub fn ends_with_subscriber(&self) -> bool {
-        self.linger.is_some() || !(self.persistent || self.live && self.name.is_some())
+        self.linger.is_some() || !self.is_long_lived()
+    }
+
+    /// Returns whether the session is exempt from the maximum lifetime.
+    pub fn is_long_lived(&self) -> bool {
+        self.persistent || self.live && self.name.is_some()
     }
 
     /// Returns whether a feed has had a gap since the system was created or last replaced.

@@ -25,7 +25,7 @@ use crate::runtime::feed_log::{FeedError, FeedLog};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StorageWrite {
     /// Replaces all records of the session with a full snapshot, written in `epoch`. The
-    /// records of a persistent session never expire.
+    /// records never expire if `is_persistent`.
     Checkpoint { session: SessionId, epoch: u64, is_persistent: bool, record: Vec<u8> },
     /// Appends an encoded group of updates to a session's stored data, after its checkpoint.
     /// `number` must increase from record to record.
@@ -247,7 +247,8 @@ pub trait Storage: Send {
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError>;
 
     /// Takes ownership of `session`, durably increments its epoch and returns its records.
-    /// `allow_takeover` permits taking the session from an owner that no longer has a lease.
+    /// `allow_takeover` permits taking the session from an owner that no longer has a lease. If the
+    /// store knows other nodes, that includes a session of this node's earlier run.
     ///
     /// # Errors
     /// Fails if the store cannot be read or the new epoch cannot be persisted.

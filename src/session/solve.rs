@@ -39,7 +39,7 @@ pub use quantum::{
 pub use replacement::{Replacement, ReplacementError};
 use report::LastPublished;
 pub use report::{LiveReport, QuantumReport, Report, StateReport};
-use updates::AppliedBatch;
+use updates::UpdateBatch;
 
 /// A session's solver, together with a record of what has been published to subscribers.
 pub struct Solve {
@@ -55,6 +55,7 @@ pub struct Solve {
     verifies_result: bool,
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
     is_persistent: bool,
+    unfinished: Option<Box<UpdateBatch>>,
     changes: ChangeTracker,
     update_every: UpdateEvery,
     since_publish: SincePublished,
@@ -111,6 +112,7 @@ impl Solve {
             stored: Weak::new(),
             verifies_result: false,
             is_persistent: false,
+            unfinished: None,
             changes: ChangeTracker::new(initial_x, x_partial),
             update_every,
             since_publish: SincePublished::default(),
@@ -256,25 +258,35 @@ impl Solve {
         stopwatch: &mut Stopwatch,
         cancel: &CancelToken,
     ) -> QuantumReport {
-        let QuantumInput { now, updates, aggregation, queries, setup, correction, recording } =
-            input;
         if self.is_retired {
-            let results = self.run_queries(queries, stopwatch, cancel);
+            let results = self.run_queries(input.queries, stopwatch, cancel);
             return QuantumReport {
                 query_results: results,
                 elapsed: stopwatch.elapsed(),
                 ..Default::default()
             };
         }
-        let mut reports = Vec::new();
-        if self.last_published.is_none() {
-            self.publish(None, stopwatch, &mut reports);
+        let resumed = self.unfinished.take().map(|batch| *batch);
+        let mut batch =
+            resumed.unwrap_or_else(|| UpdateBatch::new(input, (self.lane(), budget.lane)));
+        if self.last_published.is_none() && batch.verdicts.is_empty() {
+            self.publish(None, stopwatch, &mut batch.reports);
         }
-        let lane = self.lane();
-        let mut records = recording.updates.then(Vec::new);
-        let AppliedBatch { verdicts, accepted, is_replaced } =
-            self.apply_updates(updates, aggregation, records.as_mut(), now, stopwatch);
-        let records = records.unwrap_or_default();
+        if !self.apply_updates(&mut batch, budget, stopwatch) {
+            self.unfinished = Some(Box::new(batch));
+            return QuantumReport { elapsed: stopwatch.elapsed(), ..Default::default() };
+        }
+        let UpdateBatch {
+            input,
+            lanes: (lane, _),
+            mut reports,
+            verdicts,
+            records,
+            accepted,
+            is_replaced,
+            ..
+        } = batch;
+        let QuantumInput { queries, setup, correction, recording, .. } = input;
         let needs_checkpoint = recording.checkpoint || is_replaced && recording.updates;
         let checkpoint = needs_checkpoint.then(|| Box::new(self.checkpoint()));
         if checkpoint.is_some() {
@@ -530,6 +542,25 @@ mod tests {
         solve.run(input, &budget, &mut stopwatch, &CancelToken::new())
     }
 
+    #[test]
+    fn long_batch_is_applied_in_slices_and_reported_as_a_whole() {
+        let system = gallery::poisson_2d(3, 1).unwrap();
+        let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
+        let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
+        let updates = vec![SourcedUpdate::new(Update::new().set_rhs(0, 2.0), None); 3];
+        let mut input = QuantumInput { updates, ..QuantumInput::default() };
+        let (fair_share, queue, edits) = Default::default();
+        let budget = QuantumBudget { fair_share, queue, edits, lane: Lane::Inline };
+        for expected in [(1, 0, Some(Lane::Short)), (2, 0, Some(Lane::Short)), (3, 3, None)] {
+            let stopwatch = &mut Stopwatch::start(&Clock::system(), WorkCost::Measured);
+            let report = solve.run(take(&mut input), &budget, stopwatch, &CancelToken::new());
+            assert_eq!(
+                (solve.solver().version(), report.verdicts.len(), solve.unfinished_lane()),
+                expected
+            );
+        }
+    }
+
     /// Asserts that a worker in `lane` applies an update but leaves the resulting long step to the
     /// lane `next`.
     fn assert_deferred_to(next: Lane, lane: Lane, side: usize) {
@@ -732,7 +763,11 @@ mod tests {
             let now = Moment::default().after(Duration::from_secs(second));
             let updates = (from..from + count).map(keyed).collect();
             let input = QuantumInput { now, updates, ..QuantumInput::default() };
-            run_quantum(&clock, &mut solve, input, Lane::Short).verdicts
+            let mut report = run_quantum(&clock, &mut solve, input, Lane::Short);
+            while let Some(lane) = solve.unfinished_lane() {
+                report = run_quantum(&clock, &mut solve, QuantumInput::default(), lane);
+            }
+            report.verdicts
         };
         let is_accepted =
             |verdict: &UpdateVerdict| matches!(verdict, UpdateVerdict::Accepted { .. });

@@ -353,8 +353,7 @@ impl State {
         if let Some(first) = subscriber {
             self.on_subscribe(first);
         }
-        if !self.stream.persistent {
-            let remaining = self.duration_limit().0.saturating_sub(self.age);
+        if let Some(remaining) = self.remaining_lifetime() {
             self.effects.push(Effect::SetTimer(Timer::Deadline, remaining));
         }
         self.effects.push(Effect::SetTimer(Timer::Heartbeat, self.limits.heartbeat_interval));
@@ -379,6 +378,9 @@ impl State {
                 return self.end_with_failure(&failure, end_reason);
             }
         };
+        if let Some(lane) = solve.unfinished_lane() {
+            return self.run_quantum(solve, QuantumInput::default(), lane);
+        }
         let (outcome, elapsed) = (report.outcome.take(), report.elapsed);
         self.apply_quantum_report(solve, report, end_reason.is_some());
         // Copying `x` for readers can be slow, so send the acknowledgements and frames first.
@@ -508,19 +510,18 @@ impl State {
                 WorkerTask::Iterations
             }
         });
+        let (now, aggregation) = (self.now, self.stream.cost_aggregation);
+        let input =
+            QuantumInput { now, updates, aggregation, queries, setup, correction, recording };
+        self.run_quantum(solve, input, lane);
+    }
+
+    fn run_quantum(&mut self, solve: Box<Solve>, input: QuantumInput, lane: Lane) {
         // The queue stays bounded: each session has at most one quantum in flight.
         self.effects.push(Effect::RunQuantum(Box::new(Quantum {
             session: self.id,
             solve,
-            input: QuantumInput {
-                now: self.now,
-                updates,
-                aggregation: self.stream.cost_aggregation,
-                queries,
-                setup,
-                correction,
-                recording,
-            },
+            input,
             lane,
             budget: match lane {
                 Lane::Inline => self.limits.quantum.min(INLINE_QUANTUM),
@@ -561,10 +562,20 @@ impl State {
     /// Returns the session's maximum duration and the end reason that applies when it is reached.
     fn duration_limit(&self) -> (Duration, EndReason) {
         let max_duration = self.limits.max_duration;
-        match self.stream.time_budget.filter(|&budget| budget <= max_duration) {
+        match self
+            .stream
+            .time_budget
+            .filter(|&budget| budget <= max_duration || self.stream.is_long_lived())
+        {
             Some(budget) => (budget, EndReason::TimeBudget),
             None => (max_duration, EndReason::Expired),
         }
+    }
+
+    /// Returns the time after which the session ends even if it is in use.
+    fn remaining_lifetime(&self) -> Option<Duration> {
+        let is_limited = !self.stream.is_long_lived() || self.stream.time_budget.is_some();
+        is_limited.then(|| self.duration_limit().0.saturating_sub(self.uptime()))
     }
 
     fn memory_usage_mb(&self) -> f64 {

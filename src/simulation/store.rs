@@ -708,6 +708,12 @@ impl Storage for MountedStore {
                 }
                 () => {}
             }
+        } else if !from_others
+            && owner != NO_OWNER
+            && self.owned_epoch(session) != Some(entry.epoch)
+            && contents.leases.keys().any(|node| *node != self.writer.node)
+        {
+            return Ok(AcquireOutcome::RetryLater);
         }
         contents.supersede(session, self.writer);
         // The previous owner's commits in flight complete now, and so does the epoch increment.

@@ -4,11 +4,8 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Runs `weir ARGUMENTS` with a closed pipe as its standard output. Returns its standard error and
-/// exit code.
-fn run_with_closed_stdout(arguments: &[&str]) -> (String, Option<i32>) {
-    let (reader, writer) = std::io::pipe().unwrap();
-    drop(reader);
+/// Runs `weir ARGUMENTS` with this standard output. Returns its standard error and exit code.
+fn run(arguments: &[&str], writer: impl Into<Stdio>) -> (String, Option<i32>) {
     let output = Command::new(env!("CARGO_BIN_EXE_weir"))
         .args(arguments)
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios"))
@@ -20,7 +17,7 @@ fn run_with_closed_stdout(arguments: &[&str]) -> (String, Option<i32>) {
 }
 
 #[test]
-fn commands_ignore_broken_pipe() {
+fn commands_ignore_broken_pipe_and_report_full_disk() {
     for arguments in [
         &["analyze", "systems/case9241pegase.mtx"][..],
         &["completions", "bash"],
@@ -29,10 +26,29 @@ fn commands_ignore_broken_pipe() {
         &["replay", "node_isolated.yaml", "--seed", "1"],
         &["simulate", "node_isolated.yaml", "--seed", "1"],
         &["simulate", "heartbeats.yaml", "--seeds", "1..3"],
+        &["solve", "systems/case300.mtx", "--json"],
         &["solve", "systems/case9241pegase.mtx"],
     ] {
-        let (stderr, code) = run_with_closed_stdout(arguments);
+        if cfg!(target_os = "linux") {
+            let (stderr, code) = run(arguments, std::fs::File::create("/dev/full").unwrap());
+            assert_eq!(code, Some(2), "{arguments:?}: {stderr}");
+        }
+        let (_, closed) = std::io::pipe().unwrap();
+        let (stderr, code) = run(arguments, closed);
         assert_eq!(code, Some(0), "{arguments:?}: {stderr}");
         assert!(!stderr.contains("panicked"), "{arguments:?}: {stderr}");
+    }
+}
+
+#[test]
+fn errors_quote_nothing_from_a_file_of_unknown_format() {
+    let directory = tempfile::tempdir().unwrap();
+    for name in [".env", "keys.csv"] {
+        let path = directory.path().join(name);
+        std::fs::write(&path, "TOKEN=secret\nmore\n").unwrap();
+        for before in [&["solve"][..], &["solve", "systems/case300.mtx"]] {
+            let (stderr, code) = run(&[before, &[path.to_str().unwrap()]].concat(), Stdio::null());
+            assert!(code == Some(2) && !stderr.contains("secret"), "{stderr}");
+        }
     }
 }

@@ -585,8 +585,46 @@ fn takeover_fences_the_previous_owner() {
     drop(second);
     let mut second = open_storage(&redis, 2, 2);
     assert_eq!(second.sessions().unwrap(), [session]);
-    let stored = second.acquire(session, false).unwrap().acquired().unwrap();
+    assert_eq!(second.acquire(session, false).unwrap(), AcquireOutcome::RetryLater);
+    let stored = second.acquire(session, true).unwrap().acquired().unwrap();
     assert_eq!((stored.epoch, stored.updates), (2, vec![vec![1; 3], vec![3; 3]]));
+}
+
+#[test]
+fn settings_that_can_lose_acknowledged_writes_cause_a_warning() {
+    let redis = Redis::start();
+    let warnings = |query| {
+        RedisStorage::open(&(redis.address() + query), HOUR, identity(1, 1))
+            .unwrap()
+            .warnings()
+            .concat()
+    };
+    assert_eq!(warnings(""), "");
+    let _replica = redis.start_replica();
+    assert!(warnings("").contains("?replicas") && warnings("?replicas=1").is_empty());
+    for [enabled, policy] in [["yes", "everysec"], ["no", "always"]] {
+        redis.command(&["CONFIG", "SET", "appendonly", enabled, "appendfsync", policy]);
+        assert!(warnings("?replicas=1").contains("appendfsync always"));
+    }
+}
+
+#[test]
+fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
+    let servers = Redis::start_cluster(true);
+    let url = format!("{}?replicas=1", servers[0].address());
+    let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+    // Only the primary of the first slots has a replica.
+    for is_replicated in [true, false] {
+        let is_suitable = |session: &SessionId| {
+            let slot = servers[0].command(&["CLUSTER", "KEYSLOT", &session.to_string()]);
+            (slot.trim().parse::<u32>().unwrap() <= 8_000) == is_replicated
+        };
+        let session = (1..).map(SessionId::from_random_bits).find(is_suitable).unwrap();
+        assert_eq!(
+            write_error(&mut storage, StorageWrite::Delete(session)).is_none(),
+            is_replicated
+        );
+    }
 }
 
 #[test]

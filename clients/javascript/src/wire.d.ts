@@ -1788,6 +1788,8 @@ export interface components {
             opened_at: components["schemas"]["Timestamp"];
             /** @description Time at which a client last updated, read or subscribed to the session. Status requests do not count. */
             last_activity: components["schemas"]["Timestamp"];
+            /** @description Time at which the session ends by its maximum lifetime or, unless it is used, by its idle timeout. Absent if it is persistent or has ended. */
+            expires_at?: components["schemas"]["Timestamp"];
             /** Format: double */
             elapsed_ms: number;
             /** Format: int64 */
@@ -2630,6 +2632,8 @@ export interface components {
             staleness_ms: number;
             /** @description The node's unresolved error reports. */
             alerts: components["schemas"]["AlertStatus"][];
+            /** @description Warnings about store settings that could cause sessions to be lost. */
+            warnings?: string[];
         };
         /** @enum {string} */
         HealthStatus: "ok" | "degraded" | "lease_expired" | "restoring" | "draining";

@@ -1,11 +1,12 @@
 //! The demo's output: colored with an animated plot on a terminal, and plain text in a pipe.
 
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use owo_colors::{OwoColorize, Stream};
 
 use crate::cli::demo::plot::ResidualPlot;
+use crate::cli::output::Stdout;
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 
@@ -83,8 +84,6 @@ impl Screen {
             let line = line.if_supports_color(Stream::Stdout, |line| line.cyan()).to_string();
             text.push_str(&format!("  {line}\n"));
         }
-        // Ignore a broken pipe.
-        let _ = std::io::stdout().write_all(text.as_bytes());
-        let _ = std::io::stdout().flush();
+        Stdout::print(text.as_bytes());
     }
 }

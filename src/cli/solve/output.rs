@@ -5,6 +5,7 @@ use std::path::Path;
 
 use weir_formats::{matrix_market, numpy};
 
+use crate::cli::output::Stdout;
 use crate::cli::solve::InputError;
 use crate::cli::solve::input::is_csv;
 use crate::cli::solve::report::Report;
@@ -43,7 +44,7 @@ pub fn write_solution(path: &Path, report: &Report, x: &[f64]) -> Result<(), Inp
         buffered.flush()
     };
     let written = match path == Path::new("-") {
-        true => write(&mut io::stdout().lock()),
+        true => write(&mut Stdout),
         false => std::fs::File::create(path).and_then(|mut file| write(&mut file)),
     };
     written.map_err(|source| InputError::Output { path: path.to_owned(), source })

@@ -204,8 +204,11 @@ impl JwtValidator {
             // The task is cancelled only at shutdown, which counts as a failed fetch.
             let _ = fetch.await;
         }
-        // After a failed fetch, these keys are stale.
-        self.cached_keys(header, clock).map(|(_, found)| found).ok_or_else(|| {
+        // After a failed fetch, the keys are stale. They can still accept a token, but not reject one.
+        let is_fresh =
+            self.keys.read().is_ok_and(|keys| keys.as_ref().is_some_and(|it| it.0 >= arrived));
+        let found = self.cached_keys(header, clock).map(|(_, found)| found);
+        found.filter(|found| is_fresh || !found.is_empty()).ok_or_else(|| {
             AuthError::Unavailable(
                 "cannot fetch the signing keys of the token's issuer; retry later".to_owned(),
             )
@@ -248,14 +251,17 @@ impl JwtValidator {
         let discovery_url =
             format!("{}/.well-known/openid-configuration", url.trim_end_matches('/'));
         let DiscoveryDocument { issuer, jwks_uri } =
-            receive_json(client().get(&discovery_url).send(), clock).await?;
+            receive_json(async || client().get(&discovery_url).force_close().send().await, clock)
+                .await?;
         if issuer != *url {
             return Err(format!(
                 "its discovery document names the issuer `{issuer}`, which must match the URL \
                  exactly"
             ));
         }
-        let set: Value = receive_json(client().get(&jwks_uri).send(), clock).await?;
+        let set: Value =
+            receive_json(async || client().get(&jwks_uri).force_close().send().await, clock)
+                .await?;
         // Skip unsupported keys instead of rejecting the whole set.
         let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
         let keys = keys.filter_map(|key| Jwk::deserialize(key).ok()).collect();
@@ -306,11 +312,12 @@ pub async fn introspect(
     clock: &Clock,
 ) -> Result<VerifiedToken, AuthError> {
     let Introspection { url, client_id, client_secret, audience, grant } = config;
-    let request = client().post(url).basic_auth(url_encode(client_id), url_encode(client_secret));
+    let request =
+        || client().post(url).basic_auth(url_encode(client_id), url_encode(client_secret));
     let form = [("token", token), ("token_type_hint", "access_token")];
-    let response = async {
+    let response = async || {
         let _slot = INTROSPECTION_SLOTS.acquire().await;
-        request.send_form(&form).await
+        request().send_form(&form).await
     };
     let response = receive_json(response, clock).await;
     let IntrospectionResponse { active, claims } = response.map_err(|error| {
@@ -410,11 +417,15 @@ fn url_encode(text: &str) -> String {
 
 /// Awaits a response and parses its body as JSON. [`ISSUER_TIMEOUT`] covers both headers and body.
 async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, PayloadError>>>(
-    request: impl Future<Output = Result<ClientResponse<S>, SendRequestError>>,
+    send: impl AsyncFn() -> Result<ClientResponse<S>, SendRequestError>,
     clock: &Clock,
 ) -> Result<T, String> {
     let received = async {
-        let mut response = request.await.map_err(|error| error.to_string())?;
+        let mut response = match send().await {
+            Ok(response) => response,
+            // The issuer may have closed a connection of the pool.
+            Err(_) => send().await.map_err(|error| error.to_string())?,
+        };
         if !response.status().is_success() {
             return Err(format!("HTTP status {}", response.status()));
         }

@@ -32,7 +32,7 @@ use crate::http::openapi::{Operation, Tag};
 use crate::http::request::body::{BodyEncoding, BodyKind, content_format};
 use crate::http::request::form::check_inflated_size;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::parse_session_name;
+use crate::http::request::params::{IDEMPOTENCY_KEY, parse_session_name};
 use crate::http::request::raw::{estimate_string_bytes, max_json_items};
 use crate::ids::{SessionName, SystemVersion};
 use crate::policy::access::Permission;
@@ -172,12 +172,21 @@ async fn handle_updates(
     if kind == BodyKind::Numpy {
         return handle_npz(&request, payload, &access, params).await;
     }
-    if params.source.is_some() {
+    if params.source.is_some() && !request.headers().contains_key(IDEMPOTENCY_KEY) {
         let detail = "the query parameters `source_node`, `sequence` and `update_id` apply only \
                       to NumPy archives; with JSON, set them in the update itself";
         return Err(Problem::new(ProblemKind::InvalidQuery, detail).into());
     }
+    let misplaced_header = || {
+        let detail =
+            "the header `Idempotency-Key` applies only to a single update without a key of its own";
+        Problem::new(ProblemKind::InvalidRequest, detail)
+            .with_hint("remove it, and give each update a `source_node` and an `update_id`")
+    };
     if kind == BodyKind::Ndjson {
+        if params.source.is_some() {
+            return Err(misplaced_header().into());
+        }
         if params.wait.is_some() {
             let detail = "`wait_ms` is not supported with NDJSON; remove it, or send a single update or an \
                  array as `application/json`";
@@ -200,6 +209,13 @@ async fn handle_updates(
     let received = received.inspect_err(|problem| count_unreadable(&access, problem))?;
     access.revalidate().await?;
     match received {
+        CostBody::One(mut update @ CostUpdate { source: None, report: None, .. }) => {
+            update.source.clone_from(&params.source);
+            handle_single(&access, Ok(update), params).await
+        }
+        CostBody::One(_) | CostBody::Array(_) if params.source.is_some() => {
+            Err(misplaced_header().into())
+        }
         CostBody::One(update) => handle_single(&access, Ok(update), params).await,
         CostBody::Array(updates) => handle_array(&access, updates, params).await,
     }

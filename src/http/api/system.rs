@@ -233,8 +233,9 @@ impl PutRequest {
 }
 
 fn parse_query(request: &HttpRequest) -> Result<ReplacementParams, Problem> {
-    let (mut params, mut key) = (ReplacementParams::default(), KeyParams::default());
     let mut errors = FieldErrors::default();
+    let (mut params, mut key) =
+        (ReplacementParams::default(), KeyParams::from_header(request, &mut errors));
     for (name, value) in query_pairs(request) {
         match name.as_str() {
             "source_node" | "sequence" | "update_id" => key.read(&name, &value, &mut errors),

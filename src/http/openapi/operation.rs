@@ -184,7 +184,11 @@ impl<'c> Operation<'c> {
         let id = format!("An ID that is unique for the sender, instead of `sequence`.{note}");
         self.query("source_node", &format!("The sender's name.{note}"), name.clone())
             .query("sequence", &sequence, number)
-            .query("update_id", &id, name)
+            .query("update_id", &id, name.clone())
+            .parameter(json!({
+                "in": "header", "name": "Idempotency-Key", "schema": name,
+                "description": "A unique key for a single update or replacement, which makes retries idempotent.",
+            }))
     }
 
     /// Adds the query parameter `at_least` for a read that fails instead of waiting if the session

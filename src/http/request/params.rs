@@ -12,6 +12,8 @@ use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
+pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+
 /// Timeout for a request that waits for a solution and does not set `wait_ms`.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
 /// Longest time that a request may ask, with `wait_ms`, to wait for a solution.
@@ -111,14 +113,24 @@ pub struct KeyParams {
 }
 
 impl KeyParams {
+    /// Reads the header `Idempotency-Key`. It is the `update_id` of a sender of the same name.
+    pub fn from_header(request: &HttpRequest, errors: &mut FieldErrors) -> Self {
+        let mut params = Self::default();
+        for value in request.headers().get_all(IDEMPOTENCY_KEY) {
+            params.read(IDEMPOTENCY_KEY, value.to_str().unwrap_or_default(), errors);
+            params.node = Some(IDEMPOTENCY_KEY.to_owned());
+        }
+        params
+    }
+
     /// Reads the parameter `source_node`, `sequence` or `update_id`, or adds to `errors` why it is
     /// invalid.
     pub fn read(&mut self, name: &str, value: &str, errors: &mut FieldErrors) {
         let mut add_error =
             |expected: &str| errors.push(FieldError::invalid_parameter(name, expected, value));
         match name {
-            "sequence" | "update_id" if self.key.is_some() => {
-                add_error("only one `sequence` or `update_id`")
+            "sequence" | "update_id" | IDEMPOTENCY_KEY if self.key.is_some() => {
+                add_error("only one `sequence`, `update_id` or `Idempotency-Key`")
             }
             "sequence" => match value.parse() {
                 Ok(number) => self.key = Some(UpdateKey::Sequence(number)),
@@ -127,7 +139,7 @@ impl KeyParams {
             _ if !(1..=MAX_NAME_BYTES).contains(&value.len()) => {
                 add_error(&format!("a name of 1 to {MAX_NAME_BYTES} bytes"))
             }
-            "update_id" => self.key = Some(UpdateKey::Id(value.into())),
+            "update_id" | IDEMPOTENCY_KEY => self.key = Some(UpdateKey::Id(value.into())),
             _ => self.node = Some(value.to_owned()),
         }
     }

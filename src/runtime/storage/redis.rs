@@ -44,7 +44,6 @@ use crate::runtime::storage::{
 use connection::{RedisConnection, parse_reply, script};
 use feeds::RedisFeeds;
 pub use identity::NodeIdentity;
-use identity::Owner;
 use leases::{Nodes, Published, RedisLeases};
 use records::{Claim, StoredState, Write, WriteKind};
 pub use url::RedisUrl;
@@ -158,17 +157,26 @@ impl RedisStorage {
         self.connection.query_all(&commands)?.into_iter().map(StoredState::parse).collect()
     }
 
-    /// Checks the lease of a session's `owner`. Returns `None` if this node may acquire the
-    /// session, or else the outcome to report.
+    /// Returns `None` if this node may acquire a session in this `state`, or else the outcome to report.
+    ///
+    /// Redis may have lost a takeover, so a session that is stored under this node's address
+    /// without being held, may be running elsewhere. Acquiring it counts as a takeover.
     fn check_owner(
         &self,
-        owner: Owner,
+        session: SessionId,
+        state: StoredState,
         nodes: &Nodes,
         allow_takeover: bool,
     ) -> Option<AcquireOutcome> {
+        let own = self.identity.address;
+        let owner = state.owner?;
+        if owner.address == own {
+            let is_alone = nodes.leases.keys().all(|it| *it == own);
+            let is_held = self.owned_epoch(session) == Some(state.epoch);
+            return (!(is_alone || is_held || allow_takeover))
+                .then_some(AcquireOutcome::RetryLater);
+        }
         match nodes.valid(owner.address).filter(|(lease, _)| lease.run == owner.run) {
-            // The owner is this node, or an earlier run at the same address.
-            _ if owner.address == self.identity.address => None,
             // The owner has missed a renewal, so it is either down or about to renew.
             Some((lease, remaining)) if 2 * remaining.as_millis() < lease.lease_ms.into() => {
                 Some(AcquireOutcome::RetryLater)
@@ -307,9 +315,7 @@ impl Storage for RedisStorage {
                 self.disown(&[session]);
                 return Ok(AcquireOutcome::Missing);
             };
-            if let Some(outcome) =
-                state.owner.and_then(|it| self.check_owner(it, &nodes, allow_takeover))
-            {
+            if let Some(outcome) = self.check_owner(session, state, &nodes, allow_takeover) {
                 return Ok(outcome);
             }
             let epoch = state.epoch + 1;

@@ -3,68 +3,101 @@
 
 use std::borrow::Cow;
 
-use weir_solver::advanced::{Diagnosis, SolverExt, UpdateStats, Work};
+use weir_solver::advanced::{Diagnosis, NoSuggestions, SolverExt, UpdateStats, Work};
 use weir_solver::{NetworkEdits, Update};
 
 use crate::ids::{SystemVersion, UpdateSource};
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotency::{AppliedUpdate, Content, KeyStatus};
 use crate::policy::reports::CostReport;
+use crate::policy::scheduling::{Lane, QuantumBudget};
 use crate::protocol::record::UpdateRecord;
 use crate::runtime::moment::Moment;
 use crate::runtime::stopwatch::Stopwatch;
-use crate::session::solve::{Solve, SourcedUpdate, UpdateVerdict};
+use crate::session::solve::{QuantumInput, Report, Solve, SourcedUpdate, UpdateVerdict};
 
-/// The outcome of the updates in one quantum.
-#[derive(Default)]
-pub(super) struct AppliedBatch {
+/// The progress of a quantum's updates. If they take longer than its time slice, the solve returns to
+/// the queue of the workers with them. To the session, all slices are one quantum, so that a batch
+/// is still acknowledged and persisted as a whole.
+pub(super) struct UpdateBatch {
+    remaining: std::vec::IntoIter<SourcedUpdate>,
+    pub input: QuantumInput,
+    /// The lane of the solve before the updates, and that of the worker.
+    pub lanes: (Lane, Lane),
+    pub reports: Vec<Report>,
     pub verdicts: Vec<UpdateVerdict>,
+    /// The accepted updates, if requested. A replacement is persisted as a checkpoint instead.
+    pub records: Vec<UpdateRecord>,
     pub accepted: UpdateStats,
     pub is_replaced: bool,
+    has_suggested: bool,
+}
+
+impl UpdateBatch {
+    pub fn new(mut input: QuantumInput, lanes: (Lane, Lane)) -> Self {
+        let remaining = std::mem::take(&mut input.updates).into_iter();
+        let (reports, verdicts, records, accepted, is_replaced, has_suggested) = Default::default();
+        Self {
+            remaining,
+            input,
+            lanes,
+            reports,
+            verdicts,
+            records,
+            accepted,
+            is_replaced,
+            has_suggested,
+        }
+    }
 }
 
 impl Solve {
-    /// Applies a batch of updates in order, and appends those that were accepted to `records`. A
-    /// replacement has no record; it is persisted as a checkpoint.
+    /// Returns the lane on which the last quantum must continue, if it has updates left.
+    pub fn unfinished_lane(&self) -> Option<Lane> {
+        self.unfinished.as_ref().map(|batch| batch.lanes.1.max(Lane::Short))
+    }
+
+    /// Applies updates in order, at least one, and returns `false` if `budget` ends before they do.
     pub(super) fn apply_updates(
         &mut self,
-        updates: Vec<SourcedUpdate>,
-        aggregation: CostAggregation,
-        mut records: Option<&mut Vec<UpdateRecord>>,
-        now: Moment,
+        batch: &mut UpdateBatch,
+        budget: &QuantumBudget,
         stopwatch: &mut Stopwatch,
-    ) -> AppliedBatch {
-        if updates.is_empty() {
-            return AppliedBatch::default();
-        }
-        let edits: usize = updates.iter().map(SourcedUpdate::edits).sum();
-        let mut work = Work { nonzeros: edits as u64, flops: 2 * edits as u64 };
-        let mut is_replaced = false;
-        let apply_one = |mut update: SourcedUpdate| {
+    ) -> bool {
+        let QuantumInput { now, aggregation, recording, .. } = batch.input;
+        while let Some(mut update) = batch.remaining.next() {
+            let _guard = batch.has_suggested.then(NoSuggestions::begin);
+            let edits = update.edits() as u64;
+            let mut work = Work { nonzeros: edits, flops: 2 * edits };
             let result = match update.replacement.take() {
                 Some(replacement) => {
                     work += replacement.work();
-                    self.replace(*replacement, update.source, now).inspect(|_| is_replaced = true)
+                    self.replace(*replacement, update.source, now)
+                        .inspect(|_| batch.is_replaced = true)
                 }
                 None => self.apply_update(update, aggregation, now).map(|record| {
                     let version = record.version;
-                    if let Some(records) = &mut records {
-                        records.push(record);
-                    }
+                    batch.records.extend(recording.updates.then_some(record));
                     version
                 }),
             };
-            result.map_or_else(
+            batch.has_suggested |=
+                matches!(&result, Err(UpdateVerdict::Network(it)) if it.is_unknown_name);
+            batch.verdicts.push(result.map_or_else(
                 |verdict| verdict,
                 |system_version| UpdateVerdict::Accepted { system_version },
-            )
-        };
-        let verdicts = updates.into_iter().map(apply_one).collect();
-        self.record_stored_size();
-        let accepted = std::mem::take(&mut self.solver.activity().updates);
-        self.has_unpublished_state |= accepted.updates > 0;
-        stopwatch.lap(work);
-        AppliedBatch { verdicts, accepted, is_replaced }
+            ));
+            stopwatch.lap(work);
+            if batch.remaining.len() > 0 && budget.is_exhausted(stopwatch.elapsed(), false) {
+                return false;
+            }
+        }
+        if !batch.verdicts.is_empty() {
+            self.record_stored_size();
+            batch.accepted = std::mem::take(&mut self.solver.activity().updates);
+            self.has_unpublished_state |= batch.accepted.updates > 0;
+        }
+        true
     }
 
     /// Applies one update or agent report and returns its record for the log. If it is a duplicate

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::protocol::frame::EndReason;
 use crate::protocol::status::SessionStatus;
+use crate::protocol::timestamp::Timestamp;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::moment::Moment;
 use crate::session::effect::{Effect, Timer};
@@ -158,16 +159,31 @@ impl State {
     /// Returns the metadata that the directory holds after eviction. Its sequence number includes
     /// the `end` frame, which is not published yet.
     pub(super) fn evicted_session(&self) -> EvictedSession {
-        let remaining = self.duration_limit().0.saturating_sub(self.uptime());
-        let idle_remaining = self.eviction.max_idle.saturating_sub(self.idle_time());
-        let status = SessionStatus { sequence: self.published.sequence.next(), ..self.status() };
-        // The idle timeout does not apply after a forced eviction, however long the session waits.
-        let expires_after = match self.eviction.is_closing() {
-            _ if self.stream.persistent => Duration::MAX,
-            true => remaining.min(idle_remaining),
-            false => remaining,
+        let expires_after = match self.eviction.is_closing() || self.stream.persistent {
+            true => self.expires_after(),
+            // After a forced eviction, a session may have to wait for longer than its idle timeout.
+            false => self
+                .remaining_lifetime()
+                .or(Some(self.duration_limit().0.max(self.eviction.max_idle))),
         };
-        EvictedSession { status, expires_after }
+        let (sequence, expires_at) =
+            (self.published.sequence.next(), self.wall_time_after(expires_after));
+        let status = SessionStatus { sequence, expires_at, ..self.status() };
+        EvictedSession { status, expires_after: expires_after.unwrap_or(Duration::MAX) }
+    }
+
+    /// Returns the time after which the running session ends unless it is used.
+    pub(super) fn expires_after(&self) -> Option<Duration> {
+        let idle = self.eviction.max_idle.saturating_sub(self.idle_time());
+        let idle = Some(idle).filter(|_| self.stream.live && !self.stream.persistent);
+        idle.into_iter().chain(self.remaining_lifetime()).min()
+    }
+
+    pub(super) fn wall_time_after(&self, delay: Option<Duration>) -> Option<Timestamp> {
+        let delay = i64::try_from(delay?.as_micros()).ok()?;
+        Some(Timestamp {
+            unix_microseconds: self.wall_time().unix_microseconds.checked_add(delay)?,
+        })
     }
 
     /// Starts evicting the session to the store at the directory's request, by taking a checkpoint.

@@ -261,6 +261,7 @@ impl State {
                 0 => self.last_activity,
                 _ => self.wall_time(),
             },
+            expires_at: self.wall_time_after(self.expires_after().filter(|_| !self.has_ended())),
             elapsed_ms: milliseconds(self.uptime()),
             unknowns: self.summary.unknowns,
             nonzeros: self.summary.nonzeros,

@@ -26,6 +26,7 @@ pub use crate::driver::{
     Strategy, TrackedBounds, UpdateStats, WorkStats,
 };
 pub use crate::error::Diagnosis;
+pub use crate::network::names::NoSuggestions;
 pub use crate::network::{ReplayError, replay};
 pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::system::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};

@@ -2,7 +2,7 @@
 
 pub(crate) mod edges;
 pub(crate) mod islands;
-mod names;
+pub(crate) mod names;
 pub(crate) mod outputs;
 mod plan;
 

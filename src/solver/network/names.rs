@@ -2,6 +2,7 @@
 
 use super::Network;
 use crate::types::network::{Id, NetworkError};
+use std::cell::Cell;
 
 /// Bounds the search for a similar name, which a single misspelled edit triggers. Each comparison
 /// costs the product of the two lengths.
@@ -85,7 +86,31 @@ pub(super) fn resolve(
     let name = &name[..name.floor_char_boundary(Network::MAX_NAME_BYTES)];
     let expected = if first == 0 { format!("{noun} (there are none)") } else { noun.to_owned() };
     let error = NetworkError::new(expected, format!("`{name}`"));
-    Err(NetworkError { is_unknown_name: true, closest: closest(name, lists), ..error })
+    Err(NetworkError {
+        is_unknown_name: true,
+        closest: MAY_SUGGEST.get().then(|| closest(name, lists)).flatten(),
+        ..error
+    })
+}
+
+thread_local!(static MAY_SUGGEST: Cell<bool> = const { Cell::new(true) });
+
+/// While this exists, the errors of this thread suggest no similar names. Each search can take a
+/// millisecond, which is too long for every item of a batch.
+#[derive(Debug)]
+pub struct NoSuggestions(bool);
+
+impl NoSuggestions {
+    /// Turns suggestions off until the result is dropped.
+    pub fn begin() -> Self {
+        Self(MAY_SUGGEST.replace(false))
+    }
+}
+
+impl Drop for NoSuggestions {
+    fn drop(&mut self) {
+        MAY_SUGGEST.set(self.0);
+    }
 }
 
 /// Returns the most similar name, if at most half of its characters differ.

@@ -175,12 +175,46 @@ fn named_live_session_outlives_the_stream_that_created_it() {
 }
 
 #[test]
-fn expired_session_cannot_be_read_and_its_name_is_free() {
+fn named_live_session_outlives_the_maximum_lifetime() {
     let server =
         TestServer::with_config(|_, node| node.max_session_duration = Duration::from_millis(300));
-    let first = create(server.address, "grid", 5, live()).json();
-    let end = get(server.address, "/api/v1/sessions/grid/stream").frames().last().unwrap();
+    create(server.address, "grid", 5, live());
+    let unnamed = json!({"matrix": [[1]], "vector": [1], "options": live()}).to_string();
+    let end = post_json(server.address, "/api/v1/solve-stream", &unnamed).frames().last().unwrap();
     assert_eq!(end["reason"], "expired");
+    assert_eq!(add(server.address, "grid").status, 200);
+    let status = status(server.address, "grid");
+    assert!(status["expires_at"].as_str() > status["last_activity"].as_str(), "{status}");
+}
+
+#[test]
+fn retry_with_an_idempotency_key_header_is_applied_once() {
+    let server = TestServer::start();
+    create(server.address, "grid", 5, live());
+    let send = |key, body: &Value| {
+        let headers = [("content-type", "application/json"), ("idempotency-key", key)];
+        request(
+            server.address,
+            "POST /api/v1/sessions/grid/costs",
+            &headers,
+            body.to_string().as_bytes(),
+        )
+        .status
+    };
+    let update = json!({"delta_costs": {"indices": [0], "values": [1]}});
+    assert_eq!(["a", "a", "b"].map(|key| send(key, &update)), [200; 3]);
+    assert!(send("c", &json!([update])) >= 400 && send("", &update) >= 400);
+    assert_eq!(first_entry(server.address, "grid"), 7.0);
+}
+
+#[test]
+fn expired_session_cannot_be_read_and_its_name_is_free() {
+    let server =
+        TestServer::with_config(|_, node| node.session_idle_timeout = Duration::from_millis(300));
+    let first = create(server.address, "grid", 5, live()).json();
+    eventually("it has ended", || {
+        (status(server.address, "grid")["end_reason"] == "idle").then_some(())
+    });
     for query in ["", "?settled=1", "?indices=0"] {
         let problem = get(server.address, &format!("/api/v1/sessions/grid/solution{query}")).json();
         assert_eq!(problem_code(&problem), "session-ended", "{problem}");
@@ -229,8 +263,8 @@ fn persistent_session_outlives_all_limits_and_restarts_until_it_is_deleted() {
     let mut server = Process::start(&flags);
     let created = create(server.address, "grid", 5, persistent()).json();
     assert_eq!(add(server.address, "grid").status, 200);
-    assert_eq!(create(server.address, "ordinary", 0, live()).status, 201);
-    let end = get(server.address, "/api/v1/sessions/ordinary/stream").frames().last().unwrap();
+    let unnamed = json!({"matrix": [[1]], "vector": [1], "options": live()}).to_string();
+    let end = post_json(server.address, "/api/v1/solve-stream", &unnamed).frames().last().unwrap();
     assert_eq!(end["reason"], "expired");
     let evicted = eventually("the idle session is evicted", || {
         Some(status(server.address, "grid")).filter(|status| status["state"] == "evicted")

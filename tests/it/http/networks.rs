@@ -297,3 +297,13 @@ fn reports_set_injections_and_protect_them_from_labeled_updates() {
     assert_eq!(add("north")["type"], "/problems/reported-costs");
     assert_eq!(add("south")["status"], "accepted");
 }
+
+#[test]
+fn batch_of_misspelled_labels_gets_one_suggestion() {
+    let server = TestServer::start();
+    let session = Session::open(server.address, &grid());
+    let batch = json!(vec![json!({"delta_costs": {"indices": ["nort"], "values": [1]}}); 50]);
+    let text =
+        post_json(server.address, &format!("{}/costs", session.1), &batch.to_string()).text();
+    assert_eq!(text.matches("did you mean").count(), 1, "{text}");
+}

@@ -16,7 +16,7 @@ pub struct CostParams {
     /// The target session of all updates. If `None`, each update specifies its own target.
     pub session: Option<SessionName>,
     pub acknowledge: AckMode,
-    /// The idempotency key for a NumPy archive, which has no field for one.
+    /// The idempotency key of the header, or that of the query for a NumPy archive.
     pub source: Option<UpdateSource>,
     /// Maximum time to wait until the accepted updates are solved.
     pub wait: Option<Duration>,
@@ -44,7 +44,7 @@ pub fn parse_params(
 ) -> Result<CostParams, Problem> {
     let mut parse_params = CostParams { session, ..CostParams::default() };
     let mut errors = FieldErrors::default();
-    let mut key = KeyParams::default();
+    let mut key = KeyParams::from_header(request, &mut errors);
     for (name, value) in query_pairs(request) {
         let mut add_error =
             |expected: &str| errors.push(FieldError::invalid_parameter(&name, expected, &value));

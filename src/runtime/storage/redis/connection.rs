@@ -54,13 +54,14 @@ impl RedisConnection {
         // This fails harmlessly if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (endpoint, info) = block_on(Endpoint::discover(url)).map_err(to_storage_error)?;
-        if endpoint.url.replicas > 0 && info.is_cluster() {
-            return Err(StorageError::new(
-                "the `replicas` parameter is not supported with Redis Cluster; remove it and set \
-                 `min-replicas-to-write` in Redis instead",
-            ));
-        }
-        Ok((Self::to(endpoint), info.check()?))
+        let (mut warnings, replicas) = (info.check()?, endpoint.url.replicas);
+        let connection = Self::to(endpoint);
+        // Managed services disable `CONFIG`.
+        let setting = connection.duplicate().query(cmd("CONFIG").arg("GET").arg("appendfsync"));
+        let setting = setting.and_then(parse_reply::<(String, String)>);
+        let is_synced = setting.ok().is_none_or(|(_, value)| value == "always");
+        warnings.extend(info.durability_warning(is_synced, replicas));
+        Ok((connection, warnings))
     }
 
     fn to(endpoint: Arc<Endpoint>) -> Self {
@@ -199,6 +200,19 @@ async fn send(
             replies.drain(count..replies.len().min(count + 1));
             replies.into_iter().map(Value::extract_error).collect()
         }
+        Link::Cluster(connection) if replicas > 0 => {
+            // A pipeline goes to one primary as a whole, so `WAIT` covers its command.
+            let query = async |command: Cmd| {
+                let (mut pipeline, key) = (Pipeline::new(), mark_key(&command));
+                pipeline.add_command(command).cmd("EVAL").arg(MARK).arg(1).arg(key).ignore();
+                pipeline.cmd("WAIT").arg(replicas).arg(WAIT_TIMEOUT_MS);
+                pipeline.query_async::<(Value, u32)>(&mut connection.clone()).await
+            };
+            let results = join_all(commands.into_iter().map(query)).await;
+            let fewest = results.iter().flatten().map(|it| it.1).min().unwrap_or(replicas);
+            let replies = results.into_iter().map(|result| result.map(|it| it.0));
+            replies.chain([Ok(Value::Int(fewest.into()))]).collect()
+        }
         Link::Cluster(connection) => {
             let query = async |command: Cmd| command.query_async(&mut connection.clone()).await;
             join_all(commands.into_iter().map(query)).await
@@ -214,6 +228,19 @@ async fn send(
 }
 
 const MARK: &str = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], '', 'PX', 1000)";
+
+/// Returns a key for [`MARK`] in the hash slot of the first key of `command`.
+fn mark_key(command: &Cmd) -> Vec<u8> {
+    let argument = |index| {
+        if let Some(Arg::Simple(bytes)) = command.args_iter().nth(index) { bytes } else { &[] }
+    };
+    let key = argument(if argument(0) == b"EVAL" { 3 } else { 1 });
+    if key.contains(&b'{') {
+        [key, b":wait"].concat()
+    } else {
+        [b"weir:wait:{", key, b"}"].concat()
+    }
+}
 
 fn check_replicas(reply: Reply, replicas: u32) -> Result<(), StorageError> {
     match parse_reply::<u32>(reply?)? {

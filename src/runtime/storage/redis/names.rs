@@ -3,7 +3,7 @@
 //! | key | contents |
 //! |---|---|
 //! | `weir:names:{TENANT}` | hash: the bindings of a tenant's persistent sessions, by name |
-//! | `weir:names:{TENANT}:NAME` | the binding of any other session; it expires in case the session's node crashes |
+//! | `weir:names:{TENANT}:NAME` | the binding of any other session; it expires unless the session's node binds it again |
 //!
 //! A binding is the session's internal ID and the digest of the request that created it.
 
@@ -31,6 +31,8 @@ end
 local bound = read()
 if action == 'bind' and not bound then
   redis.call('SET', expiring, value, 'PX', limit)
+elseif action == 'bind' and bound[1] == value then
+  redis.call('PEXPIRE', expiring, limit)
 elseif action == 'persist' and not bound and redis.call('HLEN', persistent) < tonumber(limit) then
   redis.call('HSET', persistent, name, value)
 elseif action == 'release' and bound and bound[1]:sub(1, #value) == value then

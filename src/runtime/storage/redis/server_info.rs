@@ -43,6 +43,22 @@ impl ServerInfo {
         self.field("maxmemory_policy").filter(|policy| is_limited && *policy != "noeviction")
     }
 
+    /// Returns a warning if a restart or a failover can lose acknowledged writes. `is_synced` is false
+    /// unless `appendfsync` may be `always`, and writes wait for so many `replicas`.
+    pub fn durability_warning(&self, is_synced: bool, replicas: u32) -> Option<String> {
+        let (event, hint) = match () {
+            // Replicas do not help: they follow a primary that restarts without its latest writes.
+            () if self.number("aof_enabled") == 0 || !is_synced => {
+                ("restart", "set `appendonly yes` and `appendfsync always` in Redis")
+            }
+            () if replicas == 0 && self.number("connected_slaves") > 0 => {
+                ("failover", "add `?replicas=N` to the `--store` URL")
+            }
+            () => return None,
+        };
+        Some(format!("a {event} of Redis can lose acknowledged writes; {hint}"))
+    }
+
     /// Checks that the server is supported, and returns warnings about its configuration.
     pub fn check(&self) -> Result<Vec<String>, StorageError> {
         let version = self.field("redis_version").unwrap_or("(unknown version)");

@@ -268,3 +268,14 @@ fn audience_selects_among_the_entries_of_one_issuer() {
     assert_eq!(["weir", "monitor", "other"].map(statuses), [[200, 403], [403, 200], [401, 401]]);
     assert_eq!(provider.request_counts().jwks, 1);
 }
+
+#[test]
+fn token_with_a_new_key_is_not_rejected_while_the_keys_are_unavailable() {
+    let provider = OpenIdProvider::start();
+    let (server, old) = (start_server(&provider), signed_token(&provider, Algorithm::ALL[0]));
+    assert_eq!(status(&server, &old), 200);
+    provider.rotate_keys(KeyRotation { retain_old_keys: true, include_alg: false });
+    let new = signed_token(&provider, Algorithm::ALL[0]);
+    drop(provider);
+    assert_eq!([&new, &new, &old].map(|token| status(&server, token)), [503, 503, 200]);
+}

@@ -109,3 +109,29 @@ fn name_of_a_session_that_was_lost_with_its_node_is_free() {
     assert_eq!(other.retry_on_503(|| create(other.address, "once", 6, json!({}))).status, 201);
     assert_eq!(other.solution("/api/v1/sessions/once"), [6.0, 1.0]);
 }
+
+#[test]
+fn paused_node_learns_that_its_name_has_been_taken() {
+    let redis = Redis::start();
+    let [paused, other] = cluster(&redis, "");
+    assert_eq!(create(paused.address, "grid", 5, json!({})).status, 201);
+    assert_eq!(first_entry(paused.address, "grid"), 5.0);
+    paused.process.signal("-STOP");
+    other.await_nodes(1);
+    assert_eq!(other.retry_on_503(|| create(other.address, "grid", 7, json!({}))).status, 201);
+    paused.process.signal("-CONT");
+    other.await_nodes(2);
+    assert_eq!(paused.solution("/api/v1/sessions/grid")[0], 7.0);
+}
+
+#[test]
+fn records_and_name_of_a_named_live_session_do_not_expire() {
+    let redis = Redis::start();
+    let [node] = cluster(&redis, "--durability sync --max-session-duration 1s");
+    create(node.address, "grid", 5, json!({"live": true}));
+    let key = |pattern| redis.command(&["KEYS", pattern]).trim().to_owned();
+    let seconds = |pattern| redis.command(&["TTL", &key(pattern)]).trim().parse::<i64>().unwrap();
+    assert_eq!(seconds("weir:session:*:log"), -1);
+    redis.command(&["EXPIRE", &key("weir:names:*:grid"), "300"]);
+    eventually("the name is renewed", || (seconds("weir:names:*:grid") > 300).then_some(()));
+}

@@ -137,6 +137,34 @@ fn writes_resume_after_sentinel_replaces_a_dead_primary() {
 }
 
 #[test]
+fn restarted_node_leaves_a_session_to_the_owner_whose_takeover_was_lost() {
+    let mut primary = Redis::start();
+    let replica = primary.start_replica();
+    let store = format!("redis://{},{}", primary.socket(), replica.socket());
+    let [mut first, second] = start_nodes(&store);
+    let session = first.open(IDENTITY);
+    let is_replicated = || replica.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
+    eventually("the replica has the session", || is_replicated().then_some(()));
+    replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
+    first.kill();
+    for sequence in 1..=10 {
+        let response = second.retry_on_503(|| second.add(&session, idempotency_key(sequence)));
+        assert_eq!(response.json()["durability"], "durable");
+    }
+    // The pause lets the restarted node reach the new primary first.
+    second.process.signal("-STOP");
+    primary.kill();
+    replica.command(&["REPLICAOF", "NO", "ONE"]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| first.restart());
+        let has_listed = || replica.command(&["INFO", "commandstats"]).contains("smembers");
+        eventually("the node restores its sessions", || has_listed().then_some(()));
+        second.process.signal("-CONT");
+    });
+    assert_eq!([&first, &second].map(|node| node.additions(&session)), [10; 2]);
+}
+
+#[test]
 fn nodes_leave_a_running_primary_that_sentinel_has_replaced() {
     let primary = Redis::start();
     let replica = primary.start_replica();
