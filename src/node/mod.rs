@@ -451,6 +451,8 @@ impl Node {
         let take_over = move |session| {
             let node = node.clone();
             let lookup = async move {
+                // The startup may be waiting to acquire the same session, and would open it twice.
+                node.restored().await;
                 let found = node.find(Permission::Admin, session).await;
                 matches!(found, Ok(_) | Err(NodeError::OwnedElsewhere { .. }))
             };

@@ -139,6 +139,7 @@ fn regression_scenarios_pass() {
         (9581, include_str!("../cases/simulations/resident-orphan-9581.yaml")),
         (10826, include_str!("../cases/simulations/finish-during-lost-read-10826.yaml")),
         (5343, include_str!("../cases/simulations/store-loses-takeover-and-deletion-5343.yaml")),
+        (373, include_str!("../cases/simulations/takeover-during-startup-373.yaml")),
         (7781, include_str!("../cases/simulations/eviction-while-store-is-full-7781.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
