@@ -27,17 +27,17 @@ def empty_cache() -> Iterator[None]:
     weir.set_cache_limit(limit)
 
 
-def assert_solves(matrix: Any, rhs: np.ndarray, x: np.ndarray) -> None:
-    assert (abs(rhs - matrix @ x) <= 1e-11 * (abs(matrix) @ abs(x) + abs(rhs))).all()
+def assert_solves(matrix: Any, rhs: np.ndarray, x: np.ndarray, tolerance: float = 1e-13) -> None:
+    assert (abs(rhs - matrix @ x) <= tolerance * (abs(matrix) @ abs(x) + abs(rhs))).all()
 
 
-def methods(*matrices: Any, rhs: np.ndarray = b) -> list[str]:
+def methods(*matrices: Any, rhs: np.ndarray = b, tolerance: float = 1e-13) -> list[str]:
     """Solve with each matrix, check the componentwise backward error, and return how it was solved."""
     found: list[str] = []
     for matrix in matrices:
         with weir.patch_scipy() as patch:
             own = rhs[: matrix.shape[0]]
-            assert_solves(matrix, own, linalg.spsolve(matrix, own))
+            assert_solves(matrix, own, linalg.spsolve(matrix, own), tolerance)
         found += patch.sites[0].methods
     return found
 
@@ -131,7 +131,8 @@ def test_a_pipe_network_is_refactorized_with_its_pivots() -> None:
     incidence = nodes[ends] - nodes[(ends - rng.integers(1, 30, len(ends))).clip(0)]
     resistances = rng.lognormal(0, 1, len(ends))
     blocks = ([[None, incidence.T], [incidence, sparse.diags_array(k * resistances)]] for k in range(1, 6))
-    found = methods(*(sparse.block_array(it, format="csr")[order] for it in blocks))
+    # Partial pivoting bounds only the normwise backward error.
+    found = methods(*(sparse.block_array(it, format="csr")[order] for it in blocks), tolerance=1e-11)
     assert found == ["factorized"] * 2 + ["refactorized"] * 3
 
 

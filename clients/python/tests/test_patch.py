@@ -69,12 +69,12 @@ def test_a_patched_call_returns_warns_and_raises_like_scipy(call: Any, check: bo
 def test_patches_nest_and_are_undone() -> None:
     original, outer = linalg.spsolve, weir.patch_scipy()
     with weir.patch_scipy() as inner:
-        kept = linalg.spsolve
-    kept(A, b)
+        saved = linalg.spsolve
+    saved(A, b)
     outer.undo()
     outer.undo()
-    kept(A, b)
-    assert alias is linalg.spsolve is original is not kept
+    saved(A, b)
+    assert alias is linalg.spsolve is original is not saved
     assert ([site.calls for site in outer.sites], inner.sites) == ([1], [])
 
 
