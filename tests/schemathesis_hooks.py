@@ -1,4 +1,4 @@
-"""Schemathesis hooks: serializes NDJSON request bodies as plain text, and limits the length of URLs."""
+"""Schemathesis hooks: serializes NDJSON and exported sessions as plain bytes, and limits the length of URLs."""
 
 from urllib.parse import urlencode
 
@@ -8,8 +8,8 @@ MAX_QUERY_BYTES = 60_000
 """The HTTP parser rejects a URL of 64 KiB before any endpoint sees it, with an empty 400 response."""
 
 
-@schemathesis.serializer("application/x-ndjson")
-def serialize_ndjson(_context, value):
+@schemathesis.serializer("application/x-ndjson", "application/x-weir-session")
+def serialize_bytes(_context, value):
     return value if isinstance(value, bytes) else str(value).encode(errors="replace")
 
 

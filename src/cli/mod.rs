@@ -21,6 +21,8 @@ macro_rules! errln {
 
 mod address;
 mod analyze;
+mod api_client;
+mod backup;
 mod cluster;
 mod completions;
 mod demo;
@@ -65,6 +67,8 @@ enum Command {
     Workflow(workflow::WorkflowArguments),
     Status(status::StatusArguments),
     Health(health::HealthArguments),
+    Backup(backup::BackupArguments),
+    Restore(backup::RestoreArguments),
     Mcp(mcp::McpArguments),
     Key(key::KeyArguments),
     Keygen(keygen::KeygenArguments),
@@ -102,6 +106,8 @@ fn run_command() -> ExitCode {
         Command::Health(arguments) => health::run(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
+        Command::Backup(arguments) => backup::run_backup(&arguments),
+        Command::Restore(arguments) => backup::run_restore(&arguments),
         Command::Mcp(arguments) => mcp::run(&arguments),
         Command::Key(arguments) => key::run(&arguments),
         Command::Keygen(arguments) => keygen::run(&arguments),

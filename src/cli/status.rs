@@ -3,19 +3,18 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use awc::Client;
 use clap::Args;
 use comfy_table::{CellAlignment, Table};
 use serde_json::{Value, json};
 use weir_solver::advanced::ByteSize;
 
+use crate::cli::api_client::{ApiClient, ApiError};
 use crate::cli::text::{format_count, format_duration, table};
 use crate::cli::{OutputFormat, fail};
 use crate::protocol::cluster::{ClusterNode, ClusterStatus, DepartedNode, NodeReport, Severity};
 use crate::protocol::status::HealthStatus;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
-const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// Show the nodes, validators, recent latencies and sessions of a running server or cluster
 ///
@@ -53,34 +52,11 @@ pub fn run(arguments: &StatusArguments) -> ExitCode {
 /// The first page of sessions, or why it cannot be read.
 type Page = Result<Value, String>;
 
-async fn fetch(arguments: &StatusArguments) -> Result<(ClusterStatus, Page), String> {
-    let base = arguments.url.trim_end_matches('/').trim_end_matches("/status");
-    let base = if base.contains("://") { base.to_owned() } else { format!("http://{base}") };
-    let cluster = serde_json::from_value(get(&base, "/api/v1/cluster").await?)
-        .map_err(|error| format!("unexpected response from {base}: {error}"))?;
-    Ok((cluster, get(&base, &format!("/api/v1/sessions?limit={}", arguments.sessions)).await))
-}
-
-async fn get(base: &str, path: &str) -> Result<Value, String> {
-    let client = Client::builder().timeout(TIMEOUT).disable_redirects().finish();
-    let mut request = client.get(format!("{base}{path}"));
-    if let Some(key) = std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty()) {
-        request = request.bearer_auth(key);
-    }
-    let response = request.send().await.map_err(|error| {
-        format!("cannot reach {base}: {error}\nhint: start `weir serve`, or pass the server's URL")
-    })?;
-    let status = response.status();
-    let body = response.timeout(TIMEOUT).json::<Value>().limit(MAX_RESPONSE_BYTES).await;
-    let body =
-        body.map_err(|_| format!("{base} is not a weir server: it responded with {status}"))?;
-    match status.as_u16() {
-        200 => Ok(body),
-        401 | 403 => {
-            Err(format!("{}\nhint: set WEIR_KEY to a suitable key", text(&body["detail"])))
-        }
-        _ => Err(format!("{base} responded with {status}: {}", text(&body["detail"]))),
-    }
+async fn fetch(arguments: &StatusArguments) -> Result<(ClusterStatus, Page), ApiError> {
+    let client = ApiClient::new(&arguments.url, TIMEOUT);
+    let cluster = client.get_json("/api/v1/cluster").await?;
+    let page = client.get_json(&format!("/api/v1/sessions?limit={}", arguments.sessions)).await;
+    Ok((cluster, page.map_err(|error| error.to_string())))
 }
 
 fn to_json(cluster: &ClusterStatus, page: Page) -> Value {

@@ -12,7 +12,7 @@ use crate::policy::access::Permission;
 use crate::policy::names::{Binding, NameChange, NameError, NameKey};
 use crate::protocol::frame::EndReason;
 use crate::protocol::record::request_digest;
-use crate::session::messages::OpenError;
+use crate::session::messages::{ImportedState, OpenError};
 
 /// Number of named sessions that a node can create concurrently.
 const LOCKS: usize = 32;
@@ -47,16 +47,24 @@ impl Node {
         &self,
         request: NewSession,
     ) -> Result<(OpenedSession, Creation), NodeError> {
+        self.create_with(request, None).await
+    }
+
+    pub(super) async fn create_with(
+        &self,
+        request: NewSession,
+        imported: Option<Box<ImportedState>>,
+    ) -> Result<(OpenedSession, Creation), NodeError> {
         self.require(Permission::Solve)?;
         if request.stream.persistent && self.inner.store.is_none() {
             return Err(NameError::NoStore.into());
         }
         if request.stream.name.is_none() && !request.stream.persistent {
-            return Ok((self.open_new(request).await?, Creation::New));
+            return Ok((self.open_new(request, imported).await?, Creation::New));
         }
         // As a task, it also completes if the caller disconnects, and leaves no unbound session.
         let node = self.clone();
-        let task = actix_rt::spawn(async move { node.create_bound(request).await });
+        let task = actix_rt::spawn(async move { node.create_bound(request, imported).await });
         task.await.map_err(|_| NodeError::Stopped)?
     }
 
@@ -71,9 +79,14 @@ impl Node {
     async fn create_bound(
         &self,
         mut request: NewSession,
+        imported: Option<Box<ImportedState>>,
     ) -> Result<(OpenedSession, Creation), NodeError> {
+        // An import keeps its digest, so that the original request can still be repeated.
+        let is_import = imported.is_some();
         let digested = self.inner.environment.spawn_blocking(move || {
-            request.stream.request_digest = request_digest(&request.solver, &request.stream);
+            if !is_import {
+                request.stream.request_digest = request_digest(&request.solver, &request.stream);
+            }
             request
         });
         let request = digested.await.map_err(|_| NodeError::Stopped)?;
@@ -90,7 +103,7 @@ impl Node {
         let session = match existing {
             Some(session) => session,
             None => {
-                let opened = self.open_new(request).await?;
+                let opened = self.open_new(request, imported).await?;
                 let session = opened.session;
                 let key = key_for(stream.name.unwrap_or_else(|| session.into()));
                 let bound =

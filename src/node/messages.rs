@@ -24,7 +24,9 @@ use crate::protocol::warning::Warning;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Origin;
 use crate::runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError};
-use crate::session::messages::{OpenError, RestoredState, RunQuantum, RunSetup, SessionHandle};
+use crate::session::messages::{
+    ImportedState, OpenError, RestoredState, RunQuantum, RunSetup, SessionHandle,
+};
 use crate::stream::frame_channel::FrameSender;
 
 /// Node → SessionDirectory: starts a new or restored session for a prepared solver, if the node has
@@ -45,11 +47,17 @@ pub struct OpenSession {
     /// The ID, tenant, age and other saved state of a session that is being restored from the
     /// store; `None` for a new session.
     pub restored: Option<Box<RestoredState>>,
+    pub imported: Option<Box<ImportedState>>,
     /// A snapshot of the solver's system, if the session is to be persisted.
     pub checkpoint: Option<Box<Checkpoint>>,
 }
 
 impl OpenSession {
+    /// Returns the memory that the session needs to be admitted.
+    pub fn memory_bytes(&self) -> u64 {
+        self.solver.memory_bytes() + self.imported.as_ref().map_or(0, |it| it.memory_bytes())
+    }
+
     /// Returns what the session counts toward its tenant's `stored_bytes` quota.
     pub fn stored_bytes(&self) -> u64 {
         let history = self
@@ -317,6 +325,11 @@ pub struct ListPersistent(pub Tenant);
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
 pub struct ListStored;
+
+/// Node → SessionStore: commits the pending writes, and lists the stored sessions of all nodes.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "Result<Vec<SessionId>, StorageError>")]
+pub struct ListAllStored;
 
 /// FailoverSupervisor → SessionStore: lists sessions without a live owner, up to the given limit.
 #[derive(Debug, Clone, Copy, Message)]

@@ -7,6 +7,7 @@
 //! directory retains a session's handle until the session has no work in flight.
 
 mod agents;
+mod backup;
 mod consistency;
 mod creation;
 mod drift_detector;
@@ -94,7 +95,7 @@ use crate::runtime::watched::Watched;
 use crate::session::actor::{Session, SessionLinks, StoreLink};
 use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::messages::{
-    DeleteStored, OpenError, SessionError, SessionHandle, SessionSeed, StaleSince,
+    DeleteStored, ImportedState, OpenError, SessionError, SessionHandle, SessionSeed, StaleSince,
 };
 use crate::session::prepared::PreparedSession;
 use crate::session::restore::{self, RestoredSession};
@@ -542,9 +543,13 @@ impl Node {
     }
 
     /// Opens a session without binding its name.
-    async fn open_new(&self, request: NewSession) -> Result<OpenedSession, NodeError> {
+    async fn open_new(
+        &self,
+        request: NewSession,
+        imported: Option<Box<ImportedState>>,
+    ) -> Result<OpenedSession, NodeError> {
         let follow = request.stream.follow();
-        let OpenedSession { session, frames } = self.admit(request).await?;
+        let OpenedSession { session, frames } = self.admit(request, imported).await?;
         let subscription = Subscription { session, follow, from: None };
         Ok(OpenedSession {
             session,
@@ -552,7 +557,11 @@ impl Node {
         })
     }
 
-    async fn admit(&self, request: NewSession) -> Result<OpenedSession, NodeError> {
+    async fn admit(
+        &self,
+        request: NewSession,
+        imported: Option<Box<ImportedState>>,
+    ) -> Result<OpenedSession, NodeError> {
         self.require(Permission::Solve)?;
         let NewSession { solver, mut stream, warnings, subscriber } = request;
         if stream.live {
@@ -561,18 +570,19 @@ impl Node {
         let channel = subscriber.map(|socket| self.subscriber_channel(&socket)).transpose()?;
         let (subscriber, frames) = channel.unzip();
         self.init_cursors(&mut stream.feeds).await?;
-        let (solver, checkpoint) = match self.inner.store.is_some() && stream.live {
+        let (solver, imported, checkpoint) = match self.inner.store.is_some() && stream.live {
             true => {
                 // The checkpoint copies the whole system, so build it on the blocking pool.
                 let mut solver = solver;
                 let copied = self.inner.environment.spawn_blocking(move || {
-                    let checkpoint = Box::new(Checkpoint::from_solver(&mut solver));
-                    (solver, checkpoint)
+                    let ImportedState { accepted, reports } = *imported.clone().unwrap_or_default();
+                    let checkpoint =
+                        Checkpoint { accepted, reports, ..Checkpoint::from_solver(&mut solver) };
+                    (solver, imported, Some(Box::new(checkpoint)))
                 });
-                let (solver, checkpoint) = copied.await.map_err(|_| NodeError::Stopped)?;
-                (solver, Some(checkpoint))
+                copied.await.map_err(|_| NodeError::Stopped)?
             }
-            false => (solver, None),
+            false => (solver, imported, None),
         };
         let restored = None;
         let tenant = self.caller.tenant.clone();
@@ -586,6 +596,7 @@ impl Node {
             subscriber,
             restored,
             checkpoint,
+            imported,
         };
         let (is_durable, is_persistent) = (open.checkpoint.is_some(), open.stream.persistent);
         let session = match self.inner.directory.send(open).await? {
@@ -697,6 +708,17 @@ impl Node {
         store.address.do_send(ReleaseSession(session));
     }
 
+    /// Converts the error of a restore. A session in an unknown format counts as unavailable instead
+    /// of lost, so that neither a client nor this node replaces it.
+    fn recovery_error(&self, session: SessionId, error: &restore::RecoveryError) -> RestoreError {
+        if !error.is_unsupported_format() {
+            return RestoreError::Unreadable(error.to_string());
+        }
+        let event = Event::RestoreFailed { session, error: error.to_string() };
+        self.record(&Scope { tenant: None, ..self.scope() }, event);
+        RestoreError::Store(StorageError::new(error))
+    }
+
     /// Acquires a stored session and reopens it. Returns whether its last write was incomplete.
     async fn restore_session(
         &self,
@@ -729,7 +751,7 @@ impl Node {
         let ready = ready
             .await
             .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
-            .map_err(unreadable)?;
+            .map_err(|error| self.recovery_error(session, &error))?;
         if !ready.prepared.stream.is_long_lived()
             && ready.restored.age >= self.inner.max_session_duration
         {
@@ -750,6 +772,7 @@ impl Node {
             warnings,
             subscriber: None,
             restored: Some(restored),
+            imported: None,
             checkpoint: Some(checkpoint),
         };
         let stored_bytes = open.stored_bytes();
@@ -1041,6 +1064,7 @@ fn session_factory(
             updates: address.clone().recipient(),
             entries: address.clone().recipient(),
             probes: address.clone().recipient(),
+            export: address.clone().recipient(),
             system: address.clone().recipient(),
             outputs: address.clone().recipient(),
             labels: address.clone().recipient(),

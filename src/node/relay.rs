@@ -281,7 +281,7 @@ impl Node {
         })
     }
 
-    async fn list_after(
+    pub(super) async fn list_after(
         &self,
         after: Option<ListPosition>,
         limit: usize,

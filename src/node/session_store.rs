@@ -14,9 +14,9 @@ use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecip
 use crate::ids::{SessionId, SessionName};
 use crate::node::lease::Lease;
 use crate::node::messages::{
-    AcquireSession, CanReportMissing, CloseStore, FlushStore, LeaseRenewed, ListOrphans,
-    ListPersistent, ListStored, ReleaseAll, ReleaseSession, StoredSessionChanged, SyncName,
-    SyncRoster,
+    AcquireSession, CanReportMissing, CloseStore, FlushStore, LeaseRenewed, ListAllStored,
+    ListOrphans, ListPersistent, ListStored, ReleaseAll, ReleaseSession, StoredSessionChanged,
+    SyncName, SyncRoster,
 };
 use crate::node::name_registry::RebindNames;
 use crate::node::store_health::StoreHealth;
@@ -608,6 +608,15 @@ impl Handler<ListStored> for SessionStore {
 
     fn handle(&mut self, _: ListStored, _: &mut Self::Context) -> Self::Result {
         self.storage.sessions()
+    }
+}
+
+impl Handler<ListAllStored> for SessionStore {
+    type Result = Result<Vec<SessionId>, StorageError>;
+
+    fn handle(&mut self, _: ListAllStored, ctx: &mut Self::Context) -> Self::Result {
+        self.commit(ctx);
+        self.storage.all_sessions()
     }
 }
 

@@ -309,6 +309,19 @@ impl IdempotencyTable {
         }
     }
 
+    /// Attributes all remembered updates to version 0, for a new session that starts with them.
+    pub fn reset_versions(&mut self) {
+        let ids = self.ids.newer.applied.values_mut().chain(self.ids.older.applied.values_mut());
+        let sequences = self.senders.values_mut().flat_map(|it| it.sequences.values_mut());
+        ids.chain(sequences).for_each(|applied| applied.version = SystemVersion(0));
+    }
+
+    /// Returns the names of all remembered senders, possibly repeated.
+    pub fn senders(&self) -> impl Iterator<Item = &str> {
+        let with_ids = self.ids.newer.latest.keys().chain(self.ids.older.latest.keys());
+        self.senders.keys().map(|name| &**name).chain(with_ids.map(|name| &**name))
+    }
+
     pub fn ids(&self) -> &RecentIds {
         &self.ids
     }
@@ -339,6 +352,8 @@ impl IdempotencyTable {
         let mut table = Self { ids, ..Self::default() };
         watermark
             .into_iter()
+            // A sender without a watermark would not count toward the limits.
+            .filter(|(_, watermark)| *watermark != Watermark::default())
             .for_each(|(node, watermark)| table.advance_watermark(node.into(), watermark));
         for (node, sequence, applied) in sequences {
             table.insert_sequence(node, sequence, applied);

@@ -300,6 +300,33 @@ impl Reports {
         changed
     }
 
+    /// Attributes all reports to version 0, for a new session that starts with them.
+    pub fn reset_versions(&mut self) {
+        self.latest.values_mut().for_each(|latest| latest.version = SystemVersion(0));
+    }
+
+    /// Returns whether valid reports for a system with `order` unknowns can produce this state.
+    /// O(values).
+    pub fn is_valid(&self, order: usize, max_name_bytes: usize) -> bool {
+        let mut counts = BTreeMap::new();
+        let are_rows_valid = self.rows.iter().all(|(row, stored)| {
+            let mut agents = BTreeSet::new();
+            let is_valid = |&StoredValue(agent, value, confidence): &StoredValue| {
+                *counts.entry(agent).or_insert(0) += 1;
+                usize::from(agent) < MAX_AGENTS
+                    && agents.insert(agent)
+                    && value.abs() <= MAX_REPORTED_VALUE
+                    && (0.0..=1.0).contains(&confidence)
+            };
+            *row < order && !stored.is_empty() && stored.iter().all(is_valid)
+        });
+        are_rows_valid
+            && self.slots.values().all(|slot| counts.remove(&slot.index) == Some(slot.values))
+            && counts.is_empty()
+            && self.latest.len() <= MAX_TRACKED_AGENTS
+            && self.slots.keys().chain(self.latest.keys()).all(|name| name.len() <= max_name_bytes)
+    }
+
     /// Discards all reported values. Each agent's latest timestamp is retained, so that a replayed
     /// report cannot restore its values.
     pub fn clear_values(&mut self) {
@@ -366,8 +393,8 @@ impl Reports {
         );
         if self.latest.len() > MAX_TRACKED_AGENTS {
             let departed = self.latest.iter().filter(|(name, _)| !self.slots.contains_key(*name));
-            let oldest = departed.map(|(_, latest)| latest.version).min();
-            self.latest.retain(|_, latest| Some(latest.version) != oldest);
+            let oldest = departed.min_by_key(|(_, it)| it.version).map(|(name, _)| name.clone());
+            self.latest.retain(|name, _| Some(name) != oldest.as_ref());
         }
     }
 }

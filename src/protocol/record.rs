@@ -5,13 +5,19 @@
 //! truncated or misplaced records are detected.
 
 mod feeds;
+mod import;
 
-pub use feeds::{feed_update_from_bytes, feed_update_to_bytes, split_cursors, with_cursors};
+pub use feeds::{
+    feed_update_from_bytes, feed_update_to_bytes, journal_from_bytes, journal_to_bytes,
+    split_cursors, with_cursors,
+};
+pub use import::{EXPORT_MEDIA_TYPE, MAX_IMPORT_EXPANSION};
 
 use std::borrow::Cow;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use postcard::de_flavors::{Flavor, Slice};
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{Change, CsrMatrix, Network, NetworkEdits, Options, Solver, Update};
@@ -31,7 +37,7 @@ use crate::protocol::timestamp::Timestamp;
 
 /// Everything that is persisted to restore a session after a restart: its identity, its options,
 /// and a checkpoint of `A`, `b` and `x`.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct SessionRecord {
     pub session: SessionId,
     pub tenant: Tenant,
@@ -89,7 +95,7 @@ pub enum RecordError {
     TooShort { bytes: usize },
     #[error(
         "unsupported record format: expected {FORMAT_VERSION}, found {found}; use the version of \
-         weir that wrote the store"
+         weir that wrote it"
     )]
     UnsupportedFormat { found: u8 },
     #[error("checksum mismatch: the record is corrupted or truncated")]
@@ -100,9 +106,10 @@ pub enum RecordError {
     Malformed(String),
 }
 
-/// Version of the record format. Increment it whenever the layout of a record changes. Records of
-/// other versions are rejected.
-const FORMAT_VERSION: u8 = 6;
+/// Version of everything that is stored. Increment it whenever the layout of a record, a store or a
+/// backup changes. The header of a record must stay as it is, so that any version of weir can tell
+/// an unknown format from corruption.
+pub const FORMAT_VERSION: u8 = 6;
 const KIND_SESSION: u8 = b's';
 const KIND_UPDATES: u8 = b'u';
 const KIND_CLOSE: u8 = b'c';
@@ -270,6 +277,14 @@ impl SessionRecord {
         if encoded.session != session.bits() {
             return Err(RecordError::WrongKindOrSession);
         }
+        Self::decode(encoded)
+    }
+
+    fn decode(encoded: EncodedSession<'_>) -> Result<Self, RecordError> {
+        // `CsrMatrix` allows an offset, which the solver's kernels do not expect.
+        if encoded.pointers.first() != Some(&0) {
+            return Err(RecordError::Malformed("the first row pointer is not 0".to_owned()));
+        }
         let n = encoded.rhs.len();
         let [pointers, indices] = [encoded.pointers, encoded.indices].map(Cow::into_owned);
         let matrix = CsrMatrix::try_new((n, n), pointers, indices, encoded.values.into_owned());
@@ -296,7 +311,7 @@ impl SessionRecord {
             reports: encoded.reports.into_owned(),
         };
         Ok(Self {
-            session,
+            session: SessionId::from_bits(encoded.session),
             tenant: Tenant::new(&encoded.tenant),
             opened_at: Timestamp { unix_microseconds: encoded.opened_at },
             last_activity: Timestamp { unix_microseconds: encoded.last_activity },
@@ -396,23 +411,35 @@ fn encode_record(kind: u8, payload: &impl Serialize, size_hint: usize) -> Vec<u8
 
 /// Checks the format, digest and kind of a record, and decodes its payload.
 fn decode_record<'a, T: Deserialize<'a>>(kind: u8, record: &'a [u8]) -> Result<T, RecordError> {
+    decode_payload(Slice::new(checked_payload(kind, record)?))
+}
+
+fn checked_payload(kind: u8, record: &[u8]) -> Result<&[u8], RecordError> {
     if record.is_empty() {
         return Err(RecordError::Missing);
     }
     if record.len() < HEADER_BYTES {
         return Err(RecordError::TooShort { bytes: record.len() });
     }
-    if record[0] != FORMAT_VERSION {
-        return Err(RecordError::UnsupportedFormat { found: record[0] });
-    }
     if record[2..HEADER_BYTES] != record_digest(record) {
         return Err(RecordError::DigestMismatch);
+    }
+    if record[0] != FORMAT_VERSION {
+        return Err(RecordError::UnsupportedFormat { found: record[0] });
     }
     if record[1] != kind {
         return Err(RecordError::WrongKindOrSession);
     }
-    let (value, rest) = postcard::take_from_bytes(&record[HEADER_BYTES..])
-        .map_err(|error| RecordError::Malformed(error.to_string()))?;
+    Ok(&record[HEADER_BYTES..])
+}
+
+fn decode_payload<'a, T: Deserialize<'a>>(
+    payload: impl Flavor<'a, Remainder = &'a [u8]>,
+) -> Result<T, RecordError> {
+    let malformed = |error: postcard::Error| RecordError::Malformed(error.to_string());
+    let mut reader = postcard::Deserializer::from_flavor(payload);
+    let value = T::deserialize(&mut reader).map_err(malformed)?;
+    let rest = reader.finalize().map_err(malformed)?;
     match rest.is_empty() {
         true => Ok(value),
         false => Err(RecordError::Malformed(format!("trailing bytes: {}", rest.len()))),
@@ -698,6 +725,8 @@ mod tests {
         for found in [FORMAT_VERSION - 1, FORMAT_VERSION + 1] {
             let mut bytes = record.to_bytes();
             bytes[0] = found;
+            let digest = record_digest(&bytes);
+            bytes[2..HEADER_BYTES].copy_from_slice(&digest);
             let decoded = SessionRecord::from_bytes(record.session, &bytes);
             assert_eq!(decoded.err(), Some(RecordError::UnsupportedFormat { found }));
         }

@@ -1,5 +1,7 @@
 //! Status and health responses for sessions, servers and the cluster.
 
+use std::collections::BTreeSet;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::{MethodName, Network, PreconditionerName};
@@ -295,6 +297,13 @@ pub struct StoredSessionStatus {
     pub persistent: bool,
     /// Always `evicted`.
     pub state: SessionState,
+}
+
+/// The sessions that a complete backup contains.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupManifest {
+    /// The internal IDs of the live sessions of all tenants.
+    pub sessions: BTreeSet<SessionId>,
 }
 
 /// A position in the list of sessions. The internal ID orders the equal names of different tenants.

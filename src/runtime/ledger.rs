@@ -20,6 +20,9 @@ use crate::protocol::keys::Hex;
 use crate::protocol::timestamp::Timestamp;
 
 const SLOT_BYTES: usize = 128;
+/// The first byte of each slot. It is independent of the store's format, because a ledger must
+/// outlive any store.
+const FORMAT_VERSION: u8 = 1;
 /// Maximum number of sessions in a validator's ledger of signed versions. Each takes one fixed-size
 /// slot, so this limits the file to 32 MiB.
 const MAX_SLOTS: usize = 1 << 18;
@@ -106,7 +109,7 @@ impl Ledger {
     /// Loads a ledger from `contents`, the current bytes of `disk`.
     ///
     /// # Errors
-    /// Fails if a slot's checksum does not match.
+    /// Fails if a slot's format version or checksum does not match.
     pub fn from_bytes(disk: Box<dyn Disk>, contents: &[u8]) -> io::Result<Self> {
         let (entries, by_age, dirty) = Default::default();
         let slots = contents.len().div_ceil(SLOT_BYTES);
@@ -115,6 +118,13 @@ impl Ledger {
         for (slot, bytes) in
             contents.chunks(SLOT_BYTES).enumerate().filter(|it| it.1 != [0; SLOT_BYTES])
         {
+            if bytes[0] != FORMAT_VERSION {
+                return Err(io::Error::other(format!(
+                    "the ledger is corrupt or has an unsupported format: expected \
+                     {FORMAT_VERSION}, found {}; use the version of weir that wrote it",
+                    bytes[0]
+                )));
+            }
             let corrupt =
                 || io::Error::other(format!("the ledger is corrupt at byte {}", slot * SLOT_BYTES));
             ledger.insert(slot, Entry::from_bytes(bytes).ok_or_else(corrupt)?);
@@ -203,21 +213,28 @@ impl Entry {
         (self.version, self.system) == (statement.system_version, statement.system_digests())
     }
 
-    /// Encodes one slot of the validator's ledger file: the session ID, version, system digests and
-    /// signing time, followed by their BLAKE3 hash.
+    /// Encodes one slot of the validator's ledger file: the format version, session ID, version,
+    /// system digests and signing time, followed by their truncated BLAKE3 hash.
     fn to_bytes(self) -> Vec<u8> {
         let Self { session, version, system: [matrix, vector], signed_at } = self;
         let (version, signed_at) =
             (version.0.to_le_bytes(), signed_at.unix_microseconds.to_le_bytes());
-        let mut bytes =
-            [&session.bits().to_le_bytes()[..], &version, &matrix.0, &vector.0, &signed_at]
-                .concat();
+        let mut bytes = [
+            &[FORMAT_VERSION][..],
+            &session.bits().to_le_bytes(),
+            &version,
+            &matrix.0,
+            &vector.0,
+            &signed_at,
+        ]
+        .concat();
         bytes.extend(*blake3::hash(&bytes).as_bytes());
+        bytes.truncate(SLOT_BYTES);
         bytes
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (session, rest) = bytes.split_first_chunk()?;
+        let (session, rest) = bytes.get(1..)?.split_first_chunk()?;
         let (version, rest) = rest.split_first_chunk()?;
         let (matrix, rest) = rest.split_first_chunk()?;
         let (vector, rest) = rest.split_first_chunk()?;

@@ -17,6 +17,7 @@ use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey};
 use crate::policy::roster::{Roster, RosterChange};
+use crate::protocol::record::FORMAT_VERSION;
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::{FeedError, FeedLog};
 
@@ -246,6 +247,14 @@ pub trait Storage: Send {
     /// Fails if the store cannot be read.
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError>;
 
+    /// Lists the stored sessions of all nodes, including nodes that are down.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    fn all_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        self.sessions()
+    }
+
     /// Takes ownership of `session`, durably increments its epoch and returns its records.
     /// `allow_takeover` permits taking the session from an owner that no longer has a lease. If the
     /// store knows other nodes, that includes a session of this node's earlier run.
@@ -399,5 +408,16 @@ impl From<StorageError> for FeedError {
             StorageError::Full => Self::Full,
             error => Self::Store(error.to_string()),
         }
+    }
+}
+
+/// Checks the format version with which a store is marked. Call this before writing to the store.
+fn check_format(found: &str) -> Result<(), StorageError> {
+    match found.trim() {
+        found if found.parse() == Ok(FORMAT_VERSION) => Ok(()),
+        found => Err(StorageError::new(format!(
+            "unsupported store format: expected {FORMAT_VERSION}, found {found:.20}; use the \
+             version of weir that wrote the store, or change `--store`"
+        ))),
     }
 }

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use crate::ids::SessionId;
 use crate::policy::durability::{Durability, StoreActivity};
 use crate::policy::scheduling::Lane;
+use crate::protocol::record::SessionRecord;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::config::NodeConfig;
@@ -23,7 +24,7 @@ use crate::session::effect::{Effect, Input, QueryReply, ReadReply, ResidualSampl
 use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::labels;
 use crate::session::messages::{
-    ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested,
+    ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested, Export,
     FromCoordinator, GetLabels, GetSessionStatus, Observe, Outdated, OverQuota, Persist,
     PersistDone, ProbeRows, QuantumDone, QueryEntries, QueryError, QueryOutputs, QuerySystem,
     ReadSolution, RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionError,
@@ -311,7 +312,7 @@ impl Handler<QueryEntries> for Session {
     fn handle(&mut self, request: QueryEntries, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
             QueryResult::Entries(entries) => Some(entries),
-            QueryResult::Probes(_) | QueryResult::Outputs(_) | QueryResult::System(_) => None,
+            _ => None,
         };
         self.query(Query::Entries(request.0), extract, ctx)
     }
@@ -323,7 +324,7 @@ impl Handler<ProbeRows> for Session {
     fn handle(&mut self, request: ProbeRows, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
             QueryResult::Probes(probes) => Some(probes),
-            QueryResult::Entries(_) | QueryResult::Outputs(_) | QueryResult::System(_) => None,
+            _ => None,
         };
         self.query(Query::Probes(request.0), extract, ctx)
     }
@@ -335,9 +336,21 @@ impl Handler<QuerySystem> for Session {
     fn handle(&mut self, _: QuerySystem, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
             QueryResult::System(system) => Some(*system),
-            QueryResult::Entries(_) | QueryResult::Probes(_) | QueryResult::Outputs(_) => None,
+            _ => None,
         };
         self.query(Query::System, extract, ctx)
+    }
+}
+
+impl Handler<Export> for Session {
+    type Result = Cancellable<Result<Box<SessionRecord>, QueryError>>;
+
+    fn handle(&mut self, _: Export, ctx: &mut Self::Context) -> Self::Result {
+        let extract = |result| match result {
+            QueryResult::Export(record) => Some(record),
+            _ => None,
+        };
+        self.query(Query::Export, extract, ctx)
     }
 }
 
@@ -347,7 +360,7 @@ impl Handler<QueryOutputs> for Session {
     fn handle(&mut self, request: QueryOutputs, ctx: &mut Self::Context) -> Self::Result {
         let extract = |result| match result {
             QueryResult::Outputs(outputs) => Some(outputs),
-            QueryResult::Entries(_) | QueryResult::Probes(_) | QueryResult::System(_) => None,
+            _ => None,
         };
         self.query(Query::Outputs(request.0), extract, ctx)
     }

@@ -113,6 +113,7 @@ pub(super) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
         Input::Query { query: Query::Entries(_), .. } => (Role::Node, new("QueryEntries")),
         Input::Query { query: Query::Outputs(_), .. } => (Role::Node, new("QueryOutputs")),
         Input::Query { query: Query::System, .. } => (Role::Node, new("QuerySystem")),
+        Input::Query { query: Query::Export, .. } => (Role::Node, new("Export")),
         Input::Feed(feed) => (Role::Node, new("ApplyFeed").detail(updates(feed.steps.len()))),
         Input::Read { .. } => (Role::Node, new("ReadSolution")),
         Input::QuantumDone(Ok(_)) => (Role::Worker, new("QuantumDone")),
@@ -192,6 +193,9 @@ pub(super) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
         }
         Effect::ReplyToQuery(_, Ok(QueryResult::Entries(_))) => (Role::Node, new("Entries")),
         Effect::ReplyToQuery(_, Ok(QueryResult::Outputs(_))) => (Role::Node, new("Outputs")),
+        Effect::ReplyToQuery(_, Ok(QueryResult::Checkpoint(_) | QueryResult::Export(_))) => {
+            (Role::Node, new("SessionRecord"))
+        }
         Effect::ReplyToQuery(_, Ok(QueryResult::System(_))) => (Role::Node, new("System")),
         Effect::ReplyToQuery(_, Err(error)) => (Role::Node, Label::error(error)),
         Effect::Subscribe { .. }

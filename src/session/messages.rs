@@ -138,6 +138,7 @@ pub struct SessionHandle {
     pub entries: Recipient<QueryEntries>,
     pub probes: Recipient<ProbeRows>,
     pub system: Recipient<QuerySystem>,
+    pub export: Recipient<Export>,
     pub outputs: Recipient<QueryOutputs>,
     pub labels: Recipient<GetLabels>,
     pub certificate: Recipient<RequestCertificate>,
@@ -157,6 +158,19 @@ pub struct SessionHandle {
     pub scope: Arc<Scope>,
 }
 
+/// What an imported session starts with, besides its system and options.
+#[derive(Debug, Clone, Default)]
+pub struct ImportedState {
+    pub accepted: IdempotencyTable,
+    pub reports: Reports,
+}
+
+impl ImportedState {
+    pub fn memory_bytes(&self) -> u64 {
+        self.accepted.memory_bytes() + self.reports.memory_bytes()
+    }
+}
+
 /// SessionDirectory → session factory: everything needed to create a session.
 pub struct SessionSeed {
     pub session: SessionId,
@@ -168,6 +182,7 @@ pub struct SessionSeed {
     pub warnings: Vec<Warning>,
     pub subscriber: Option<FrameSender>,
     pub restored: Option<Box<RestoredState>>,
+    pub imported: Option<Box<ImportedState>>,
     pub checkpoint: Option<Box<Checkpoint>>,
     /// This node's memory limit for the session's factors and preconditioners. It is not persisted.
     pub max_solver_bytes: u64,
@@ -367,6 +382,12 @@ pub struct ProbeRows(pub RowSample);
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<SystemSnapshot, QueryError>")]
 pub struct QuerySystem;
+
+/// Node → Session: copies a live session's record. Runs in the first quantum after all earlier
+/// updates have been applied.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "Result<Box<SessionRecord>, QueryError>")]
+pub struct Export;
 
 /// Node → Session: evaluates outputs. Runs in the first quantum after all earlier updates have been
 /// applied.

@@ -14,6 +14,7 @@ use crate::policy::verification::Verdict;
 use crate::protocol::entries::EntriesOptions;
 use crate::protocol::json::is_default;
 use crate::protocol::problem::ProblemKind;
+use crate::protocol::record::{Checkpoint, SessionRecord};
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::measurement::VerificationOutcome;
 
@@ -25,6 +26,8 @@ pub enum Query {
     Outputs(OutputSelection),
     /// Requests a copy of the session's current `A` and `b`.
     System,
+    /// Requests a copy of everything that a live session persists.
+    Export,
 }
 
 impl Query {
@@ -37,6 +40,7 @@ impl Query {
             }
             Self::Probes(RowSample::Random { .. } | RowSample::All)
             | Self::Outputs(_)
+            | Self::Export
             | Self::System => true,
         }
     }
@@ -72,6 +76,9 @@ pub enum QueryResult {
     Probes(ProbeResult),
     Outputs(Result<OutputsResult, NetworkQueryError>),
     System(Box<SystemSnapshot>),
+    /// The worker's part of an export, which the session completes.
+    Checkpoint(Box<Checkpoint>),
+    Export(Box<SessionRecord>),
 }
 
 /// The values of outputs, all for one system version.

@@ -5,7 +5,7 @@
 //! own range of sequence numbers and versions (`policy::durability`), so a published number is
 //! never reused, even if the state that it referred to was not persisted.
 
-use weir_solver::advanced::{LinearSystem, replay};
+use weir_solver::advanced::{LinearSystem, SystemError, replay};
 
 use crate::ids::{FrameSequence, SessionId, SystemVersion};
 use crate::policy::durability;
@@ -17,7 +17,7 @@ use crate::protocol::record::{
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 use crate::runtime::storage::StoredSession;
-use crate::session::messages::RestoredState;
+use crate::session::messages::{ImportedState, RestoredState};
 use crate::session::prepared::PreparedSession;
 
 /// A session rebuilt from the store and ready to open.
@@ -42,6 +42,20 @@ pub enum RecoveryError {
     System(String),
     #[error("cannot build a solver for the stored system: {0}")]
     Solver(String),
+}
+
+impl From<Vec<SystemError>> for RecoveryError {
+    fn from(errors: Vec<SystemError>) -> Self {
+        Self::System(errors.first().map_or_else(String::new, ToString::to_string))
+    }
+}
+
+impl RecoveryError {
+    /// Returns whether the records are intact, but from another version of weir.
+    pub fn is_unsupported_format(&self) -> bool {
+        let (Self::Session(error) | Self::Updates { error, .. }) = self else { return false };
+        matches!(error, RecordError::UnsupportedFormat { .. })
+    }
 }
 
 /// Rebuilds a session from its checkpoint and update log. `now` is the current wall-clock time.
@@ -74,9 +88,7 @@ pub fn restore(
         ..
     } = record;
     let Checkpoint { matrix, rhs, mut network, x, version, mut accepted, mut reports } = checkpoint;
-    let system = LinearSystem::new(matrix, rhs).map_err(|errors| {
-        RecoveryError::System(errors.first().map_or_else(String::new, ToString::to_string))
-    })?;
+    let system = LinearSystem::new(matrix, rhs)?;
     let system = match updates.is_empty() {
         true => system,
         false => replay(system, &mut network, updates.iter().map(|entry| &entry.delta))
@@ -132,6 +144,22 @@ pub fn restore(
         is_attached,
     };
     Ok(RestoredSession { prepared, restored: Box::new(restored), checkpoint })
+}
+
+/// Builds a new session from an exported one. As in a restore, its system may be unsolvable until
+/// the next update.
+///
+/// # Errors
+/// Fails if the system is invalid, or does not match its network.
+pub fn import(
+    record: SessionRecord,
+) -> Result<(PreparedSession, Box<ImportedState>), RecoveryError> {
+    let Checkpoint { matrix, rhs, network, x, accepted, reports, version: _ } = record.checkpoint;
+    let system = LinearSystem::new(matrix, rhs)?;
+    let prepared = PreparedSession::for_restore(system, x, record.options, record.stream)
+        .and_then(|prepared| prepared.with_network(network))
+        .map_err(|error| RecoveryError::Solver(error.to_string()))?;
+    Ok((prepared, Box::new(ImportedState { accepted, reports })))
 }
 
 /// Decodes the updates that follow `version` and checks that none is missing. Sets `cursors` to the

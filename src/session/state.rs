@@ -202,6 +202,7 @@ impl State {
             warnings,
             subscriber,
             restored,
+            imported,
             checkpoint,
             max_solver_bytes,
             stored,
@@ -225,6 +226,9 @@ impl State {
         };
         let last_activity = restored.as_ref().map_or(wall, |restored| restored.last_activity);
         let mut published = StreamState { published_at: now, ..StreamState::default() };
+        if let Some(imported) = imported {
+            solve.start_at_version(SystemVersion(0), imported.accepted, imported.reports);
+        }
         let restored = restored.map(|mut restored| {
             let first = durability::epoch_start(restored.epoch);
             (published.sequence, published.system_version) =

@@ -390,9 +390,9 @@ impl UpdateLog {
         self.store.bytes_in_flight
     }
 
-    /// Returns the solver options to persist, or `None` if the session is not persisted.
-    pub fn stored_options(&self) -> Option<&Options> {
-        self.store.durability.map(|_| &self.store.options)
+    /// Returns the solver options as the client requested them.
+    pub fn options(&self) -> &Options {
+        &self.store.options
     }
 
     /// Returns whether a persisted session must send a checkpoint before it can append updates: it

@@ -54,6 +54,7 @@ impl Labeled for Response {
             | Self::Entries(_)
             | Self::Picture(_)
             | Self::System(_)
+            | Self::Export(_)
             | Self::Outputs(_)
             | Self::Labels(_)
             | Self::Deleted

@@ -22,6 +22,7 @@ use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::cluster::NodeReport;
 use crate::protocol::follow::Follow;
 use crate::protocol::frame::Frame;
+use crate::protocol::json::is_default;
 use crate::protocol::status::{ListPosition, SessionStatus};
 use crate::protocol::system::SystemSnapshot;
 use crate::protocol::warning::Warning;
@@ -97,6 +98,8 @@ pub enum Operation {
         /// placeholder session ID 0.
         record: Arc<ByteBuf>,
         warnings: Vec<Warning>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        is_import: bool,
     },
     /// Asks the receiving node to restore from the shared store, and become the owner of, a session
     /// that the sender has released for lack of capacity.
@@ -145,6 +148,7 @@ pub enum Query {
     Certificate(CertificateRequest),
     Picture,
     System,
+    Export,
     Outputs(OutputSelection),
     /// Looks up these unknowns, or all of them.
     Labels(Option<Vec<Id>>),
@@ -165,6 +169,8 @@ pub enum Response {
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
     System(Box<SystemSnapshot>),
+    /// An encoded [`SessionRecord`](crate::protocol::record::SessionRecord).
+    Export(ByteBuf),
     Outputs(OutputsResult),
     Labels(ResolvedLabels),
     Deleted,
@@ -192,6 +198,7 @@ impl Operation {
     pub fn protocol_version(&self) -> u32 {
         match self {
             Self::Query(_, query) => query.protocol_version(),
+            Self::Open { is_import: true, .. } => 4,
             Self::Subscribe(_)
             | Self::Open { .. }
             | Self::TakeOver(_)
@@ -215,6 +222,7 @@ impl Operation {
             Self::Query(_, Query::Certificate(_)) => "certificate",
             Self::Query(_, Query::Picture) => "picture",
             Self::Query(_, Query::System) => "system",
+            Self::Query(_, Query::Export) => "export",
             Self::Query(_, Query::Outputs(_)) => "outputs",
             Self::Query(_, Query::Labels(_)) => "labels",
             Self::Query(_, Query::Delete) => "delete",
@@ -251,7 +259,7 @@ impl Query {
     pub fn required_permission(&self) -> Permission {
         match self {
             Self::Update(_) => Permission::Change,
-            Self::Delete => Permission::Solve,
+            Self::Export | Self::Delete => Permission::Solve,
             Self::Status
             | Self::CatchUp
             | Self::Residuals
@@ -277,6 +285,7 @@ impl Query {
             | Self::Verify(_)
             | Self::Picture
             | Self::Outputs(_)
+            | Self::Export
             | Self::System => true,
             Self::Read { .. }
             | Self::Labels(_)
@@ -288,7 +297,7 @@ impl Query {
 
     fn protocol_version(&self) -> u32 {
         match self {
-            Self::Outputs(_) | Self::Labels(_) => 4,
+            Self::Outputs(_) | Self::Export | Self::Labels(_) => 4,
             Self::Update(updates) if updates.iter().any(SourcedUpdate::uses_network) => 4,
             Self::System => 3,
             Self::Update(updates) if updates.iter().any(SourcedUpdate::is_replacement) => 3,
@@ -323,6 +332,7 @@ impl Query {
             | Self::Verify(_)
             | Self::Outputs(_)
             | Self::Picture
+            | Self::Export
             | Self::System => false,
         }
     }

@@ -148,6 +148,7 @@ fn node_actors_do_not_import_each_other() {
         let is_actor = |module: &String| {
             ![
                 "agents",
+                "backup",
                 "consistency",
                 "creation",
                 "feeds",

@@ -2360,6 +2360,11 @@ export interface components {
             /** @description Warnings about store settings that could cause sessions to be lost. */
             warnings?: string[];
         };
+        /** @description The sessions that a complete backup contains. */
+        BackupManifest: {
+            /** @description The internal IDs of the live sessions of all tenants. */
+            sessions: components["schemas"]["SessionId"][];
+        };
         /** @description The status of the cluster, as seen by the responding node. */
         SwarmStatus: {
             /** @description The nodes of the cluster, starting with the responding node. Empty if the server has no shared store. */
@@ -3885,6 +3890,7 @@ export type StoredSessionStatus = components['schemas']['StoredSessionStatus'];
 export type NodeOverview = components['schemas']['NodeOverview'];
 export type NodeStatus = components['schemas']['NodeStatus'];
 export type StoreStatus = components['schemas']['StoreStatus'];
+export type BackupManifest = components['schemas']['BackupManifest'];
 export type SwarmStatus = components['schemas']['SwarmStatus'];
 export type SwarmNode = components['schemas']['SwarmNode'];
 export type ValidatorStatus = components['schemas']['ValidatorStatus'];

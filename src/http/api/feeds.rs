@@ -81,6 +81,13 @@ async fn delete(
 
 /// Authorizes the request, and returns the node for the tenant that it names, or else the caller's.
 fn authorize_tenant(request: &HttpRequest, access: &Access) -> Result<Node, HttpProblem> {
+    let tenant = tenant_param(request)?;
+    access.authorize()?;
+    Ok(tenant.map_or(Ok(access.node.clone()), |tenant| access.node.for_tenant(tenant))?)
+}
+
+/// Parses a query string whose only parameter is the optional `tenant`.
+pub fn tenant_param(request: &HttpRequest) -> Result<Option<Tenant>, HttpProblem> {
     let (mut errors, mut tenant) = (FieldErrors::default(), None);
     for (name, value) in query_pairs(request) {
         match name.as_str() {
@@ -91,6 +98,5 @@ fn authorize_tenant(request: &HttpRequest, access: &Access) -> Result<Node, Http
     if !errors.is_empty() {
         return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
     }
-    access.authorize()?;
-    Ok(tenant.map_or(Ok(access.node.clone()), |tenant| access.node.for_tenant(tenant))?)
+    Ok(tenant)
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::http::access::AccessRule;
 use crate::http::request::params::MAX_WAIT;
+use crate::policy::access::Permission;
 use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::schema::Components;
@@ -77,7 +78,9 @@ impl<'c> Operation<'c> {
         if access.is_authenticated {
             let key = json!({ "key": access.permission.as_slice() });
             // A signed link can replace the API key for reading its session.
-            let takes_link = method == Method::GET && path.contains("{id}");
+            let takes_link = method == Method::GET
+                && path.contains("{id}")
+                && access.permission == Some(Permission::Read);
             let mut security = vec![key];
             security.extend(takes_link.then(|| json!({ "link": [] })));
             security.extend(access.allows_anonymous.then(|| json!({})));

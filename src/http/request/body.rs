@@ -16,6 +16,7 @@ use weir_solver::advanced::ByteSize;
 use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
 use crate::node::{Node, UploadPermit};
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::record::EXPORT_MEDIA_TYPE;
 use crate::runtime::clock::Clock;
 
 /// Bodies up to this size bypass the memory budget and the `uploads` quota, so that small requests
@@ -80,6 +81,8 @@ pub enum BodyKind {
     /// A NumPy `.npz` archive.
     Numpy,
     Form,
+    /// An exported session.
+    Export,
 }
 
 impl BodyKind {
@@ -94,6 +97,7 @@ impl BodyKind {
             "application/x-ndjson" => Some(Self::Ndjson),
             "text/x-matrix-market" | "application/x-matrix-market" => Some(Self::MatrixMarket),
             "application/x-npz" => Some(Self::Numpy),
+            EXPORT_MEDIA_TYPE => Some(Self::Export),
             "multipart/form-data" => Some(Self::Form),
             _ => None,
         }
@@ -101,6 +105,7 @@ impl BodyKind {
 
     fn hint(self) -> &'static str {
         match self {
+            Self::Export => EXPORT_MEDIA_TYPE,
             Self::Json => "application/json (optionally gzip-encoded)",
             Self::Ndjson => "application/x-ndjson (one JSON value per line)",
             Self::MatrixMarket => "text/x-matrix-market (optionally gzip-encoded)",
@@ -322,12 +327,13 @@ pub fn content_format(
         ("gzip" | "x-gzip", BodyKind::Json | BodyKind::MatrixMarket) => {
             Ok((kind, BodyEncoding::Gzip))
         }
-        ("gzip" | "x-gzip", BodyKind::Form | BodyKind::Ndjson | BodyKind::Numpy) => {
-            Err(unsupported(
-                "`Content-Encoding: gzip` is not supported for this content type".to_owned(),
-            )
-            .with_hint("send the body uncompressed, without `Content-Encoding`"))
-        }
+        (
+            "gzip" | "x-gzip",
+            BodyKind::Form | BodyKind::Ndjson | BodyKind::Numpy | BodyKind::Export,
+        ) => Err(unsupported(
+            "`Content-Encoding: gzip` is not supported for this content type".to_owned(),
+        )
+        .with_hint("send the body uncompressed, without `Content-Encoding`")),
         (other, _) => {
             let truncated: String = other.chars().take(40).collect();
             Err(unsupported(format!("unsupported content encoding `{truncated}`")).with_hint(

@@ -22,6 +22,7 @@ use crate::http::request::raw::RawRequest;
 use crate::node::Node;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::record::MAX_IMPORT_EXPANSION;
 use crate::protocol::system::ReplacementRequest;
 use crate::session::prepared::PreparedSession;
 
@@ -129,6 +130,24 @@ impl RequestDecoder {
         self.read_system(request, payload, format, RequestOptions::default(), prepare).await
     }
 
+    /// Reads an exported session, and runs `prepare` on the blocking pool. Hold the reservation until
+    /// the session is admitted or rejected.
+    ///
+    /// # Errors
+    /// Fails if the body is invalid or a limit is exceeded.
+    pub async fn read_export<T: Send + 'static>(
+        &self,
+        request: &HttpRequest,
+        payload: Payload,
+        prepare: fn(&[u8]) -> Result<T, Problem>,
+    ) -> Result<(T, MemoryReservation), Problem> {
+        body::content_format(request, &[BodyKind::Export])?;
+        let mut meter = self.body_meter(request)?;
+        let bytes = body::read_to_end(request, payload, &mut meter).await?;
+        let estimate = |bytes: &Vec<u8>| MAX_IMPORT_EXPANSION * bytes.len() as u64;
+        self.decode_with(meter, || Ok(bytes), estimate, move |bytes| prepare(&bytes)).await
+    }
+
     /// Reads a body that holds a system in any format, and runs `prepare` on the blocking pool.
     async fn read_system<T: Send + 'static>(
         &self,
@@ -141,8 +160,8 @@ impl RequestDecoder {
         let mut meter = self.body_meter(request)?;
         let max_bytes = self.pools.limits.max_bytes;
         match kind {
-            // NDJSON cannot occur here: `content_format` has rejected it.
-            BodyKind::Json | BodyKind::Ndjson => {
+            // Only JSON can occur here: `content_format` has rejected the others.
+            BodyKind::Json | BodyKind::Ndjson | BodyKind::Export => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
                 self.decode_system(meter, prepare, move || {
                     Ok(RawRequest::Json(decompress(bytes, encoding, max_bytes)?, options))

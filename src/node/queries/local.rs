@@ -22,9 +22,9 @@ use crate::runtime::storage::StorageError;
 use crate::runtime::traced_message::{Label, Role};
 use crate::session::labels::Labeled;
 use crate::session::messages::{
-    ApplyUpdates, DeleteStored, GetLabels, GetResiduals, GetSessionStatus, OpenError, QueryEntries,
-    QueryError, QueryOutputs, QuerySystem, ReadResult, ReadSolution, RequestCertificate,
-    SessionError, SessionHandle, SolutionError, Verify,
+    ApplyUpdates, DeleteStored, Export, GetLabels, GetResiduals, GetSessionStatus, OpenError,
+    QueryEntries, QueryError, QueryOutputs, QuerySystem, ReadResult, ReadSolution,
+    RequestCertificate, SessionError, SessionHandle, SolutionError, Verify,
 };
 use crate::session::query::{NetworkQueryError, SessionPicture};
 use crate::swarm::message::{Query, Reply, Response};
@@ -95,6 +95,7 @@ impl Node {
             Query::System => {
                 Response::System(Box::new(Box::pin(self.system_local(session)).await?))
             }
+            Query::Export => Response::Export(Box::pin(self.export_local(session)).await?.into()),
             Query::Outputs(selection) => {
                 let send = |it: &SessionHandle| it.outputs.send(QueryOutputs(selection.clone()));
                 let outputs = Box::pin(self.call_session(session, send));
@@ -230,6 +231,17 @@ impl Node {
         let response = self.call_session(session, |handle| handle.system.send(QuerySystem));
         let response = self.inner.environment.clock.timeout(COPY_TIMEOUT, response).await;
         response.ok_or(QueryError::InSetup)?
+    }
+
+    async fn export_local(&self, session: SessionId) -> Result<Vec<u8>, NodeError> {
+        let environment = &self.inner.environment;
+        let copy = async {
+            self.catch_up_local(session).await?;
+            self.call_session(session, |handle| handle.export.send(Export)).await
+        };
+        let record =
+            environment.clock.timeout(COPY_TIMEOUT, copy).await.ok_or(QueryError::InSetup)??;
+        environment.spawn_blocking(move || record.to_bytes()).await.map_err(|_| NodeError::Stopped)
     }
 
     async fn picture_local(&self, session: SessionId) -> Result<SessionPicture, NodeError> {

@@ -125,9 +125,9 @@ impl Node {
                 *stream = Some(frames);
                 Ok(Response::Session(session))
             }
-            Operation::Open { record, warnings } => {
+            Operation::Open { record, warnings, is_import } => {
                 let OpenedSession { session, frames } =
-                    Box::pin(self.open_for_peer(record, warnings)).await?;
+                    Box::pin(self.open_for_peer(record, warnings, is_import)).await?;
                 *stream = frames;
                 Ok(Response::Session(session))
             }

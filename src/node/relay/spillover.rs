@@ -25,8 +25,9 @@ use crate::policy::epochs::EpochHistory;
 use crate::protocol::record::{Checkpoint, SessionRecord};
 use crate::protocol::warning::Warning;
 use crate::runtime::storage::{Contact, NodeAddress, Peer};
-use crate::session::messages::OpenError;
+use crate::session::messages::{ImportedState, OpenError};
 use crate::session::prepared::PreparedSession;
+use crate::session::restore;
 use crate::stream::frame_channel::ClientSocket;
 use crate::swarm::message::{Operation, Response, Subscription};
 use crate::swarm::node_error::NodeError;
@@ -72,11 +73,14 @@ impl Node {
         else {
             return Err(error.into());
         };
-        let OpenSession { tenant, solver, stream, warnings, subscriber, checkpoint, .. } = *request;
+        let (memory_bytes, is_import) = (request.memory_bytes(), request.imported.is_some());
+        let OpenSession {
+            tenant, imported, solver, stream, warnings, subscriber, checkpoint, ..
+        } = *request;
         // The checkpoint was only needed for this node's store.
         drop(checkpoint);
-        let _reserved = relay.transit_budget.reserve(solver.memory_bytes()).ok_or(error)?;
-        let peers = self.peers_with_capacity(relay, overload, solver.memory_bytes()).await;
+        let _reserved = relay.transit_budget.reserve(memory_bytes).ok_or(error)?;
+        let peers = self.peers_with_capacity(relay, overload, memory_bytes).await;
         if peers.is_empty() {
             return Err(error.into());
         }
@@ -84,7 +88,10 @@ impl Node {
         let follow = stream.follow();
         let encode = move || {
             let (session, options) = (SessionId::from_bits(0), solver.options().clone());
-            let (epochs, checkpoint) = (EpochHistory::default(), original_checkpoint(*solver));
+            let (epochs, checkpoint) = (
+                EpochHistory::default(),
+                original_checkpoint(*solver, *imported.unwrap_or_default()),
+            );
             SessionRecord {
                 session,
                 tenant,
@@ -102,8 +109,11 @@ impl Node {
             self.inner.environment.spawn_blocking(encode).await.map_err(|_| NodeError::Stopped)?;
         let record = Arc::new(ByteBuf::from(record));
         for peer in peers {
-            let operation =
-                Operation::Open { record: Arc::clone(&record), warnings: warnings.clone() };
+            let operation = Operation::Open {
+                record: Arc::clone(&record),
+                warnings: warnings.clone(),
+                is_import,
+            };
             match self.call(relay, peer, operation).await {
                 Ok((Response::Session(session), call)) => {
                     relay.cache_route(session, peer);
@@ -132,10 +142,15 @@ impl Node {
         &self,
         record: Arc<ByteBuf>,
         warnings: Vec<Warning>,
+        is_import: bool,
     ) -> Result<OpenedSession, NodeError> {
-        let prepared =
-            self.inner.environment.spawn_blocking(move || prepare(&record, warnings)).await;
-        self.admit(prepared.ok().flatten().ok_or(NodeError::RelayFailed)?).await
+        let prepared = self
+            .inner
+            .environment
+            .spawn_blocking(move || prepare(&record, warnings, is_import))
+            .await;
+        let (request, imported) = prepared.ok().flatten().ok_or(NodeError::RelayFailed)?;
+        self.admit(request, imported).await
     }
 
     /// Hands an acquired session that does not fit here to a peer with capacity. Returns
@@ -212,20 +227,28 @@ impl Node {
 }
 
 /// Returns the system and initial guess as the client submitted them, without copying the matrix.
-fn original_checkpoint(mut solver: Solver) -> Checkpoint {
+fn original_checkpoint(mut solver: Solver, imported: ImportedState) -> Checkpoint {
     // Send the original guess: the owner must tell the client that it was replaced, and report
     // changes in `x` relative to it.
     let x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
     let network = solver.network().cloned();
     let (matrix, rhs) = solver.into_parts();
-    let (version, accepted, reports) = Default::default();
+    let (version, ImportedState { accepted, reports }) = (Default::default(), imported);
     Checkpoint { matrix, rhs, network, x, version, accepted, reports }
 }
 
 /// Decodes and prepares a session sent by a peer. The peer has already prepared the same session,
 /// so this returns `None` only if the two nodes disagree about what is valid.
-fn prepare(record: &[u8], warnings: Vec<Warning>) -> Option<NewSession> {
+fn prepare(
+    record: &[u8],
+    warnings: Vec<Warning>,
+    is_import: bool,
+) -> Option<(NewSession, Option<Box<ImportedState>>)> {
     let record = SessionRecord::from_bytes(SessionId::from_bits(0), record).ok()?;
+    if is_import {
+        let (PreparedSession { solver, stream, .. }, imported) = restore::import(record).ok()?;
+        return Some((NewSession { solver, stream, warnings, subscriber: None }, Some(imported)));
+    }
     let SessionRecord { is_attached, options, stream, checkpoint, .. } = record;
     let system = LinearSystem::new(checkpoint.matrix, checkpoint.rhs).ok()?;
     let guess = Some(checkpoint.x).filter(|x| x.iter().any(|value| *value != 0.0));
@@ -235,12 +258,8 @@ fn prepare(record: &[u8], warnings: Vec<Warning>) -> Option<NewSession> {
             .ok()?
             .with_network(checkpoint.network)
             .ok()?;
-    Some(NewSession {
-        solver,
-        stream,
-        warnings,
-        subscriber: is_attached.then(ClientSocket::remote),
-    })
+    let subscriber = is_attached.then(ClientSocket::remote);
+    Some((NewSession { solver, stream, warnings, subscriber }, None))
 }
 
 #[cfg(test)]

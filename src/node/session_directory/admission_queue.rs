@@ -69,7 +69,7 @@ impl SessionDirectory {
         if self.environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit) {
             return Ok(AdmissionDecision::Admit(stored));
         }
-        let needed_bytes = open.solver.memory_bytes();
+        let needed_bytes = open.memory_bytes();
         for pool in self.tenant_pool(&open.tenant).into_iter().chain([Pool::Node]) {
             loop {
                 match admission::admit(self.load(&pool), self.capacity_of(&pool), needed_bytes) {
@@ -111,6 +111,7 @@ impl SessionDirectory {
     }
 
     fn open(&mut self, open: OpenSession, stored: Option<Arc<StoredBytes>>) -> SessionId {
+        let memory_bytes = open.memory_bytes();
         let OpenSession {
             tenant,
             origin,
@@ -119,9 +120,9 @@ impl SessionDirectory {
             warnings,
             subscriber,
             restored,
+            imported,
             checkpoint,
         } = open;
-        let memory_bytes = solver.memory_bytes();
         let vector_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
         // `hybrid` adapts to the free memory. An explicit method cannot, but a persisted session
         // can wait for capacity.
@@ -154,6 +155,7 @@ impl SessionDirectory {
             warnings,
             subscriber,
             restored,
+            imported,
             checkpoint,
             max_solver_bytes,
             stored: stored.as_ref().map(Arc::downgrade).unwrap_or_default(),
@@ -226,7 +228,7 @@ impl SessionDirectory {
             return;
         };
         let Some(waiting) = waiting.remove(index) else { return };
-        let error = self.overload(&waiting.pool, waiting.open.solver.memory_bytes()).into();
+        let error = self.overload(&waiting.pool, waiting.open.memory_bytes()).into();
         let _ = waiting.reply.send(self.reject(error, waiting.open));
         self.admit_queued();
     }
@@ -245,7 +247,7 @@ impl Handler<OpenSession> for SessionDirectory {
                 return Cancellable::new(async move { response.await.unwrap_or(Err(stopped)) });
             }
             AdmissionDecision::Wait(pool) => {
-                let error = self.overload(&pool, open.solver.memory_bytes()).into();
+                let error = self.overload(&pool, open.memory_bytes()).into();
                 self.reject(error, Box::new(open))
             }
             AdmissionDecision::Reject(error) => self.reject(error, Box::new(open)),

@@ -1,6 +1,7 @@
-//! Binary records for feeds: an entry in a feed's log, and a session's updates combined with its
-//! feed cursors.
+//! Binary records for feeds: an entry in a feed's log, a batch in its journal, and a session's
+//! updates combined with its feed cursors.
 
+use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 use weir_solver::Update;
 
@@ -10,6 +11,20 @@ use crate::protocol::feeds::FeedCursor;
 
 const KIND_FEED_UPDATE: u8 = b'f';
 const KIND_WITH_CURSORS: u8 = b'p';
+const KIND_JOURNAL: u8 = b'j';
+
+/// Encodes a batch of a standalone server's feed journal.
+pub fn journal_to_bytes(batch: &impl Serialize) -> Vec<u8> {
+    encode_record(KIND_JOURNAL, batch, 0)
+}
+
+/// Decodes a record written by [`journal_to_bytes`].
+///
+/// # Errors
+/// See [`RecordError`].
+pub fn journal_from_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, RecordError> {
+    decode_record(KIND_JOURNAL, bytes)
+}
 
 /// Encodes an update as an entry of a feed's log. O(edits).
 pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Vec<u8> {

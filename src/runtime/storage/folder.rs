@@ -17,13 +17,13 @@ use std::time::Duration;
 use crate::ids::SessionId;
 use crate::policy::access::Tenant;
 use crate::policy::roster::{Roster, RosterChange};
-use crate::protocol::record::{roster_from_bytes, roster_to_bytes};
+use crate::protocol::record::{FORMAT_VERSION, RecordError, roster_from_bytes, roster_to_bytes};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::FeedLog;
 use crate::runtime::storage::local_feeds::LocalFeeds;
 use crate::runtime::storage::{
     AcquireOutcome, SharedSecret, Storage, StorageError, StorageWrite, StoredSession,
-    WriteFailures, fail_all,
+    WriteFailures, check_format, fail_all,
 };
 
 /// Maximum number of files synced concurrently, which lets the file system batch its journal
@@ -98,10 +98,18 @@ impl FolderStorage {
     /// Opens or creates the folder and locks it.
     ///
     /// # Errors
-    /// Fails if the folder cannot be accessed or is in use by another process.
+    /// Fails if the folder cannot be accessed, has another format, or is in use by another process.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
         let mut storage = Self { path: path.to_owned(), lock: None, lengths: BTreeMap::new() };
+        let marker = path.join("format");
+        if marker.exists() {
+            check_format(&std::fs::read_to_string(&marker).map_err(StorageError::new)?)?;
+        }
         storage.ensure_locked()?;
+        if !marker.exists() {
+            write_atomic(&marker, format!("{FORMAT_VERSION}\n").as_bytes())
+                .map_err(StorageError::new)?;
+        }
         Ok(storage)
     }
 
@@ -397,14 +405,17 @@ impl Storage for FolderStorage {
         // Hash the tenant name, which may not be a valid file name.
         let name = format!("agents-{}", blake3::hash(tenant.as_str().as_bytes()));
         let path = self.ensure_locked()?.join(&name);
-        let corrupt = |_| {
+        let unreadable = |error| {
+            if let RecordError::UnsupportedFormat { .. } = error {
+                return StorageError::new(format!("agent list `{name}`: {error}"));
+            }
             StorageError::new(format!(
                 "the agent list `{name}` in the store folder is corrupt; delete it and register \
                  the agents again"
             ))
         };
         let mut roster = match std::fs::read(&path) {
-            Ok(record) => roster_from_bytes(&record).map_err(corrupt)?,
+            Ok(record) => roster_from_bytes(&record).map_err(unreadable)?,
             Err(error) if error.kind() == ErrorKind::NotFound => Roster::default(),
             Err(error) => return Err(StorageError::new(error)),
         };

@@ -12,12 +12,13 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{FeedPosition, SessionId};
 use crate::policy::access::Tenant;
 use crate::protocol::feeds::FeedSummary;
+use crate::protocol::record::{RecordError, journal_from_bytes, journal_to_bytes};
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::{
     AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
     MAX_FEED_BYTES, MAX_FEEDS, MAX_TOMBSTONES, NewEntry, PAGE_BYTES, Page,
 };
-use crate::runtime::storage::{Storage, StorageWrite, StoredSession};
+use crate::runtime::storage::{Storage, StorageError, StorageWrite, StoredSession};
 
 /// A standalone server's feeds (logs of updates that sessions follow), held in memory and
 /// optionally journaled to disk.
@@ -87,10 +88,14 @@ impl LocalFeeds {
             return Ok(());
         };
         for key in journal.sessions()? {
-            match journal.acquire(key, false)?.acquired().as_ref().and_then(Feed::restore) {
-                Some((id, feed)) => drop(self.feeds.insert(id, feed)),
+            let Some(stored) = journal.acquire(key, false)?.acquired() else { continue };
+            match Feed::restore(&stored) {
+                Ok((id, feed)) => drop(self.feeds.insert(id, feed)),
+                Err(error @ RecordError::UnsupportedFormat { .. }) => {
+                    return Err(StorageError::new(format!("feed file {key}: {error}")).into());
+                }
                 // Delete a corrupt feed. Its readers will detect the gap.
-                None => commit(&mut **journal, StorageWrite::Delete(key))?,
+                Err(_) => commit(&mut **journal, StorageWrite::Delete(key))?,
             }
         }
         self.is_loaded = true;
@@ -143,7 +148,7 @@ impl LocalFeeds {
             let journaled = feed.journaled.take().filter(|it| is_live && *it < MAX_FEED_BYTES);
             let (journaled, write) = match journaled {
                 Some(before) => {
-                    let record = batch.to_bytes();
+                    let record = journal_to_bytes(&batch);
                     (
                         before + record.len(),
                         StorageWrite::Updates { session, number: before as u64, record },
@@ -152,7 +157,8 @@ impl LocalFeeds {
                 None => {
                     let retained = feed.entries.iter().filter(|_| is_live);
                     let entries = retained.chain(&batch.entries).cloned().collect();
-                    let record = JournalRecord { entries, feed: id.clone(), ..batch }.to_bytes();
+                    let record =
+                        journal_to_bytes(&JournalRecord { entries, feed: id.clone(), ..batch });
                     (
                         0,
                         StorageWrite::Checkpoint {
@@ -268,15 +274,15 @@ impl FeedLog for LocalFeeds {
 }
 
 impl Feed {
-    /// Rebuilds a feed from its journal records. Returns `None` if any record is corrupt.
-    fn restore(stored: &StoredSession) -> Option<(FeedId, Self)> {
-        let checkpoint = JournalRecord::from_bytes(&stored.checkpoint)?;
+    /// Rebuilds a feed from its journal records.
+    fn restore(stored: &StoredSession) -> Result<(FeedId, Self), RecordError> {
+        let checkpoint: JournalRecord = journal_from_bytes(&stored.checkpoint)?;
         let (id, mut feed) = (checkpoint.feed.clone(), Self::default());
         feed.apply(checkpoint);
         for record in &stored.updates {
-            feed.apply(JournalRecord::from_bytes(record)?);
+            feed.apply(journal_from_bytes(record)?);
         }
-        Some((id, feed))
+        Ok((id, feed))
     }
 
     fn apply(&mut self, batch: JournalRecord) {
@@ -299,19 +305,6 @@ impl Feed {
 impl StoredEntry {
     fn bytes(&self) -> usize {
         self.entry.record.len() + ENTRY_OVERHEAD_BYTES
-    }
-}
-
-impl JournalRecord {
-    fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_allocvec(self).expect("serializing to a Vec cannot fail");
-        bytes.extend(*blake3::hash(&bytes).as_bytes());
-        bytes
-    }
-
-    fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (payload, digest) = bytes.split_last_chunk::<32>()?;
-        (blake3::hash(payload) == *digest).then(|| postcard::from_bytes(payload).ok())?
     }
 }
 

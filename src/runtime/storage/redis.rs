@@ -3,6 +3,7 @@
 //!
 //! | key | contents |
 //! |---|---|
+//! | `weir:format` | the format version of all other keys |
 //! | `weir:session:…` | sessions; see `redis/records.rs` |
 //! | `weir:{nodes}…` | leases and the secret for signed links; see `redis/leases.rs` |
 //! | `weir:owned:ADDRESS` | set: the sessions that a node has written; only a hint |
@@ -35,11 +36,12 @@ use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey};
 use crate::policy::roster::{Roster, RosterChange};
+use crate::protocol::record::FORMAT_VERSION;
 use crate::runtime::clock::Clock;
 use crate::runtime::feed_log::FeedLog;
 use crate::runtime::storage::{
     AcquireOutcome, LeaseStore, NodeAddress, Orphans, SharedSecret, Storage, StorageError,
-    StorageWrite, StoredSession, WriteFailures, fail_all,
+    StorageWrite, StoredSession, WriteFailures, check_format, fail_all,
 };
 use connection::{RedisConnection, parse_reply, script};
 use feeds::RedisFeeds;
@@ -50,6 +52,12 @@ pub use url::RedisUrl;
 
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Returns the store's format version, which is set first if there is none.
+const FORMAT: &str = "
+if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('SET', KEYS[1], ARGV[1]) end
+return redis.call('GET', KEYS[1])
+";
 
 /// One node's client for a shared Redis store.
 pub struct RedisStorage {
@@ -76,14 +84,17 @@ impl RedisStorage {
     /// `time_to_live` expire, unless they are persistent.
     ///
     /// # Errors
-    /// Fails if the URL is invalid, Redis is unreachable or unsupported, or another node is using
-    /// this node's address.
+    /// Fails if the URL is invalid, Redis is unreachable or unsupported, the store has another
+    /// format, or another node is using this node's address.
     pub fn open(
         url: &str,
         time_to_live: Duration,
         identity: NodeIdentity,
     ) -> Result<Self, StorageError> {
         let (mut connection, warnings) = RedisConnection::open(RedisUrl::parse(url)?)?;
+        let format =
+            connection.query(script(FORMAT, &["weir:format".to_owned()]).arg(FORMAT_VERSION))?;
+        check_format(&parse_reply::<String>(format)?)?;
         check_address_unused(&mut connection, identity.address)?;
         let published = Arc::<Published>::default();
         let mut leases =
@@ -299,6 +310,19 @@ impl Storage for RedisStorage {
         let mut own = parse_sessions(own?)?;
         own.sort_unstable();
         Ok(own)
+    }
+
+    fn all_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        let nodes = Nodes::parse(self.connection.query(&Nodes::read_command()))?;
+        let mut all = vec![];
+        for &address in nodes.leases.keys() {
+            let listed =
+                parse_sessions(self.connection.query(cmd("SMEMBERS").arg(sessions_key(address)))?)?;
+            for (state, session) in self.states(&listed)?.into_iter().zip(listed) {
+                all.extend(state.filter(|it| it.is_complete).map(|_| session));
+            }
+        }
+        Ok(all)
     }
 
     fn acquire(

@@ -29,7 +29,7 @@ impl Solve {
     pub fn query_lane(&self, queries: &[Query]) -> Lane {
         let entries = queries.iter().map(|query| match query {
             Query::Entries(request) => request.entries.len(),
-            Query::Probes(_) | Query::Outputs(_) | Query::System => 0,
+            Query::Probes(_) | Query::Outputs(_) | Query::Export | Query::System => 0,
         });
         let entries: usize = entries.sum();
         let reads = queries.iter().map(|query| match query {
@@ -41,7 +41,7 @@ impl Solve {
             Query::Probes(RowSample::Rows(rows)) => probe_work(rows.len(), self.size()),
             // The outputs of a system that is not solved may need a factorization.
             Query::Outputs(_) if !self.solver.is_settled() => ANALYSIS_PASSES * self.copy_work(),
-            Query::Outputs(_) | Query::System => self.copy_work(),
+            Query::Outputs(_) | Query::Export | Query::System => self.copy_work(),
         });
         let nonzeros = reads.sum();
         let entries_work = self.solver.state().entry_query_work * entries as u64;
@@ -65,6 +65,11 @@ impl Solve {
                 // The token that the solver was given is cancelled once the session has ended.
                 self.solver.set_cancel_token(cancel.clone());
                 QueryResult::Outputs(self.outputs(&selection, stopwatch))
+            }
+            Query::Export => {
+                let checkpoint = Box::new(self.checkpoint());
+                stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
+                QueryResult::Checkpoint(checkpoint)
             }
             Query::System => QueryResult::System(Box::new(self.copy_system(stopwatch))),
         };

@@ -46,6 +46,10 @@ impl EvictionState {
         }
     }
 
+    pub fn is_in_progress(&self) -> bool {
+        matches!(self.stage, EvictionStage::Checkpointing | EvictionStage::Closing)
+    }
+
     /// Returns whether the close marker, which records the sequence number of the last frame, has
     /// been sent to the store. The session must then publish nothing but its `end` frame.
     pub fn is_closing(&self) -> bool {

@@ -80,7 +80,10 @@ impl State {
     pub(super) fn complete_queries(&mut self, report: &mut QuantumReport, is_ending: bool) {
         let mut results = std::mem::take(&mut report.query_results).into_iter();
         for reply_to in std::mem::take(&mut self.queries.in_flight) {
-            let mut result = results.next();
+            let mut result = results.next().map(|result| match result {
+                QueryResult::Checkpoint(it) => QueryResult::Export(Box::new(self.to_record(*it))),
+                result => result,
+            });
             if let Some(QueryResult::Probes(probe)) = &mut result {
                 probe.is_being_corrected = !is_ending && self.record_faults(probe);
             }
@@ -140,7 +143,9 @@ impl State {
         if let Some(error) = self.query_rejection(&query) {
             return self.effects.push(Effect::ReplyToQuery(reply_to, Err(error)));
         }
-        if !self.verification.is_in_flight() {
+        // Regular backups must not keep an abandoned session alive.
+        let is_passive = query == Query::Export && !self.eviction.is_in_progress();
+        if !self.verification.is_in_flight() && !is_passive {
             self.record_activity();
         }
         let after_batch = self.log.batches_received();
@@ -150,7 +155,7 @@ impl State {
 
     fn query_rejection(&self, query: &Query) -> Option<QueryError> {
         let error = match (query, &self.lifecycle) {
-            (Query::Entries(_), _) => self.update_rejection(),
+            (Query::Entries(_) | Query::Export, _) => self.update_rejection(),
             (Query::Probes(_) | Query::Outputs(_), Lifecycle::Ended { reason, .. })
                 if self.stream.live && reason.is_expiry() =>
             {

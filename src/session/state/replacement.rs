@@ -17,7 +17,7 @@ impl State {
         let (unknowns, nonzeros) = (replacement.system.order(), replacement.system.nonzeros());
         let bytes =
             checkpoint_bytes(unknowns, nonzeros) + network_bytes(replacement.network.as_deref());
-        let stored = self.log.stored_options().map_or(0, |_| bytes);
+        let stored = self.log.durability().map_or(0, |_| bytes);
         replacement.copy_bytes = stored + self.coordinator_bytes(unknowns, nonzeros);
         // Work in flight holds its memory for a while after the old system is gone.
         let in_flight = self.setup.bytes() + self.log.memory_bytes();

@@ -59,6 +59,7 @@ impl TestSession {
         let tenant = Tenant::default();
         let seed = SessionSeed {
             origin: None,
+            imported: None,
             session,
             tenant,
             solver,

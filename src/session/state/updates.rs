@@ -95,19 +95,23 @@ impl State {
     }
 
     pub(super) fn persist_checkpoint(&mut self, checkpoint: Checkpoint) {
-        let Some(options) = self.log.stored_options() else { return };
-        let record = SessionRecord {
+        if self.log.durability().is_some() {
+            self.log.persist_checkpoint(self.to_record(checkpoint), self.now, &mut self.effects);
+        }
+    }
+
+    pub(super) fn to_record(&self, checkpoint: Checkpoint) -> SessionRecord {
+        SessionRecord {
             session: self.id,
             tenant: self.tenant.clone(),
             opened_at: self.opened_at,
             last_activity: self.last_activity,
             is_attached: self.is_attached,
-            options: options.clone(),
+            options: self.log.options().clone(),
             stream: self.stream.clone(),
             epochs: self.epochs.clone(),
             checkpoint,
-        };
-        self.log.persist_checkpoint(record, self.now, &mut self.effects);
+        }
     }
 
     /// Writes a final checkpoint if the store has missed records. The store may have recovered, and

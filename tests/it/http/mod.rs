@@ -1,6 +1,7 @@
 //! End-to-end tests of the HTTP API, with a real server on a free port and real clients.
 
 pub mod access;
+mod backup;
 mod block_solves;
 pub mod browser;
 pub mod client;
@@ -43,6 +44,7 @@ pub mod swarm;
 pub mod systems;
 mod tenants;
 pub mod tls;
+mod upgrades;
 mod waits;
 mod watches;
 pub mod websocket;

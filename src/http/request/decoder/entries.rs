@@ -45,7 +45,11 @@ impl RequestDecoder {
         let max_bytes = self.pools.limits.max_bytes;
         let ((prepared, reservation), queue_permit) = match kind {
             // Only JSON can occur here: `content_format` has rejected the others.
-            BodyKind::Json | BodyKind::Ndjson | BodyKind::MatrixMarket | BodyKind::Numpy => {
+            BodyKind::Json
+            | BodyKind::Ndjson
+            | BodyKind::MatrixMarket
+            | BodyKind::Numpy
+            | BodyKind::Export => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
                 if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
                     return self.decode_entries_inline(&bytes).await;

@@ -167,7 +167,7 @@ fn invalid_tokens(provider: &OpenIdProvider) -> Vec<(&'static str, String)> {
 fn every_operation_enforces_the_credential_table() {
     let provider = OpenIdProvider::start();
     let owner = ApiKey::new("owner", "grid", "solve, change");
-    let permissions = ["read", "change", "solve", "metrics"];
+    let permissions = ["read", "change", "solve", "metrics", "admin"];
     let keys_for_tenant = |tenant: &'static str| {
         permissions.map(|permission| ApiKey::new(permission, tenant, permission))
     };
@@ -212,6 +212,8 @@ fn every_operation_enforces_the_credential_table() {
                 // This server has no validators. Only a caller who may read the session gets that
                 // error.
                 (200, _) if operation.path.ends_with("/certificate") => found.1 == "not-certified",
+                // The request has no body. `backup.rs` tests real imports.
+                (200, _) if operation.path.ends_with("/import") => found.0 == 415,
                 (200, _) => found.0 < 400 && found.1.is_empty(),
                 // A response to HEAD has no body, and thus no problem code.
                 (status, _) if operation.method == "HEAD" => found.0 == status,
@@ -234,7 +236,7 @@ fn every_operation_enforces_the_credential_table() {
             check(name, authorization.as_deref(), if is_public { (200, "") } else { (401, code) });
         }
         let (permission, insufficient) = sufficient_and_insufficient(required);
-        let header_for = |keys: &[ApiKey; 4], permission: &str| {
+        let header_for = |keys: &[ApiKey; 5], permission: &str| {
             keys[permissions.iter().position(|it| *it == permission).unwrap()].header()
         };
         if required != "any" {
@@ -248,7 +250,7 @@ fn every_operation_enforces_the_credential_table() {
         check("another tenant's key", Some(&header_for(&heat, permission)), other);
         // This request may delete the session, in which case the token cannot be checked.
         check("a key", Some(&header_for(&grid, permission)), (200, ""));
-        if operation.method != "DELETE" {
+        if operation.method != "DELETE" && required != "admin" {
             check("a token", Some(&format!("Bearer {token}")), (200, ""));
         }
     }

@@ -1,0 +1,92 @@
+//! The HTTP client of the commands that address a running server. It authenticates with `WEIR_KEY`.
+
+use std::time::Duration;
+
+use awc::http::{Method, StatusCode};
+use awc::{Client, ClientRequest, SendClientRequest};
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+const MAX_JSON_BYTES: usize = 16 << 20;
+
+pub struct ApiClient {
+    client: Client,
+    base: String,
+    timeout: Duration,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ApiError {
+    #[error("cannot reach {base}: {error}\nhint: start `weir serve`, or pass the server's URL")]
+    Unreachable { base: String, error: String },
+    #[error("{base} is not a weir server: it responded with {status}")]
+    Unexpected { base: String, status: StatusCode },
+    #[error("{0}\nhint: set WEIR_KEY to a suitable key")]
+    Denied(String),
+    #[error("{base} responded with {status}: {detail}")]
+    Problem { base: String, status: StatusCode, code: String, detail: String, can_retry: bool },
+}
+
+impl ApiClient {
+    pub fn new(url: &str, timeout: Duration) -> Self {
+        let base = url.trim_end_matches('/').trim_end_matches("/status");
+        let base = if base.contains("://") { base.to_owned() } else { format!("http://{base}") };
+        Self {
+            client: Client::builder().timeout(timeout).disable_redirects().finish(),
+            base,
+            timeout,
+        }
+    }
+
+    fn request(&self, method: Method, path: &str) -> ClientRequest {
+        // The server may close an idle connection just as the next request is sent.
+        let request = self.client.request(method, format!("{}{path}", self.base)).force_close();
+        match std::env::var("WEIR_KEY").ok().filter(|key| !key.is_empty()) {
+            Some(key) => request.bearer_auth(key),
+            None => request,
+        }
+    }
+
+    pub async fn get(&self, path: &str, max_bytes: usize) -> Result<Bytes, ApiError> {
+        self.read(self.request(Method::GET, path).send(), max_bytes).await
+    }
+
+    pub async fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
+        self.parse(StatusCode::OK, &self.get(path, MAX_JSON_BYTES).await?)
+    }
+
+    pub async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        media_type: &str,
+        body: Bytes,
+    ) -> Result<T, ApiError> {
+        let request = self.request(Method::POST, path).content_type(media_type);
+        self.parse(StatusCode::OK, &self.read(request.send_body(body), MAX_JSON_BYTES).await?)
+    }
+
+    async fn read(&self, request: SendClientRequest, max_bytes: usize) -> Result<Bytes, ApiError> {
+        let unreachable = |error| ApiError::Unreachable { base: self.base.clone(), error };
+        let response = request.await.map_err(|error| unreachable(error.to_string()))?;
+        let (status, can_retry) =
+            (response.status(), response.headers().contains_key("retry-after"));
+        let body = response.timeout(self.timeout).body().limit(max_bytes).await;
+        let body = body.map_err(|error| unreachable(error.to_string()))?;
+        if status.is_success() {
+            return Ok(body);
+        }
+        let problem: Value = self.parse(status, &body)?;
+        let field = |name: &str| problem[name].as_str().unwrap_or_default();
+        let (code, detail) = (field("type").replace("/problems/", ""), field("detail").to_owned());
+        Err(match status.as_u16() {
+            401 | 403 => ApiError::Denied(detail),
+            _ => ApiError::Problem { base: self.base.clone(), status, code, detail, can_retry },
+        })
+    }
+
+    fn parse<T: DeserializeOwned>(&self, status: StatusCode, body: &[u8]) -> Result<T, ApiError> {
+        serde_json::from_slice(body)
+            .map_err(|_| ApiError::Unexpected { base: self.base.clone(), status })
+    }
+}

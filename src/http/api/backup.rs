@@ -1,0 +1,147 @@
+//! Endpoints that export and import one session, and list the sessions for a backup.
+
+use actix_web::body::SizedStream;
+use actix_web::http::Method;
+use actix_web::http::header::LOCATION;
+use actix_web::web::{Path, Payload};
+use actix_web::{HttpRequest, HttpResponse};
+use serde_json::json;
+
+use crate::http::access::{Access, AccessRule};
+use crate::http::api::download::Download;
+use crate::http::api::feeds::tenant_param;
+use crate::http::api::system::download_slot;
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
+use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::{at_least_param, parse_session_name};
+use crate::policy::access::{Permission, Tenant};
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::record::{EXPORT_MEDIA_TYPE, SessionRecord};
+use crate::protocol::status::{BackupManifest, SessionStatus};
+use crate::session::messages::ImportedState;
+use crate::session::prepared::PreparedSession;
+use crate::session::restore;
+
+pub const EXPORT_SESSION: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/sessions/{id}/export",
+    // An export names the senders of updates, which a reader or a signed link does not see.
+    access: AccessRule::requires(Permission::Solve),
+    handler: |route| route.to(export),
+    operation: |operation| {
+        use ProblemKind::*;
+        operation
+            .named("exportSession", Tag::Sessions, "Export a session")
+            .description("Returns a live session as a file for `POST /api/v1/import`.")
+            .reads_your_writes()
+            .response(200, "The exported session")
+            .content(200, EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))
+            .problems(&[UnknownSession, NotAcceptable, NotLive, SessionEnded, SolutionNotReady])
+            .problems(&[Busy, TooManySessions, InsufficientMemory])
+    },
+};
+
+async fn export(
+    request: HttpRequest,
+    path: Path<String>,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &[EXPORT_MEDIA_TYPE])?;
+    let access = access.at_least(at_least_param(&request)?);
+    let session = access.authorize_session(parse_session_name(&path)?).await?;
+    let slot = download_slot(&access).await?;
+    let record = access.node.export(session).await?;
+    access.revalidate().await?;
+    let (download, body) = Download::new(&access, slot);
+    let body = SizedStream::new(record.len() as u64, body);
+    actix_rt::spawn(async move { download.send_bytes(&record).await });
+    Ok(HttpResponse::Ok()
+        .content_type(EXPORT_MEDIA_TYPE)
+        .insert_header(("cache-control", "no-store"))
+        .body(body))
+}
+
+pub const IMPORT_SESSION: Endpoint = Endpoint {
+    method: Method::POST,
+    path: "/api/v1/import",
+    access: AccessRule::requires(Permission::Solve),
+    handler: |route| route.to(import),
+    operation: |operation| {
+        use ProblemKind::*;
+        operation
+            .named("importSession", Tag::Sessions, "Import a session")
+            .description(
+                "Creates a live session from an exported one, with the same name and tenant and a \
+                 new internal ID. It never replaces a session. A tenant other than the caller's \
+                 requires the `admin` permission.",
+            )
+            .query(
+                "tenant",
+                "The tenant to use instead of the exported one.",
+                json!({ "type": "string" }),
+            )
+            .body(EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))
+            .json::<SessionStatus>(201, "The new session")
+            .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
+            .problems(&[InvalidQuery, InvalidSystem, UnknownSession, SessionExists])
+            .problems(&[
+                TooManySessions,
+                InsufficientMemory,
+                TooManyFeeds,
+                TooManyPersistentSessions,
+            ])
+    },
+};
+
+async fn import(
+    request: HttpRequest,
+    payload: Payload,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &["application/json"])?;
+    let tenant = tenant_param(&request)?;
+    access.authorize()?;
+    let ((exported_tenant, prepared, imported), _memory) =
+        access.decoder.read_export(&request, payload, prepare).await?;
+    access.revalidate().await?;
+    let session = access.node.import(tenant.unwrap_or(exported_tenant), prepared, imported).await?;
+    let status = access.node.status(session).await?;
+    // The name would be looked up in the caller's tenant, which may be another one.
+    Ok(HttpResponse::Created()
+        .insert_header((LOCATION, format!("/api/v1/sessions/{session}")))
+        .json(status))
+}
+
+fn prepare(bytes: &[u8]) -> Result<(Tenant, PreparedSession, Box<ImportedState>), Problem> {
+    let record = SessionRecord::from_export(bytes).map_err(|error| {
+        Problem::new(ProblemKind::MalformedBody, error.to_string())
+            .with_hint("send an exported session unchanged, for example with `curl --data-binary`")
+    })?;
+    let tenant = record.tenant.clone();
+    let (prepared, imported) = restore::import(record)
+        .map_err(|error| Problem::new(ProblemKind::InvalidSystem, error.to_string()))?;
+    Ok((tenant, prepared, imported))
+}
+
+pub const GET_MANIFEST: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/backup-manifest",
+    access: AccessRule::requires(Permission::Admin),
+    handler: |route| route.to(manifest),
+    operation: |operation| {
+        operation
+            .named("getBackupManifest", Tag::Sessions, "List the sessions to back up")
+            .description("Lists the live sessions of all tenants, even if no node has loaded them.")
+            .json::<BackupManifest>(200, "The sessions")
+            .problems(&[ProblemKind::NotAcceptable])
+    },
+};
+
+async fn manifest(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
+    negotiate(&request, &["application/json"])?;
+    access.authorize()?;
+    let manifest = access.node.backup_manifest().await?;
+    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(manifest))
+}

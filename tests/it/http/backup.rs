@@ -1,0 +1,302 @@
+//! Tests of `weir backup` and `weir restore`, and of exporting and importing a session.
+
+use std::fs;
+use std::io::BufRead;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use weir::protocol::record::{EXPORT_MEDIA_TYPE, SessionRecord};
+use weir_solver::CsrMatrix;
+
+use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
+use crate::http::client::{Response, get, post_json, request};
+use crate::http::process::{Process, peak_bytes};
+use crate::http::server::TestServer;
+use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node};
+use crate::http::upgrades::{assert_names_both_formats, future_record, seal};
+use crate::storage::Redis;
+
+const GRID: &str = r#"{"session_id": "grid", "labels": ["north", "south"], "vector": [1, -0.5],
+    "edges": {"name": ["L", "G"], "from": ["north", "south"], "to": ["south", null],
+              "weight": [4, 16], "limit": [0.8, null]},
+    "outputs": [{"name": "spread", "indices": [0, 1], "values": [1, -1], "max": 3}],
+    "options": {"tolerance": 1e-7, "feeds": ["prices"], "cost_aggregation": "sum"}}"#;
+
+fn command(name: &str, file: &Path, server: SocketAddr) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+    command.arg(name).arg(file).arg(server.to_string());
+    command
+}
+
+/// Runs a command, checks its exit code, and returns its standard error.
+#[track_caller]
+fn run(name: &str, file: &Path, server: SocketAddr, code: i32) -> String {
+    let output = command(name, file, server).output().unwrap();
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+/// Creates a session and returns its internal ID.
+fn create(server: SocketAddr, query: &str, body: &str) -> String {
+    let status = post_json(server, &format!("/api/v1/sessions{query}"), body).json();
+    status["internal_id"].as_str().unwrap_or_else(|| panic!("{status}")).to_owned()
+}
+
+fn read(server: SocketAddr, path: &str) -> Response {
+    let response = get(server, &format!("/api/v1/sessions{path}"));
+    assert!(response.status == 200, "{}", response.text());
+    response
+}
+
+fn import(server: SocketAddr, query: &str, record: &[u8]) -> Response {
+    let headers = [("content-type", EXPORT_MEDIA_TYPE)];
+    request(server, &format!("POST /api/v1/import{query}"), &headers, record)
+}
+
+#[track_caller]
+fn update(server: SocketAddr, body: &Value) -> Value {
+    let response = post_json(server, "/api/v1/swarm/costs", &body.to_string());
+    assert!(response.status < 300, "{}", response.text());
+    response.json()
+}
+
+fn report(agent: &str, value: f64) -> Value {
+    json!({"session_id": "grid", "type": "cost_report", "node_id": agent, "local_costs": {"indices": [1], "values": [value]}})
+}
+
+fn session_count(server: SocketAddr) -> usize {
+    read(server, "").json()["sessions"].as_array().unwrap().len()
+}
+
+#[test]
+fn sessions_move_to_a_cluster_and_back_with_their_state() {
+    let (dir, redis) = (tempfile::tempdir().unwrap(), Redis::start());
+    let file = dir.path().join("backup");
+    let start = |store| Process::start(&["--store", dir.path().join(store).to_str().unwrap()]);
+    let source = start("source");
+    create(source.address, "?persistent=true", GRID);
+    create(source.address, "", IDENTITY);
+    create(source.address, "", &IDENTITY.replace("true", "false"));
+    let price = json!({"feed": "prices", "delta_costs": {"indices": [0], "values": [2]}});
+    let switch = |sequence: u64, weight: f64| json!({"session_id": "grid", "source_node": "a", "sequence": sequence, "edge_updates": [{"edge": "L", "weight": weight}]});
+    // The system is unsolvable when it is backed up.
+    for body in [&report("east", 5.0), &switch(1, 0.0), &price] {
+        update(source.address, body);
+    }
+    run("backup", &file, source.address, 0);
+
+    let _owner = Node::start(&redis, LONG_LEASE);
+    let relay = Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 0"));
+    run("restore", &file, relay.address, 0);
+    run("backup", &file, relay.address, 0);
+    let mut target = start("target");
+    run("restore", &file, target.address, 0);
+    assert_eq!(session_count(target.address), 2);
+    target.kill();
+    let target = start("target");
+
+    let definition = |server| {
+        let mut system = read(server, "/grid/system").json();
+        system["system_version"].take();
+        let status = read(server, "/grid").json();
+        json!([system, status["tolerance"], status["persistent"], status["missed_feed_updates"]])
+    };
+    for server in [relay.address, target.address] {
+        assert_eq!(definition(server), definition(source.address));
+        assert_eq!(post_json(server, "/api/v1/sessions?persistent=true", GRID).status, 200);
+        let retry = update(server, &switch(1, 0.0));
+        assert_eq!(json!([retry["status"], retry["system_version"]]), json!(["duplicate", 0]));
+        for body in [&report("west", 6.0), &switch(2, 5.0), &price] {
+            update(server, body);
+        }
+        // The injections are now 1 + 2 + 2 and 5 + 6.
+        let solution = read(server, "/grid/solution?settled=1").json();
+        assert!((solution["x"][0].as_f64().unwrap() - 2.0).abs() < 1e-5, "{solution}");
+    }
+}
+
+#[test]
+fn backup_waits_for_another_tenants_session_that_no_node_has_loaded() {
+    let (dir, redis, target) = (tempfile::tempdir().unwrap(), Redis::start(), TestServer::start());
+    let file = dir.path().join("backup");
+    let mut owner = Node::start(&redis, LONG_LEASE);
+    // A node with one slot takes over no session in the background.
+    let survivor = Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 1"));
+    create(target.address, "", GRID);
+    let record = read(target.address, "/grid/export").bytes();
+    assert_eq!(import(owner.address, "?tenant=heat", &record).status, 201);
+    owner.drain();
+    let blocker = survivor.open(IDENTITY);
+    let mut backup = Process::from_child(
+        command("backup", &file, survivor.address).stderr(Stdio::piped()).spawn().unwrap(),
+    );
+    let mut lines = backup.stderr().lines();
+    let line = lines.next().unwrap().unwrap();
+    assert!(line.starts_with("waiting"), "{line}");
+    request(survivor.address, &format!("DELETE {blocker}"), &[], b"");
+    assert!(backup.wait().unwrap().success(), "{:?}", Vec::from_iter(lines));
+    run("restore", &file, target.address, 0);
+    let page = read(target.address, "").json();
+    let mut sessions = page["sessions"].as_array().unwrap().iter();
+    assert!(sessions.any(|it| it["tenant"] == "heat" && it["session_id"] == "grid"), "{page}");
+}
+
+#[test]
+fn damaged_backup_is_rejected_before_anything_changes() {
+    let (source, target, dir) =
+        (TestServer::start(), TestServer::start(), tempfile::tempdir().unwrap());
+    let file = dir.path().join("backup");
+    create(source.address, "", GRID);
+    create(source.address, "?session_id=other", IDENTITY);
+    run("backup", &file, source.address, 0);
+    let intact = fs::read(&file).unwrap();
+    let restore = |bytes: &[u8], code| {
+        fs::write(&file, bytes).unwrap();
+        run("restore", &file, target.address, code)
+    };
+    let (second, end) =
+        (21 + usize::from_le_bytes(intact[13..21].try_into().unwrap()), intact.len());
+    for position in [0, 13, 20, 60, second, second + 60, end - 40, end - 1] {
+        restore(&intact[..position], 2);
+        restore(
+            &[&intact[..position], &[intact[position] ^ 1], &intact[position + 1..]].concat(),
+            2,
+        );
+    }
+    restore(&[&intact[..13], &intact[second..]].concat(), 2);
+    restore(&intact.repeat(2), 2);
+    assert_names_both_formats(&restore(
+        &[&intact[..12], &[intact[12] + 1], &intact[13..]].concat(),
+        2,
+    ));
+    assert_eq!(session_count(target.address), 0);
+    // An existing session is reported and left alone, and the other one is restored.
+    let existing = create(target.address, "", GRID);
+    assert!(restore(&intact, 1).contains("default/grid"));
+    assert_eq!(read(target.address, "/grid").json()["internal_id"], existing);
+    assert_eq!(session_count(target.address), 2);
+}
+
+#[test]
+fn incomplete_backup_does_not_replace_the_previous_one() {
+    let (dir, unreadable) = (tempfile::tempdir().unwrap(), "00000000-0000-8000-8000-000000000001");
+    let file = dir.path().join("backup");
+    fs::write(&file, "previous").unwrap();
+    fs::write(dir.path().join(unreadable), [1; 100]).unwrap();
+    let server = Process::start(&["--store", dir.path().to_str().unwrap()]);
+    create(server.address, "", IDENTITY);
+    assert!(run("backup", &file, server.address, 1).contains(unreadable));
+    assert_eq!(fs::read(&file).unwrap(), b"previous");
+    run("restore", &file.with_extension("partial"), server.address, 0);
+    assert_eq!(session_count(server.address), 2);
+}
+
+#[test]
+fn export_is_not_activity() {
+    let server = TestServer::start();
+    create(server.address, "?wait_ms=5000&verification_enabled=false", GRID);
+    let last_activity = || read(server.address, "/grid").json()["last_activity"].take();
+    let before = last_activity();
+    (0..10).for_each(|_| drop(read(server.address, "/grid/export").bytes()));
+    assert_eq!(last_activity(), before);
+}
+
+#[test]
+fn import_respects_tenants_and_their_quotas() {
+    let [grid, heat, admin] = [("grid", "solve"), ("heat", "solve"), ("operations", "admin")]
+        .map(|(tenant, permission)| ApiKey::new("user", tenant, permission));
+    let quotas = format!("{UNLIMITED}\nquotas: {{tenants: {{heat: {{sessions: 1}}}}}}");
+    let access = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&access, access_yaml(&[&grid, &heat, &admin], &quotas)).unwrap();
+    let server = Process::start(&["--access", access.path().to_str().unwrap()]);
+    let headers = [("content-type", "application/json"), ("authorization", &grid.header())];
+    let created = request(server.address, "POST /api/v1/sessions", &headers, IDENTITY.as_bytes());
+    let export = format!("GET {}/export", created.header("location").unwrap());
+    let record = request(server.address, &export, &headers, b"").bytes();
+    let import = |key: &ApiKey, query: &str| {
+        let headers = [("content-type", EXPORT_MEDIA_TYPE), ("authorization", &key.header())];
+        request(server.address, &format!("POST /api/v1/import{query}"), &headers, &record).json()
+    };
+    assert_eq!(import(&grid, "")["tenant"], "grid");
+    assert_eq!(import(&admin, "")["tenant"], "grid");
+    assert_eq!(problem_code(&import(&heat, "")), "insufficient-permissions");
+    assert_eq!(problem_code(&import(&grid, "?tenant=heat")), "insufficient-permissions");
+    assert_eq!(import(&heat, "?tenant=heat")["tenant"], "heat");
+    assert_eq!(problem_code(&import(&admin, "?tenant=heat")), "tenant-over-quota");
+}
+
+#[test]
+fn forged_record_with_a_valid_checksum_is_rejected() {
+    let server = TestServer::start();
+    create(server.address, "", GRID);
+    let record = SessionRecord::from_export(&read(server.address, "/grid/export").bytes()).unwrap();
+    let forgeries: [fn(&mut SessionRecord); _] = [
+        |it| it.options.restart = usize::MAX,
+        |it| it.stream.live = false,
+        |it| it.stream.name = Some(it.session.into()),
+        |it| it.stream.time_budget = Some(Duration::MAX),
+        |it| it.stream.swarm_agreement = Some(f64::NAN),
+        |it| it.stream.feeds.extend(it.stream.feeds.clone()),
+        |it| it.stream.feeds[0].feed = serde_json::from_value(json!("a}:b")).unwrap(),
+        |it| it.checkpoint.x[0] = f64::NAN,
+        |it| it.checkpoint.rhs[0] += 1.0,
+        |it| it.checkpoint.matrix.data_mut()[0] = f64::INFINITY,
+        |it| {
+            it.checkpoint.network = None;
+            it.checkpoint.matrix = CsrMatrix::new((2, 2), vec![7, 8, 9], vec![0, 1], vec![1.0; 2]);
+        },
+        |it| {
+            let reports = json!({"rows": {"0": [[0, 1, 1]]}, "slots": {}, "latest": {}});
+            it.checkpoint.reports = serde_json::from_value(reports).unwrap();
+        },
+    ];
+    for (index, forge) in forgeries.into_iter().enumerate() {
+        let mut forged = record.clone();
+        forge(&mut forged);
+        let response = import(server.address, "", &forged.to_bytes());
+        assert!([400, 422].contains(&response.status), "{index}: {}", response.text());
+    }
+    assert_names_both_formats(&import(server.address, "", &future_record()).text());
+    assert_eq!(session_count(server.address), 1);
+}
+
+#[test]
+fn no_edited_byte_of_a_record_causes_a_panic() {
+    let server = TestServer::start();
+    create(server.address, "", GRID);
+    update(server.address, &report("east", 5.0));
+    let mut record =
+        SessionRecord::from_export(&read(server.address, "/grid/export").bytes()).unwrap();
+    record.stream.name = None;
+    let record = record.to_bytes();
+    for (position, mask) in (18..record.len()).flat_map(|it| [(it, 1), (it, 0xc0)]) {
+        let mut edited = record.clone();
+        edited[position] ^= mask;
+        seal(&mut edited);
+        let response = import(server.address, "", &edited);
+        assert!(response.status < 500, "{position}: {}", response.text());
+        if let Some(path) = response.header("location") {
+            get(server.address, &format!("{path}/solution"));
+            request(server.address, &format!("DELETE {path}"), &[], b"");
+        }
+    }
+}
+
+#[test]
+fn record_of_empty_labels_stays_within_its_memory_reservation() {
+    const LABELS: usize = 8 << 20;
+    let server = Process::start(&[]);
+    create(server.address, "", GRID);
+    let mut record = read(server.address, "/grid/export").bytes();
+    record.truncate(record.windows(7).position(|it| it == b"\x02\x05north").unwrap());
+    record.extend(postcard::to_stdvec(&LABELS).unwrap());
+    record.resize(record.len() + LABELS, 0);
+    seal(&mut record);
+    let before = peak_bytes(server.id());
+    assert_eq!(import(server.address, "", &record).status, 400);
+    let growth = peak_bytes(server.id()) - before;
+    assert!(growth < 16 * LABELS as u64, "{growth}");
+}
