@@ -191,6 +191,8 @@ impl From<SessionError> for Problem {
                 ),
             SessionError::OwnedElsewhere(_, owner) => Self::not_owner(detail, &owner.to_string()),
             SessionError::Unreachable(owner) => Self::owner_unreachable(detail, &owner.to_string()),
+            SessionError::OwnerUnavailable => Self::new(ProblemKind::OwnerUnreachable, detail)
+                .with_retry_after(std::time::Duration::from_secs(1)),
             SessionError::Rejected(error) => *HttpProblem::from(NodeError::Rejected(error)).0,
             SessionError::Unreadable(_) => Self::new(ProblemKind::UnknownSession, detail),
             SessionError::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {

@@ -14,6 +14,7 @@ mod drift_detector;
 mod failover_supervisor;
 mod feeds;
 mod lease;
+mod link_holders;
 pub mod messages;
 mod monitoring;
 mod name_registry;
@@ -23,6 +24,7 @@ mod queries;
 mod relay;
 mod session_directory;
 mod session_store;
+mod slots;
 mod solver_worker;
 mod store_health;
 mod uploads;
@@ -64,17 +66,17 @@ use weir_solver::Solver;
 
 use crate::node::lease::{Lease, LeaseRenewer};
 use crate::node::session_store::SessionStore;
+pub use crate::node::slots::Slot;
+use crate::node::slots::Slots;
 use crate::node::solver_worker::SolverWorker;
 use crate::node::store_health::StoreHealth;
-pub use crate::node::uploads::UploadPermit;
-use crate::node::uploads::Uploads;
 use crate::node::verifier::Verifier;
 use crate::node::work_queue::WorkQueue;
 use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::durability::{Durability, StoreActivity};
 use crate::policy::scheduling::{Lane, QueueLength};
-use crate::policy::tenant_quota::{SharedQuotas, TenantQuotas};
+use crate::policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
 use crate::protocol::record::Checkpoint;
 
 use crate::protocol::stream_options::StreamOptions;
@@ -225,7 +227,8 @@ struct NodeInner {
     output_readers: watch::SharedReaders,
     agents: Agents,
     quotas: SharedQuotas,
-    uploads: Uploads,
+    uploads: Slots<Share>,
+    link_slots: Slots<(SessionId, link_holders::WaitQueue)>,
     max_local_feed_bytes: u64,
     /// Whether the stored sessions are being restored at startup.
     is_restoring: Watched<bool>,
@@ -427,7 +430,8 @@ impl Node {
             output_readers: watch::SharedReaders::default(),
             agents: Agents::new(config.agents.clone()),
             quotas: config.quotas.clone(),
-            uploads: Uploads::default(),
+            uploads: Slots::new(),
+            link_slots: Slots::new(),
             max_local_feed_bytes: config.max_local_feed_bytes,
             is_restoring: Watched::default(),
         };

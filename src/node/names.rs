@@ -64,7 +64,8 @@ impl Node {
             return Ok(session);
         }
         let key = NameKey { tenant: self.caller.tenant.clone(), name };
-        let session = self.find_binding(&key).await?.map(|binding| binding.session);
+        let binding = self.find_binding(&key).await.map_err(|error| self.redact(error))?;
+        let session = binding.map(|binding| binding.session);
         let session = session.filter(|session| self.caller.can_access(*session, &key.tenant));
         Ok(session.ok_or(NameError::Unknown(name))?)
     }

@@ -299,6 +299,7 @@ impl Node {
         for (peer, response) in other_nodes.iter().zip(join_all(requests).await) {
             match response {
                 Some(Response::Sessions(sessions)) => listing.sessions.extend(sessions),
+                _ if self.caller.session_scope.is_some() => {}
                 _ => listing.unreachable_nodes.push(peer.address),
             }
         }
@@ -327,13 +328,14 @@ impl Node {
     pub(super) async fn query(&self, session: SessionId, query: Query) -> Reply {
         self.require(query.required_permission())?;
         // The relay futures are boxed, so that a standalone server does not pay for their size.
-        match (&self.inner.relay, query) {
+        let reply = match (&self.inner.relay, query) {
             (None, query) => self.query_local(session, query).await,
             (Some(relay), Query::Update(updates)) => {
                 Box::pin(self.relay_updates(relay, session, updates)).await.map(Response::Verdicts)
             }
             (Some(relay), query) => Box::pin(self.relay_query(relay, session, query)).await,
-        }
+        };
+        reply.map_err(|error| self.redact(error))
     }
 
     /// Routes an idempotent query to the session's owner, retrying after failures.

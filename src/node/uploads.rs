@@ -1,22 +1,9 @@
 //! The `uploads` quota: counts the large request bodies that each tenant is sending to this node.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
-
 use crate::node::Node;
-use crate::node::name_registry::lock;
+use crate::node::slots::Slot;
 use crate::policy::tenant_quota::{QuotaError, QuotaKind, Share};
 use crate::runtime::measurement::Measurement;
-
-/// The uploads in progress. Their number is the reference count of their permit.
-#[derive(Debug, Default)]
-pub(super) struct Uploads(Mutex<BTreeMap<Share, Weak<()>>>);
-
-/// Counts as one upload until it is dropped.
-#[derive(Debug)]
-pub struct UploadPermit {
-    _count: Arc<()>,
-}
 
 impl Node {
     /// Returns the share that the caller's requests count toward.
@@ -28,17 +15,12 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the tenant has reached its quota.
-    pub fn begin_upload(&self) -> Result<UploadPermit, QuotaError> {
+    pub fn begin_upload(&self) -> Result<Slot, QuotaError> {
         let (share, limit) = (self.share(), self.quotas().uploads.unwrap_or(u64::MAX));
-        let mut uploads = lock(&self.inner.uploads.0);
-        uploads.retain(|_, count| count.strong_count() > 0);
-        let count = uploads.get(&share).and_then(Weak::upgrade).unwrap_or_default();
-        if Arc::strong_count(&count) as u64 > limit {
+        self.inner.uploads.take(share, limit).ok_or_else(|| {
             let kind = QuotaKind::Uploads;
             self.inner.environment.recorder.measure(Measurement::QuotaExceeded(kind));
-            return Err(QuotaError { kind, limit, needed: 1 });
-        }
-        uploads.insert(share, Arc::downgrade(&count));
-        Ok(UploadPermit { _count: count })
+            QuotaError { kind, limit, needed: 1 }
+        })
     }
 }

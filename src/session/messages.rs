@@ -489,6 +489,9 @@ pub enum SessionError {
          request to that node"
     )]
     Unreachable(NodeAddress),
+    /// Replaces the two errors above for a caller that may not learn addresses.
+    #[error("the node that owns the session is unreachable; retry later")]
+    OwnerUnavailable,
     #[error("session {0} cannot be restored from the store; open a new session")]
     Unreadable(SessionId),
     #[error("the server's lease has expired, so another server may have taken over the session")]

@@ -15,7 +15,7 @@ pub(crate) mod restore;
 mod seeded_bugs;
 pub(crate) mod session_index;
 pub mod solve;
-mod state;
+pub(crate) mod state;
 pub(crate) mod timer;
 pub mod unknown_labels;
 mod update_log;

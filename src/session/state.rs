@@ -50,6 +50,8 @@ use crate::session::solve::{
     Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, WorkerFailure,
 };
 use crate::session::state::feeds::PendingFeed;
+pub use crate::session::state::queries::MAX_PENDING_QUERIES;
+pub use crate::session::state::reads::MAX_WAITING_READERS;
 use crate::session::update_log::UpdateLog;
 
 use certification::CertificationState;

@@ -56,8 +56,8 @@ const MAX_BATCH_EDITS: usize = 1 << 13;
 /// Maximum number of clients per session that may wait for a certificate without having sent a
 /// nonce. The limit for clients with a nonce is lower, because each needs its own vote, which may
 /// retain a version of the system.
-const MAX_WAITING_READERS: usize = 256;
-const MAX_WAITING_CHALLENGERS: usize = 16;
+pub const MAX_WAITING_READERS: usize = 256;
+pub const MAX_WAITING_CHALLENGERS: usize = 16;
 /// Factor by which the proposed residual bounds are inflated, to allow for different rounding at a
 /// validator.
 const ROUNDING_MARGIN: f64 = 1.001;

@@ -152,6 +152,7 @@ fn node_actors_do_not_import_each_other() {
                 "consistency",
                 "creation",
                 "feeds",
+                "link_holders",
                 "monitoring",
                 "names",
                 "queries",

@@ -14,7 +14,7 @@ use futures_util::{Stream, StreamExt};
 use weir_solver::advanced::ByteSize;
 
 use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
-use crate::node::{Node, UploadPermit};
+use crate::node::{Node, Slot};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::record::EXPORT_MEDIA_TYPE;
 use crate::runtime::clock::Clock;
@@ -68,7 +68,7 @@ pub struct BodyMeter {
 #[derive(Debug)]
 pub struct BodyPermit {
     memory_kib: FairPermit,
-    _upload: UploadPermit,
+    _upload: Slot,
 }
 
 /// The media type of a request body.

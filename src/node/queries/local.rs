@@ -37,6 +37,7 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(5);
 impl Node {
     pub(in crate::node) async fn query_local(&self, session: SessionId, query: Query) -> Reply {
         self.require(query.required_permission())?;
+        let _slot = self.link_slot(session, &query)?;
         if self.at_least.is_some() && query.is_immediate_read() {
             self.find_at_version(session).await?;
         }

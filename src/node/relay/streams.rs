@@ -65,7 +65,7 @@ impl Node {
             return Err(QueryError::OutOfRange { unknowns }.into());
         }
         let subscription = Subscription { session, follow, from };
-        let source = self.find_source(&subscription).await?;
+        let source = self.find_source(&subscription).await.map_err(|error| self.redact(error))?;
         let (subscriber, frames) = self.subscriber_channel(socket)?;
         self.attach(source, subscription.clone(), subscriber).await?;
         Ok(self.with_resumption(frames, subscription))

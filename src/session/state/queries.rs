@@ -14,7 +14,7 @@ use crate::session::state::State;
 use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
 
 /// Maximum number of pending queries per session.
-const MAX_PENDING_QUERIES: usize = 64;
+pub const MAX_PENDING_QUERIES: usize = 64;
 
 /// One session's requests for entries of `x`, row checks or the system that are waiting for a
 /// worker or running on one.

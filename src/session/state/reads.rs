@@ -24,7 +24,7 @@ use crate::session::unknown_labels::UnknownLabels;
 
 /// Maximum number of waiting readers per session, counted separately for reads with and without a
 /// minimum version.
-const MAX_WAITING_READERS: usize = 256;
+pub const MAX_WAITING_READERS: usize = 256;
 
 /// A client's request for `x` that is waiting until the solver returns from a worker or a given
 /// system version is solved.

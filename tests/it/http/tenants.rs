@@ -16,6 +16,7 @@ use crate::http::client::{Response, get, request};
 use crate::http::monitoring::Scrape;
 use crate::http::process::Process;
 use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node, eventually};
+use crate::http::swarm::proxy::PartitionMode;
 use crate::http::systems::{poisson, request_for};
 use crate::storage::Redis;
 
@@ -463,4 +464,26 @@ fn solves_of_one_tenant_do_not_purge_the_result_of_another() {
         (greedy.read(&first).status == 404).then_some(())
     });
     assert_eq!(polite.read(&result).status, 200);
+}
+
+#[test]
+fn link_holder_does_not_learn_the_address_of_an_unreachable_owner() {
+    let (redis, settings) = (Redis::start(), Settings::new(UNLIMITED));
+    let owner = settings.join(&redis, "");
+    let flags = format!("--lease 500ms --access {}/access.yaml", settings.0.path().display());
+    let isolated = Node::start(&redis, &flags);
+    owner.partition_from(&isolated, PartitionMode::Disconnect);
+    let ([at_owner, _], [with_key, _]) = (clients(owner.address), clients(isolated.address));
+    let session = at_owner.open(IDENTITY);
+    let link = at_owner.send(&format!("POST {session}/link"), "").json()["link"].take();
+    let (link, address) = (link.as_str().unwrap(), owner.advertised.to_string());
+    let without_key = Client { address: isolated.address, authorization: None };
+    let [solution, stream] = ["solution", "stream"].map(|it| format!("{session}/{it}"));
+    for (path, status) in [(&*solution, 503), (&*stream, 503), ("/api/v1/sessions", 200)] {
+        let is_named = || with_key.send(&format!("GET {path}"), "").text().contains(&address);
+        eventually("the holder of a key sees the address", || is_named().then_some(()));
+        let response = without_key.send(&format!("GET {path}?link={link}"), "");
+        let (found, text) = (response.status, response.text());
+        assert!(found == status && !text.contains(&address), "{path}: {text}");
+    }
 }

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use serde_json::json;
 
+use crate::http::access::{ApiKey, AuthServer, UNLIMITED};
 use crate::http::client::{Response, get, post_json};
 use crate::http::process::Process;
 use crate::http::server::TestServer;
@@ -66,6 +67,26 @@ fn disconnected_reader_releases_its_slot() {
     });
     drop(readers);
     eventually("a slot is free", || probe(200));
+}
+
+#[test]
+fn link_holders_leave_slots_for_the_owner_of_the_session() {
+    let key = ApiKey::new("owner", "grid", "solve");
+    // A trusted proxy may open any number of connections.
+    let server = AuthServer::behind_proxies(&["127.0.0.1"], &[&key], UNLIMITED);
+    let (address, session) =
+        (server.inner.address, format!("/api/v1/sessions/{}", server.open(&key)));
+    let as_owner = |line: String| server.request(&line, Some(&key.header()), "");
+    let link = as_owner(format!("POST {session}/link")).json();
+    let path = format!("{session}/solution?at_least=1");
+    let linked = format!("{path}&link={}", link["link"].as_str().unwrap());
+    let reader = || send_get(address, &format!("{linked}&wait_ms=300000"));
+    let mut readers: Vec<_> = (0..SLOTS).map(|_| reader()).collect();
+    eventually("the links have no slot left", || {
+        readers.push(reader());
+        (get(address, &format!("{linked}&wait_ms=20")).status == 503).then_some(())
+    });
+    assert_eq!(as_owner(format!("GET {path}&wait_ms=200")).status, 200);
 }
 
 #[test]
