@@ -34,15 +34,19 @@ pub struct McpArguments {
     /// the container]
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_MEMORY")]
     max_memory: Option<u64>,
+    /// Memory limit for reading files and for queries [default: 1/4 of the memory of the machine or
+    /// the container]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_REQUEST_MEMORY")]
+    max_request_memory: Option<u64>,
 }
 
 pub fn run(arguments: &McpArguments) -> ExitCode {
     let _log = LogWriter::install(LevelFilter::ERROR, LogFormat::Text);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let memory = MemoryLimit::detect(None);
     let config = NodeConfig {
-        max_memory_bytes: arguments
-            .max_memory
-            .unwrap_or_else(|| MemoryLimit::detect(None).systems()),
+        max_memory_bytes: arguments.max_memory.unwrap_or(memory.systems()),
+        max_request_memory_bytes: arguments.max_request_memory.unwrap_or(memory.requests()),
         max_session_duration: NO_EXPIRY,
         session_idle_timeout: NO_EXPIRY,
         ended_session_retention: NO_EXPIRY,

@@ -53,6 +53,11 @@ impl MemoryLimit {
         (self.0 / 16).min(512 << 20)
     }
 
+    /// Returns the limit for decoded requests and for responses.
+    pub fn requests(self) -> u64 {
+        self.0 / 4
+    }
+
     /// Returns the limit on the number of streams. A compressed one takes about 0.5 MiB.
     pub fn streams(self) -> usize {
         (self.0 >> 21).clamp(1, 1_000) as usize

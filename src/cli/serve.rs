@@ -153,11 +153,14 @@ struct LimitArguments {
     /// --memory-limit if that is less]
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_BODY")]
     max_body: Option<u64>,
-    /// Memory limit for all request bodies being read, raised to --max-body if that is larger. The
-    /// same amount again is allowed for their decoded form [default: 512MiB, or 1/16 of
-    /// --memory-limit if that is less]
+    /// Memory limit for all request bodies being read, raised to --max-body if that is larger
+    /// [default: 512MiB, or 1/16 of --memory-limit if that is less]
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_BODY_MEMORY")]
     max_body_memory: Option<u64>,
+    /// Memory limit for decoded requests, queries, responses and watches [default: 1/4 of
+    /// --memory-limit]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_REQUEST_MEMORY")]
+    max_request_memory: Option<u64>,
     /// Size of each session's frame history, from which subscribers resume after reconnecting
     #[arg(long, value_name = "SIZE", default_value = "128KiB", value_parser = parse_bytes, env = "WEIR_HISTORY_SIZE")]
     history_size: u64,
@@ -226,6 +229,7 @@ impl ServeArguments {
             session_idle_timeout: limits.max_idle,
             evictable_after: limits.evictable_after,
             max_memory_bytes: limits.max_memory.unwrap_or(session_bytes),
+            max_request_memory_bytes: limits.max_request_memory.unwrap_or(memory.requests()),
             max_local_feed_bytes: memory.buffers(),
             max_replica_bytes: self.validator.max_replica_memory.unwrap_or(replica_bytes),
             max_history_bytes: usize::try_from(limits.history_size).unwrap_or(usize::MAX),

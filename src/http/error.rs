@@ -14,6 +14,7 @@ use crate::node::NodeError;
 use crate::policy::admission::Overload;
 use crate::policy::epochs::VersionError;
 use crate::policy::names::NameError;
+use crate::policy::request_memory::MemoryError;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::FeedError;
 use crate::runtime::storage::StorageError;
@@ -32,6 +33,12 @@ pub struct HttpProblem(pub Box<Problem>);
 impl From<Problem> for HttpProblem {
     fn from(problem: Problem) -> Self {
         Self(Box::new(problem))
+    }
+}
+
+impl From<MemoryError> for HttpProblem {
+    fn from(error: MemoryError) -> Self {
+        Problem::from(error).into()
     }
 }
 
@@ -250,6 +257,7 @@ impl From<QueryError> for Problem {
                     .with_retry_after(OVERLOAD_RETRY_AFTER)
                     .with_hint("retry, or increase `wait_ms`")
             }
+            QueryError::Memory(error) => error.into(),
             QueryError::InSetup => Self::new(ProblemKind::SolutionNotReady, error.to_string())
                 .with_retry_after(OVERLOAD_RETRY_AFTER),
             QueryError::TooManyWaiting { .. } => Self::new(ProblemKind::Busy, error.to_string())

@@ -71,8 +71,8 @@ pub struct HttpConfig {
     pub threads: usize,
     /// Maximum size of one request body, both as received and after decompression.
     pub max_body_bytes: usize,
-    /// Memory budget for all bodies being read. The data decoded from them has a second budget of
-    /// the same size.
+    /// Memory budget for all bodies being read. It is also the limit for the factorization of one
+    /// query.
     pub max_total_body_bytes: usize,
     /// Maximum number of one tenant's bodies that are decoded concurrently.
     pub max_concurrent_decodes: usize,

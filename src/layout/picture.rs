@@ -19,8 +19,9 @@ use grid::Grid;
 use multilevel::Layout;
 
 /// Maximum number of matrix entries for which a picture (a 2D layout of the unknowns) is computed.
-/// The computation takes about 25 bytes per entry.
 pub const MAX_ENTRIES: usize = 8_000_000;
+/// Approximate memory for the computation, per matrix entry.
+pub const BYTES_PER_ENTRY: u64 = 25;
 /// Maximum number of nodes in a picture. Larger systems are downsampled, so that each node
 /// represents its neighborhood.
 pub const MAX_NODES: usize = 10_000;

@@ -22,6 +22,7 @@ mod names;
 mod queries;
 
 mod relay;
+mod reservations;
 mod session_directory;
 mod session_store;
 mod slots;
@@ -75,6 +76,7 @@ use crate::node::work_queue::WorkQueue;
 use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::durability::{Durability, StoreActivity};
+use crate::policy::request_memory::RequestMemory;
 use crate::policy::scheduling::{Lane, QueueLength};
 use crate::policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
 use crate::protocol::record::Checkpoint;
@@ -227,6 +229,7 @@ struct NodeInner {
     output_readers: watch::SharedReaders,
     agents: Agents,
     quotas: SharedQuotas,
+    request_memory: Arc<RequestMemory>,
     uploads: Slots<Share>,
     link_slots: Slots<(SessionId, link_holders::WaitQueue)>,
     max_local_feed_bytes: u64,
@@ -430,6 +433,10 @@ impl Node {
             output_readers: watch::SharedReaders::default(),
             agents: Agents::new(config.agents.clone()),
             quotas: config.quotas.clone(),
+            request_memory: RequestMemory::new(
+                config.max_request_memory_bytes,
+                config.quotas.clone(),
+            ),
             uploads: Slots::new(),
             link_slots: Slots::new(),
             max_local_feed_bytes: config.max_local_feed_bytes,

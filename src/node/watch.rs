@@ -19,6 +19,7 @@ use crate::node::watch::limit_states::{Finality, LimitStates};
 use crate::node::watch::shared_reader::SharedReader;
 pub(super) use crate::node::watch::shared_reader::SharedReaders;
 use crate::node::{Node, NodeError};
+use crate::policy::request_memory::Purpose;
 use crate::protocol::follow::Follow;
 use crate::protocol::frame::{Frame, FrameBody, StreamError};
 use crate::protocol::problem::ProblemKind;
@@ -26,18 +27,24 @@ use crate::protocol::published_frames::PublishedFrames;
 use crate::protocol::watch::{Watch, WatchedOutputs};
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::tasks::race;
-use crate::session::query::{NetworkQueryError, OutputsResult};
+use crate::session::messages::QueryError;
+use crate::session::query::NetworkQueryError;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
 
 /// Delay before a failed read is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The same if memory was short. It is longer, because such a read is large.
+const MEMORY_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The version of one read, and the frame for it, if it needs one.
+type Report = (SystemVersion, Option<WatchedOutputs>);
 
 impl Node {
     /// Subscribes like [`subscribe`](Self::subscribe), and adds `outputs` frames to the stream if
     /// there is a `watch`.
     ///
     /// # Errors
-    /// Any error of [`subscribe`](Self::subscribe) or [`outputs`](Self::outputs).
+    /// Any error of [`subscribe`](Self::subscribe) or [`reserved_outputs`](Self::reserved_outputs).
     pub async fn subscribe_with_watch(
         &self,
         session: SessionId,
@@ -50,8 +57,11 @@ impl Node {
         let frames = self.subscribe(session, follow, from, socket).await?;
         let Some(watch) = watch else { return Ok(frames) };
         let name = Box::pin(self.status(session)).await?.session_id;
-        let reader = self.inner.output_readers.get(session, &watch.outputs);
+        let reader = self.inner.output_readers.get(session, &watch.outputs, self.share());
         let first = reader.read(self).await?;
+        let mut states = LimitStates::new(&watch, self.reserve(Purpose::Response, 0)?);
+        let (version, converged) = (first.0.system_version, first.0.converged);
+        let first = (version, states.advance(self, &first, Finality::Final)?);
         let (sender, watched) = frame_channel(socket);
         let watcher = Watcher {
             // Within a stream, the `restored` frame reports lost updates.
@@ -61,11 +71,11 @@ impl Node {
             reader,
             sender,
             sequence: Cell::new(FrameSequence(from.map_or(0, |from| from.0.saturating_sub(1)))),
-            settled: Cell::new(None),
-            is_unsolvable: Cell::new(!first.converged),
+            settled: Cell::new(converged.then_some(version)),
+            is_unsolvable: Cell::new(!converged),
             due: Notify::new(),
         };
-        actix_rt::spawn(watcher.run(frames, LimitStates::new(&watch), first, from));
+        actix_rt::spawn(watcher.run(frames, states, first, from));
         Ok(watched)
     }
 }
@@ -92,7 +102,7 @@ impl Watcher {
         self,
         mut frames: FrameReceiver,
         states: LimitStates,
-        first: Arc<OutputsResult>,
+        first: Report,
         from: Option<FrameSequence>,
     ) {
         let monitor = self.sender.monitor();
@@ -151,30 +161,42 @@ impl Watcher {
     }
 
     /// Reports the outputs whenever they are due and the socket is ready. Never returns.
-    async fn report(&self, mut states: LimitStates, first: Arc<OutputsResult>) {
-        let mut result = first;
+    async fn report(&self, mut states: LimitStates, first: Report) {
+        let (mut version, mut outputs) = first;
         loop {
-            self.settled.set(result.converged.then_some(result.system_version));
-            let finality = match result.converged || self.is_unsolvable.get() {
-                true => Finality::Final,
-                false => Finality::Provisional,
-            };
-            if let Some(outputs) = states.advance(&result, finality) {
-                self.send(result.system_version, FrameBody::Outputs(WatchedOutputs { outputs }));
+            if let Some(outputs) = outputs {
+                self.send(version, FrameBody::Outputs(outputs));
             }
-            result = self.next_result(result.system_version).await;
+            (version, outputs) = self.next_report(&mut states, version).await;
         }
     }
 
-    /// Waits until a read is due and succeeds. An error that a retry cannot fix is sent once, with
-    /// the `version` of the last values.
-    async fn next_result(&self, version: SystemVersion) -> Arc<OutputsResult> {
+    async fn read(&self, states: &mut LimitStates) -> Result<Report, NodeError> {
+        let result = self.reader.read(&self.node).await?;
+        let (version, converged) = (result.0.system_version, result.0.converged);
+        let finality = match converged || self.is_unsolvable.get() {
+            true => Finality::Final,
+            false => Finality::Provisional,
+        };
+        let outputs = states.advance(&self.node, &result, finality)?;
+        self.settled.set(converged.then_some(version));
+        Ok((version, outputs))
+    }
+
+    /// Waits until a read is due and succeeds. An error that can last is sent once, with the
+    /// `version` of the last values.
+    async fn next_report(&self, states: &mut LimitStates, version: SystemVersion) -> Report {
         let mut is_reported = false;
         loop {
             self.due.notified().await;
             self.sender.drained().await;
-            let (kind, detail) = match self.reader.read(&self.node).await {
-                Ok(result) => return result,
+            let (kind, detail) = match self.read(states).await {
+                Ok(report) => return report,
+                Err(NodeError::Unavailable(QueryError::Memory(error))) => {
+                    self.node.inner.environment.clock.sleep(MEMORY_RETRY_DELAY).await;
+                    self.due.notify_one();
+                    (ProblemKind::InsufficientMemory, error.to_string())
+                }
                 Err(NodeError::Network(NetworkQueryError::Selection(error))) => {
                     (ProblemKind::UnknownName, error.to_string())
                 }

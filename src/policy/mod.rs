@@ -16,6 +16,7 @@ pub mod publish_interval;
 pub mod quorum;
 pub mod quota;
 pub mod reports;
+pub mod request_memory;
 pub mod residuals;
 pub mod roster;
 pub mod scheduling;

@@ -1,8 +1,8 @@
 //! Encodes frames for a stream.
 //!
 //! Short frames that are published together are rendered once and shared by all subscribers.
-//! Solutions and large iteration updates are rendered in chunks, at the rate at which the socket
-//! accepts them, so that they do not block the thread.
+//! Solutions, outputs and large iteration updates are rendered in chunks, at the rate at which the
+//! socket accepts them, so that they do not block the thread.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution};
 use crate::protocol::json::{write_f64, write_u64};
 use crate::protocol::ndjson::{self, INDICES_VALUES_SEPARATOR, SOLUTION_TAIL};
+use crate::protocol::outputs::OutputJson;
 use crate::protocol::published_frames::{MAX_SHARED_ENTRIES, PublishedFrames};
 use crate::protocol::sse;
 use crate::protocol::stream_format::StreamFormat;
@@ -33,12 +34,12 @@ enum Stage {
     /// The encoder is writing the indices of an iteration update's entries of `x`, and continues at
     /// this array position.
     Indices(usize),
-    /// Writing the values of an iteration update or the `x` of a solution, from this position.
+    /// Writing outputs, or the values of an iteration update or a solution, from this position.
     Values(usize),
 }
 
 /// Returns the encoding of a batch of frames, rendered once per format and shared by all
-/// subscribers. Returns `None` if the batch has a solution, a snapshot or more than
+/// subscribers. Returns `None` if the batch has a solution, a snapshot, many outputs or more than
 /// `MAX_SHARED_ENTRIES` entries of `x`, and must be rendered in chunks.
 pub fn shared_text(published: &PublishedFrames, format: StreamFormat) -> Option<&Bytes> {
     published.text(format, |frames| {
@@ -69,9 +70,9 @@ impl FrameEncoder {
         Self { frame, format, stage: Stage::Head }
     }
 
-    /// Appends the next chunk of the frame, and returns `true` if the frame is complete. Solutions
-    /// and large iteration updates pause soon after `out` reaches `max_bytes`; other frames are
-    /// written whole.
+    /// Appends the next chunk of the frame, and returns `true` if the frame is complete. Solutions,
+    /// outputs and large iteration updates pause soon after `out` reaches `max_bytes`; other frames
+    /// are written whole.
     pub fn append(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> bool {
         let Self { frame, format, stage } = self;
         if let (Stage::Head, StreamFormat::Sse) = (*stage, *format) {
@@ -86,6 +87,9 @@ impl FrameEncoder {
             {
                 append_update(out, max_bytes, stage, frame, update)
             }
+            FrameBody::Outputs(watched) => {
+                append_outputs(out, max_bytes, stage, frame, &watched.outputs)
+            }
             FrameBody::SessionOpened(_)
             | FrameBody::Prepared(_)
             | FrameBody::IterationUpdate(_)
@@ -95,7 +99,6 @@ impl FrameEncoder {
             | FrameBody::Correction(_)
             | FrameBody::ConvergenceSignal(_)
             | FrameBody::VerificationResult(_)
-            | FrameBody::Outputs(_)
             | FrameBody::Gap(_)
             | FrameBody::Restored(_)
             | FrameBody::Durability(_)
@@ -127,13 +130,38 @@ fn append_solution(
             0
         }
     };
-    let next = append_items(out, &solution.x, from, max_bytes, write_f64);
+    let next = append_items(out, &solution.x, from, max_bytes, |out, it| write_f64(out, *it));
     *stage = Stage::Values(next);
     if next < solution.x.len() {
         return false;
     }
     out.extend_from_slice(SOLUTION_TAIL);
     out.push(b'\n');
+    true
+}
+
+fn append_outputs(
+    out: &mut Vec<u8>,
+    max_bytes: usize,
+    stage: &mut Stage,
+    frame: &Frame,
+    outputs: &[OutputJson],
+) -> bool {
+    let from = match *stage {
+        Stage::Indices(from) | Stage::Values(from) => from,
+        Stage::Head => {
+            ndjson::open_envelope(out, frame).key("outputs").push(b'[');
+            0
+        }
+    };
+    let next = append_items(out, outputs, from, max_bytes, |out, output| {
+        serde_json::to_writer(out, output).expect("an output has only string keys");
+    });
+    *stage = Stage::Values(next);
+    if next < outputs.len() {
+        return false;
+    }
+    out.extend_from_slice(b"]}\n");
     true
 }
 
@@ -150,7 +178,7 @@ fn append_update(
         *stage = Stage::Indices(0);
     }
     if let Stage::Indices(from) = *stage {
-        let write_index = |out: &mut Vec<u8>, index| write_u64(out, u64::from(index));
+        let write_index = |out: &mut Vec<u8>, index: &u32| write_u64(out, u64::from(*index));
         let next = append_items(out, indices, from, max_bytes, write_index);
         *stage = Stage::Indices(next);
         if next < indices.len() {
@@ -163,7 +191,7 @@ fn append_update(
         }
     }
     if let Stage::Values(from) = *stage {
-        let next = append_items(out, values, from, max_bytes, write_f64);
+        let next = append_items(out, values, from, max_bytes, |out, it| write_f64(out, *it));
         *stage = Stage::Values(next);
         if next < values.len() {
             return false;
@@ -176,15 +204,15 @@ fn append_update(
 
 /// Appends comma-separated items, starting at `from`, until `out` reaches `max_bytes`. Writes at
 /// least one if any remain. Returns the index of the first item not written.
-fn append_items<T: Copy>(
+fn append_items<T>(
     out: &mut Vec<u8>,
     items: &[T],
     from: usize,
     max_bytes: usize,
-    write: impl Fn(&mut Vec<u8>, T),
+    write: impl Fn(&mut Vec<u8>, &T),
 ) -> usize {
     let mut next = from;
-    for &item in &items[from..] {
+    for item in &items[from..] {
         if next > 0 {
             out.push(b',');
         }

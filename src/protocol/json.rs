@@ -10,10 +10,12 @@ mod error;
 mod field;
 mod number;
 mod reader;
+mod size;
 mod string;
 mod writer;
 
-pub use error::{FieldError, FieldErrors, SyntaxError};
+pub use error::{FieldError, FieldErrors, MAX_ERRORS, SyntaxError};
 pub use field::{finite, is_default};
 pub use reader::{JsonReader, ValueKind};
+pub use size::{string_bytes, to_reserved_vec};
 pub use writer::{JsonObject, to_vec, write_f64, write_string, write_u64};

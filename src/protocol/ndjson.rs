@@ -90,7 +90,7 @@ pub fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
     object.close();
 }
 
-fn open_envelope<'a>(out: &'a mut Vec<u8>, frame: &Frame) -> JsonObject<'a> {
+pub(super) fn open_envelope<'a>(out: &'a mut Vec<u8>, frame: &Frame) -> JsonObject<'a> {
     let Frame { session_id: _, name: _, sequence, timestamp, system_version, body } = frame;
     let mut object = JsonObject::open(out);
 

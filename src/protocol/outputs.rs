@@ -7,6 +7,9 @@ use weir_solver::{BoundKind, Id, LimitState, Network, OutputValue};
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::json::{JsonReader, SyntaxError, ValueKind, finite};
 
+/// Memory for the value of one output, apart from the text of its name.
+pub const BYTES_PER_OUTPUT: u64 = size_of::<OutputJson>() as u64;
+
 /// The value of an output, such as the flow on an edge, with its error bound and limits.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "OutputValue")]

@@ -13,6 +13,7 @@ use weir_solver::advanced::{Diagnosis, MethodError};
 use weir_solver::{Error, NetworkError, NetworkField};
 
 use crate::policy::access::Permission;
+use crate::policy::request_memory::MemoryError;
 use crate::policy::tenant_quota::{QuotaError, QuotaKind};
 use crate::protocol::json::{FieldError, FieldErrors, SyntaxError, finite, is_default, to_vec};
 
@@ -248,6 +249,21 @@ impl From<QuotaError> for Problem {
             retry_after: is_temporary.then_some(Duration::from_secs(2)),
             extensions: Some(Box::new(ProblemExtensions { quota, limit, ..Default::default() })),
             ..Self::new(ProblemKind::TenantOverQuota, error.to_string()).with_hint(error.hint())
+        }
+    }
+}
+
+impl From<MemoryError> for Problem {
+    fn from(error: MemoryError) -> Self {
+        let problem = Self::new(ProblemKind::InsufficientMemory, error.to_string());
+        match error.is_permanent() {
+            true => problem.with_hint(
+                "send or request less at a time, or ask the operator to raise \
+                 `--max-request-memory` or the tenant's `memory` quota",
+            ),
+            false => problem
+                .with_hint("retry when other responses have been read, or close unused watches")
+                .with_retry_after(Duration::from_secs(1)),
         }
     }
 }

@@ -14,6 +14,8 @@ const MAX_BATCH_FRAMES: usize = 32;
 /// Maximum number of entries of `x` in a shared batch, about 50 kB of text. A larger iteration
 /// update gets its own batch, and is rendered in chunks for each subscriber separately.
 pub const MAX_SHARED_ENTRIES: usize = 2_048;
+/// The same for the outputs in one frame, if they have the longest names.
+const MAX_SHARED_OUTPUTS: usize = 32;
 
 /// An ordered batch of frames that are delivered together, with their lazily rendered text in each
 /// format.
@@ -123,14 +125,18 @@ impl PublishedFrames {
     }
 
     /// Returns the text of the batch, or `None` if it must be rendered in chunks because it has a
-    /// solution, a snapshot or more than `MAX_SHARED_ENTRIES` entries of `x`. The result of
-    /// `render` is cached per format.
+    /// solution, a snapshot, many outputs or more than `MAX_SHARED_ENTRIES` entries of `x`. The
+    /// result of `render` is cached per format.
     pub fn text(
         &self,
         format: StreamFormat,
         render: impl FnOnce(&[Arc<Frame>]) -> Bytes,
     ) -> Option<&Bytes> {
-        let is_short = self.entries <= MAX_SHARED_ENTRIES && self.solution_entries == 0;
+        let has_many_outputs = self.frames.iter().any(|frame| {
+            matches!(&frame.body, FrameBody::Outputs(it) if it.outputs.len() > MAX_SHARED_OUTPUTS)
+        });
+        let is_short =
+            self.entries <= MAX_SHARED_ENTRIES && self.solution_entries == 0 && !has_many_outputs;
         let text = || self.cache.texts[format as usize].get_or_init(|| render(&self.frames));
         is_short.then(text)
     }

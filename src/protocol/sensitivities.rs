@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use weir_solver::{CancelToken, Id, Sensitivities, WhatIf};
+use weir_solver::{CancelToken, Id, Network, Sensitivities, WhatIf};
 
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::costs::report_missing;
@@ -47,6 +47,15 @@ impl SensitivitiesRequest {
             Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors)
         })?;
         Ok(Self { output, largest: largest.map_or(DEFAULT_LARGEST, |count| count as usize) })
+    }
+
+    /// Returns an upper bound on the memory for the response, without its text.
+    pub fn memory_bytes(&self, network: &Network) -> u64 {
+        let order = network.order();
+        let others =
+            if network.has_edges() { network.edge_count() } else { order.saturating_mul(order) };
+        let names = self.largest.min(order) + 2 * self.largest.min(others);
+        (names * (64 + Network::MAX_NAME_BYTES)) as u64
     }
 
     /// Computes the response for a system that is version `system_version` of `session_id`.

@@ -310,6 +310,16 @@ pub struct BackupManifest {
 pub type ListPosition = (SessionName, SessionId);
 
 impl SessionStatus {
+    /// Returns the number of edges and other outputs.
+    pub fn output_count(&self) -> usize {
+        self.network.map_or(0, |network| network.edges + network.outputs)
+    }
+
+    /// Returns an upper bound on the total length of `count` distinct labels or names.
+    pub fn max_name_bytes(&self, count: usize) -> u64 {
+        ((count * Network::MAX_NAME_BYTES) as u64).min((1e6 * self.memory_usage_mb) as u64)
+    }
+
     pub fn position(&self) -> ListPosition {
         (self.session_id, self.internal_id)
     }

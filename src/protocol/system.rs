@@ -11,8 +11,9 @@ use weir_solver::advanced::{LinearSystem, Rows};
 use weir_solver::{CsrMatrix, Network};
 
 use crate::ids::SystemVersion;
+use crate::policy::request_memory::{MemoryError, Reservation};
 use crate::protocol::costs::skip_unknown_field;
-use crate::protocol::json::{JsonReader, to_vec, write_f64, write_u64};
+use crate::protocol::json::{JsonReader, to_reserved_vec, write_f64, write_u64};
 use crate::protocol::matrix::MatrixRequest;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, decode_utf8};
@@ -74,19 +75,31 @@ pub struct CsrArraysResponse {
 }
 
 impl SystemSnapshot {
+    /// Renders the network's fields for [`json_chunks`](Self::json_chunks), and adds their size to
+    /// `memory`.
+    ///
+    /// # Errors
+    /// Fails if they do not fit into the budget.
+    pub fn network_fields(&self, memory: &mut Reservation) -> Result<Vec<u8>, MemoryError> {
+        let Some(network) = &self.network else { return Ok(vec![]) };
+        let before = memory.bytes();
+        // The definition of the network, and its columns.
+        memory.grow(3 * network.memory_bytes())?;
+        let mut text = to_reserved_vec(&NetworkResponse::from(network), memory)?;
+        memory.shrink_to(before + text.len() as u64);
+        text[0] = b',';
+        text.pop();
+        Ok(if text.len() > 1 { text } else { vec![] })
+    }
+
     /// Returns the system as a JSON solve request, in chunks that are rendered on demand. Every
     /// number parses back to the same bits.
-    pub fn json_chunks(&self) -> impl Iterator<Item = Vec<u8>> {
+    pub fn json_chunks(&self, network_fields: Vec<u8>) -> impl Iterator<Item = Vec<u8>> {
         let (rows, n) = (Rows::from_matrix(&self.matrix), self.rhs.len());
         let (version, nnz) = (self.system_version.0, self.matrix.nnz());
         let head = format!(r#"{{"system_version":{version}"#);
         let dimensions = format!(r#","matrix":{{"rows":{n},"cols":{n},"nnz":{nnz},"#);
         let injection = self.network.as_ref().and_then(Network::injection);
-        let network = self.network.iter().filter_map(|network| {
-            let object = to_vec(&NetworkResponse::from(network));
-            let fields = &object[1..object.len() - 1];
-            (!fields.is_empty()).then(|| [b",", fields].concat())
-        });
         let text = |text: &str| std::iter::once(text.as_bytes().to_vec());
         let write_index = |out: &mut Vec<u8>, index: u32| write_u64(out, index.into());
         let matrix = std::iter::once(dimensions.into_bytes())
@@ -99,7 +112,7 @@ impl SystemSnapshot {
             .chain(text("]}}"));
         std::iter::once(head.into_bytes())
             .chain(injection.is_none().then_some(matrix).into_iter().flatten())
-            .chain(network)
+            .chain([network_fields])
             .chain(text(r#","vector":["#))
             .chain(item_chunks(injection.unwrap_or(&self.rhs), write_f64))
             .chain(text("]}"))

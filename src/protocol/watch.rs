@@ -1,9 +1,12 @@
 //! The outputs that a subscriber watches, and the frame that reports them.
 
+use std::sync::Arc;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::{Id, OutputSelection};
 
+use crate::policy::request_memory::Reservation;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::outputs::{OutputJson, read_id};
 
@@ -24,11 +27,20 @@ pub struct Watch {
 
 /// The outputs that a subscriber watches. The frame repeats the previous `sequence`, and its
 /// `system_version` is that of the values, which may differ from that of the frames around it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct WatchedOutputs {
     /// With `outputs=limits`, those whose state has changed, or in a subscription's first such
     /// frame those that are not `within`. Otherwise, all that the subscriber has listed.
     pub outputs: Vec<OutputJson>,
+    /// Released when the socket has written the frame.
+    #[serde(skip)]
+    pub memory: Option<Arc<Reservation>>,
+}
+
+impl PartialEq for WatchedOutputs {
+    fn eq(&self, other: &Self) -> bool {
+        self.outputs == other.outputs
+    }
 }
 
 /// The fields or query parameters `outputs` and `dead_band`, while a request is parsed.

@@ -31,6 +31,8 @@ pub struct NodeConfig {
     pub max_ended_sessions: usize,
     /// Memory limit for all sessions combined.
     pub max_memory_bytes: u64,
+    /// Memory limit for decoded requests and for responses, in addition to `max_memory_bytes`.
+    pub max_request_memory_bytes: u64,
     /// The limits for each tenant, which can change while the node runs.
     pub quotas: SharedQuotas,
     /// Memory limit for the copies of sessions' `A` and `b` that a validator holds to check
@@ -84,6 +86,7 @@ impl NodeConfig {
             max_streams: 1_000,
             max_ended_sessions: 1_000,
             max_memory_bytes: 8 << 30,
+            max_request_memory_bytes: 4 << 30,
             quotas: SharedQuotas::default(),
             max_replica_bytes: 2 << 30,
             max_local_feed_bytes: 512 << 20,

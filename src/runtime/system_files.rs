@@ -103,9 +103,11 @@ pub fn read_vector(path: &Path, order: usize) -> Result<Vec<f64>, FileError> {
         .map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
-/// Opens a file, or standard input for `-`. Gzip input is decompressed as a stream and needs no
-/// size limit, because [`ReadLimits`] bounds what is parsed from it.
-fn open(path: &Path) -> Result<Box<dyn BufRead>, FileError> {
+/// Opens a file, or standard input for `-`. Gzip input is decompressed as a stream.
+///
+/// # Errors
+/// Returns a [`FileError`] if the file is unreadable.
+pub fn open(path: &Path) -> Result<Box<dyn BufRead>, FileError> {
     let unreadable = |source| FileError::Unreadable { path: path.to_owned(), source };
     let input: Box<dyn Read> = match path == Path::new("-") {
         true => Box::new(std::io::stdin()),

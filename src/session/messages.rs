@@ -24,6 +24,7 @@ use crate::policy::epochs::{EpochHistory, VersionError};
 use crate::policy::idempotency::IdempotencyTable;
 use crate::policy::names::NameError;
 use crate::policy::reports::Reports;
+use crate::policy::request_memory::MemoryError;
 use crate::policy::residuals::{Observation, ResidualHistory};
 use crate::policy::stored_bytes::StoredBytes;
 use crate::policy::tenant_quota::QuotaError;
@@ -448,6 +449,8 @@ pub enum QueryError {
     TooManyWaiting { waiting: usize },
     #[error("the session is busy with a long setup; retry later")]
     InSetup,
+    #[error(transparent)]
+    Memory(MemoryError),
     #[error(
         "the session is not certified: it was opened without `swarm_enabled`, or its server has \
          no validator list"

@@ -7,6 +7,7 @@ use crate::ids::SessionId;
 use crate::policy::access::Permission;
 use crate::policy::epochs::VersionError;
 use crate::policy::names::NameError;
+use crate::policy::request_memory::MemoryError;
 use crate::runtime::feed_log::FeedError;
 use crate::runtime::storage::{NodeAddress, StorageError};
 use crate::session::messages::{OpenError, QueryError, SessionError, SolutionError};
@@ -90,6 +91,12 @@ impl NodeError {
 impl From<VersionError> for NodeError {
     fn from(error: VersionError) -> Self {
         SessionError::Version(error).into()
+    }
+}
+
+impl From<MemoryError> for NodeError {
+    fn from(error: MemoryError) -> Self {
+        QueryError::Memory(error).into()
     }
 }
 

@@ -157,6 +157,7 @@ fn node_actors_do_not_import_each_other() {
                 "names",
                 "queries",
                 "relay",
+                "reservations",
                 "uploads",
                 "watch",
             ]

@@ -35,7 +35,7 @@ pub const JOIN_SWARM: Endpoint = Endpoint {
             )
             .typed_body::<JoinRequest>("application/json")
             .json::<JoinResponse>(200, "The agent is registered")
-            .problems(&[AgentConflict, TooManyAgents, AgentListReadOnly])
+            .problems(&[AgentConflict, TooManyAgents, AgentListReadOnly, InsufficientMemory])
     },
 };
 
@@ -48,7 +48,7 @@ async fn join(
     access.authorize()?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let estimate_bytes = |text: &[u8]| text.len() as u64;
-    let agent = access
+    let (agent, _memory) = access
         .decoder
         .read_and_decode(&request, payload, encoding, estimate_bytes, AgentRegistration::from_json)
         .await?;

@@ -3,7 +3,6 @@
 //! The node that receives the request factorizes a snapshot of `A` on its blocking pool. The
 //! session only makes the copy, and the result does not depend on its history.
 
-use actix_web::body::SizedStream;
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
@@ -12,20 +11,25 @@ use weir_solver::{BlockSolution, CancelToken, CsrMatrix, Factorization, Options,
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::cancel::CancelOnDrop;
-use crate::http::api::download::{Download, NPZ};
+use crate::http::api::download::{NPZ, reserved_response};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
-use crate::http::request::decoder::BlockResponse;
+use crate::http::request::decoder::BlockJob;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{parse_at_least, parse_session_name, query_pairs};
 use crate::ids::SystemVersion;
 use crate::policy::access::Permission;
-use crate::protocol::block::{BlockSolveResponse, RightHandSides, SolvedBlock};
+use crate::protocol::block::{BlockSolveResponse, SolvedBlock};
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::BlockSolveRequest;
 use crate::protocol::system::SystemSnapshot;
+
+/// Memory per entry of a solution, with its JSON text.
+const BYTES_PER_VALUE: usize = 48;
+/// Memory for the residual and the error bound of a solution, with their JSON text.
+const BYTES_PER_SOLUTION: usize = 512;
 
 pub const SOLVE_BLOCK: Endpoint = Endpoint {
     method: Method::POST,
@@ -75,40 +79,42 @@ async fn solve_block(
     let (orientation, at_least) = parse_query(&request)?;
     let access = access.at_least(at_least);
     let session = access.authorize_session(name).await?;
-    let job = access.decoder.read_block(&request, payload).await?;
+    let BlockJob { rhs, reservation, queue_permit } =
+        access.decoder.read_block(&request, payload).await?;
     let cancel_guard = CancelOnDrop::default();
     let mut version = SystemVersion::default();
     // The snapshot is taken only when its turn has come, so that queued requests hold none.
     let prepare = async {
-        let SystemSnapshot { system_version, matrix, .. } =
-            access.node.system(session).await.map_err(|error| *HttpProblem::from(error).0)?;
+        let (SystemSnapshot { system_version, matrix, .. }, mut memory) = access
+            .node
+            .reserved_system(session)
+            .await
+            .map_err(|error| *HttpProblem::from(error).0)?;
         version = system_version;
         let cancel = cancel_guard.token();
-        Ok(move |rhs: RightHandSides, max_memory_bytes| {
-            let unknowns = matrix.rows();
-            rhs.check_length(unknowns)?;
+        let (unknowns, values) = (matrix.rows(), rhs.values.len());
+        rhs.check_length(unknowns)?;
+        memory
+            .grow((BYTES_PER_VALUE * values + BYTES_PER_SOLUTION * (values / unknowns)) as u64)?;
+        let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
+        Ok(move || {
+            let _reservation = reservation;
             let solution = solve(matrix, &rhs.values, orientation, max_memory_bytes, &cancel)
                 .map_err(|error| solver_problem(&error))?;
             let warnings = rhs.warnings;
             let solved =
                 SolvedBlock { session: name, system_version, unknowns, solution, warnings };
-            Ok(if format == NPZ { solved.into_npz() } else { solved.into_json() })
+            let body = if format == NPZ { solved.into_npz() } else { solved.into_json() };
+            Ok((body, memory, queue_permit))
         })
     };
-    let BlockResponse { body, reservation, queue_permit } =
-        access.decoder.run_block_job(job, prepare).await?;
+    let (body, memory, queue_permit) = access.decoder.run_query(prepare).await?;
     access.revalidate().await?;
-    let (download, chunks) = Download::new(&access, queue_permit);
-    let size = body.len() as u64;
-    actix_rt::spawn(async move {
-        download.send_bytes(&body).await;
-        drop(reservation);
-    });
-    Ok(HttpResponse::Ok()
-        .content_type(format)
+    let mut head = HttpResponse::Ok();
+    head.content_type(format)
         .insert_header(("cache-control", "no-store"))
-        .insert_header(("weir-system-version", version.0.to_string()))
-        .body(SizedStream::new(size, chunks)))
+        .insert_header(("weir-system-version", version.0.to_string()));
+    Ok(reserved_response(&access, head, body, memory, queue_permit))
 }
 
 fn solve(

@@ -63,7 +63,7 @@ async fn certificate(
     let x = certificate.x.take();
     let mut response = HttpResponse::Ok();
     response.insert_header(("cache-control", "no-store"));
-    Ok(json_with_x(response, &certificate, x))
+    Ok(json_with_x(&access, response, &certificate, x)?)
 }
 
 /// Waits for the validators to check and sign a solution of `session` that is as recent as

@@ -26,6 +26,7 @@ use crate::http::access::{Access, AccessRule};
 use crate::http::api::costs::params::{CostParams, parse_params};
 use crate::http::api::costs::pending_updates::CompletedUpdate;
 use crate::http::api::costs::stream::handle_ndjson;
+use crate::http::api::download::{json_head, reserved_response};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
@@ -37,10 +38,12 @@ use crate::http::request::raw::{estimate_string_bytes, max_json_items};
 use crate::ids::{SessionName, SystemVersion};
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
+use crate::policy::request_memory::Reservation;
 use crate::protocol::costs::{
     CostBody, CostOutcome, CostResponse, CostStreamLine, CostUpdate, MAX_EDITS, ParsedUpdate,
     Receipt, read_body, write_acknowledgement, write_acknowledgements,
 };
+use crate::protocol::json::MAX_ERRORS;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{self, CostRequest};
 use crate::protocol::warning::Warning;
@@ -50,6 +53,9 @@ use crate::session::messages::SessionError;
 /// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
 /// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).
 const BYTES_PER_ITEM: u64 = 64;
+/// Memory for the outcome of one update of an array and its text, and for each error in it.
+const BYTES_PER_OUTCOME: u64 = 1_024;
+const BYTES_PER_ERROR: u64 = 512;
 
 /// How long each batch of an update array waits for capacity in its session's queue.
 const ARRAY_BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -202,11 +208,9 @@ async fn handle_updates(
     negotiate(&request, &["application/json"])?;
     let decode = move |body: &[u8]| read_body(body, session);
     let decoder = &access.decoder;
-    let estimate_bytes =
-        |text: &[u8]| BYTES_PER_ITEM * max_json_items(text) + estimate_string_bytes(text);
     let received =
-        decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await;
-    let received = received.inspect_err(|problem| count_unreadable(&access, problem))?;
+        decoder.read_and_decode(&request, payload, encoding, estimate_update_bytes, decode).await;
+    let (received, memory) = received.inspect_err(|problem| count_unreadable(&access, problem))?;
     access.revalidate().await?;
     match received {
         CostBody::One(mut update @ CostUpdate { source: None, report: None, .. }) => {
@@ -217,8 +221,13 @@ async fn handle_updates(
             Err(misplaced_header().into())
         }
         CostBody::One(update) => handle_single(&access, Ok(update), params).await,
-        CostBody::Array(updates) => handle_array(&access, updates, params).await,
+        CostBody::Array(updates) => handle_array(&access, updates, params, memory).await,
     }
+}
+
+/// Returns an upper bound on the memory for the decoded updates of a JSON text.
+pub fn estimate_update_bytes(text: &[u8]) -> u64 {
+    BYTES_PER_ITEM * max_json_items(text) + estimate_string_bytes(text)
 }
 
 /// Handles one update sent as a NumPy `.npz` archive.
@@ -250,7 +259,7 @@ async fn handle_npz(
     };
     let encoding = BodyEncoding::Plain;
     let update = decoder.read_and_decode(request, payload, encoding, estimate_bytes, decode).await;
-    let update = update.inspect_err(|problem| count_unreadable(access, problem))?;
+    let (update, _memory) = update.inspect_err(|problem| count_unreadable(access, problem))?;
     access.revalidate().await?;
     handle_single(access, Ok(update), params).await
 }
@@ -355,7 +364,14 @@ async fn handle_array(
     access: &Access,
     updates: Vec<ParsedUpdate>,
     params: CostParams,
+    mut memory: Reservation,
 ) -> Result<HttpResponse, HttpProblem> {
+    // The request must not fail once an update is applied, so assume that every edit is rejected.
+    let errors = updates.iter().map(|update| match update {
+        Ok(update) => update.delta.len().clamp(1, MAX_ERRORS),
+        Err(invalid) => invalid.problem.errors.len(),
+    });
+    memory.grow(errors.map(|count| BYTES_PER_OUTCOME + BYTES_PER_ERROR * count as u64).sum())?;
     let mut outcomes = Vec::with_capacity(updates.len());
     let mut updates = updates.into_iter().peekable();
     while updates.peek().is_some() {
@@ -372,12 +388,9 @@ async fn handle_array(
     wait_until_settled(access, &params, &mut outcomes).await;
     let mut body = Vec::with_capacity(128 * outcomes.len());
     write_acknowledgements(&mut body, &outcomes);
-    Ok(json_response(body))
+    Ok(reserved_response(access, json_head(), body, memory, ()))
 }
 
 pub fn json_response(body: Vec<u8>) -> HttpResponse {
-    HttpResponse::Ok()
-        .content_type("application/json")
-        .insert_header(("cache-control", "no-store"))
-        .body(body)
+    json_head().body(body)
 }

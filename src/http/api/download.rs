@@ -1,19 +1,71 @@
-//! Large response bodies, which hold a slot until they are sent or their client stalls.
+//! Large response bodies, which hold their memory and slots until they are sent or their client stalls.
 
+use std::any::Any;
 use std::io;
 use std::time::Duration;
 
+use actix_web::body::SizedStream;
 use actix_web::web::Bytes;
+use actix_web::{HttpResponse, HttpResponseBuilder};
 use futures_util::{Stream, stream};
+use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::http::access::Access;
-use crate::http::request::fair_semaphore::FairPermit;
+use crate::policy::request_memory::{MemoryError, Purpose, Reservation, UNCHARGED_BYTES};
+use crate::protocol::json::to_reserved_vec;
 use crate::runtime::clock::Clock;
 
 /// The media type of a NumPy archive.
 pub const NPZ: &str = "application/x-npz";
 const CHUNK_BYTES: usize = 64 << 10;
+
+/// Starts a JSON response that must not be cached.
+pub fn json_head() -> HttpResponseBuilder {
+    let mut head = HttpResponse::Ok();
+    head.content_type("application/json").insert_header(("cache-control", "no-store"));
+    head
+}
+
+/// Responds with `document`, unless its text does not fit into the caller's budget.
+pub fn reserved_json(
+    access: &Access,
+    document: &impl Serialize,
+) -> Result<HttpResponse, MemoryError> {
+    let mut memory = access.node.reserve(Purpose::Response, 0)?;
+    let body = to_reserved_vec(document, &mut memory)?;
+    Ok(reserved_response(access, json_head(), body, memory, ()))
+}
+
+/// Responds with `body`. Its part of `memory`, and `slot`, are held until it is sent.
+pub fn reserved_response(
+    access: &Access,
+    mut head: HttpResponseBuilder,
+    body: Vec<u8>,
+    mut memory: Reservation,
+    slot: impl Any,
+) -> HttpResponse {
+    let size = body.len() as u64;
+    if size <= UNCHARGED_BYTES {
+        return head.body(body);
+    }
+    memory.shrink_to(size);
+    head.body(SizedStream::new(
+        size,
+        reserved_stream(access, std::iter::once(body), (memory, slot)),
+    ))
+}
+
+/// Returns a body that renders `chunks` on demand, and holds `guards` meanwhile.
+pub fn reserved_stream<C: Iterator<Item = Vec<u8>> + 'static, G: Any>(
+    access: &Access,
+    chunks: C,
+    guards: G,
+) -> impl Stream<Item = io::Result<Bytes>> + use<C, G> {
+    let (download, body) = Download::new(access, guards);
+    actix_rt::spawn(download.send(chunks));
+    body
+}
 
 /// The writing end of a response body. It runs in its own task, because actix does not poll the
 /// body of a stalled client, which could then hold its slot and its memory forever.
@@ -22,15 +74,15 @@ pub struct Download {
     chunks: mpsc::Sender<Option<Bytes>>,
     clock: Clock,
     idle_timeout: Duration,
-    _slot: FairPermit,
+    _guards: Box<dyn Any>,
 }
 
 impl Download {
-    /// Returns the writer and its body. The body fails if the writer gives up.
-    pub fn new(
+    /// Returns the writer, which holds `guards`, and its body. The body fails if the writer gives up.
+    pub fn new<G: Any>(
         access: &Access,
-        slot: FairPermit,
-    ) -> (Self, impl Stream<Item = io::Result<Bytes>> + use<>) {
+        guards: G,
+    ) -> (Self, impl Stream<Item = io::Result<Bytes>> + use<G>) {
         let (chunks, mut receiver) = mpsc::channel::<Option<Bytes>>(1);
         let body = stream::poll_fn(move |context| {
             receiver.poll_recv(context).map(|received| match received {
@@ -39,11 +91,7 @@ impl Download {
             })
         });
         let (clock, idle_timeout) = (access.clock.clone(), access.idle_timeout);
-        (Self { chunks, clock, idle_timeout, _slot: slot }, body)
-    }
-
-    pub async fn send_bytes(self, body: &[u8]) {
-        self.send(body.chunks(CHUNK_BYTES).map(<[u8]>::to_vec)).await;
+        (Self { chunks, clock, idle_timeout, _guards: Box::new(guards) }, body)
     }
 
     pub async fn send(self, chunks: impl Iterator<Item = Vec<u8>>) {
@@ -57,7 +105,11 @@ impl Download {
 
     /// Sends one chunk. Returns `None` if the client has disconnected or stalled.
     pub async fn send_chunk(&self, chunk: Vec<u8>) -> Option<()> {
-        self.write(Some(chunk.into())).await
+        // actix buffers all that it is given, beyond the lifetime of the reservation.
+        for part in chunk.chunks(CHUNK_BYTES) {
+            self.write(Some(Bytes::copy_from_slice(part))).await?;
+        }
+        Some(())
     }
 
     /// Ends the body. Returns `None` if the client has disconnected or stalled.

@@ -12,6 +12,7 @@ use weir_solver::{CancelToken, Id};
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::cancel::CancelOnDrop;
+use crate::http::api::download::{json_head, reserved_response};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
@@ -19,6 +20,7 @@ use crate::http::request::decoder::EntriesJob;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::at_least_param;
 use crate::policy::access::Permission;
+use crate::policy::request_memory::Purpose;
 use crate::protocol::entries::{
     ComputedEntries, EntriesOptions, EntriesResponse, EntriesSource, PreparedEntries,
     SessionEntriesRequest, compute, to_json,
@@ -96,10 +98,8 @@ async fn entries(
             access.decoder.run_entries_job(query, compute).await?
         }
     };
-    Ok(HttpResponse::Ok()
-        .content_type("application/json")
-        .insert_header(("cache-control", "no-store"))
-        .body(document))
+    let memory = access.node.reserve(Purpose::Response, document.len() as u64)?;
+    Ok(reserved_response(&access, json_head(), document, memory, ()))
 }
 
 /// Asks a live session for selected entries of its solution `x`, and returns the JSON response

@@ -1,7 +1,6 @@
 //! `GET` and `PUT /api/v1/sessions/{id}/outputs`: the values of a session's edges and other outputs,
 //! and changes to the outputs and limits.
 
-use actix_web::body::SizedStream;
 use actix_web::http::Method;
 use actix_web::web::{self, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
@@ -9,8 +8,7 @@ use serde_json::json;
 use weir_solver::{Id, OutputSelection};
 
 use crate::http::access::{Access, AccessRule};
-use crate::http::api::costs::json_response;
-use crate::http::api::download::Download;
+use crate::http::api::download::{json_head, reserved_response};
 use crate::http::api::solution::{check_not_expired, wait_for_solution};
 use crate::http::api::system::{PutRequest, download_slot};
 use crate::http::endpoint::Endpoint;
@@ -25,9 +23,9 @@ use crate::http::request::raw::estimate_json_bytes;
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::protocol::costs::CostAcknowledgement;
-use crate::protocol::json::{FieldError, FieldErrors, to_vec};
+use crate::protocol::json::{FieldError, FieldErrors, to_reserved_vec};
 use crate::protocol::output_fields::OutputsRequest;
-use crate::protocol::outputs::OutputsResponse;
+use crate::protocol::outputs::{BYTES_PER_OUTPUT, OutputsResponse};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request;
 use crate::session::query::OutputsResult;
@@ -105,21 +103,20 @@ async fn get_outputs(
         OutputSelection::Listed(_) => None,
         OutputSelection::All | OutputSelection::Limited => Some(download_slot(&access).await?),
     };
-    let OutputsResult { system_version, converged, values } =
-        access.node.at_least(wait.at_least).outputs(session, selection).await?;
+    let (OutputsResult { system_version, converged, values }, mut memory) =
+        access.node.at_least(wait.at_least).reserved_outputs(session, selection, None).await?;
     access.revalidate().await?;
     let encode = move || {
+        memory.grow(BYTES_PER_OUTPUT * values.len() as u64)?;
         let outputs = values.into_iter().map(Into::into).collect();
-        to_vec(&OutputsResponse { session_id: name, system_version, converged, outputs })
+        let document = OutputsResponse { session_id: name, system_version, converged, outputs };
+        to_reserved_vec(&document, &mut memory).map(|text| (text, memory))
     };
-    let Some(slot) = slot else { return Ok(json_response(encode())) };
-    let text = web::block(encode).await.map_err(|_| NodeError::Stopped)?;
-    let ((download, body), size) = (Download::new(&access, slot), text.len() as u64);
-    actix_rt::spawn(async move { download.send_bytes(&text).await });
-    Ok(HttpResponse::Ok()
-        .content_type("application/json")
-        .insert_header(("cache-control", "no-store"))
-        .body(SizedStream::new(size, body)))
+    let (text, memory) = match slot {
+        Some(_) => web::block(encode).await.map_err(|_| NodeError::Stopped)??,
+        None => encode()?,
+    };
+    Ok(reserved_response(&access, json_head(), text, memory, slot))
 }
 
 fn parse_query(request: &HttpRequest) -> Result<(OutputSelection, WaitParams), Problem> {
@@ -155,7 +152,7 @@ async fn replace_outputs(
     let put = PutRequest::authorize(&request, &path, access)?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let (decoder, decode) = (&put.access.decoder, OutputsRequest::from_json);
-    let OutputsRequest { update, warnings } =
+    let (OutputsRequest { update, warnings }, memory) =
         decoder.read_and_decode(&request, payload, encoding, estimate_json_bytes, decode).await?;
-    put.apply(SourcedUpdate::new(update, None), warnings, ()).await
+    put.apply(SourcedUpdate::new(update, None), warnings, memory).await
 }

@@ -5,6 +5,7 @@ use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::{Access, AccessRule};
+use crate::http::api::download::reserved_json;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
@@ -47,5 +48,5 @@ async fn picture(
     let result = access.node.picture(session).await.map_err(Problem::from)?;
     let SessionPicture { system_version, unknowns, picture } = result;
     let document = PictureResponse::new(name, system_version, unknowns, picture);
-    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(document))
+    Ok(reserved_json(&access, &document)?)
 }

@@ -1,13 +1,12 @@
 //! `POST /api/v1/sessions/{id}/sensitivities`: the derivatives of one output, from a transposed
 //! solve on a snapshot of the system.
 
-use actix_web::body::SizedStream;
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::Download;
+use crate::http::api::download::{json_head, reserved_response};
 use crate::http::api::what_if::{document_snapshot_query, query_snapshot};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
@@ -16,7 +15,8 @@ use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{at_least_param, parse_session_name};
 use crate::ids::{SessionId, SessionName};
 use crate::policy::access::Permission;
-use crate::protocol::json::to_vec;
+use crate::policy::request_memory::Reservation;
+use crate::protocol::json::to_reserved_vec;
 use crate::protocol::problem::Problem;
 use crate::protocol::request;
 use crate::protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
@@ -51,19 +51,10 @@ async fn sensitivities(
     let query =
         access.decoder.read_query(&request, payload, SensitivitiesRequest::from_json).await?;
     let queue_permit = access.decoder.query_queue_permit()?;
-    let body = compute_sensitivities(&access, name, session, query, |it| to_vec(&it)).await?;
-    let size = body.len() as u64;
-    let memory = access.decoder.reserve_query_memory(size)?;
+    let encode = |response, mut memory| Ok((to_reserved_vec(&response, &mut memory)?, memory));
+    let (body, memory) = compute_sensitivities(&access, name, session, query, encode).await?;
     access.revalidate().await?;
-    let (download, chunks) = Download::new(&access, queue_permit);
-    actix_rt::spawn(async move {
-        download.send_bytes(&body).await;
-        drop(memory);
-    });
-    Ok(HttpResponse::Ok()
-        .content_type("application/json")
-        .insert_header(("cache-control", "no-store"))
-        .body(SizedStream::new(size, chunks)))
+    Ok(reserved_response(&access, json_head(), body, memory, queue_permit))
 }
 
 /// Computes the sensitivities, and applies `convert` to them, on the blocking pool. The caller
@@ -76,10 +67,11 @@ pub async fn compute_sensitivities<T: Send + 'static>(
     name: SessionName,
     session: SessionId,
     request: SensitivitiesRequest,
-    convert: fn(SensitivitiesResponse) -> T,
+    convert: fn(SensitivitiesResponse, Reservation) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    query_snapshot(access, session, move |what_if, version, cancel| {
-        request.evaluate(&what_if, name, version, cancel).map(convert)
+    query_snapshot(access, session, move |what_if, version, mut memory, cancel| {
+        memory.grow(request.memory_bytes(what_if.network()))?;
+        convert(request.evaluate(&what_if, name, version, cancel)?, memory)
     })
     .await
 }

@@ -1,21 +1,20 @@
 //! `GET /api/v1/sessions/{id}/solution`: all or selected entries of `x`, as JSON or binary, either
 //! immediately or once a version is solved.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::body::SizedStream;
 use actix_web::http::Method;
-use actix_web::web::{Bytes, Path};
+use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
-use futures_util::stream;
 use serde::Serialize;
 use serde_json::json;
-use weir_solver::{Accuracy, Id};
+use weir_solver::{Accuracy, Id, Network};
 
 use crate::http::access::{Access, AccessRule};
+use crate::http::api::download::{reserved_response, reserved_stream};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
@@ -26,7 +25,8 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
-use crate::protocol::json::{FieldError, FieldErrors, JsonObject, to_vec, write_f64};
+use crate::policy::request_memory::{MemoryError, Purpose, Reservation, UNCHARGED_BYTES};
+use crate::protocol::json::{FieldError, FieldErrors, to_reserved_vec, write_f64};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::{Residual, SolutionResponse};
 use crate::protocol::status::SessionStatus;
@@ -120,8 +120,19 @@ async fn solution(
         access.charge_if_unknown(name, pin!(read)).await?;
     let has_names = ids.iter().flatten().any(|id| matches!(id, Id::Name(_)));
     let has_labels = result.status.network.is_some_and(|network| network.labels);
+    let mut label_memory = access.node.reserve(Purpose::Response, 0)?;
     let labels = match has_names || has_labels && format == "application/json" {
-        true => Box::pin(read_labels(&access, session, ids, &indices, &result.status)).await?,
+        true => {
+            Box::pin(read_labels(
+                &access,
+                session,
+                ids,
+                &indices,
+                &result.status,
+                &mut label_memory,
+            ))
+            .await?
+        }
         false => None,
     };
     access.revalidate().await?;
@@ -130,10 +141,10 @@ async fn solution(
     check_indices(indices.as_deref().unwrap_or_default(), result.status.unknowns)?;
     let response = response_with_headers(&result, is_settled);
     if format == "application/octet-stream" {
-        return Ok(binary_response(response, x));
+        return Ok(binary_response(&access, response, x)?);
     }
     let document = SolutionResponse { labels, ..document(&result, is_settled, indices) };
-    Ok(json_with_x(response, &document, x))
+    Ok(json_with_x(&access, response, &document, x)?)
 }
 
 /// Reads the entries at `indices`, or all of `x`, after waiting as `params` say. Returns the result
@@ -162,13 +173,22 @@ async fn read_labels(
     ids: Option<Vec<Id>>,
     indices: &Option<Vec<u32>>,
     status: &SessionStatus,
+    memory: &mut Reservation,
 ) -> Result<Option<Vec<String>>, HttpProblem> {
+    memory.grow(match &ids {
+        Some(ids) => (ids.len() * (size_of::<String>() + Network::MAX_NAME_BYTES)) as u64,
+        None => {
+            (status.unknowns * size_of::<String>()) as u64 + status.max_name_bytes(status.unknowns)
+        }
+    })?;
     let found = access.node.labels(session, ids).await?;
     if found.since > status.system_version || indices.iter().any(|it| *it != found.indices) {
         let detail = "the system was replaced or restored during the request; retry";
         let problem = Problem::new(ProblemKind::SolutionNotReady, detail);
         return Err(problem.with_retry_after(Duration::from_secs(1)).into());
     }
+    let bytes = |label: &String| (size_of::<String>() + label.len()) as u64;
+    memory.resize(found.labels.iter().flatten().map(bytes).sum())?;
     Ok(found.labels)
 }
 
@@ -278,15 +298,24 @@ fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseB
 }
 
 /// Responds with `x` as little-endian `f64` values. The body is empty if there is no `x`.
-fn binary_response(mut response: HttpResponseBuilder, x: Option<Arc<Vec<f64>>>) -> HttpResponse {
+fn binary_response(
+    access: &Access,
+    mut response: HttpResponseBuilder,
+    x: Option<Arc<Vec<f64>>>,
+) -> Result<HttpResponse, MemoryError> {
     let x = x.unwrap_or_default();
     let size = 8 * x.len() as u64;
-    let chunks = chunked_stream(x.len(), move |range| {
+    let memory = access.node.reserve(Purpose::Response, size)?;
+    let chunks = chunk_ranges(x.len()).map(move |range| {
         let mut chunk = Vec::with_capacity(8 * range.len());
         x[range].iter().for_each(|value| chunk.extend_from_slice(&value.to_le_bytes()));
         chunk
     });
-    response.content_type("application/octet-stream").body(SizedStream::new(size, chunks))
+    response.content_type("application/octet-stream");
+    Ok(match size {
+        ..=UNCHARGED_BYTES => response.body(Vec::from_iter(chunks).concat()),
+        _ => response.body(SizedStream::new(size, reserved_stream(access, chunks, memory))),
+    })
 }
 
 /// Builds the JSON response document without `x`, which `json_with_x` appends.
@@ -317,46 +346,41 @@ fn document(result: &ReadResult, settled: bool, indices: Option<Vec<u32>>) -> So
 
 /// Responds with `document` and, as its last field, `x`, which is written in chunks.
 pub fn json_with_x(
+    access: &Access,
     mut response: HttpResponseBuilder,
     document: &impl Serialize,
     x: Option<Arc<Vec<f64>>>,
-) -> HttpResponse {
-    let mut head = to_vec(document);
+) -> Result<HttpResponse, MemoryError> {
+    let entries = x.as_ref().map_or(0, |x| x.len());
+    // `x`, and the text of one chunk.
+    let bytes = 8 * entries + 25 * entries.min(ENTRIES_PER_CHUNK);
+    let mut memory = access.node.reserve(Purpose::Response, bytes as u64)?;
+    let mut head = to_reserved_vec(document, &mut memory)?;
     response.content_type("application/json");
-    let Some(x) = x else { return response.body(head) };
+    let Some(x) = x else { return Ok(reserved_response(access, response, head, memory, ())) };
     head.pop();
-    JsonObject::resume(&mut head).key("x").push(b'[');
-    let mut head = Some(head);
-    let entries = x.len();
-    response.streaming(chunked_stream(entries, move |range| {
-        let mut chunk = head.take().unwrap_or_default();
-        for position in range.clone() {
+    let values = chunk_ranges(entries).map(move |range| {
+        let mut chunk = vec![];
+        for position in range {
             if position > 0 {
                 chunk.push(b',');
             }
             write_f64(&mut chunk, x[position]);
         }
-        if range.end == entries {
-            chunk.extend_from_slice(b"]}");
-        }
         chunk
-    }))
+    });
+    let chunks = [head, br#","x":["#.to_vec()].into_iter().chain(values).chain([b"]}".to_vec()]);
+    Ok(match memory.bytes() {
+        ..=UNCHARGED_BYTES => response.body(Vec::from_iter(chunks).concat()),
+        _ => response.streaming(reserved_stream(access, chunks, memory)),
+    })
 }
 
-/// Returns a stream that lazily calls `render` on consecutive ranges of `0..entries`. If `entries`
-/// is 0, it is called once with the empty range.
-fn chunked_stream(
-    entries: usize,
-    render: impl FnMut(std::ops::Range<usize>) -> Vec<u8> + 'static,
-) -> impl futures_util::Stream<Item = Result<Bytes, Infallible>> + 'static {
-    stream::unfold((Some(0), render), move |(next, mut render)| {
-        let chunk = next.map(|from| {
-            let end = entries.min(from + ENTRIES_PER_CHUNK);
-            let chunk = Bytes::from(render(from..end));
-            (Ok(chunk), ((end < entries).then_some(end), render))
-        });
-        std::future::ready(chunk)
-    })
+/// Splits `0..entries` into the ranges of consecutive chunks.
+fn chunk_ranges(entries: usize) -> impl Iterator<Item = std::ops::Range<usize>> {
+    (0..entries)
+        .step_by(ENTRIES_PER_CHUNK)
+        .map(move |from| from..entries.min(from + ENTRIES_PER_CHUNK))
 }
 
 /// Checks that every index is less than `unknowns`.

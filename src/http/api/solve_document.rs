@@ -6,6 +6,7 @@ use std::sync::Arc;
 use actix_web::HttpResponse;
 use weir_solver::{Accuracy, ErrorBound, MethodName, PreconditionerName};
 
+use crate::http::access::Access;
 use crate::http::api::solution::json_with_x;
 use crate::http::error::HttpProblem;
 use crate::ids::SessionName;
@@ -69,6 +70,7 @@ pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
 /// 503 if the solve runs out of memory, unless the request `has_own_limit`. 500 if the stream
 /// closes without an `end` frame.
 pub async fn respond(
+    access: &Access,
     session: SessionName,
     mut frames: FrameReceiver,
     has_own_limit: bool,
@@ -96,7 +98,7 @@ pub async fn respond(
         .insert_header(("vary", "Accept"))
         .insert_header(("weir-session-id", session.to_string()));
     let x = summary.solution.as_ref().map(|solution| Arc::clone(&solution.x));
-    Ok(json_with_x(response, &summary.to_document(session, &end), x))
+    Ok(json_with_x(access, response, &summary.to_document(session, &end), x)?)
 }
 
 impl SolveSummary {

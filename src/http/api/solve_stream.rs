@@ -104,7 +104,7 @@ async fn solve_stream(
         )
     })?;
     let Some(format) = format else {
-        let pending_response = pin!(solve_document::respond(name, frames, has_own_limit));
+        let pending_response = pin!(solve_document::respond(&access, name, frames, has_own_limit));
         return match select(pending_response, pin!(access.clone().revoked())).await {
             Either::Left((response, _)) => response,
             Either::Right((problem, _)) => Err(problem.into()),

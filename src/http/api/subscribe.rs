@@ -152,7 +152,7 @@ async fn subscribe_to_entries(
     access.authorize()?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let decoder = &access.decoder;
-    let follow = decoder
+    let (follow, _memory) = decoder
         .read_and_decode(&request, payload, encoding, estimate_json_bytes, Follow::from_json)
         .await?;
     access.revalidate().await?;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use actix_web::body::SizedStream;
 use actix_web::http::Method;
 use actix_web::web::{self, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
@@ -12,7 +11,7 @@ use crate::http::access::{Access, AccessRule};
 use crate::http::api::costs::{
     apply_with_retry, await_settled_version, count_outcomes, json_response, session_outcome,
 };
-use crate::http::api::download::{Download, NPZ};
+use crate::http::api::download::{Download, NPZ, reserved_response};
 use crate::http::api::solve_stream::describe_files;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
@@ -122,7 +121,7 @@ async fn get_system(
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(session).await?;
     let slot = download_slot(&access).await?;
-    let snapshot = access.node.system(session).await?;
+    let (snapshot, mut memory) = access.node.reserved_system(session).await?;
     access.revalidate().await?;
     let mut response = HttpResponse::Ok();
     response
@@ -130,19 +129,18 @@ async fn get_system(
         .insert_header(("cache-control", "no-store"))
         .insert_header(("vary", "Accept"))
         .insert_header(("weir-system-version", snapshot.system_version.0.to_string()));
-    let (download, body) = Download::new(&access, slot);
-    if format != NPZ && snapshot.network.is_none() {
-        actix_rt::spawn(async move { download.send(snapshot.json_chunks()).await });
-        return Ok(response.streaming(body));
+    if format == NPZ {
+        // The archive is as large as the copy.
+        memory.grow(memory.bytes())?;
+        let encoded = web::block(move || (snapshot.to_npz(), memory)).await;
+        let (archive, memory) = encoded.map_err(|_| NodeError::Stopped)?;
+        return Ok(reserved_response(&access, response, archive, memory, slot));
     }
-    let encode = move || match format {
-        NPZ => snapshot.to_npz(),
-        _ => Vec::from_iter(snapshot.json_chunks()).concat(),
-    };
-    let bytes = web::block(encode).await.map_err(|_| NodeError::Stopped)?;
-    let size = bytes.len() as u64;
-    actix_rt::spawn(async move { download.send_bytes(&bytes).await });
-    Ok(response.body(SizedStream::new(size, body)))
+    let encode = move || snapshot.network_fields(&mut memory).map(|it| (it, snapshot, memory));
+    let (fields, snapshot, memory) = web::block(encode).await.map_err(|_| NodeError::Stopped)??;
+    let (download, body) = Download::new(&access, (slot, memory));
+    actix_rt::spawn(async move { download.send(snapshot.json_chunks(fields)).await });
+    Ok(response.streaming(body))
 }
 
 pub async fn download_slot(access: &Access) -> Result<FairPermit, Problem> {

@@ -9,6 +9,7 @@ use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::certificate::certify;
+use crate::http::api::download::reserved_json;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
@@ -17,7 +18,7 @@ use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::at_least_param;
 use crate::http::request::raw::max_json_items;
 use crate::policy::access::Permission;
-use crate::protocol::json::{FieldError, FieldErrors, to_vec};
+use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request;
 use crate::protocol::verification::{
@@ -69,13 +70,10 @@ async fn verify(
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let decode = VerifyRequest::from_json;
     let estimate_bytes = |text: &[u8]| BYTES_PER_ITEM * max_json_items(text).min(MAX_ROWS as u64);
-    let query =
+    let (query, _memory) =
         access.decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await?;
     access.revalidate().await?;
-    Ok(HttpResponse::Ok()
-        .content_type("application/json")
-        .insert_header(("cache-control", "no-store"))
-        .body(to_vec(&run_verification(&access, query).await?)))
+    Ok(reserved_json(&access, &run_verification(&access, query).await?)?)
 }
 
 /// Checks a session's solution against the requested rows of `A x = b`, gets a certificate if one

@@ -16,11 +16,12 @@ use crate::http::api::download::Download;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
-use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{at_least_param, parse_session_name};
 use crate::ids::{SessionId, SessionName, SystemVersion};
 use crate::policy::access::Permission;
+use crate::policy::request_memory::{Purpose, Reservation};
+use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request;
 use crate::protocol::system::SystemSnapshot;
@@ -92,7 +93,9 @@ async fn send_lines(mut run: WhatIfRun, access: &Access, download: &Download) ->
         download.send_chunk(text).await?;
         (run, text) = run.next_chunk(access, |lines| WhatIfLine::encode(&lines)).await.ok()?;
     }
-    drop(run);
+    let WhatIfRun { screening, mut memory } = run;
+    drop(screening);
+    memory.shrink_to(text.len() as u64);
     download.send_chunk(text).await?;
     download.finish().await
 }
@@ -100,29 +103,34 @@ async fn send_lines(mut run: WhatIfRun, access: &Access, download: &Download) ->
 /// A what-if query with its memory reservation. Dropping one of its futures cancels it.
 pub struct WhatIfRun {
     pub screening: Screening,
-    _memory: FairPermit,
+    pub memory: Reservation,
 }
 
 impl WhatIfRun {
     /// Factorizes a snapshot of `session`. The caller holds a position in the queue of queries.
     ///
     /// # Errors
-    /// Fails if the request does not fit the system, the system has no solution, or other queries
-    /// hold the caller's memory.
+    /// Fails if the request does not fit the system, the system has no solution, or the query
+    /// does not fit into the budget.
     pub async fn start(
         access: &Access,
         name: SessionName,
         session: SessionId,
         request: WhatIfRequest,
     ) -> Result<Self, Problem> {
-        let queued = access.decoder.reserve_query_memory(request.memory_bytes)?;
-        let screening = query_snapshot(access, session, move |what_if, version, _| {
-            Screening::new(what_if, request, name, version)
-        });
-        let screening = screening.await?;
-        drop(queued);
-        let memory = access.decoder.reserve_query_memory(screening.memory_bytes())?;
-        Ok(Self { screening, _memory: memory })
+        let queued = access.node.reserve(Purpose::Response, request.memory_bytes)?;
+        query_snapshot(access, session, move |what_if, version, mut memory, _| {
+            drop(queued);
+            // The setup reads all outputs once.
+            let network = what_if.network();
+            let base_bytes =
+                network.memory_bytes() + BYTES_PER_OUTPUT * network.output_count() as u64;
+            memory.resize(Screening::setup_bytes(&what_if, &request) + base_bytes)?;
+            let screening = Screening::new(what_if, request, name, version, memory.limit_bytes())?;
+            memory.resize(screening.memory_bytes())?;
+            Ok(Self { screening, memory })
+        })
+        .await
     }
 
     /// Evaluates the next cases, and applies `convert` to their lines, on the blocking pool.
@@ -144,24 +152,31 @@ impl WhatIfRun {
     }
 }
 
-/// Factorizes a snapshot of `session` and passes it to `query`, on the blocking pool. Dropping the
-/// future cancels both.
+/// Factorizes a snapshot of `session` and passes it to `query` with its reservation, on the blocking
+/// pool. Dropping the future cancels both.
 pub(super) async fn query_snapshot<T: Send + 'static>(
     access: &Access,
     session: SessionId,
-    query: impl FnOnce(WhatIf, SystemVersion, &CancelToken) -> Result<T, Problem> + Send + 'static,
+    query: impl FnOnce(WhatIf, SystemVersion, Reservation, &CancelToken) -> Result<T, Problem>
+    + Send
+    + 'static,
 ) -> Result<T, Problem> {
     let cancel_guard = CancelOnDrop::default();
-    let (cancel, max_memory_bytes) = (cancel_guard.token(), access.decoder.query_memory_limit());
+    let cancel = cancel_guard.token();
     // The snapshot is taken only when its turn has come, so that queued requests hold none.
     let prepare = async {
-        let SystemSnapshot { system_version, matrix, rhs, network } =
-            access.node.system(session).await.map_err(|error| *HttpProblem::from(error).0)?;
+        let (SystemSnapshot { system_version, matrix, rhs, network }, mut memory) = access
+            .node
+            .reserved_system(session)
+            .await
+            .map_err(|error| *HttpProblem::from(error).0)?;
+        let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
         Ok(move || {
             let options = Options { max_memory_bytes, ..Options::default() };
             let what_if = WhatIf::new(matrix, rhs, network, &options, &cancel)
                 .map_err(|error| query_problem(&error, ""))?;
-            query(what_if, system_version, &cancel)
+            memory.resize(what_if.memory_bytes())?;
+            query(what_if, system_version, memory, &cancel)
         })
     };
     access.decoder.run_query(prepare).await

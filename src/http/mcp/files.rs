@@ -1,16 +1,24 @@
 //! The files that `weir mcp` may read: those below the directory in which it was started.
 
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use weir_formats::numpy::inflated_bytes;
 use weir_solver::advanced::LinearSystem;
 
+use crate::http::request::raw::{estimate_file_bytes, estimate_table_bytes};
+use crate::policy::request_memory::Reservation;
 use crate::protocol::network::NetworkParts;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::{PreparedSolve, SolveRequest};
 use crate::protocol::warning::Warning;
-use crate::runtime::system_files::{RhsSource, read_matrix_file, read_system, sibling_rhs_path};
+use crate::runtime::system_files::{
+    RhsSource, open, read_matrix_file, read_system, sibling_rhs_path,
+};
+
+/// Memory that is reserved per byte of a decompressed file until its contents are known.
+const EXPANSION: u64 = 8;
 
 /// A directory, as an absolute path without symbolic links.
 #[derive(Debug, Clone)]
@@ -31,21 +39,22 @@ impl FileRoot {
         directory.canonicalize().map(Self)
     }
 
-    /// Reads a system. This blocks.
+    /// Reads a system, after adding its size to `memory`. This blocks.
     ///
     /// # Errors
-    /// Fails if a file is outside the root, unreadable or invalid.
+    /// Fails if a file is outside the root, unreadable, invalid or too large.
     pub fn read(
         &self,
         files: SystemFiles,
         options: RequestOptions,
+        memory: &mut Reservation,
     ) -> Result<PreparedSolve, Problem> {
         let SystemFiles { matrix, vector, ground, inject } = files;
         let (is_edge_table, named) = (is_edge_table(&matrix), self.0.join(&matrix));
         let matrix = self.resolve(Path::new(&matrix))?;
         if is_edge_table && vector.is_none() {
             let bytes = |texts: Vec<String>| texts.into_iter().map(String::into_bytes).collect();
-            let edges = std::fs::read(&matrix).map_err(|error| invalid(error.to_string()))?;
+            let edges = load(&matrix, estimate_table_bytes, memory)?;
             let parts = NetworkParts { edges, ground: bytes(ground), inject: bytes(inject) };
             return SolveRequest::from_network(&parts, options)?.assemble();
         }
@@ -58,6 +67,9 @@ impl FileRoot {
         let sibling = || sibling_rhs_path(&named).or_else(|| sibling_rhs_path(&matrix));
         let vector = vector.map(PathBuf::from).or_else(sibling);
         let vector = vector.map(|path| self.resolve(&path)).transpose()?;
+        for path in vector.iter().chain([&matrix]) {
+            load(path, estimate_array_bytes, memory)?;
+        }
         let (system, source) =
             read_system(&matrix, vector.as_deref()).map_err(|error| invalid(error.to_string()))?;
         let RequestOptions { solve, stream, mut warnings } = options;
@@ -80,13 +92,18 @@ impl FileRoot {
     ///
     /// # Errors
     /// Fails like [`read`](Self::read), and for a table of edges.
-    pub fn read_matrix(&self, path: &str) -> Result<LinearSystem, Problem> {
+    pub fn read_matrix(
+        &self,
+        path: &str,
+        memory: &mut Reservation,
+    ) -> Result<LinearSystem, Problem> {
         if is_edge_table(path) {
             return Err(invalid("a table of edges has no matrix until it is grounded".to_owned())
                 .with_hint("solve it first, and then pass its `session_id`"));
         }
-        read_matrix_file(&self.resolve(Path::new(path))?)
-            .map_err(|error| invalid(error.to_string()))
+        let path = self.resolve(Path::new(path))?;
+        load(&path, estimate_array_bytes, memory)?;
+        read_matrix_file(&path).map_err(|error| invalid(error.to_string()))
     }
 
     /// Returns the real path of a regular file below the root. The error does not reveal whether a
@@ -98,6 +115,29 @@ impl FileRoot {
                 .with_hint("use a file in that directory; a symbolic link must not lead out of it")
         })
     }
+}
+
+/// Returns the decompressed contents of a file, and adds their size and `estimate_bytes` of them to
+/// `memory`. The file is measured first, because its compressed size says nothing.
+fn load(
+    path: &Path,
+    estimate_bytes: fn(&[u8]) -> u64,
+    memory: &mut Reservation,
+) -> Result<Vec<u8>, Problem> {
+    let open =
+        |max_bytes| open(path).map(|it| it.take(max_bytes)).map_err(|it| invalid(it.to_string()));
+    let unreadable = |error: io::Error| invalid(format!("{}: {error}", path.display()));
+    let (before, max_bytes) = (memory.bytes(), memory.limit_bytes() / EXPANSION);
+    let size = io::copy(&mut open(max_bytes + 1)?, &mut io::sink()).map_err(unreadable)?;
+    memory.grow(EXPANSION * size)?;
+    let mut contents = Vec::with_capacity(size as usize);
+    open(size)?.read_to_end(&mut contents).map_err(unreadable)?;
+    memory.resize((before + size).saturating_add(estimate_bytes(&contents)))?;
+    Ok(contents)
+}
+
+fn estimate_array_bytes(file: &[u8]) -> u64 {
+    estimate_file_bytes(file, None).max(inflated_bytes(file).unwrap_or(0))
 }
 
 fn is_edge_table(path: &str) -> bool {

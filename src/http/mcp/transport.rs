@@ -20,6 +20,8 @@ use crate::http::error::{HttpProblem, method_not_allowed};
 use crate::http::mcp::executor::{Executor, ExecutorGuard};
 use crate::http::mcp::handler::Handler;
 use crate::http::request::body::{self, BodyKind};
+use crate::http::request::raw::estimate_tree_bytes;
+use crate::policy::request_memory::Reservation;
 
 /// The SDK parses a message into a tree of values on the HTTP thread, so it must be much smaller
 /// than other bodies.
@@ -72,7 +74,9 @@ async fn admit(
     }))
 }
 
-async fn prepare(request: &mut ServiceRequest) -> Result<ExecutorGuard, HttpProblem> {
+async fn prepare(
+    request: &mut ServiceRequest,
+) -> Result<(ExecutorGuard, Reservation), HttpProblem> {
     let (http, payload) = request.parts_mut();
     let access = Access::extract(http).await?;
     let (_, encoding) = body::content_format(http, &[BodyKind::Json])?;
@@ -84,10 +88,12 @@ async fn prepare(request: &mut ServiceRequest) -> Result<ExecutorGuard, HttpProb
             "upload the system with `POST /api/v1/sessions`, and pass its `session_id`",
         )),
     };
-    let message = access.decoder.read_and_decode(http, chunks, encoding, |_| 0, copy).await?;
+    let (message, mut memory) =
+        access.decoder.read_and_decode(http, chunks, encoding, |_| 0, copy).await?;
+    memory.grow(estimate_tree_bytes(&message))?;
     access.revalidate().await?;
     *payload = Payload::from(message);
     let (executor, guard) = Executor::start(access);
     request.extensions_mut().insert(executor);
-    Ok(guard)
+    Ok((guard, memory))
 }

@@ -6,7 +6,7 @@ mod block;
 mod entries;
 mod what_if;
 
-pub use block::BlockResponse;
+pub use block::BlockJob;
 pub use entries::EntriesJob;
 
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
 use crate::http::request::form::{Form, inflate_if_gzip};
 use crate::http::request::raw::RawRequest;
 use crate::node::Node;
+use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::record::MAX_IMPORT_EXPANSION;
@@ -42,25 +43,19 @@ pub struct DecoderPools {
     queue_slots: FairSemaphore,
     query_queue_slots: FairSemaphore,
     query_compute_slots: FairSemaphore,
-    /// The memory in KiB that what-if queries hold between their chunks. It is separate from
-    /// `memory_kib`, so that a slow reader delays no large update.
-    query_memory_kib: FairSemaphore,
-    /// The memory budget for decoded data in KiB, separate from that for raw bodies. A request
-    /// reserves all that it needs at once, so requests cannot deadlock.
-    memory_kib: FairSemaphore,
-    max_decoded_bytes: usize,
+    max_factor_bytes: usize,
     /// The options of a request that sets none.
     default_options: RequestOptions,
 }
 
 impl DecoderPools {
-    /// Creates pools that decode at most `max_concurrent` of a tenant's bodies at a time, into at
-    /// most `max_decoded_bytes` in total, and queue up to `max_queued` more. `per_tenant` returns
-    /// the part of a pool that one tenant may use.
+    /// Creates pools that decode at most `max_concurrent` of a tenant's bodies at a time, and
+    /// queue up to `max_queued` more. A query's factorization takes at most `max_factor_bytes`.
+    /// `per_tenant` returns the part of a pool that one tenant may use.
     pub fn new(
         limits: BodyLimits,
         max_concurrent: usize,
-        max_decoded_bytes: usize,
+        max_factor_bytes: usize,
         max_queued: usize,
         per_tenant: impl Fn(usize) -> usize,
         default_options: RequestOptions,
@@ -69,12 +64,10 @@ impl DecoderPools {
         Self {
             limits,
             default_options,
-            memory_kib: pool(max_decoded_bytes.div_ceil(1_024)),
-            max_decoded_bytes,
+            max_factor_bytes,
             decode_slots: FairSemaphore::with_spare(max_concurrent),
             queue_slots: pool(max_concurrent + max_queued),
             query_queue_slots: pool(MAX_PENDING_QUERIES),
-            query_memory_kib: pool(max_decoded_bytes.div_ceil(1_024)),
             // Queries get half as many slots as decoding, rounded up, so that they leave CPU time
             // for creating sessions.
             query_compute_slots: FairSemaphore::with_spare(max_concurrent.div_ceil(2)),
@@ -121,7 +114,7 @@ impl RequestDecoder {
         &self,
         request: &HttpRequest,
         payload: Payload,
-    ) -> Result<(ReplacementRequest, MemoryReservation), Problem> {
+    ) -> Result<(ReplacementRequest, Reservation), Problem> {
         let format = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
         let prepare = |raw| match raw {
             RawRequest::Json(text, _) => ReplacementRequest::from_json(&text),
@@ -156,7 +149,7 @@ impl RequestDecoder {
         (kind, encoding): (BodyKind, BodyEncoding),
         options: RequestOptions,
         prepare: fn(RawRequest) -> Result<T, Problem>,
-    ) -> Result<(T, MemoryReservation), Problem> {
+    ) -> Result<(T, Reservation), Problem> {
         let mut meter = self.body_meter(request)?;
         let max_bytes = self.pools.limits.max_bytes;
         match kind {
@@ -189,7 +182,7 @@ impl RequestDecoder {
 
     /// Reads a whole body and decodes it with `decode`. Small, uncompressed bodies are decoded
     /// inline. Others are decoded on the blocking pool, after the memory that `estimate_bytes`
-    /// predicts has been reserved.
+    /// predicts has been reserved. Hold that reservation as long as the result.
     ///
     /// # Errors
     /// Fails if the body cannot be read or decoded, or if a limit is exceeded.
@@ -198,25 +191,33 @@ impl RequestDecoder {
         request: &HttpRequest,
         payload: Payload,
         encoding: BodyEncoding,
-        estimate_bytes: impl FnOnce(&[u8]) -> u64,
+        estimate_bytes: fn(&[u8]) -> u64,
         decode: impl FnOnce(&[u8]) -> Result<T, Problem> + Send + 'static,
-    ) -> Result<T, Problem> {
+    ) -> Result<(T, Reservation), Problem> {
         let mut meter = self.body_meter(request)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
         if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
-            return decode(&bytes);
+            return Ok((decode(&bytes)?, self.node.reserve(Purpose::Input, 0)?));
         }
-        let slot = self.slot().await?;
         let max_bytes = self.pools.limits.max_bytes;
-        let (bytes, guards) =
-            run_blocking(move || Ok((decompress(bytes, encoding, max_bytes)?, (slot, meter))))
-                .await?;
-        let memory = self.reserve(estimate_bytes(&bytes)).await;
-        run_blocking(move || {
-            let _guards = (guards, memory);
-            decode(&bytes)
-        })
-        .await
+        let unpack = move || decompress(bytes, encoding, max_bytes);
+        self.decode_with(meter, unpack, move |text| estimate_bytes(text), move |text| decode(&text))
+            .await
+    }
+
+    /// Decodes a large NDJSON line or WebSocket message on the blocking pool, within a reservation
+    /// of `estimate_bytes`.
+    ///
+    /// # Errors
+    /// 503 if the decode queue is full or memory is short.
+    pub async fn decode_message<T: Send + 'static>(
+        &self,
+        text: Vec<u8>,
+        estimate_bytes: fn(&[u8]) -> u64,
+        decode: impl FnOnce(&[u8]) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        let prepare = move |text: Vec<u8>| Ok(decode(&text));
+        Ok(self.decode_with((), || Ok(text), move |text| estimate_bytes(text), prepare).await?.0)
     }
 
     /// Runs `decode` on the blocking pool, for a message that is too large to decode inline.
@@ -264,14 +265,6 @@ impl RequestDecoder {
         BodyMeter::new(request, &self.pools.limits, &self.node)
     }
 
-    /// Waits until `bytes` of the memory for decoded data are free, and reserves them. A request for
-    /// more than the caller's whole share gets that share.
-    async fn reserve(&self, bytes: u64) -> MemoryReservation {
-        let kib = usize::try_from(bytes.div_ceil(1_024)).unwrap_or(usize::MAX);
-        let permit = self.pools.memory_kib.acquire(&self.node.share(), kib).await;
-        MemoryReservation { bytes: bytes.min(1_024 * permit.count() as u64), permit }
-    }
-
     /// Waits until fewer than the maximum number of request bodies are being decoded, and returns
     /// the permits to decode one. Fails with 503 if too many are already waiting.
     async fn slot(&self) -> Result<(FairPermit, FairPermit), Problem> {
@@ -302,7 +295,7 @@ impl RequestDecoder {
         guard: H,
         prepare: fn(RawRequest) -> Result<T, Problem>,
         unpack: impl FnOnce() -> Result<RawRequest, Problem> + Send + 'static,
-    ) -> Result<(T, MemoryReservation), Problem> {
+    ) -> Result<(T, Reservation), Problem> {
         self.decode_with(guard, unpack, RawRequest::max_decoded_bytes, prepare).await
     }
 
@@ -314,37 +307,17 @@ impl RequestDecoder {
         unpack: impl FnOnce() -> Result<U, Problem> + Send + 'static,
         estimate_bytes: impl FnOnce(&U) -> u64 + Send + 'static,
         prepare: impl FnOnce(U) -> Result<T, Problem> + Send + 'static,
-    ) -> Result<(T, MemoryReservation), Problem> {
+    ) -> Result<(T, Reservation), Problem> {
         let guards = (self.slot().await?, guard);
+        let mut memory = self.node.reserve(Purpose::Input, 0)?;
         // The job owns its guards, because it keeps running even if the client disconnects.
-        let (raw, bytes, guards) = run_blocking(move || {
-            let raw = unpack()?;
-            let bytes = estimate_bytes(&raw);
-            Ok((raw, bytes, guards))
-        })
-        .await?;
-        let memory = self.reserve(bytes).await;
         run_blocking(move || {
             let _guards = guards;
+            let raw = unpack()?;
+            memory.grow(estimate_bytes(&raw))?;
             Ok((prepare(raw)?, memory))
         })
         .await
-    }
-}
-
-/// Memory set aside for the arrays decoded from one request body. It returns to the server's shared
-/// budget when dropped.
-#[derive(Debug)]
-pub struct MemoryReservation {
-    bytes: u64,
-    permit: FairPermit,
-}
-
-impl MemoryReservation {
-    /// Returns all but `bytes` to the budget.
-    fn shrink_to(&mut self, bytes: u64) {
-        self.bytes = self.bytes.min(bytes);
-        self.permit.shrink_to(self.bytes.div_ceil(1_024) as usize);
     }
 }
 

@@ -83,12 +83,6 @@ impl FairPermit {
     pub fn merge(&mut self, other: Self) {
         self.0.iter_mut().zip(other.0).for_each(|(permit, other)| permit.merge(other));
     }
-
-    /// Returns all but `count` permits to the semaphore.
-    pub fn shrink_to(&mut self, count: usize) {
-        let excess = self.count().saturating_sub(count);
-        self.0.iter_mut().for_each(|permit| drop(permit.split(excess)));
-    }
 }
 
 #[cfg(test)]
@@ -118,11 +112,11 @@ mod tests {
     #[test]
     fn oversized_request_takes_its_whole_share_and_delays_only_its_tenant() {
         let (semaphore, a) = (FairSemaphore::new(8, 4), share("a", false));
-        let mut oversized = semaphore.acquire(&a, usize::MAX).now_or_never().unwrap();
+        let oversized = semaphore.acquire(&a, usize::MAX).now_or_never().unwrap();
         let mut waiting = Box::pin(semaphore.acquire(&a, 3));
         assert!(waiting.as_mut().now_or_never().is_none());
         assert!(semaphore.acquire(&share("b", false), 4).now_or_never().is_some());
-        oversized.shrink_to(1);
+        drop(oversized);
         assert_eq!(waiting.now_or_never().map(|permit| permit.count()), Some(3));
     }
 }

@@ -25,6 +25,8 @@ const BYTES_PER_VECTOR_LINE: u64 = 8;
 const BYTES_PER_EDGE: u64 = 1_024;
 /// Memory per JSON array item if the body may have edges, each of which takes at least three items.
 const BYTES_PER_NETWORK_ITEM: u64 = BYTES_PER_EDGE / 4;
+/// Memory per JSON array item if the body may have outputs, each of whose terms takes two items.
+const BYTES_PER_TERM_ITEM: u64 = 64;
 /// Memory per label or name apart from its text: up to three copies, and an entry in an index.
 const BYTES_PER_STRING: u64 = 192;
 
@@ -53,11 +55,7 @@ impl RawRequest {
                 estimate_file_bytes(matrix, vector.as_deref())
                     + estimate_vector_bytes(initial_guess.as_deref())
             }
-            Self::Network(NetworkParts { edges, .. }, _) => {
-                // A CSV record can also end with a carriage return alone.
-                let lines = 1 + count(edges, b'\n') + count(edges, b'\r');
-                BYTES_PER_EDGE * lines + 4 * edges.len() as u64
-            }
+            Self::Network(NetworkParts { edges, .. }, _) => estimate_table_bytes(edges),
         }
     }
 
@@ -82,12 +80,16 @@ impl RawRequest {
 
 /// Returns an upper bound on the memory for the decoded arrays of a JSON text, in bytes.
 pub(crate) fn estimate_json_bytes(text: &[u8]) -> u64 {
-    // A field name can also be spelled with escapes.
-    let markers = [r#""edges""#, r#""labels""#, r#""outputs""#, r#""limits""#, r"\u"];
-    match markers.iter().any(|marker| memchr::memmem::find(text, marker.as_bytes()).is_some()) {
-        true => BYTES_PER_NETWORK_ITEM * max_json_items(text) + estimate_string_bytes(text),
-        false => BYTES_PER_ITEM * max_json_items(text),
-    }
+    let has_any = |markers: [&str; 3]| {
+        markers.iter().any(|it| memchr::memmem::find(text, it.as_bytes()).is_some())
+    };
+    // The letters of a field name can also be spelled with escapes.
+    let item_bytes = match () {
+        () if has_any([r#""edges""#, r"\u006", r"\u007"]) => BYTES_PER_NETWORK_ITEM,
+        () if has_any([r#""labels""#, r#""outputs""#, r#""limits""#]) => BYTES_PER_TERM_ITEM,
+        () => return BYTES_PER_ITEM * max_json_items(text),
+    };
+    item_bytes * max_json_items(text) + estimate_string_bytes(text)
 }
 
 /// Returns an upper bound on the memory for the labels and names in a JSON text, in bytes.
@@ -101,12 +103,26 @@ pub(crate) fn max_json_items(text: &[u8]) -> u64 {
 }
 
 /// Returns an upper bound on the memory for a decoded matrix file and vector file, in bytes.
-pub(super) fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
+pub(crate) fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
     let entries = match declared_entries(matrix) {
         Some(declared) => declared,
         None => 1 + count(matrix, b'\n'),
     };
-    BYTES_PER_MATRIX_LINE * entries + estimate_vector_bytes(vector)
+    BYTES_PER_MATRIX_LINE.saturating_mul(entries).saturating_add(estimate_vector_bytes(vector))
+}
+
+/// Returns an upper bound on the memory for a decoded table of edges, in bytes.
+pub(crate) fn estimate_table_bytes(edges: &[u8]) -> u64 {
+    // A CSV record can also end with a carriage return alone.
+    let lines = 1 + count(edges, b'\n') + count(edges, b'\r');
+    BYTES_PER_EDGE * lines + 4 * edges.len() as u64
+}
+
+/// Returns an upper bound on the memory for a JSON text as a tree of values, which the MCP SDK
+/// copies while it parses a message.
+pub(crate) fn estimate_tree_bytes(text: &[u8]) -> u64 {
+    let containers = count(text, b'[') + count(text, b'{');
+    256 * max_json_items(text) + 1_024 * containers + estimate_string_bytes(text)
 }
 
 fn estimate_vector_bytes(file: Option<&[u8]>) -> u64 {

@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::http::access::{Access, StreamPermit};
-use crate::http::api::costs::PendingUpdates;
+use crate::http::api::costs::{PendingUpdates, estimate_update_bytes};
 use crate::http::api::solve_stream;
 use crate::http::api::verify;
 use crate::http::error::HttpProblem;
@@ -454,11 +454,13 @@ impl SocketReader {
         let parsed = match text.len() <= MAX_INLINE_DECODE_BYTES {
             true => read_line(text.as_bytes(), None),
             false => {
-                let decode = move || {
+                let decode = move |text: &[u8]| {
                     let _permit = memory_permit;
-                    read_line(text.as_bytes(), None)
+                    read_line(text, None)
                 };
-                match self.ctx.access().decoder.decode_in_background(decode).await {
+                let decoder = self.ctx.access().decoder;
+                match decoder.decode_message(text.into_bytes(), estimate_update_bytes, decode).await
+                {
                     Ok(parsed) => parsed,
                     Err(problem) => return self.ctx.reject(&envelope, problem).await,
                 }

@@ -14,6 +14,7 @@ use crate::node::messages::{
 };
 use crate::node::{Node, StoreHandle};
 use crate::policy::access::{Permission, Tenant};
+use crate::policy::request_memory::Purpose;
 use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
 use crate::protocol::status::{ListPosition, SessionStatus};
 use crate::protocol::system::SystemSnapshot;
@@ -253,9 +254,15 @@ impl Node {
         }
         let environment = &self.inner.environment;
         let _permit = self.inner.picture_permit.acquire().await.map_err(|_| NodeError::Stopped)?;
+        let bytes = (picture::BYTES_PER_ENTRY + 12) * (nonzeros + unknowns) as u64;
+        let memory = self.reserve(Purpose::Response, bytes)?;
         let SystemSnapshot { system_version, matrix, .. } = self.system_local(session).await?;
         let unknowns = matrix.rows();
-        let picture = environment.spawn_blocking(move || Picture::from_matrix(&matrix)).await;
+        let draw = move || {
+            let _memory = memory;
+            Picture::from_matrix(&matrix)
+        };
+        let picture = environment.spawn_blocking(draw).await;
         Ok(SessionPicture {
             system_version,
             unknowns,

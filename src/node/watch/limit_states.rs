@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use weir_solver::{BoundKind, LimitState, Limits, OutputSelection, OutputValue};
 
-use crate::protocol::outputs::OutputJson;
-use crate::protocol::watch::Watch;
-use crate::session::query::OutputsResult;
+use crate::node::Node;
+use crate::node::watch::shared_reader::SharedOutputs;
+use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
+use crate::protocol::outputs::{BYTES_PER_OUTPUT, OutputJson};
+use crate::protocol::watch::{Watch, WatchedOutputs};
 
 /// Whether the session will still improve the values of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,23 +24,50 @@ pub struct LimitStates {
     dead_band: f64,
     /// The outputs that were last reported as anything but `Within`, by name.
     alerts: BTreeMap<String, LimitState>,
-    previous: Option<Arc<OutputsResult>>,
+    alerts_memory: Reservation,
+    previous: Option<SharedOutputs>,
 }
 
 impl LimitStates {
-    pub fn new(watch: &Watch) -> Self {
+    pub fn new(watch: &Watch, alerts_memory: Reservation) -> Self {
         let reports_only_changes = watch.outputs == OutputSelection::Limited;
         let dead_band = watch.dead_band;
-        Self { reports_only_changes, dead_band, alerts: BTreeMap::new(), previous: None }
+        Self {
+            reports_only_changes,
+            dead_band,
+            alerts: BTreeMap::new(),
+            alerts_memory,
+            previous: None,
+        }
     }
 
-    /// Returns the outputs to report for `result`, or `None` if it needs no frame.
+    /// Returns the outputs to report for `shared`, or `None` if it needs no frame.
+    ///
+    /// # Errors
+    /// Fails, and changes nothing, if the frame or the alerts may not fit into the caller's budget.
     pub fn advance(
         &mut self,
-        result: &Arc<OutputsResult>,
+        node: &Node,
+        shared: &SharedOutputs,
         finality: Finality,
-    ) -> Option<Vec<OutputJson>> {
-        let previous = self.previous.replace(Arc::clone(result));
+    ) -> Result<Option<WatchedOutputs>, MemoryError> {
+        let values = shared.0.values.iter();
+        let new_alerts = values
+            .filter(|it| it.state != LimitState::Within && !self.alerts.contains_key(&it.name));
+        let alert_bytes = bytes(new_alerts.map(|it| &it.name).chain(self.alerts.keys()));
+        let frame_bytes = if self.reports_only_changes { alert_bytes } else { shared.1.bytes() };
+        let mut memory = node.reserve(Purpose::Response, frame_bytes)?;
+        self.alerts_memory.resize(alert_bytes)?;
+        let outputs = self.update(shared, finality);
+        self.alerts_memory.shrink_to(bytes(self.alerts.keys()));
+        Ok(outputs.map(|outputs| {
+            memory.shrink_to(bytes(outputs.iter().map(|it| &it.name)));
+            WatchedOutputs { outputs, memory: Some(Arc::new(memory)) }
+        }))
+    }
+
+    fn update(&mut self, shared: &SharedOutputs, finality: Finality) -> Option<Vec<OutputJson>> {
+        let (result, previous) = (&shared.0, self.previous.replace(Arc::clone(shared)));
         let mut remaining = std::mem::take(&mut self.alerts);
         // Otherwise every update could make all outputs uncertain for a moment.
         let defers_doubt =
@@ -60,12 +89,17 @@ impl LimitStates {
         }
         has_changed |= !remaining.is_empty();
         outputs.extend(remaining.into_keys().filter(|_| self.reports_only_changes).map(cleared));
-        let is_repeated = previous.as_ref().is_some_and(|it| {
+        let is_repeated = previous.as_deref().is_some_and(|(it, _)| {
             it.system_version == result.system_version && (it.converged || it == result)
         });
         let has_new_values = !self.reports_only_changes && !is_repeated;
         (previous.is_none() || has_changed || has_new_values).then_some(outputs)
     }
+}
+
+/// Returns the memory for the values or the alerts of the outputs with these `names`.
+fn bytes<'a>(names: impl Iterator<Item = &'a String>) -> u64 {
+    names.map(|name| BYTES_PER_OUTPUT + name.len() as u64).sum()
 }
 
 /// Returns what clears the alert of an output that was removed or has lost its limits.

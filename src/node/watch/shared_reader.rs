@@ -9,11 +9,16 @@ use weir_solver::OutputSelection;
 
 use crate::ids::SessionId;
 use crate::node::{Node, NodeError};
+use crate::policy::request_memory::Reservation;
+use crate::policy::tenant_quota::Share;
 use crate::runtime::moment::Moment;
 use crate::session::query::OutputsResult;
 
 /// Minimum time between two reads of the same outputs.
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The values of one read, with their reservation.
+pub type SharedOutputs = Arc<(OutputsResult, Reservation)>;
 
 /// The readers of a node's watches. There is at most one per open stream.
 #[derive(Debug, Default)]
@@ -24,6 +29,8 @@ pub struct SharedReaders(Mutex<Vec<Weak<SharedReader>>>);
 pub struct SharedReader {
     session: SessionId,
     outputs: OutputSelection,
+    /// The callers that the values are charged to. Others must not get their errors.
+    share: Share,
     /// Shared by the session's readers, so that they use only one of its query slots.
     query_slot: Arc<AsyncMutex<()>>,
     /// Number of queries that have begun.
@@ -36,23 +43,29 @@ struct Reading {
     /// Number of queries that had begun before this one.
     number: u64,
     finished_at: Moment,
-    result: Result<Arc<OutputsResult>, NodeError>,
+    result: Result<SharedOutputs, NodeError>,
 }
 
 impl SharedReaders {
     /// Returns the reader of a session's `outputs`. Linear in the number of readers.
-    pub fn get(&self, session: SessionId, outputs: &OutputSelection) -> Arc<SharedReader> {
+    pub fn get(
+        &self,
+        session: SessionId,
+        outputs: &OutputSelection,
+        share: Share,
+    ) -> Arc<SharedReader> {
         let mut readers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         readers.retain(|reader| reader.strong_count() > 0);
         let mut query_slot = Arc::default();
         for reader in readers.iter().filter_map(Weak::upgrade).filter(|it| it.session == session) {
-            if reader.outputs == *outputs {
+            if reader.outputs == *outputs && reader.share == share {
                 return reader;
             }
             query_slot = Arc::clone(&reader.query_slot);
         }
         let (outputs, queries, latest) = (outputs.clone(), 0.into(), AsyncMutex::default());
-        let reader = Arc::new(SharedReader { session, outputs, query_slot, queries, latest });
+        let reader =
+            Arc::new(SharedReader { session, outputs, share, query_slot, queries, latest });
         readers.push(Arc::downgrade(&reader));
         reader
     }
@@ -61,7 +74,7 @@ impl SharedReaders {
 impl SharedReader {
     /// Returns the result of a query that began after this call. The caller of `node` must already
     /// be authorized to read the session, because the query may be that of another caller.
-    pub async fn read(&self, node: &Node) -> Result<Arc<OutputsResult>, NodeError> {
+    pub async fn read(&self, node: &Node) -> Result<SharedOutputs, NodeError> {
         let (begun, clock) = (self.queries.load(Ordering::SeqCst), &node.inner.environment.clock);
         let mut latest = self.latest.lock().await;
         if let Some(reading) = &*latest {
@@ -73,7 +86,10 @@ impl SharedReader {
         let _slot = self.query_slot.lock().await;
         let number = self.queries.fetch_add(1, Ordering::SeqCst);
         let node = node.at_least(None);
-        let result = Box::pin(node.outputs(self.session, self.outputs.clone())).await.map(Arc::new);
+        let previous_bytes =
+            latest.as_ref().and_then(|it| Some(it.result.as_ref().ok()?.1.bytes()));
+        let read = node.reserved_outputs(self.session, self.outputs.clone(), previous_bytes);
+        let result = Box::pin(read).await.map(Arc::new);
         latest.insert(Reading { number, finished_at: clock.now(), result }).result.clone()
     }
 }

@@ -1,7 +1,7 @@
 //! JSON errors: syntax errors, and well-formed values that fail validation.
 
 /// Maximum number of field errors that are stored. Further errors are only counted.
-const MAX_ERRORS: usize = 32;
+pub const MAX_ERRORS: usize = 32;
 
 /// An error in the JSON syntax (RFC 8259).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

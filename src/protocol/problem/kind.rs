@@ -357,8 +357,9 @@ impl ProblemKind {
                 "insufficient-memory",
                 503,
                 "Insufficient memory",
-                "The server's memory for sessions is exhausted. Wait for other sessions to end, \
-                 send a smaller system, or ask the operator to increase `--max-memory`.",
+                "The server's memory for sessions or for requests is exhausted. Retry if there is \
+                 a `Retry-After`, send or request less, or ask the operator to increase \
+                 `--max-memory` or `--max-request-memory`.",
             ),
             Self::SolutionNotReady => (
                 "solution-not-ready",

@@ -1,11 +1,12 @@
 //! The evaluation of a what-if request, one bounded chunk of cases at a time.
 
 use weir_solver::advanced::Diagnosis;
-use weir_solver::{CancelToken, Error, LimitState, Report, WhatIf};
+use weir_solver::{CancelToken, Error, LimitState, OutputSelection, Report, WhatIf};
 
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::costs::{CurrentValues, Receipt};
-use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::json::{FieldError, FieldErrors, string_bytes};
+use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::what_if::request::{
     BYTES_PER_ITEM, Case, Cases, MAX_CASES, MAX_REPORTED_VALUES, WhatIfRequest,
@@ -17,10 +18,14 @@ const LANES: usize = 8;
 const MAX_CHUNK_CASES: usize = 256;
 /// Bounds the time of a chunk: its cases times the unknowns.
 const CHUNK_UNKNOWNS: usize = 1 << 21;
-/// Bounds the size of a chunk, unless one case has more values.
-const CHUNK_VALUES: usize = 1 << 14;
-/// Memory for one reported value and its JSON text.
-const BYTES_PER_VALUE: u64 = 512;
+/// Bounds the memory of a chunk, unless one case needs more.
+const CHUNK_BYTES: u64 = 8 << 20;
+/// Memory for one reported value and its JSON text, apart from its name.
+const BYTES_PER_VALUE: u64 = 2 * BYTES_PER_OUTPUT + 256;
+/// Memory for the name, the counts or the error of one case, and their JSON text.
+const BYTES_PER_CASE: u64 = 8 << 10;
+/// A case lists at most 100 unknowns for each of 20 islands.
+const MAX_ISLAND_UNKNOWNS: usize = 2_000;
 
 /// A what-if request in progress.
 pub struct Screening {
@@ -32,10 +37,12 @@ pub struct Screening {
     counts: Counts,
     is_ended: bool,
     memory_bytes: u64,
+    line_bytes: u64,
 }
 
 impl Screening {
     /// Checks `request` against the system, which is version `system_version` of `session_id`.
+    /// A chunk takes at most a quarter of `limit_bytes`, unless one case needs more.
     ///
     /// # Errors
     /// Fails if the report is invalid, or the response would be too large.
@@ -44,16 +51,14 @@ impl Screening {
         request: WhatIfRequest,
         session_id: SessionName,
         system_version: SystemVersion,
+        limit_bytes: u64,
     ) -> Result<Self, Problem> {
-        let WhatIfRequest { cases, report, mut memory_bytes } = request;
+        let mut memory_bytes = Self::setup_bytes(&what_if, &request);
+        let WhatIfRequest { cases, report, .. } = request;
         let values = what_if.report_length(&report).map_err(|it| query_problem(&it, "/report"))?;
         let cases = match cases {
             Cases::Listed(cases) => cases,
-            Cases::EachEdge => {
-                let outages = each_edge(&what_if)?;
-                memory_bytes += 2 * BYTES_PER_ITEM * outages.len() as u64;
-                outages
-            }
+            Cases::EachEdge => each_edge(&what_if)?,
         };
         if cases.len().saturating_mul(values) > MAX_REPORTED_VALUES {
             let expected = format!("at most {MAX_REPORTED_VALUES} values in the response");
@@ -69,9 +74,12 @@ impl Screening {
             base_violations: what_if.count_base(LimitState::Violated),
             base_undetermined: what_if.count_base(LimitState::Undetermined),
         };
-        let chunk_cases = chunk_cases(&what_if, values);
-        memory_bytes += what_if.memory_bytes()
-            + BYTES_PER_VALUE * (chunk_cases.min(cases.len()) * values) as u64;
+        let line_bytes = case_bytes(&what_if, values, |name| name.len() as u64);
+        // A buffer of text is copied when it grows.
+        let case_bytes =
+            case_bytes(&what_if, values, |name| name.len() as u64 + 2 * string_bytes(name));
+        let chunk_cases = chunk_cases(&what_if, CHUNK_BYTES.min(limit_bytes / 4) / case_bytes);
+        memory_bytes += case_bytes * chunk_cases.min(cases.len()) as u64;
         let with_violations = (report == Report::Limits).then_some(0);
         let (cases, counts) = (cases.into_iter(), Counts { with_violations, ..Counts::default() });
         Ok(Self {
@@ -83,7 +91,23 @@ impl Screening {
             counts,
             is_ended: false,
             memory_bytes,
+            line_bytes,
         })
+    }
+
+    /// Returns the memory for the system and the cases, which [`new`](Self::new) needs.
+    pub fn setup_bytes(what_if: &WhatIf, request: &WhatIfRequest) -> u64 {
+        let outage_bytes = |(name, _): (&str, _)| 2 * BYTES_PER_ITEM + name.len() as u64;
+        let outages = match request.cases {
+            Cases::Listed(_) => 0,
+            Cases::EachEdge => what_if.each_edge().take(MAX_CASES + 1).map(outage_bytes).sum(),
+        };
+        what_if.memory_bytes() + request.memory_bytes + outages
+    }
+
+    /// Returns an upper bound on the memory for the result of one case, without its text.
+    pub fn line_bytes(&self) -> u64 {
+        self.line_bytes
     }
 
     /// Returns the content of the first line.
@@ -165,12 +189,27 @@ fn each_edge(what_if: &WhatIf) -> Result<Vec<Case>, Problem> {
     Ok(outages)
 }
 
-fn chunk_cases(what_if: &WhatIf, values: usize) -> usize {
+/// Returns the memory for a case that reports `values` values and the most islands, all with the
+/// longest names.
+fn case_bytes(what_if: &WhatIf, values: usize, name_bytes: fn(&String) -> u64) -> u64 {
+    let network = what_if.network();
+    let label_bytes =
+        network.labels().unwrap_or_default().iter().map(name_bytes).fold(24, u64::max);
+    let outputs = what_if.base(&OutputSelection::All).expect("this selection names no output");
+    let longest = outputs.iter().map(|it| name_bytes(&it.name)).fold(label_bytes, u64::max);
+    let island_unknowns =
+        if network.has_edges() { network.order().min(MAX_ISLAND_UNKNOWNS) } else { 0 };
+    BYTES_PER_CASE
+        + values as u64 * (BYTES_PER_VALUE + longest)
+        + island_unknowns as u64 * (32 + label_bytes)
+}
+
+fn chunk_cases(what_if: &WhatIf, by_memory: u64) -> usize {
     let by_time = match what_if.is_iterative() {
         true => 1,
         false => (CHUNK_UNKNOWNS / what_if.network().order().max(1)).max(LANES),
     };
-    let cases = by_time.min(CHUNK_VALUES / values.max(1)).clamp(1, MAX_CHUNK_CASES);
+    let cases = by_time.min(by_memory as usize).clamp(1, MAX_CHUNK_CASES);
     if cases < LANES { cases } else { cases - cases % LANES }
 }
 

@@ -1,8 +1,5 @@
 //! Tests `POST /api/v1/sessions/{id}/solve` against known integer solutions and SciPy.
 
-use std::io::Write;
-use std::net::TcpStream;
-
 use serde_json::{Value, json};
 
 use crate::http::client::{Response, get, post_json, request};
@@ -164,24 +161,13 @@ fn factorization_that_exceeds_its_memory_limit_falls_back_to_iteration() {
 
 #[test]
 fn full_queue_rejects_solves_and_entries_but_not_updates_until_clients_disconnect() {
-    let server = TestServer::with_config(|http, _| http.max_total_body_bytes = 8 << 20);
+    let server = TestServer::start();
     let session = open_live(&server, MATRIX);
-    // An unread response of 20 MB holds all memory for decoded bodies, so later solves stay queued.
-    let rows = Vec::from_iter(0..10_000);
-    let data = json!({ "values": vec![3; rows.len()], "row_indices": rows, "col_indices": rows });
-    let matrix = json!({ "rows": rows.len(), "cols": rows.len(), "format": "coo", "data": data });
-    let diagonal = json!({ "matrix": matrix, "vector": rows, "options": { "live": true } });
-    let diagonal = open(&server, &diagonal.to_string());
-    let unread = solve(&server, &diagonal, "", json!(vec![vec![1; rows.len()]; 100]));
-    assert_eq!(unread.status, 200);
-    let queued = [(); 16].map(|()| {
-        let mut socket = TcpStream::connect(server.address).unwrap();
-        let head = "host: localhost\r\ncontent-type: application/json\r\ncontent-length: 2";
-        write!(socket, "POST {session}/solve HTTP/1.1\r\n{head}\r\n\r\n[1").unwrap();
-        socket.set_nonblocking(true).unwrap();
-        socket
-    });
-    eventually("one solve is rejected", || queued.iter().find(|it| it.peek(&mut [0]).is_ok()));
+    // An unread response of 100 MB keeps its position in the queue.
+    let query = json!({ "cases": vec![json!({}); 1_000], "report": { "entries": vec![0; 1_000] } });
+    let unread = [(); 16]
+        .map(|()| post_json(server.address, &format!("{session}/what-if"), &query.to_string()));
+    assert!(unread.iter().all(|response| response.status == 200));
     let entries = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "entries": [0]}"#;
     let statuses = || {
         let solved = solve(&server, &session, "", json!([[1, 2, 3]]));
@@ -190,6 +176,6 @@ fn full_queue_rejects_solves_and_entries_but_not_updates_until_clients_disconnec
     assert_eq!(statuses(), [503; 2]);
     let update = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
     assert_eq!(post_json(server.address, &format!("{session}/costs"), update).status, 200);
-    drop((queued, unread));
+    drop(unread);
     eventually("the queue has room again", || (statuses() == [200; 2]).then_some(()));
 }

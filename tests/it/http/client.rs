@@ -150,9 +150,13 @@ impl Response {
     }
 
     /// Reads the body to its end without validating it, which is slow for a large one.
-    pub fn discard_unchecked(mut self) -> std::io::Result<u64> {
-        self.checker = None;
-        std::io::copy(&mut self, &mut std::io::sink())
+    pub fn discard_unchecked(self) -> std::io::Result<u64> {
+        std::io::copy(&mut self.unchecked(), &mut std::io::sink())
+    }
+
+    /// Turns off the validation of the body, which is slow for long lines.
+    pub fn unchecked(self) -> Self {
+        Self { checker: None, ..self }
     }
 
     pub fn text(self) -> String {

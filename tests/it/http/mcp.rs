@@ -2,6 +2,7 @@
 
 mod access;
 mod cancellation;
+mod files;
 mod heavy;
 mod task;
 mod tools;

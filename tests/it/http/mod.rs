@@ -35,6 +35,7 @@ mod recording;
 mod replacements;
 mod reports;
 mod request_errors;
+mod request_memory;
 mod server;
 mod specification;
 mod streaming;

@@ -58,7 +58,9 @@ impl Owner {
     /// setting that is not forwarded.
     pub fn with_config(node: &NodeConfig) -> Self {
         let NodeConfig { stall_timeout, max_session_duration, max_history_bytes, .. } = *node;
-        let defaults = NodeConfig::for_cores(2);
+        // Responses are charged to the node that sends them.
+        let max_request_memory_bytes = node.max_request_memory_bytes;
+        let defaults = NodeConfig { max_request_memory_bytes, ..NodeConfig::for_cores(2) };
         let forwarded =
             NodeConfig { stall_timeout, max_session_duration, max_history_bytes, ..defaults };
         assert_eq!(

@@ -70,8 +70,7 @@ impl<'s> Session<'s> {
     }
 
     fn can_query(&self) -> bool {
-        let response = self.post("what-if", &json!({ "cases": [{}] }));
-        response.status == 200 && response.frames().count() == 3
+        self.stall().status == 200
     }
 }
 
@@ -210,7 +209,7 @@ fn invalid_or_oversized_requests_get_typed_problems() {
 
 #[test]
 fn stalled_response_holds_its_memory_but_delays_no_update_until_its_client_leaves() {
-    let server = TestServer::with_config(|http, _| http.max_total_body_bytes = 2 << 20);
+    let server = TestServer::with_config(|_, node| node.max_request_memory_bytes = 7 << 20);
     let session = Session::open(&server, &chain(2_000));
     let stalled = session.stall();
     assert_eq!((stalled.status, session.stall().status), (200, 503));
@@ -231,8 +230,8 @@ fn stalled_response_holds_its_memory_but_delays_no_update_until_its_client_leave
 
 #[test]
 fn response_is_aborted_when_its_client_stalls_for_too_long() {
-    let server = TestServer::with_config(|http, _| {
-        (http.max_total_body_bytes, http.keep_alive) = (2 << 20, Duration::from_millis(500));
+    let server = TestServer::with_config(|http, node| {
+        (node.max_request_memory_bytes, http.keep_alive) = (7 << 20, Duration::from_millis(500));
     });
     let session = Session::open(&server, &chain(2_000));
     let stalled = session.stall();

@@ -246,6 +246,7 @@ fn bodies() -> Vec<FrameBody> {
         FrameBody::Durability(DurabilityChanged { durable: true, detail: None }),
         FrameBody::SystemReplaced(SystemReplaced { unknowns: 4, nonzeros: 10 }),
         FrameBody::Outputs(WatchedOutputs {
+            memory: None,
             outputs: vec![OutputJson {
                 name: "L2".to_owned(),
                 value: Some(1.0),
@@ -500,6 +501,15 @@ fn published_batch_is_the_concatenation_of_its_frames() {
         let expected = bodies().map(|body| encode(body, format, 1 << 20)).concat();
         assert_eq!(shared_text(&batch, format).unwrap(), &expected, "{format:?}");
     }
+}
+
+#[test]
+fn chunked_outputs_equal_the_whole_line() {
+    let Some(FrameBody::Outputs(mut watched)) = bodies().pop() else { panic!("expected outputs") };
+    watched.outputs = vec![watched.outputs[0].clone(); 100];
+    let whole = Arc::new(frame(7, FrameBody::Outputs(watched)));
+    assert_eq!(encode(whole.body.clone(), StreamFormat::Ndjson, 100), line(&whole));
+    assert_eq!(shared_text(&PublishedFrames::new(vec![whole]), StreamFormat::Ndjson), None);
 }
 
 #[test]

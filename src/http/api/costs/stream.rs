@@ -306,7 +306,9 @@ impl CostStream {
                 SplitLine::Large(text) => {
                     self.access
                         .decoder
-                        .decode_in_background(move || read_line(&text, session))
+                        .decode_message(text, super::estimate_update_bytes, move |text| {
+                            read_line(text, session)
+                        })
                         .await?
                 }
             };

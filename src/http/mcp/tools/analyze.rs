@@ -11,6 +11,7 @@ use weir_solver::advanced::analysis::Analysis;
 
 use crate::http::api::system::download_slot;
 use crate::http::error::HttpProblem;
+use crate::policy::request_memory::{Purpose, Reservation};
 
 use crate::http::mcp::output::Output;
 use crate::http::mcp::schema;
@@ -48,22 +49,26 @@ struct Arguments {
 }
 
 async fn run(mut call: Call) -> Outcome {
+    let memory = call.access.node.reserve(Purpose::Input, 0)?;
     let analysis = match call.parse()? {
         Arguments { matrix: Some(matrix), matrix_file: None, session_id: None } => {
             // Like any other request that brings its own system.
             call.access.node.require(Permission::Solve)?;
             let read = move || SolveRequest::from_matrix_json(&matrix.to_string())?.assemble();
-            analyze(&call, move || Ok(read()?.system)).await?
+            analyze(&call, memory, move |_| Ok(read()?.system)).await?
         }
         Arguments { matrix: None, matrix_file: Some(matrix), session_id: None } => {
             let root = call.file_root()?;
-            analyze(&call, move || root.read_matrix(&matrix)).await?
+            analyze(&call, memory, move |memory| root.read_matrix(&matrix, memory)).await?
         }
         Arguments { matrix: None, matrix_file: None, session_id: Some(name) } => {
             let (session, _slot) = (call.resolve(&name).await?, download_slot(&call.access).await?);
-            let SystemSnapshot { matrix, rhs, .. } = call.access.node.system(session).await?;
+            let (SystemSnapshot { matrix, rhs, .. }, mut memory) =
+                call.access.node.reserved_system(session).await?;
+            // The analysis transposes the matrix.
+            memory.grow(memory.bytes())?;
             let system = || LinearSystem::new(matrix, rhs).expect("a session's system is valid");
-            analyze(&call, || Ok(system())).await?
+            analyze(&call, memory, |_| Ok(system())).await?
         }
         _ => return Err(invalid_arguments("expected exactly one argument").into()),
     };
@@ -72,9 +77,11 @@ async fn run(mut call: Call) -> Outcome {
 
 async fn analyze(
     call: &Call,
-    read: impl FnOnce() -> Result<LinearSystem, Problem> + Send + 'static,
+    mut memory: Reservation,
+    read: impl FnOnce(&mut Reservation) -> Result<LinearSystem, Problem> + Send + 'static,
 ) -> Result<Analysis, HttpProblem> {
-    Ok(call.access.decoder.decode_in_background(|| read().map(|it| Analysis::new(&it))).await??)
+    let analyze = move || read(&mut memory).map(|it| Analysis::new(&it));
+    Ok(call.access.decoder.decode_in_background(analyze).await??)
 }
 
 fn describe(analysis: &Analysis) -> String {

@@ -1,6 +1,5 @@
 //! `sensitivities`: the equivalent of `POST /api/v1/sessions/{id}/sensitivities`.
 
-use std::convert::identity;
 use std::fmt::Write as _;
 
 use futures_util::FutureExt;
@@ -51,7 +50,8 @@ async fn run(mut call: Call) -> Outcome {
     let request = SensitivitiesRequest::from_json(&body)?;
     let (name, session) = (session_name(&session_id)?, call.resolve(&session_id).await?);
     let _queue_permit = call.access.decoder.query_queue_permit()?;
-    let response = compute_sensitivities(&call.access, name, session, request, identity).await?;
+    let response =
+        compute_sensitivities(&call.access, name, session, request, |it, _| Ok(it)).await?;
     Ok(Output::new(describe(&response), &response))
 }
 

@@ -69,6 +69,8 @@ async fn run(mut call: Call) -> Outcome {
     let request = access.decoder.decode_in_background(parse).await??;
     let _queue_permit = access.decoder.query_queue_permit()?;
     let mut run = WhatIfRun::start(access, name, session, request).await?;
+    let retained = MAX_CASES.min(run.screening.started().cases) as u64;
+    run.memory.grow(retained * run.screening.line_bytes())?;
     let mut cases = WorstCases::new(MAX_CASES);
     while !run.screening.is_ended() {
         let collect = move |lines| {

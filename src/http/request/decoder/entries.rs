@@ -4,11 +4,12 @@
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
 
-use super::{MAX_INLINE_DECODE_BYTES, MemoryReservation, RequestDecoder, decompress, run_blocking};
+use super::{MAX_INLINE_DECODE_BYTES, RequestDecoder, decompress};
 use crate::http::request::body::{self, BodyEncoding, BodyKind};
 use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::form::{Form, InflatedForm};
 use crate::http::request::raw::{estimate_file_bytes, estimate_json_bytes};
+use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::entries::{
     EntriesRequest, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
 };
@@ -26,7 +27,7 @@ pub enum EntriesJob {
 /// reservation and its position in the queue of such requests.
 pub struct SystemEntriesJob {
     prepared: PreparedEntries,
-    reservation: MemoryReservation,
+    reservation: Reservation,
     queue_permit: FairPermit,
 }
 
@@ -52,12 +53,11 @@ impl RequestDecoder {
             | BodyKind::Export => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
                 if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
-                    return self.decode_entries_inline(&bytes).await;
+                    return self.decode_entries_inline(&bytes);
                 }
                 let queue_permit = self.query_queue_permit()?;
                 let unpack = move || decompress(bytes, encoding, max_bytes);
-                let estimate_bytes =
-                    |text: &Vec<u8>| estimate_entries_bytes(estimate_json_bytes(text));
+                let estimate_bytes = |text: &Vec<u8>| estimate_json_bytes(text);
                 let prepare = |text: Vec<u8>| prepare_request(EntriesRequest::from_json(&text)?);
                 match self.decode_with(meter, unpack, estimate_bytes, prepare).await? {
                     (PreparedRequest::System(prepared), reservation) => {
@@ -72,10 +72,7 @@ impl RequestDecoder {
                 let form = Form::read(request, payload, &mut meter, &self.pools.limits).await?;
                 let queue_permit = self.query_queue_permit()?;
                 let estimate_bytes = |inflated_form: &InflatedForm| {
-                    estimate_entries_bytes(estimate_file_bytes(
-                        &inflated_form.matrix,
-                        inflated_form.vector.as_deref(),
-                    ))
+                    estimate_file_bytes(&inflated_form.matrix, inflated_form.vector.as_deref())
                 };
                 let prepare = |InflatedForm { matrix, vector, options }: InflatedForm| {
                     SystemEntriesRequest::from_files(
@@ -94,13 +91,13 @@ impl RequestDecoder {
 
     /// Decodes a small JSON request for selected entries of `x` on the current thread, which is
     /// faster than using the blocking pool.
-    async fn decode_entries_inline(&self, text: &[u8]) -> Result<EntriesJob, Problem> {
+    fn decode_entries_inline(&self, text: &[u8]) -> Result<EntriesJob, Problem> {
         let request = match EntriesRequest::from_json(text)? {
             EntriesRequest::Session(query) => return Ok(EntriesJob::Session(query)),
             EntriesRequest::System(request) => request,
         };
         let queue_permit = self.query_queue_permit()?;
-        let reservation = self.reserve(estimate_entries_bytes(estimate_json_bytes(text))).await;
+        let reservation = self.node.reserve(Purpose::Input, estimate_json_bytes(text))?;
         let prepared = request.prepare()?;
         Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
     }
@@ -109,20 +106,20 @@ impl RequestDecoder {
     /// memory budget for the solver in bytes, excluding copies of the system.
     ///
     /// # Errors
-    /// Returns the error of `compute`, or 500 if it panics.
+    /// Returns the error of `compute`, 503 if memory is short, or 500 if it panics.
     pub async fn run_entries_job(
         &self,
         job: SystemEntriesJob,
         compute: impl FnOnce(PreparedEntries, u64) -> Result<Vec<u8>, Problem> + Send + 'static,
     ) -> Result<Vec<u8>, Problem> {
         let SystemEntriesJob { prepared, reservation, queue_permit } = job;
-        let slot = self.pools.query_compute_slots.acquire(&self.node.share(), 1).await;
-        run_blocking(move || {
-            let _permits = (slot, queue_permit);
-            let method_budget_bytes = method_budget_bytes(reservation.bytes);
-            let result = compute(prepared, method_budget_bytes);
-            drop(reservation);
-            result
+        self.run_query(async {
+            let mut memory = self.node.reserve(Purpose::Response, 0)?;
+            let method_budget_bytes = self.reserve_solver(&mut memory, prepared.system.matrix())?;
+            Ok(move || {
+                let _guards = (reservation, memory, queue_permit);
+                compute(prepared, method_budget_bytes)
+            })
         })
         .await
     }
@@ -139,19 +136,3 @@ fn prepare_request(request: EntriesRequest) -> Result<PreparedRequest, Problem> 
         EntriesRequest::System(request) => PreparedRequest::System(Box::new(request.prepare()?)),
     })
 }
-
-/// Estimates the bytes of memory needed to compute selected entries of `x` for an uploaded system
-/// of `decoded_bytes`: the system, its working copies and the solver.
-fn estimate_entries_bytes(decoded_bytes: u64) -> u64 {
-    12 * decoded_bytes + MIN_METHOD_BUDGET_BYTES
-}
-
-/// Returns how many bytes the solver may use when computing selected entries of `x`, out of a total
-/// reserved according to [`estimate_entries_bytes`]. The rest is for copies of the system.
-fn method_budget_bytes(reserved_bytes: u64) -> u64 {
-    MIN_METHOD_BUDGET_BYTES + reserved_bytes.saturating_sub(MIN_METHOD_BUDGET_BYTES) / 12 * 8
-}
-
-/// Minimum memory budget for the solver, because the factors of a small system are larger than the
-/// system itself.
-const MIN_METHOD_BUDGET_BYTES: u64 = 4 << 20;

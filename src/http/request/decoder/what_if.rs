@@ -1,19 +1,20 @@
 //! The limits on the memory and concurrency of what-if queries and sensitivities. They share the
 //! queue and the compute slots with block solves and requests for entries.
 
-use std::time::Duration;
-
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
+use weir_solver::CsrMatrix;
 
 use super::{RequestDecoder, run_blocking};
 use crate::http::request::body::{self, BodyKind};
-use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::raw::max_json_items;
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::policy::request_memory::{MemoryError, Reservation};
+use crate::protocol::problem::Problem;
 
 /// Memory for decoding one item of a JSON array or object.
 const BYTES_PER_ITEM: u64 = 128;
+/// The workspace of a small factorization is larger than its factors.
+const MIN_FACTOR_BYTES: u64 = 4 << 20;
 
 impl RequestDecoder {
     /// Reads a JSON body and parses it with `parse`.
@@ -28,25 +29,23 @@ impl RequestDecoder {
     ) -> Result<T, Problem> {
         let (_, encoding) = body::content_format(request, &[BodyKind::Json])?;
         let estimate_bytes = |body: &[u8]| BYTES_PER_ITEM * max_json_items(body);
-        self.read_and_decode(request, payload, encoding, estimate_bytes, parse).await
+        Ok(self.read_and_decode(request, payload, encoding, estimate_bytes, parse).await?.0)
     }
 
-    /// Returns the caller's share of the memory for queries.
-    pub fn query_memory_limit(&self) -> u64 {
-        1_024 * self.pools.query_memory_kib.size_of(&self.node.share()) as u64
-    }
-
-    /// Reserves memory that a query holds while it waits for a compute slot or for its client. A
-    /// request for more than the caller's whole share gets that share.
+    /// Adds a solver for `matrix` to `memory`: its working copies, its vectors and its factorization.
+    /// Returns the limit for the last of these.
     ///
     /// # Errors
-    /// 503 if other queries hold that memory. Waiting instead would keep it in use, unaccounted.
-    pub fn reserve_query_memory(&self, bytes: u64) -> Result<FairPermit, Problem> {
-        let kib = bytes.min(self.query_memory_limit()).div_ceil(1_024) as usize;
-        self.pools.query_memory_kib.try_acquire(&self.node.share(), kib).ok_or_else(|| {
-            let detail = "other what-if queries hold the memory for queries; retry later";
-            Problem::new(ProblemKind::Busy, detail).with_retry_after(Duration::from_secs(1))
-        })
+    /// Fails if the copies and vectors do not fit into the budget.
+    pub fn reserve_solver(
+        &self,
+        memory: &mut Reservation,
+        matrix: &CsrMatrix,
+    ) -> Result<u64, MemoryError> {
+        memory.grow((36 * matrix.nnz() + 192 * matrix.rows()) as u64)?;
+        // Otherwise a small system would keep memory from others that it cannot use.
+        let dense_bytes = (matrix.rows() as u64).pow(2).saturating_mul(64).max(MIN_FACTOR_BYTES);
+        memory.grow_up_to(dense_bytes.min(self.pools.max_factor_bytes as u64))
     }
 
     /// Waits for a compute slot, awaits `prepare`, and runs the function that it returns on the

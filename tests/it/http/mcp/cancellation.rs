@@ -13,7 +13,7 @@ use crate::http::server::TestServer;
 use crate::http::swarm::node::eventually;
 use crate::http::systems::poisson;
 
-fn call(id: u64, name: &str, arguments: Value) -> Value {
+pub(super) fn call(id: u64, name: &str, arguments: Value) -> Value {
     let params = json!({ "name": name, "arguments": arguments, "_meta": { "progressToken": id } });
     json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": params })
 }
@@ -29,15 +29,19 @@ fn cancel(id: u64) -> Value {
 }
 
 /// A client of `weir mcp` that checks every line of output.
-struct Wire {
-    lines: JsonLines,
+pub(super) struct Wire {
+    pub lines: JsonLines,
     unanswered: BTreeSet<u64>,
 }
 
 impl Wire {
     fn start() -> Self {
+        Self::start_with(|command| command)
+    }
+
+    pub fn start_with(configure: impl FnOnce(&mut Command) -> &mut Command) -> Self {
         let mut wire = Self {
-            lines: JsonLines::spawn(Command::new(WEIR).arg("mcp")),
+            lines: JsonLines::spawn(configure(Command::new(WEIR).arg("mcp"))),
             unanswered: BTreeSet::new(),
         };
         let params = json!({ "protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": { "name": "t", "version": "1" } });
@@ -53,7 +57,7 @@ impl Wire {
         self.lines.send(request);
     }
 
-    fn request(&mut self, request: Value) -> Value {
+    pub fn request(&mut self, request: Value) -> Value {
         let id = request["id"].clone();
         self.send(request);
         self.receive_until(|message| message["id"] == id)

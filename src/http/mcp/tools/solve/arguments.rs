@@ -10,6 +10,7 @@ use crate::http::mcp::files::SystemFiles;
 use crate::http::mcp::schema;
 use crate::http::mcp::summary::{MAX_ENTRIES, Selection};
 use crate::http::mcp::tool::{Call, invalid_arguments, request_body};
+use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::Problem;
 use crate::protocol::request::{Matrix, Vector};
@@ -85,7 +86,8 @@ pub enum Target {
     Existing(String),
 }
 
-type ReadSystem = Box<dyn FnOnce(RequestOptions) -> Result<PreparedSolve, Problem> + Send>;
+type ReadSystem =
+    Box<dyn FnOnce(RequestOptions, &mut Reservation) -> Result<PreparedSolve, Problem> + Send>;
 
 impl Arguments {
     /// Reads and analyzes the system on the blocking pool, if there is one.
@@ -107,8 +109,9 @@ impl Arguments {
         };
         let (options, selection) =
             (self.request_options(call.access.defaults.options.clone())?, selection.clone());
+        let mut memory = call.access.node.reserve(Purpose::Input, 0)?;
         let prepare = move || {
-            let request = read(options)?;
+            let request = read(options, &mut memory)?;
             selection.check(request.system.order())?;
             PreparedSession::try_from(request)
         };
@@ -127,7 +130,7 @@ impl Arguments {
                 Err(invalid_arguments("`vector` was given without `matrix`")
                     .with_hint("to change `b` of an existing session, call `update_session`"))
             }
-            (matrix, vector, None) if !has_file_options => Ok(Some(Box::new(|options| {
+            (matrix, vector, None) if !has_file_options => Ok(Some(Box::new(|options, _| {
                 let body = request_body([
                     ("matrix", matrix),
                     ("vector", vector),
@@ -142,7 +145,7 @@ impl Arguments {
                 let [ground, inject] =
                     [self.ground.take(), self.inject.take()].map(Option::unwrap_or_default);
                 let files = SystemFiles { matrix, vector, ground, inject };
-                Ok(Some(Box::new(move |options| root.read(files, options))))
+                Ok(Some(Box::new(move |options, memory| root.read(files, options, memory))))
             }
             _ => Err(call.file_root().err().unwrap_or_else(|| {
                 invalid_arguments("the system is given partly inline and partly as files")

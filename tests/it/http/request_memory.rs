@@ -1,0 +1,236 @@
+//! No request takes a server beyond its budget for request memory.
+
+mod cases;
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use weir::http::router::OPENAPI_DOCUMENT;
+
+use crate::http::access::{ApiKey, access_yaml, problem_code};
+use crate::http::client::{Response, get, request};
+use crate::http::process::{Process, peak_bytes};
+use crate::http::swarm::node::eventually;
+use crate::http::websocket::client::masked;
+use cases::{Case, chains, cut_all_chains};
+
+const MIB: u64 = 1 << 20;
+/// A tenant's part of the 64 MiB for requests and the 16 MiB for bodies, out of 256 MiB.
+const BUDGET: u64 = 40 * MIB;
+/// How far the peak may exceed the budget: for connections, threads, code and the allocator.
+const MARGIN: u64 = 8 * MIB;
+/// The number of clients that send the same request, and then stop reading.
+const CLIENTS: usize = 12;
+
+/// A small server. Its tenant `greedy` has a quota and the session `grid`.
+struct Server {
+    process: Process,
+    _directory: TempDir,
+}
+
+fn key(tenant: &str) -> ApiKey {
+    ApiKey::new("user", tenant, "solve, change, metrics")
+}
+
+impl Server {
+    fn start(grid: &Value) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("access.yaml");
+        let settings = "limits: {user: {requests: off, streams: off}, address: {requests: off}}\n\
+                        quotas: {tenants: {greedy: {memory: 16MiB}}}";
+        std::fs::write(&file, access_yaml(&[&key("greedy"), &key("polite")], settings)).unwrap();
+        let flags = format!(
+            "--store none --memory-limit 256MiB --workers 2 --http-threads 2 --access {}",
+            file.display()
+        );
+        // Huge pages would round the heap of every thread up.
+        let prelude = "export MIMALLOC_ALLOW_THP=0 WEIR_LOG_LEVEL=error";
+        let process = Process::start_with_shell_prelude(prelude, &Vec::from_iter(flags.split(' ')));
+        let server = Self { process, _directory: directory };
+        server.open("greedy", "grid", grid);
+        server
+    }
+
+    fn send(&self, tenant: &str, line: &str, body: &str) -> Response {
+        let headers =
+            [("authorization", &*key(tenant).header()), ("content-type", "application/json")];
+        request(self.process.address, line, &headers, body.as_bytes())
+    }
+
+    fn open(&self, tenant: &str, name: &str, system: &Value) {
+        let line = format!("POST /api/v1/sessions?live=true&session_id={name}");
+        let opened = self.send(tenant, &line, &system.to_string());
+        assert!(opened.status == 201, "{}", opened.text());
+        self.send(tenant, &format!("GET /api/v1/sessions/{name}/solution?settled=1&indices=0"), "");
+    }
+
+    fn link(&self) -> String {
+        let link = self.send("greedy", "POST /api/v1/sessions/grid/link", "").json();
+        link["link"].as_str().unwrap().to_owned()
+    }
+
+    /// Sends the request of `case`, and reads until the expected text or a rejection. Returns the
+    /// connection, and what was read.
+    fn stall(&self, case: &Case) -> (TcpStream, String) {
+        let mut socket = TcpStream::connect(self.process.address).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        let Case { line, body, expected, .. } = case;
+        let is_socket = line.starts_with("GET") && !body.is_empty();
+        let (headers, body) = match is_socket {
+            true => (
+                "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
+                 sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ=="
+                    .to_owned(),
+                masked(0x81, body.as_bytes()),
+            ),
+            false => (
+                format!(
+                    "connection: close\r\ncontent-type: application/json\r\ncontent-length: {}",
+                    body.len()
+                ),
+                body.clone().into_bytes(),
+            ),
+        };
+        let accept =
+            if line == "POST /mcp" { "application/json, text/event-stream" } else { "*/*" };
+        let head = format!(
+            "{line} HTTP/1.1\r\nhost: localhost\r\naccept: {accept}\r\nauthorization: {}\r\n{headers}\r\n\r\n",
+            key("greedy").header()
+        );
+        socket.write_all(&[head.as_bytes(), &body].concat()).unwrap();
+        let (mut text, mut buffer) = (String::new(), vec![0; 1 << 16]);
+        while ![expected, "nsufficient", "/problems/busy"].iter().any(|it| text.contains(*it))
+            && let Ok(count @ 1..) = socket.read(&mut buffer)
+        {
+            text += &String::from_utf8_lossy(&buffer[..count]);
+        }
+        (socket, text)
+    }
+
+    /// Resets the peak memory of the process to its current size, and returns that.
+    fn reset_peak(&self) -> u64 {
+        std::fs::write(format!("/proc/{}/clear_refs", self.process.id()), "5").unwrap();
+        peak_bytes(self.process.id())
+    }
+
+    #[track_caller]
+    fn assert_within_budget(&self, before: u64, name: &str) {
+        let growth = peak_bytes(self.process.id()).saturating_sub(before);
+        assert!(growth <= BUDGET + MARGIN, "{name}: the peak grew by {} MiB", growth / MIB);
+    }
+
+    /// Returns the router's endpoints and the MCP tools.
+    fn operations(&self) -> BTreeSet<String> {
+        let paths = OPENAPI_DOCUMENT["paths"].as_object().unwrap();
+        let endpoints = paths.iter().flat_map(|(path, methods)| {
+            methods
+                .as_object()
+                .unwrap()
+                .keys()
+                .map(move |it| format!("{} {path}", it.to_uppercase()))
+        });
+        let list = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list" });
+        let (socket, start) = self.stall(&Case::new("POST /mcp", list, "HTTP/1.1 200"));
+        let mut lines = BufReader::new(start.as_bytes().chain(socket)).lines();
+        let listed: Value =
+            lines.find_map(|it| it.unwrap().strip_prefix("data: ")?.parse().ok()).unwrap();
+        let tools = listed["result"]["tools"].as_array().unwrap().iter();
+        endpoints.chain(tools.map(|tool| tool["name"].as_str().unwrap().to_owned())).collect()
+    }
+}
+
+#[test]
+fn every_endpoint_and_tool_stays_within_the_budget() {
+    let (server, cases) = (Server::start(&chains()), cases::all());
+    let covered = BTreeSet::from_iter(cases.iter().map(|case| case.operation.clone()));
+    let operations = server.operations();
+    let different = Vec::from_iter(operations.symmetric_difference(&covered));
+    assert!(different.is_empty(), "add or remove the most amplifying request of {different:?}");
+    server.open("greedy", "star", &cases::star(1_000, 0.5));
+    for case in &cases {
+        let before = server.reset_peak();
+        let (first, text) = eventually("the previous clients have released their memory", || {
+            Some(server.stall(case)).filter(|(_, text)| {
+                !text.contains("retry when other") && !text.contains("/problems/busy")
+            })
+        });
+        server.assert_within_budget(before, &case.operation);
+        assert!(text.contains(case.expected), "{}: {text:.900}", case.operation);
+        let mut stalled = vec![first];
+        while stalled.len() < case.clients {
+            stalled.push(server.stall(case).0);
+            server.assert_within_budget(before, &case.operation);
+        }
+    }
+}
+
+#[test]
+fn what_if_is_charged_for_the_labels_of_its_islands() {
+    let server = Server::start(&chains());
+    let (before, body) = (server.reset_peak(), json!({ "cases": cut_all_chains(256) }).to_string());
+    let send = || server.send("greedy", "POST /api/v1/sessions/grid/what-if", &body);
+    let mut lines = send().unchecked().frames();
+    assert_eq!(lines.nth(1).unwrap()["island_count"], 20);
+    server.assert_within_budget(before, "what-if");
+    let others = [send(), send()];
+    assert_eq!((others[1].status, others[1].header("retry-after")), (503, Some("1")));
+}
+
+#[test]
+fn watches_of_links_leave_memory_for_their_tenant_and_tenants_for_each_other() {
+    let star = cases::star(3_000, 0.5);
+    let server = Server::start(&star);
+    server.open("polite", "grid", &star);
+    let (path, link) = ("/api/v1/sessions/grid/stream?outputs=limits", server.link());
+    let before = server.reset_peak();
+    let fill = |watch: &dyn Fn() -> Response| {
+        let watches =
+            Vec::from_iter((0..CLIENTS).map(|_| watch()).take_while(|it| it.status == 200));
+        assert!((1..CLIENTS).contains(&watches.len()), "{} watches", watches.len());
+        watches
+    };
+    let watch = |tenant| server.send(tenant, &format!("GET {path}"), "");
+    let by_link = fill(&|| get(server.process.address, &format!("{path}&link={link}")));
+    let by_key = fill(&|| watch("greedy"));
+    let frame =
+        watch("polite").unchecked().frames().find(|frame| frame["type"] == "outputs").unwrap();
+    assert_eq!(frame["outputs"].as_array().unwrap().len(), 3_000);
+    server.assert_within_budget(before, "watches");
+    drop((by_link, by_key));
+    eventually("the memory is released", || (watch("greedy").status == 200).then_some(()));
+}
+
+#[test]
+fn watch_reports_a_lack_of_memory_and_then_catches_up() {
+    let server = Server::start(&cases::star(3_000, 1.5));
+    server.open("greedy", "violated", &cases::star(1_000, 0.5));
+    let watch = |name| {
+        server.send("greedy", &format!("GET /api/v1/sessions/{name}/stream?outputs=limits"), "")
+    };
+    let mut reports = watch("grid")
+        .unchecked()
+        .frames()
+        .filter(|it| it["type"] == "outputs" || it["type"] == "error");
+    assert_eq!(reports.next().unwrap()["outputs"], json!([]));
+    let others = Vec::from_iter((0..64).map(|_| watch("violated")));
+    let update = r#"{"delta_costs": {"indices": [0], "values": [3000]}}"#;
+    assert_eq!(server.send("greedy", "POST /api/v1/sessions/grid/costs", update).status, 200);
+    assert_eq!(problem_code(&reports.next().unwrap()["problem"]), "insufficient-memory");
+    drop(others);
+    assert_eq!(reports.next().unwrap()["outputs"].as_array().unwrap().len(), 3_000);
+}
+
+#[test]
+fn entries_of_an_uploaded_system_count_toward_the_quota() {
+    let server = Server::start(&cases::star(1, 2.0));
+    let body = cases::entries_of_diagonal(80_000).to_string();
+    let send = |tenant| server.send(tenant, "POST /api/v1/entries", &body);
+    let rejected = send("greedy");
+    assert_eq!(rejected.header("retry-after"), None);
+    assert_eq!(problem_code(&rejected.json()), "insufficient-memory");
+    assert_eq!(send("polite").status, 200);
+}

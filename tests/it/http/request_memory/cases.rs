@@ -1,0 +1,229 @@
+//! The most amplifying request of each endpoint and MCP tool.
+
+use std::fmt::Display;
+
+use serde_json::{Value, json};
+
+const OK: &str = "HTTP/1.1 200";
+const TOOL_OK: &str = r#""isError":false"#;
+/// The hint for a request that exceeds the budget by itself.
+const TOO_LARGE: &str = "--max-request-memory";
+const OUTPUTS_FRAME: &str = r#""type":"outputs""#;
+
+/// The endpoints that read no body, and whose response does not grow with a system or a parameter.
+const WITHOUT_AMPLIFICATION: &[&str] = &[
+    "GET /",
+    "HEAD /",
+    "GET /status",
+    "GET /livez",
+    "GET /health",
+    "HEAD /health",
+    "GET /metrics",
+    "GET /api/v1/health",
+    "HEAD /api/v1/health",
+    "GET /api/v1/cluster",
+    "GET /api/v1/swarm",
+    "GET /api/v1/swarm/agents",
+    "DELETE /api/v1/swarm/agents/{node_id}",
+    "GET /api/v1/feeds",
+    "DELETE /api/v1/feeds/{name}",
+    "GET /api/v1/openapi.json",
+    "GET /api/v1/docs",
+    "GET /api/v1/docs/scalar.js",
+    "GET /client/{path}",
+    "GET /examples/{file}",
+    "GET /problems/{code}",
+    "GET /.well-known/oauth-protected-resource",
+    "GET /.well-known/oauth-protected-resource/mcp",
+    "GET /api/v1/sessions",
+    "GET /api/v1/status",
+    "GET /api/v1/status/{id}",
+    "GET /api/v1/sessions/{id}",
+    "GET /api/v1/sessions/{id}/residuals",
+    "POST /api/v1/sessions/{id}/link",
+    "DELETE /api/v1/sessions/{id}",
+];
+
+pub struct Case {
+    /// The method and the path template, or the name of a tool.
+    pub operation: String,
+    pub line: String,
+    /// With `GET`, a WebSocket message.
+    pub body: String,
+    /// The text in the response that shows that the server has done the work, or refused it.
+    pub expected: &'static str,
+    pub clients: usize,
+}
+
+impl Case {
+    /// Creates a request for the session `grid`.
+    pub fn new(template: &str, body: impl Display, expected: &'static str) -> Self {
+        let line = template
+            .replace("{id}", "grid")
+            .replace("{path}", "index.js")
+            .replace("{file}", "ieee118.json")
+            .replace(['{', '}'], "");
+        let operation = template.split('?').next().unwrap().to_owned();
+        let clients = if expected == TOO_LARGE { 1 } else { super::CLIENTS };
+        Self { operation, line, body: body.to_string(), expected, clients }
+    }
+
+    fn for_star(self) -> Self {
+        Self { line: self.line.replace("grid", "star"), ..self }
+    }
+
+    fn tool(name: &str, arguments: impl Display, expected: &'static str) -> Self {
+        let params = format!(r#"{{"name": "{name}", "arguments": {arguments}}}"#);
+        let call =
+            format!(r#"{{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {params}}}"#);
+        Self { operation: name.to_owned(), ..Self::new("POST /mcp", call, expected) }
+    }
+}
+
+/// Returns a name of the greatest length, which is six times as long in JSON.
+fn long_name(index: usize) -> String {
+    format!("{index:\u{1}>256}")
+}
+
+/// Returns a JSON array with `count` copies of `item`.
+fn array(item: &str, count: usize) -> String {
+    format!("[{}{item}]", format!("{item},").repeat(count - 1))
+}
+
+/// Returns 20 grounded chains of 100 nodes with long labels.
+pub fn chains() -> Value {
+    let to = Vec::from_iter((0..2_000).map(|node| (node % 100 > 0).then(|| node - 1)));
+    let edges = json!({ "from": Vec::from_iter(0..2_000), "to": to, "weight": vec![1; 2_000] });
+    json!({ "labels": Vec::from_iter((0..2_000).map(long_name)), "edges": edges, "vector": vec![1; 2_000] })
+}
+
+pub fn cut_all_chains(cases: usize) -> Value {
+    let outages = Vec::from_iter((0..20).map(|chain| json!({ "edge": 100 * chain, "weight": 0 })));
+    json!(vec![json!({ "edge_updates": outages }); cases])
+}
+
+/// Returns one node with `count` edges to ground, each with a long name and a flow of 1.
+pub fn star(count: usize, limit: f64) -> Value {
+    let edges = json!({
+        "name": Vec::from_iter((0..count).map(long_name)), "from": vec![0; count],
+        "to": vec![Value::Null; count], "weight": vec![1; count], "limit": vec![limit; count],
+    });
+    json!({ "edges": edges, "vector": [count] })
+}
+
+pub fn entries_of_diagonal(order: usize) -> Value {
+    let (rows, ones) = (Vec::from_iter(0..order), vec![1; order]);
+    let data = json!({ "values": ones, "row_indices": rows, "col_indices": rows });
+    let matrix = json!({ "rows": order, "cols": order, "format": "coo", "data": data });
+    json!({ "matrix": matrix, "vector": ones, "entries": [0] })
+}
+
+/// Returns the fields of a system in which six bytes of text make an edge.
+fn parallel_edges(count: usize) -> String {
+    let (zeros, ones) = (array("0", count), array("1", count));
+    format!(r#""vector": [0, 0], "edges": {{"from": {zeros}, "to": {ones}, "weight": {ones}}}"#)
+}
+
+/// Returns all cases. The last ones delete the sessions `star` and `grid`.
+pub fn all() -> Vec<Case> {
+    let others = WITHOUT_AMPLIFICATION.iter().map(|it| Case::new(it, "", "HTTP/1.1"));
+    reads().into_iter().chain(uploads()).chain(tools()).chain(others).collect()
+}
+
+fn reads() -> Vec<Case> {
+    let watch = json!({ "type": "subscribe", "session_id": "star", "outputs": vec![0; 10_000] });
+    let repeated = |count| json!({ "cases": [{}], "report": { "entries": vec![0; count] } });
+    let indices = format!("GET /api/v1/sessions/{{id}}/solution?indices={}0", "0,".repeat(3_999));
+    let all_rows = json!({ "session_id": "grid", "rows": Vec::from_iter(0..2_000) });
+    vec![
+        Case::new(&indices, "", OK),
+        Case::new("GET /api/v1/sessions/{id}/system", "", OK),
+        // A node draws one picture at a time, and sends a tenant four downloads.
+        Case { clients: 1, ..Case::new("GET /api/v1/sessions/{id}/picture", "", OK) },
+        Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/outputs", "", OK).for_star() },
+        // This server has no validators. With them, `x` is sent like a solution.
+        Case::new("GET /api/v1/sessions/{id}/certificate?include_solution=1", "", "not-certified"),
+        Case::new("GET /api/v1/sessions/{id}/stream?outputs=limits", "", OUTPUTS_FRAME).for_star(),
+        Case::new("POST /api/v1/sessions/{id}/stream?outputs=limits", "[0]", OUTPUTS_FRAME)
+            .for_star(),
+        Case::new("GET /ws/solver", watch, OUTPUTS_FRAME),
+        Case::new(
+            "POST /api/v1/sessions/{id}/what-if",
+            json!({ "cases": cut_all_chains(256) }),
+            "islands",
+        ),
+        Case::new("POST /api/v1/sessions/{id}/what-if", repeated(65_536), TOO_LARGE),
+        Case::new(
+            "POST /api/v1/sessions/{id}/sensitivities",
+            json!({ "output": 0, "largest": 65_536 }),
+            OK,
+        ),
+        Case::new("POST /api/v1/verify", all_rows, OK),
+    ]
+}
+
+fn uploads() -> Vec<Case> {
+    let system = format!("{{{}}}", parallel_edges(250_000));
+    let message = format!(r#"{{"type": "solve_request", {}}}"#, parallel_edges(250_000));
+    let (outside, ones) = (array("9999", 32), array("1", 32));
+    let rejected = format!(
+        r#"{{"session_id": "grid", "delta_costs": {{"indices": {outside}, "values": {ones}}}}}"#
+    );
+    let vectors = |count| format!(r#"{{"vectors": {}}}"#, array(&array("1", 2_000), count));
+    let terms = array("1", 400_000);
+    let outputs =
+        format!(r#"{{"outputs": [{{"name": "a", "indices": {terms}, "values": {terms}}}]}}"#);
+    vec![
+        Case::new("POST /api/v1/sessions", &system, TOO_LARGE),
+        Case::new("POST /api/v1/solve-stream", &system, TOO_LARGE),
+        Case::new("GET /api/v1/solve-stream", message, TOO_LARGE),
+        Case::new("PUT /api/v1/sessions/{id}/system", &system, TOO_LARGE),
+        Case::new("PUT /api/v1/sessions/{id}/outputs", outputs, TOO_LARGE),
+        Case::new("POST /api/v1/sessions/{id}/costs", array(&rejected, 1_200), OK),
+        Case::new("POST /api/v1/swarm/costs", array(&rejected, 3_000), TOO_LARGE),
+        Case::new("POST /api/v1/sessions/{id}/solve", vectors(100), OK),
+        Case::new("POST /api/v1/sessions/{id}/solve", vectors(500), TOO_LARGE),
+        Case::new("POST /api/v1/entries", entries_of_diagonal(50_000), OK),
+        Case::new(
+            "POST /api/v1/swarm/join",
+            format!(r#"{{"capabilities": {}}}"#, array("\"\"", 100_000)),
+            "HTTP/1.1 422",
+        ),
+    ]
+}
+
+fn tools() -> Vec<Case> {
+    let nested = array("[[[[1]]]]", 100_000);
+    let row = array("1", 300);
+    vec![
+        Case::tool(
+            "sublinear_solver_stream",
+            format!("{{{}}}", parallel_edges(250_000)),
+            TOO_LARGE,
+        ),
+        Case::tool("analyze_matrix", format!(r#"{{"matrix": {}}}"#, array(&row, 300)), TOOL_OK),
+        Case::tool(
+            "update_session",
+            format!(r#"{{"session_id": "grid", "rhs_updates": {nested}}}"#),
+            TOO_LARGE,
+        ),
+        Case::tool(
+            "what_if",
+            json!({ "session_id": "grid", "cases": cut_all_chains(32) }),
+            "the call succeeded",
+        ),
+        Case::tool(
+            "sensitivities",
+            json!({ "session_id": "grid", "output": "0", "largest": 50 }),
+            "the call succeeded",
+        ),
+        Case::tool(
+            "solver_verification",
+            json!({ "session_id": "grid", "exhaustive": true }),
+            TOOL_OK,
+        ),
+        Case::tool("read_entries", json!({ "session_id": "grid" }), TOOL_OK),
+        Case::tool("list_sessions", "{}", TOOL_OK),
+        Case::tool("delete_session", json!({ "session_id": "star" }), TOOL_OK),
+    ]
+}
