@@ -30,6 +30,7 @@ impl WaitQueue {
             | Query::Verify(_)
             | Query::Picture
             | Query::System
+            | Query::Export
             | Query::Outputs(_) => (Self::Queries, MAX_PENDING_QUERIES),
             Query::Certificate(request) => match request.freshness {
                 Freshness::AtLeast(_) => (Self::Certificates, coordinator::MAX_WAITING_READERS),

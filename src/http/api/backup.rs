@@ -56,7 +56,7 @@ async fn export(
     access.revalidate().await?;
     let (download, body) = Download::new(&access, slot);
     let body = SizedStream::new(record.len() as u64, body);
-    actix_rt::spawn(async move { download.send_bytes(&record).await });
+    actix_rt::spawn(async move { download.send(std::iter::once(record)).await });
     Ok(HttpResponse::Ok()
         .content_type(EXPORT_MEDIA_TYPE)
         .insert_header(("cache-control", "no-store"))

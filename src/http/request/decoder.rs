@@ -133,7 +133,7 @@ impl RequestDecoder {
         request: &HttpRequest,
         payload: Payload,
         prepare: fn(&[u8]) -> Result<T, Problem>,
-    ) -> Result<(T, MemoryReservation), Problem> {
+    ) -> Result<(T, Reservation), Problem> {
         body::content_format(request, &[BodyKind::Export])?;
         let mut meter = self.body_meter(request)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
