@@ -233,3 +233,10 @@ def test_scipys_own_tests_pass(suite: Any, test: Any, arguments: Any, monkeypatc
             test(instance, **arguments)
     else:
         test(instance, **arguments)
+
+
+def test_a_matrix_that_superlu_gives_up_on_raises_a_typed_error() -> None:
+    matrix = sparse.csc_array([[1.0, 2, 5], [0, 0, 0], [0, 0, 0]])
+    for module, error in ((linalg, RuntimeError), (weir, weir.SingularMatrix)):
+        with pytest.raises(error, match="failed to factorize"):
+            module.spsolve(matrix, np.ones(3))

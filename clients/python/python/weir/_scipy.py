@@ -23,6 +23,7 @@ from weir._errors import InvalidOption, InvalidSystem, SolveError, warn
 Outcome = tuple[Any, str, bool]
 """A result, how it was obtained (see `CallSite.methods`), and whether the matrix is nearly singular."""
 
+EXACTLY_SINGULAR = "Factor is exactly singular"
 NEARLY_SINGULAR = (
     "the matrix is nearly singular or badly scaled, so solutions may be inaccurate; "
     "weir.solve(A, b) gives a diagnosis and an error bound"
@@ -110,7 +111,9 @@ def solve_once(A: Any, b: Any, permc_spec: Any, max_memory: int | None) -> Outco
         try:
             factor = _superlu((matrix.T if is_csr else matrix.tocsc()).astype(dtype, copy=False), (permc_spec,))
             x = factor.solve(rhs.astype(dtype), "T" if is_csr else "N")
-        except SingularMatrix:
+        except SingularMatrix as error:
+            if EXACTLY_SINGULAR not in str(error):
+                raise
             warn("Matrix is exactly singular", MatrixRankWarning)
             x = np.full(rhs.shape, np.nan)
     return _rounded(x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x, dtype), method, is_nearly_singular
@@ -446,7 +449,8 @@ def _superlu(matrix: Any, arguments: tuple[Any, ...]) -> Any:
     try:
         return CACHE.superlu(matrix, arguments)
     except RuntimeError as error:
-        if "singular" not in str(error):
+        # The second message is SuperLU's for some structurally singular matrices.
+        if not str(error).startswith((EXACTLY_SINGULAR, "failed to factorize")):
             raise
         hint = "weir.solve(A, b) reports which unknowns are undetermined, and finds a solution if there is one"
         raise SingularMatrix(str(error), "singular", hint) from None
