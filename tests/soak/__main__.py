@@ -1,0 +1,112 @@
+"""Soak test of a cluster under faults, on Linux. TEST_SERVER names the `weir` binary.
+
+Fails if a durable update is lost or applied twice, or if memory grows. Reports the availability.
+"""
+
+import argparse
+import random
+import shutil
+import signal
+import tempfile
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+from .clients import KINDS, Client
+from .cluster import Cluster
+
+# From the second third of the run to the last. The first third is the warm-up.
+MAX_GROWTH = {"node KiB": 2048, "node descriptors": 10, "Redis KiB": 512}
+
+
+def run_under_faults(cluster, steps, seconds):
+    """Repeats each step in its own thread. Returns the number of faults by kind, and the usage before each."""
+    stopped, faults, samples, deadline = threading.Event(), Counter(), [], time.monotonic() + seconds
+
+    def repeat(step):
+        try:
+            while not stopped.wait(0.4):
+                step()
+        finally:
+            stopped.set()
+
+    with ThreadPoolExecutor(len(steps)) as pool, ExitStack() as cleanup:
+        for step in steps:
+            cleanup.callback(pool.submit(repeat, step).result)
+        cleanup.callback(stopped.set)
+        for fault in cluster.faults():
+            if stopped.wait(cluster.rng.uniform(5, 15)) or time.monotonic() > deadline:
+                return faults, samples
+            samples.append(cluster.usage())
+            print(time.strftime("%T", time.gmtime()), samples[-1], fault.__name__, flush=True)
+            fault()
+            faults[fault.__name__] += 1
+            cluster.await_recovery()
+
+
+def report(clients, writers, seconds):
+    work = sum((client.work for client in clients), Counter())
+    responses = sum((client.responses for client in clients), Counter())
+    outages = [outage for writer in writers for outage in writer.outages]
+    print(f"work in {seconds:.0f} s: {dict(work)}\nresponses: {dict(responses)}")
+    print(f"availability by request: {responses['ok'] / responses.total():.2%}, without a load balancer")
+    print(f"availability by time: {1 - sum(outages) / len(writers) / seconds:.2%}, mean over the long-lived sessions")
+    print(f"longest outage of a session: {max(outages, default=0):.1f} s")
+    assert work["frames"], "the subscribers received nothing"
+
+
+def check_growth(samples):
+    third = len(samples) // 3
+    assert third, "the run is too short to measure growth"
+    for name, limit in MAX_GROWTH.items():
+        values = [sample[name] for sample in samples]
+        before, after = median(values[third:-third]), median(values[-third:])
+        print(f"{name}: median {before:.0f} in the second third, {after:.0f} in the last")
+        assert after - before <= limit, f"{name} grew by more than {limit}"
+
+
+def check_leftovers(cluster, clients):
+    deleted, deadline = set().union(*(client.deleted for client in clients)), time.monotonic() + 60
+    while leftovers := cluster.leftovers():
+        assert time.monotonic() < deadline, f"left after deleting all sessions: {leftovers[:20]}"
+        # A creation that was retried can have opened a second session.
+        for session in clients[0].call("GET", "")["sessions"]:
+            assert session["internal_id"] not in deleted, f"a deleted session has returned: {session}"
+            clients[0].call("DELETE", f"/{session['session_id']}", expected=(204, 404))
+        time.sleep(1)
+
+
+def soak(cluster, seconds):
+    clients = [Client(cluster.nodes, cluster.rng.random()) for _ in range(11)]
+    writers, subscribers, churners = clients[:6], clients[6:9], clients[9:]
+    for writer, kind in zip(writers, KINDS * 2):
+        writer.create(kind)
+    steps = [writer.update for writer in writers] + [churner.churn for churner in churners]
+    steps += [partial(subscriber.subscribe, writer.path, 100) for subscriber, writer in zip(subscribers, writers)]
+    started = time.monotonic()
+    faults, samples = run_under_faults(cluster, steps, seconds)
+    print(f"faults: {dict(faults)}")
+    report(clients, writers, time.monotonic() - started)
+    for writer in writers:
+        writer.verify()
+        writer.delete()
+    print("no durable update was lost or applied twice")
+    check_growth(samples)
+    check_leftovers(cluster, clients)
+
+
+parser = argparse.ArgumentParser(prog=".ci/run soak", description=__doc__)
+parser.add_argument("--minutes", type=float, default=30, help="duration (default: 30)")
+parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="seed of the faults (default: random)")
+options = parser.parse_args()
+signal.signal(signal.SIGTERM, signal.default_int_handler)
+folder = Path(tempfile.mkdtemp(prefix="weir-soak-"))
+print(f"seed {options.seed}; after a failure, the logs remain in {folder}", flush=True)
+with ExitStack() as processes:
+    soak(Cluster(folder, processes, random.Random(options.seed)), 60 * options.minutes)
+shutil.rmtree(folder)

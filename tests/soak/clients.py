@@ -1,0 +1,94 @@
+"""Clients that send each request to a random node, and compare solutions with their own bookkeeping."""
+
+import json
+import random
+import time
+from collections import Counter
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
+
+from tests.deploy.conftest import eventually
+
+SIZE = 32
+IDENTITY = [[int(row == column) for column in range(SIZE)] for row in range(SIZE)]
+KINDS = ["unnamed", "named", "persistent"]
+
+
+class Client:
+    """The only writer of one session at a time. `A` is the identity, so `x` counts the applied updates."""
+
+    def __init__(self, nodes, seed):
+        self.nodes, self.rng = nodes, random.Random(seed)
+        self.responses, self.work, self.outages, self.deleted = Counter(), Counter(), [], set()
+
+    def connect(self):
+        return closing(HTTPConnection("127.0.0.1", self.rng.choice(self.nodes).port, timeout=2))
+
+    def call(self, method, path, body=None, expected=(200,)):
+        """Repeats a request after a 503 or a network error. A call that takes over a second is an outage."""
+
+        def attempt():
+            try:
+                with self.connect() as connection:
+                    headers = {"content-type": "application/json"}
+                    connection.request(method, f"/api/v1/sessions{path}", body and json.dumps(body), headers)
+                    response = connection.getresponse()
+                    text = response.read() or "{}"
+            except (OSError, HTTPException) as error:
+                self.responses[type(error).__name__] += 1
+                return None
+            assert response.status in (*expected, 503), f"{method} {path}: {response.status} {text}"
+            self.responses["503" if response.status == 503 else "ok"] += 1
+            return response.status != 503 and text
+
+        started = time.monotonic()
+        text = eventually(f"{method} {path}", attempt)
+        if (elapsed := time.monotonic() - started) > 1:
+            self.outages.append(elapsed)
+        return json.loads(text)
+
+    def create(self, kind):
+        self.b = [0] * SIZE
+        body = {"matrix": IDENTITY, "vector": self.b, "persistent": kind == "persistent"}
+        name = {} if kind == "unnamed" else {"session_id": f"{kind}-{self.rng.getrandbits(64):x}"}
+        status = self.call("POST", "?live=true", body | name, (200, 201))
+        self.path, self.internal_id = f"/{status['session_id']}", status["internal_id"]
+        self.work["sessions"] += 1
+
+    def update(self):
+        """Applies one update. It is never resent once acknowledged, because that would repair a loss."""
+        index = sum(self.b) % SIZE
+        body = {"source_node": "soak", "sequence": sum(self.b) + 1, "delta_costs": {"indices": [index], "values": [1]}}
+        reply = self.call("POST", f"{self.path}/costs", body)
+        assert reply.get("durability") == "durable", f"{self.path}: {reply}"
+        self.b[index] += 1
+        self.work[f"{reply['status']} updates"] += 1
+        self.verify()
+
+    def verify(self):
+        solution = self.call("GET", f"{self.path}/solution?settled=1")
+        assert solution["settled"], solution
+        errors = [round(x) - b for x, b in zip(solution["x"], self.b, strict=True)]
+        assert min(errors) >= 0, f"{self.path} lost a durable update: {errors}"
+        assert max(errors) <= 0, f"{self.path} applied an update twice: {errors}"
+
+    def delete(self):
+        self.call("DELETE", self.path, expected=(204, 404))
+        self.deleted.add(self.internal_id)
+
+    def subscribe(self, path, frames):
+        """Reads up to `frames` frames, then drops the connection."""
+        with suppress(OSError, HTTPException), self.connect() as connection:
+            connection.request("GET", f"/api/v1/sessions{path}/stream")
+            with connection.getresponse() as response:
+                assert response.status in (200, 503), f"{path}/stream: {response.status} {response.read()}"
+                if response.status == 200:
+                    self.work["subscriptions"] += 1
+                    for _ in zip(range(frames), response):
+                        self.work["frames"] += 1
+
+    def churn(self):
+        self.create(self.rng.choice(KINDS))
+        self.update()
+        self.subscribe(self.path, 1)
+        self.delete()

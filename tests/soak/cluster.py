@@ -1,0 +1,141 @@
+"""Three nodes, a Redis primary with two replicas, three Sentinels, and the faults that they suffer."""
+
+import json
+import os
+import re
+import subprocess
+import time
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
+
+from tests.deploy.conftest import WEIR, eventually, free_port
+
+# Bytes by key, without the tombstones of deleted sessions, which expire only after the test.
+KEY_SIZES = """local sizes = {}
+for _, key in ipairs(redis.call('KEYS', '*')) do
+  local is_tombstone = redis.pcall('HGET', key, 'owner') == 'ended' and redis.call('PTTL', key) >= 0
+  if not is_tombstone then sizes[key] = redis.call('MEMORY', 'USAGE', key, 'SAMPLES', 0) end
+end
+return cjson.encode(sizes)"""
+
+
+class Process:
+    """A server with its own port and working directory, which contains its log."""
+
+    def __init__(self, folder, cleanup, command, config=None):
+        self.folder, self.cleanup, self.port = folder, cleanup, free_port()
+        self.command = [*command, "--port", str(self.port)]
+        folder.mkdir()
+        if config:
+            (folder / "redis.conf").write_text(f"bind 127.0.0.1\n{config}\n")
+        self.start()
+
+    def start(self):
+        # With huge pages, resident memory grows in steps of 2 MiB, which would hide a small leak.
+        environment = os.environ | {"MIMALLOC_ALLOW_THP": "0"}
+        with open(self.folder / "log", "a") as log:
+            self.child = subprocess.Popen(self.command, cwd=self.folder, env=environment, stdout=log, stderr=log)
+        self.cleanup.enter_context(self.child)
+        self.cleanup.callback(self.child.kill)
+
+    def stop(self, signal):
+        self.child.send_signal(signal)
+        status = self.child.wait(120)
+        assert status == (0 if signal == SIGTERM else -signal), f"{self.folder.name} exited with {status}"
+
+    def redis(self, *command):
+        """Returns the output of a Redis command, which is empty if the server is down."""
+        command = ["redis-cli", "-p", str(self.port), *command]
+        return subprocess.run(command, capture_output=True, text=True, timeout=120).stdout
+
+    def get(self, path):
+        """Returns the body of a successful response, or an empty string."""
+        with closing(HTTPConnection("127.0.0.1", self.port, timeout=30)) as connection:
+            try:
+                connection.request("GET", path)
+                response = connection.getresponse()
+                return response.read().decode() if response.status == 200 else ""
+            except OSError:
+                return ""
+
+
+class Cluster:
+    def __init__(self, folder, cleanup, rng):
+        def start(name, numbers, *arguments):
+            return [Process(folder / f"{name}-{number}", cleanup, *arguments) for number in numbers]
+
+        redis, config = ["redis-server", "redis.conf"], 'save ""\nappendonly yes\nappendfsync always'
+        self.rng, self.stores = rng, start("redis", [0], redis, config)
+        primary = f"127.0.0.1 {self.stores[0].port}"
+        self.stores += start("redis", [1, 2], redis, f"{config}\nreplicaof {primary}")
+        eventually("replication", lambda: self.stores[0].redis("INFO").count("state=online") == 2)
+        settings = [f"monitor main {primary} 2", "down-after-milliseconds main 2000", "failover-timeout main 5000"]
+        config = "\n".join(f"sentinel {setting}" for setting in settings)
+        self.sentinels = start("sentinel", range(3), [*redis, "--sentinel"], config)
+        eventually("discovery", lambda: all("slaves=2,sentinels=3" in each.redis("INFO") for each in self.sentinels))
+        hosts = ",".join(f"127.0.0.1:{sentinel.port}" for sentinel in self.sentinels)
+        # One replica suffices, because Sentinel promotes the one with the most data.
+        flags = f"--store redis+sentinel://{hosts}/main?replicas=1 --durability sync --max-session-duration 24h"
+        self.nodes = start("node", range(3), [WEIR, "serve", "--workers", "2", "--http-threads", "2", *flags.split()])
+        # The survivor is only ever paused, so that its leaks accumulate.
+        self.survivor, *self.victims = self.nodes
+        self.await_recovery()
+
+    def primary(self):
+        port = int(self.sentinels[0].redis("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main").split()[1])
+        return next(store for store in self.stores if store.port == port)
+
+    def await_recovery(self):
+        eventually("Redis has two replicas", lambda: self.primary().redis("INFO").count("state=online") == 2)
+        eventually("all nodes are healthy", lambda: all(node.get("/health") for node in self.nodes))
+
+    def kill_node(self, signal=SIGKILL):
+        node = self.rng.choice(self.victims)
+        node.stop(signal)
+        time.sleep(self.rng.uniform(0, 5))
+        node.start()
+
+    def terminate_node(self):
+        self.kill_node(SIGTERM)
+
+    def pause_node(self):
+        node = self.rng.choice(self.nodes)
+        node.child.send_signal(SIGSTOP)
+        time.sleep(self.rng.uniform(1, 8))  # The lease is 3 seconds.
+        node.child.send_signal(SIGCONT)
+
+    def kill_primary(self, *nodes):
+        primary = self.primary()
+        for process in primary, *nodes:
+            process.stop(SIGKILL)
+        eventually("Sentinel promotes a replica", lambda: self.primary() is not primary)
+        for process in primary, *nodes:
+            process.start()
+
+    def kill_primary_and_node(self):
+        """Leaves no owner that could write its sessions again, so that they depend on replication alone."""
+        self.kill_primary(self.rng.choice(self.victims))
+
+    def faults(self):
+        kinds = [self.kill_node, self.terminate_node, self.pause_node, self.kill_primary, self.kill_primary_and_node]
+        while True:
+            yield from self.rng.sample(kinds, len(kinds))
+
+    def key_sizes(self):
+        return json.loads(self.primary().redis("EVAL", KEY_SIZES, "0"))
+
+    def usage(self):
+        process = Path(f"/proc/{self.survivor.child.pid}")
+        return {
+            "node KiB": int(re.search(r"RssAnon:\s+(\d+)", (process / "status").read_text())[1]),
+            "node descriptors": len(os.listdir(process / "fd")),
+            "Redis KiB": sum(self.key_sizes().values()) // 1024,
+        }
+
+    def leftovers(self):
+        """Returns the gauges and Redis keys that show a session or a subscriber."""
+        metrics = "".join(eventually("metrics", lambda: node.get("/metrics")) for node in self.nodes)
+        gauges = re.findall(r"^weir_(?:sessions\{.*\}|session_memory_bytes|subscribers) [1-9].*", metrics, re.M)
+        return gauges + [key for key in self.key_sizes() if not re.match("weir:(format|{nodes}|wait)", key)]
