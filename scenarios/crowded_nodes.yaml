@@ -14,6 +14,8 @@ sessions:
     costs: { starts_at: 1 ms, every: 40 ms, updates: 16, costs: 2, entries: 1, unkeyed_every: 2 }
     client: { reconnects_after: 10 ms, subscriber_node: 1, sender_node: 2 }
   - name: second
+    named: true
+    persistent: true
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
     costs: { starts_at: 3 ms, every: 50 ms, updates: 16, costs: 3, entries: 1 }
     client: { opens_at: 1 ms, reconnects_after: 20 ms, load_balanced: true }
@@ -22,6 +24,7 @@ sessions:
     costs: { starts_at: 5 ms, every: 60 ms, updates: 12, costs: 1, entries: 1, burst: 3 }
     client: { opens_at: 2 ms, reconnects_after: 5 ms }
   - name: fourth
+    named: true
     system: { kind: convection_diffusion, side: 5, peclet: 10.0 }
     costs: { starts_at: 7 ms, every: 70 ms, updates: 12, costs: 1, entries: 1, unkeyed_every: 3 }
     client: { opens_at: 3 ms, reconnects_after: 5 ms, sender_node: 3 }

@@ -16,6 +16,8 @@ sessions:
     client: { reconnects_after: 5 ms }
   # Requests go to any node, and replacements follow each other closely.
   - name: dominant
+    named: true
+    persistent: true
     node: 1
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
     costs: { starts_at: 3 ms, every: 150 ms, updates: 24, costs: 3, burst: 4, replace_every: 2 }

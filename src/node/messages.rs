@@ -326,6 +326,11 @@ pub struct ListPersistent(pub Tenant);
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
 pub struct ListStored;
 
+/// Node → SessionStore: reports that a session's owner has released it for this node.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct OfferSession(pub SessionId);
+
 /// Node → SessionStore: commits the pending writes, and lists the stored sessions of all nodes.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]

@@ -452,7 +452,7 @@ impl Node {
         };
         node.supervise_failover(lease);
         node.watch_lease(lease);
-        node.watch_names(lease);
+        node.maintain_names();
         node
     }
 

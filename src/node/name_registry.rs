@@ -6,8 +6,9 @@
 //! unless the store has lost data or this node's lease since the names were last verified.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use actix::{Message, Recipient};
 
@@ -16,13 +17,15 @@ use crate::node::messages::SyncName;
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
 use crate::protocol::stream_options::StreamOptions;
-use crate::runtime::storage::StorageError;
 
-/// Node → SessionStore: binds the names of all of this node's sessions again, after the store may
-/// have lost them. The store reads the names itself, so that none is bound after its release.
+/// Node → SessionStore: has the names of this node's sessions bound again whenever the shared store
+/// may have lost them, and at least once per `interval`.
 #[derive(Debug, Message)]
-#[rtype(result = "Result<(), StorageError>")]
-pub struct RebindNames(pub Arc<Names>);
+#[rtype(result = "()")]
+pub struct MaintainNames {
+    pub names: Weak<Names>,
+    pub interval: Duration,
+}
 
 /// A node's view of the session names.
 #[derive(Debug)]
@@ -71,8 +74,9 @@ impl Names {
     }
 
     /// Caches the bindings that the store has for these names. Another session may have taken one.
-    pub fn refresh(&self, found: impl Iterator<Item = (NameKey, Option<Binding>)>) {
+    pub fn refresh(&self, found: impl Iterator<Item = (NameKey, Option<Binding>)>, resets: u64) {
         lock(&self.table).0.extend(found.filter_map(|(key, binding)| Some((key, binding?))));
+        self.verified_resets.store(resets, Ordering::SeqCst);
     }
 
     /// Returns whether `session` is one of this node's named or persistent sessions.

@@ -8,7 +8,7 @@ use actix::Addr;
 
 use crate::ids::{SessionId, SessionName};
 use crate::node::messages::{CanReportMissing, GetEvictedStatus, ListPersistent, SyncName};
-use crate::node::name_registry::{Names, RebindNames, lock};
+use crate::node::name_registry::{MaintainNames, Names, lock};
 use crate::node::session_store::SessionStore;
 use crate::node::{Node, NodeError, POLL_INTERVAL, TAKEOVER_TIMEOUT};
 use crate::policy::access::Permission;
@@ -86,30 +86,11 @@ impl Node {
         evicted.ok().flatten().is_some_and(|status| self.caller.can_access(session, &status.tenant))
     }
 
-    /// Spawns a task that binds the names of this node's sessions again whenever the shared store
-    /// may have lost data, and before they expire there.
-    pub(super) fn watch_names(&self, lease: Option<Duration>) {
-        let (Some(relay), Some(store), Some(lease)) = (&self.inner.relay, &self.inner.store, lease)
-        else {
-            return;
-        };
-        let (names, health) = (Arc::clone(&self.inner.names), Arc::clone(&store.health));
-        let (clock, store) = (self.inner.environment.clock.clone(), store.address.clone());
-        let interval = self.inner.max_session_duration / 2;
-        relay.spawn_until_drain(move || async move {
-            let mut bound_at = clock.now();
-
-            loop {
-                clock.sleep(lease / 3).await;
-                let resets = health.resets();
-                let is_due = resets > names.verified_resets.load(SeqCst)
-                    || clock.now().since(bound_at) > interval;
-                if is_due && store.send(RebindNames(names.clone())).await == Ok(Ok(())) {
-                    names.verified_resets.store(resets, SeqCst);
-                    bound_at = clock.now();
-                }
-            }
-        });
+    pub(super) fn maintain_names(&self) {
+        if let Some(store) = self.shared_store() {
+            let names = Arc::downgrade(&self.inner.names);
+            store.do_send(MaintainNames { names, interval: self.inner.max_session_duration / 2 });
+        }
     }
 
     /// Returns the binding of a name. Falls back to the cache while a shared store is unavailable.
@@ -132,7 +113,15 @@ impl Node {
                 lock(&names.table).0.remove(key);
                 Ok(None)
             }
-            Err(_) if cached.is_some() => Ok(cached),
+            Err(_) if is_resident => Ok(cached),
+            Err(error) => {
+                // If the cached session is gone, another one may have its name by now.
+                let Some(binding) = cached else { return Err(error) };
+                match Box::pin(self.status(binding.session)).await {
+                    Ok(_) | Err(NodeError::Forbidden(_)) => Ok(cached),
+                    Err(_) => Err(error),
+                }
+            }
             found => found,
         }
     }

@@ -6,7 +6,7 @@
 mod unwritten;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient};
@@ -15,14 +15,14 @@ use crate::ids::{SessionId, SessionName};
 use crate::node::lease::Lease;
 use crate::node::messages::{
     AcquireSession, CanReportMissing, CloseStore, FlushStore, LeaseRenewed, ListAllStored,
-    ListOrphans, ListPersistent, ListStored, ReleaseAll, ReleaseSession, StoredSessionChanged,
-    SyncName, SyncRoster,
+    ListOrphans, ListPersistent, ListStored, OfferSession, ReleaseAll, ReleaseSession,
+    StoredSessionChanged, SyncName, SyncRoster,
 };
-use crate::node::name_registry::RebindNames;
+use crate::node::name_registry::{MaintainNames, Names};
 use crate::node::store_health::StoreHealth;
 use crate::policy::durability::{self, Durability, StoreActivity};
 use crate::policy::names::Binding;
-use crate::policy::ownership::LeaseState;
+use crate::policy::ownership::{LeaseState, Ownership};
 use crate::policy::roster::Roster;
 use crate::protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
 use crate::runtime::environment::Environment;
@@ -76,11 +76,17 @@ pub struct SessionStore {
     /// leave a gap.
     failed: BTreeMap<SessionId, StorageError>,
     unwritten: UnwrittenCheckpoints,
-    /// Tombstones of recently deleted sessions, whose late writes are discarded, with their epochs.
+    /// Tombstones of recently deleted sessions, whose late writes are discarded, with their tokens.
     deleted: VecDeque<(SessionId, Option<u64>)>,
     /// Sessions recently taken over by other nodes. Writes that they sent before learning of the
     /// takeover are rejected.
     fenced: VecDeque<SessionId>,
+    /// Sessions that their owners have recently released for this node.
+    offered: VecDeque<SessionId>,
+    names: Weak<Names>,
+    /// Longest time between two verifications, which also postpone the expiry of stored names.
+    verification_interval: Duration,
+    verified_at: Duration,
     is_commit_due: bool,
     /// Whether a retry of the pending writes is scheduled. New writes do not wait for it.
     is_retry_due: bool,
@@ -121,6 +127,10 @@ impl SessionStore {
             unwritten: UnwrittenCheckpoints::default(),
             deleted: VecDeque::new(),
             fenced: VecDeque::new(),
+            offered: VecDeque::new(),
+            names: Weak::new(),
+            verification_interval: Duration::MAX,
+            verified_at: Duration::ZERO,
             is_commit_due: false,
             is_retry_due: false,
         }
@@ -284,6 +294,8 @@ impl SessionStore {
         let errors =
             errors.into_iter().map(|(session, error)| (session, self.classify_error(error)));
         let errors: WriteFailures = errors.collect();
+        // The names and the other sessions may be lost too.
+        self.is_verify_due |= errors.values().any(|error| *error == StorageError::DataLost);
         let mut failed = errors.clone();
         let (deletions, records): (Vec<_>, Vec<_>) =
             writes.into_iter().partition(StorageWrite::is_deletion);
@@ -298,7 +310,8 @@ impl SessionStore {
         for write in deletions {
             let session = write.session();
             match failed.remove(&session) {
-                None => {}
+                // The request that would free the name may have failed before a retry succeeded.
+                None => self.names.upgrade().iter().for_each(|names| names.release(session)),
                 // The session was not deleted, because another node owns it.
                 Some(StorageError::Fenced) => self.deleted.retain(|it| it.0 != session),
                 Some(_) => self.pending.push(write),
@@ -324,9 +337,15 @@ impl SessionStore {
     /// # Errors
     /// Fails if the storage is unavailable. Verification is then retried at the next commit.
     fn verify_owned(&mut self) -> Result<(), StorageError> {
-        let found = self.storage.verify_owned();
+        let has_lease = self.health.with_lease(|it| it.has_expired(self.now())) != Some(true);
+        let ownership = match has_lease && self.quarantine_remaining().is_zero() {
+            true => Ownership::Confirmed,
+            false => Ownership::InDoubt,
+        };
+        // Names go first, so that no session is stored without its name if this node fails now.
+        let found = self.rebind_names().and_then(|()| self.storage.verify_owned(ownership));
         let mut found = found.map_err(|error| self.classify_error(error))?;
-        self.is_verify_due = false;
+        (self.is_verify_due, self.verified_at) = (false, self.now());
 
         found.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
         for (session, error) in found {
@@ -342,8 +361,18 @@ impl SessionStore {
             self.health.with_lease(LeaseState::confirm_ownership);
         }
         // Repeat recent deletions, because the storage may have rolled them back.
-        let repeat = |&(session, epoch)| StorageWrite::DeleteAgain { session, epoch };
+        let repeat = |&(session, token)| StorageWrite::DeleteAgain { session, token };
         self.pending.extend(self.deleted.iter().map(repeat));
+        Ok(())
+    }
+
+    /// Binds the names of this node's sessions again. The store actor reads them itself, so that none
+    /// is bound after its release.
+    fn rebind_names(&mut self) -> Result<(), StorageError> {
+        let Some(names) = self.names.upgrade() else { return Ok(()) };
+        let (resets, changes) = (self.health.resets(), names.owned_bindings());
+        let bindings = self.storage.names(&changes)?;
+        names.refresh(changes.into_iter().map(|(key, _)| key).zip(bindings), resets);
         Ok(())
     }
 
@@ -408,6 +437,7 @@ impl SessionStore {
         for (&session, _) in partitioned {
             self.notify_session(session, &StorageError::DataLost);
         }
+        self.is_verify_due |= self.now() - self.verified_at > self.verification_interval;
         if self.check_verification_due() {
             self.commit(ctx);
         }
@@ -499,7 +529,7 @@ impl Handler<DeleteStored> for SessionStore {
         self.failed.remove(&message.0);
         self.unwritten.forget(message.0);
         self.owned.remove(&message.0);
-        self.deleted.push_front((message.0, self.storage.owned_epoch(message.0)));
+        self.deleted.push_front((message.0, self.storage.fencing_token(message.0)));
         self.deleted.truncate(MAX_TOMBSTONES);
         self.pending.push(StorageWrite::Delete(message.0));
         self.commit_soon(ctx);
@@ -576,14 +606,20 @@ impl Handler<SyncName> for SessionStore {
     }
 }
 
-impl Handler<RebindNames> for SessionStore {
-    type Result = Result<(), StorageError>;
+impl Handler<MaintainNames> for SessionStore {
+    type Result = ();
 
-    fn handle(&mut self, RebindNames(names): RebindNames, _: &mut Self::Context) -> Self::Result {
-        let changes = names.owned_bindings();
-        let bindings = self.storage.names(&changes)?;
-        names.refresh(changes.into_iter().map(|(key, _)| key).zip(bindings));
-        Ok(())
+    fn handle(&mut self, message: MaintainNames, _: &mut Self::Context) {
+        (self.names, self.verification_interval) = (message.names, message.interval);
+    }
+}
+
+impl Handler<OfferSession> for SessionStore {
+    type Result = ();
+
+    fn handle(&mut self, OfferSession(session): OfferSession, _: &mut Self::Context) {
+        self.offered.push_front(session);
+        self.offered.truncate(MAX_TOMBSTONES);
     }
 }
 
@@ -591,7 +627,7 @@ impl Handler<CanReportMissing> for SessionStore {
     type Result = bool;
 
     fn handle(&mut self, _: CanReportMissing, ctx: &mut Self::Context) -> bool {
-        self.lease_permits(LeaseState::can_report_missing, ctx)
+        self.lease_permits(LeaseState::can_take_over, ctx)
     }
 }
 
@@ -655,11 +691,21 @@ impl Handler<AcquireSession> for SessionStore {
             return Ok(AcquireOutcome::Missing);
         }
         self.end_epoch(message.0, ctx)?;
+        let permission = match self.offered.contains(&message.0) {
+            true => LeaseState::can_accept_offer,
+            false => LeaseState::can_take_over,
+        };
+        // After an expired lease, an evicted session may be running elsewhere.
+        let is_in_doubt = self.health.outdated_for(self.now()).is_some()
+            && self.storage.fencing_token(message.0).is_some();
+        if is_in_doubt && !self.lease_permits(LeaseState::can_take_over, ctx) {
+            return self.health.renewal_error().map_or(Ok(AcquireOutcome::RetryLater), Err);
+        }
         let acquired = match self.acquire(message.0, false)? {
-            AcquireOutcome::RetryLater if self.lease_permits(LeaseState::can_take_over, ctx) => {
+            AcquireOutcome::RetryLater if self.lease_permits(permission, ctx) => {
                 self.acquire(message.0, true)?
             }
-            AcquireOutcome::Missing if !self.lease_permits(LeaseState::can_report_missing, ctx) => {
+            AcquireOutcome::Missing if !self.lease_permits(LeaseState::can_take_over, ctx) => {
                 AcquireOutcome::RetryLater
             }
             acquired => acquired,

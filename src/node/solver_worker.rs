@@ -197,7 +197,8 @@ impl Handler<RunQuantum> for SolverWorker {
         for fault in self.environment.memory_faults(session) {
             solve.solver_mut().inject_fault(fault);
         }
-        let inject_panic = solve.solver().is_settled() && self.environment.should_fail_worker();
+        let inject_panic =
+            solve.solver().is_settled() && self.environment.should_fail_worker(session);
         let result = panics::catch(|| match cancel.is_cancelled() {
             // `resume_unwind` skips the panic hook, so the injected panic is not printed.
             _ if inject_panic => resume_unwind(Box::new("injected worker failure")),

@@ -63,6 +63,11 @@ impl StoreHealth {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).first().is_some()
     }
 
+    /// Returns the error of the last lease renewal, if it failed.
+    pub fn renewal_error(&self) -> Option<StorageError> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner).renewal.clone()
+    }
+
     /// Changes the reasons for a failure, and records an event if the store starts or stops failing.
     pub fn update(&self, recorder: &Recorder, change: impl FnOnce(&mut Failures)) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
@@ -139,6 +144,8 @@ impl StoreHealth {
         let LeaseRenewal { local: own, peers: others, store_was_reset, was_erased, is_full } =
             renewal;
         let [sent, received] = [during.start, during.end].map(|it| it.since(Moment::default()));
+        // A new node has nothing that the store could have lost.
+        let store_was_reset = store_was_reset && self.lock().is_some();
         self.resets.fetch_add(store_was_reset.into(), Ordering::Relaxed);
         self.is_full.store(is_full, Ordering::Relaxed);
         self.update(recorder, |it| it.full = is_full.then_some(StorageError::Full));
@@ -148,9 +155,9 @@ impl StoreHealth {
         let mut membership = self.lock();
         let (mut lease_state, previous) = match membership.take() {
             Some(Membership { lease_state, others, .. }) => (lease_state, others),
-            None => (LeaseState::new(lease, sent), vec![]),
+            None => (LeaseState::new(lease, received), vec![]),
         };
-        lease_state.renew(sent..received, store_was_reset, !others.is_empty());
+        lease_state.renew(sent..received, store_was_reset);
         *membership = Some(Membership { lease_state, own, others: others.clone() });
         drop(membership);
         self.record_peers(recorder, &previous, &others, during.end);

@@ -29,6 +29,7 @@ pub enum Invariant {
     RunsAreDeterministic,
     MinoritiesAreSilent,
     StreamsContinue,
+    NamesAreStable,
     RequestsTakeOneHop,
     FalseReportsAreMasked,
     OutputsAreCorrect,
@@ -38,7 +39,7 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
@@ -61,6 +62,7 @@ impl Invariant {
         Self::RunsAreDeterministic,
         Self::MinoritiesAreSilent,
         Self::StreamsContinue,
+        Self::NamesAreStable,
         Self::RequestsTakeOneHop,
         Self::FalseReportsAreMasked,
         Self::OutputsAreCorrect,
@@ -95,6 +97,7 @@ impl Invariant {
             Self::RunsAreDeterministic => "runs-are-deterministic",
             Self::MinoritiesAreSilent => "minorities-are-silent",
             Self::StreamsContinue => "streams-continue",
+            Self::NamesAreStable => "names-are-stable",
             Self::RequestsTakeOneHop => "requests-take-one-hop",
             Self::FalseReportsAreMasked => "false-reports-are-masked",
             Self::OutputsAreCorrect => "outputs-are-correct",
@@ -182,6 +185,9 @@ impl Invariant {
             }
             Self::StreamsContinue => {
                 "A stream continues as long as its session and the subscriber's node are running."
+            }
+            Self::NamesAreStable => {
+                "Every node resolves a name to the session that was created with it."
             }
             Self::RequestsTakeOneHop => "A relayed request is never relayed again.",
             Self::FalseReportsAreMasked => {

@@ -6,12 +6,30 @@
 //!
 //! Sessions have fencing tokens, so the store rejects writes from a former owner. Fencing fails if
 //! the store itself has lost the latest takeovers. A node therefore waits one lease period in two
-//! cases: before it takes over sessions from other nodes, and before it acknowledges writes as
-//! durable after its own lease has expired. This gives the live nodes time to rewrite what the
+//! cases: before it takes over a session or reports it as missing, and before it acknowledges writes
+//! as durable after its own lease has expired. This gives the live nodes time to rewrite what the
 //! store has lost.
 
 use std::ops::Range;
 use std::time::Duration;
+
+/// Returns the fencing token that follows `previous` at time `now_ms` on the store's clock. A new
+/// session has token 0.
+///
+/// A counter would not do: after the store has lost takeovers, it would issue their tokens again,
+/// and an owner that was cut off meanwhile could return and displace the current one.
+pub fn next_token(previous: u64, now_ms: u64) -> u64 {
+    now_ms.max(previous + 1)
+}
+
+/// Whether a node knows that no other node is serving its sessions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ownership {
+    /// Its lease has expired, and the quarantine is not over.
+    InDoubt,
+    /// Its sessions get new fencing tokens, which outrank any takeover that the store has lost.
+    Confirmed,
+}
 
 /// A node's view of its lease in the shared store, which decides when it may take over sessions and
 /// acknowledge writes as durable. Times are measured from any fixed origin on the node's clock.
@@ -31,8 +49,8 @@ pub struct LeaseState {
     unconfirmed_since: Option<Duration>,
     /// Whether the node's sessions must be verified against the store.
     is_verification_due: bool,
-    /// Whether this node has ever seen another node hold a lease in the store.
-    has_seen_peers: bool,
+    /// Whether the node has held its lease without interruption since it started.
+    is_first_lease: bool,
 }
 
 impl LeaseState {
@@ -45,13 +63,13 @@ impl LeaseState {
             quarantined_until: now,
             unconfirmed_since: None,
             is_verification_due: false,
-            has_seen_peers: false,
+            is_first_lease: true,
         }
     }
 
     /// Records a successful renewal, from its request to its response. `store_was_reset` means that
     /// the store may have lost data.
-    pub fn renew(&mut self, during: Range<Duration>, store_was_reset: bool, has_peers: bool) {
+    pub fn renew(&mut self, during: Range<Duration>, store_was_reset: bool) {
         // The store may have received the request at any time up to the response.
         let has_expired = self.has_expired(during.end);
         if has_expired {
@@ -59,12 +77,12 @@ impl LeaseState {
         }
         if has_expired || store_was_reset {
             (self.held_since, self.is_verification_due) = (during.end, true);
+            self.is_first_lease = false;
             if self.unconfirmed_since.is_some() {
                 self.quarantined_until = during.end + self.lease;
             }
         }
         self.renewed_at = during.start;
-        self.has_seen_peers |= has_peers;
     }
 
     /// Returns whether a renewal since the last call requires the node to verify its sessions.
@@ -96,14 +114,16 @@ impl LeaseState {
         self.quarantined_until.saturating_sub(now)
     }
 
-    /// Returns whether the node may take over sessions whose owners have no lease.
+    /// Returns whether the node may take over sessions whose owners have no lease, and report those
+    /// that the store lacks as missing.
     pub fn can_take_over(&self, now: Duration) -> bool {
         !self.has_expired(now) && now >= self.held_since + self.lease
     }
 
-    /// Returns whether a session that is absent from the store may be reported as nonexistent.
-    pub fn can_report_missing(&self, now: Duration) -> bool {
-        !self.has_seen_peers || self.can_take_over(now)
+    /// Returns whether the node may take over a session that its owner has offered to it. A new node
+    /// need not wait, because it would have noticed any loss of data since the offer.
+    pub fn can_accept_offer(&self, now: Duration) -> bool {
+        self.can_take_over(now) || self.is_first_lease && !self.has_expired(now)
     }
 }
 
@@ -119,7 +139,7 @@ mod tests {
 
     /// Renews at `now`, and returns whether the sessions must be verified.
     fn renew(state: &mut LeaseState, now: u64, store_was_reset: bool) -> bool {
-        state.renew(at(now)..at(now), store_was_reset, false);
+        state.renew(at(now)..at(now), store_was_reset);
         state.take_verification_due()
     }
 
@@ -150,7 +170,7 @@ mod tests {
     #[test]
     fn late_response_counts_as_an_expiry_and_overrides_a_verification_in_progress() {
         let mut state = LeaseState::new(LEASE, at(0));
-        state.renew(at(2)..at(4), false, false);
+        state.renew(at(2)..at(4), false);
         state.confirm_ownership();
         assert_eq!(state.stale_for(at(4)), Some(at(1)));
     }

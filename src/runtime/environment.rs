@@ -32,8 +32,8 @@ pub trait FaultInjector: fmt::Debug + Send + Sync {
         1
     }
 
-    /// Returns whether the simulation makes a solver worker panic at `now`.
-    fn should_fail_worker(&self, _now: Moment) -> bool {
+    /// Returns whether the simulation makes the worker that runs `session` panic.
+    fn should_fail_worker(&self, _session: SessionId) -> bool {
         false
     }
 
@@ -102,9 +102,9 @@ impl Environment {
     }
 
     /// Returns whether the calling worker should fail now because of an injected fault.
-    pub fn should_fail_worker(&self) -> bool {
+    pub fn should_fail_worker(&self, session: SessionId) -> bool {
         let injector = self.fault_injector.as_ref();
-        injector.is_some_and(|injector| injector.should_fail_worker(self.clock.now()))
+        injector.is_some_and(|injector| injector.should_fail_worker(session))
     }
 
     /// Returns whether a simulated fault requires a session to treat its queue of pending updates

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey};
+use crate::policy::ownership::Ownership;
 use crate::policy::roster::{Roster, RosterChange};
 use crate::protocol::record::FORMAT_VERSION;
 use crate::runtime::clock::Clock;
@@ -33,9 +34,9 @@ pub enum StorageWrite {
     Updates { session: SessionId, number: u64, record: Vec<u8> },
     /// Deletes all records of the session.
     Delete(SessionId),
-    /// Deletes a session again that this process has deleted in `epoch`. The store may have lost
-    /// not only the deletion, but also the takeover that started that epoch.
-    DeleteAgain { session: SessionId, epoch: Option<u64> },
+    /// Deletes a session again that this process has deleted with this fencing token. The store may
+    /// have lost not only the deletion, but also the takeover before it.
+    DeleteAgain { session: SessionId, token: Option<u64> },
 }
 
 impl StorageWrite {
@@ -61,8 +62,8 @@ impl StorageWrite {
     }
 
     /// Returns the fencing token of a repeated deletion, which the storage no longer remembers.
-    pub fn deleted_epoch(&self) -> Option<u64> {
-        if let Self::DeleteAgain { epoch, .. } = self { *epoch } else { None }
+    pub fn deleted_token(&self) -> Option<u64> {
+        if let Self::DeleteAgain { token, .. } = self { *token } else { None }
     }
 }
 
@@ -256,7 +257,7 @@ pub trait Storage: Send {
     }
 
     /// Takes ownership of `session`, durably increments its epoch and returns its records.
-    /// `allow_takeover` permits taking the session from an owner that no longer has a lease. If the
+    /// `allow_takeover` permits taking it from an owner that has released it or has no lease. If the
     /// store knows other nodes, that includes a session of this node's earlier run.
     ///
     /// # Errors
@@ -330,17 +331,18 @@ pub trait Storage: Send {
         None
     }
 
-    /// Returns the epoch in which this process owns `session` in a shared store.
-    fn owned_epoch(&self, _session: SessionId) -> Option<u64> {
+    /// Returns the token with which this process owns `session` in a shared store.
+    fn fencing_token(&self, _session: SessionId) -> Option<u64> {
         None
     }
 
     /// Checks this node's sessions against the store, and returns those that have changed, each
-    /// with [`StorageError::DataLost`] or [`StorageError::Fenced`].
+    /// with [`StorageError::DataLost`] or [`StorageError::Fenced`]. Records this process as the owner
+    /// of all that are not fenced, even if the store has no room for their data.
     ///
     /// # Errors
     /// Fails if the store is unreachable.
-    fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
+    fn verify_owned(&mut self, _: Ownership) -> Result<WriteFailures, StorageError> {
         Ok(WriteFailures::new())
     }
 

@@ -20,6 +20,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::traced_message::Label;
 use crate::session::messages::{SessionError, SolutionState, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
+use crate::simulation::acknowledgement::Acknowledgement;
 use crate::simulation::agents_plan::AgentsPlan;
 use crate::simulation::checker::ReferenceModel;
 use crate::simulation::findings::{CheckFailure, SharedFindings};
@@ -54,8 +55,7 @@ pub struct Agents {
 /// whether they are durable.
 struct AppliedReport {
     costs: Vec<(u32, f64)>,
-    version: SystemVersion,
-    is_durable: bool,
+    acknowledgement: Acknowledgement,
 }
 
 impl Agents {
@@ -92,7 +92,7 @@ impl Agents {
                     ..CostReport::default()
                 };
                 let Some(applied) = self.deliver(agent_report).await else { return };
-                let version = applied.version;
+                let version = applied.acknowledgement.version;
                 if let Some(latest) = honest.get_mut(usize::from(agent)) {
                     *latest = Some(applied);
                 }
@@ -106,6 +106,7 @@ impl Agents {
     async fn deliver(&self, mut report: CostReport) -> Option<AppliedReport> {
         let secret = SigningKey::from_secret(blake3::hash(report.agent.as_bytes()).into());
         report.signature = Some(secret.sign(&signed_bytes(self.session, &report)).0.into());
+        let sent_at = self.clock.now();
         loop {
             let process = self.machines.process().await;
             let log = |message: &str| {
@@ -138,11 +139,9 @@ impl Agents {
                 ) => {
                     log(&format!("report applied at version {}", system_version.0));
                     let is_durable = persistence == Some(Persistence::Durable);
-                    return Some(AppliedReport {
-                        costs: report.costs,
-                        version: system_version,
-                        is_durable,
-                    });
+                    let acknowledgement =
+                        Acknowledgement { version: system_version, sent_at, is_durable };
+                    return Some(AppliedReport { costs: report.costs, acknowledgement });
                 }
                 Some(UpdateVerdict::Report(ReportError::UnknownAgent { .. })) => {
                     let key = PublicKey(Hex::from(secret.verifying_key()).0);
@@ -183,12 +182,10 @@ impl Agents {
         let process = self.machines.process().await;
         let read = process.node.read_solved(self.session, version, SOLVE_TIMEOUT, None);
         let read = self.machines.call(&process, read).await;
-        if self.machines.may_have_lost(self.session) {
-            honest.fill_with(|| None);
-        }
+        let rollbacks = self.machines.rollbacks(self.session);
         let state = read?.ok()?.state.filter(|state| state.system_version >= version)?;
         let must_be_applied = |it: &&AppliedReport| {
-            it.is_durable || epoch_of(it.version.0) == epoch_of(state.system_version.0)
+            it.acknowledgement.must_survive(epoch_of(state.system_version.0), &rollbacks)
         };
         let honest: Vec<_> =
             honest.iter().map(|it| it.as_ref().filter(must_be_applied)).collect::<Option<_>>()?;

@@ -256,9 +256,17 @@ pub struct SequenceChecker {
     conflated: u64,
     /// Whether the subscriber was notified that it may have missed frames.
     gap_reported: bool,
+    restarts: usize,
 }
 
 impl SequenceChecker {
+    /// Lets the numbers start over at `frame`, at most once for each of the session's `rollbacks`.
+    pub fn allow_restart(&mut self, frame: &Frame, rollbacks: usize) {
+        if frame.sequence.0 < self.last && self.restarts < rollbacks {
+            *self = Self { restarts: self.restarts + 1, ..Self::default() };
+        }
+    }
+
     /// Checks that a received frame's sequence number is higher than the previous frame's, and
     /// counts any numbers that were skipped.
     pub fn check_frame(&mut self, frame: &Frame) -> Option<CheckFailure> {

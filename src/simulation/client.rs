@@ -86,8 +86,9 @@ impl Client {
     /// as planned.
     pub async fn run(mut self) -> bool {
         self.clock.sleep(self.plan.client.opens_at.0).await;
+        let mut used = vec![];
         loop {
-            match self.open().await {
+            match self.open(&mut used).await {
                 ClientOutcome::Completed => return true,
                 ClientOutcome::Failed => return false,
                 ClientOutcome::SessionLost => self.log("starting over with a new session"),
@@ -95,7 +96,8 @@ impl Client {
         }
     }
 
-    async fn open(&mut self) -> ClientOutcome {
+    /// Opens a session that is not among the `used` ones, and runs it.
+    async fn open(&mut self, used: &mut Vec<SessionId>) -> ClientOutcome {
         self.simulate_latency().await;
         let process = self.machines.process().await;
         let PreparedSession { solver, stream, warnings } = (self.prepare)();
@@ -128,8 +130,19 @@ impl Client {
             Some(Err(error @ NodeError::Rejected(OpenError::Overloaded(_)))) => {
                 self.on_session_lost(&format!("rejected: {error}")).await
             }
+            // Binding a name needs the store, and the owner of any session that has it.
+            Some(Err(error @ (NodeError::Store(_) | NodeError::Unreachable { .. })))
+                if self.plan.named || self.plan.persistent =>
+            {
+                self.on_session_lost(&format!("rejected: {error}")).await
+            }
             Some(Err(error)) => self.on_rejected(&error),
+            Some(Ok(OpenedSession { session, .. })) if used.contains(&session) => {
+                self.delete(process, session);
+                self.on_session_lost("the lost session has returned; deleting it").await
+            }
             Some(Ok(OpenedSession { session, frames })) => {
+                used.push(session);
                 self.trace.name_session(session, &self.plan.name);
                 self.machines
                     .machine(&process)
@@ -185,7 +198,9 @@ impl Client {
         if let Some(node) = subscriber_node {
             self.machines = self.machines.starting_at(node);
         }
-        if load_balanced || subscriber_node.is_some() {
+        // A repeated creation joins the stream late, so the client requests it from the start.
+        let may_be_late = self.plan.named && self.plan.client.reconnects_after.is_some();
+        if load_balanced || subscriber_node.is_some() || may_be_late {
             drop(frames);
             (process, frames) = match self.reconnect(session, 1).await {
                 Ok(resubscribed) => resubscribed,
@@ -227,6 +242,8 @@ impl Client {
             sent: vec![],
             unkeyed: UnkeyedUpdates::new(order),
             latest_epoch: 0,
+            rollbacks_seen: 0,
+            name: self.plan.stream_options().name,
             findings: self.findings.clone(),
         };
         self.consume_stream_during(sender.run(costs), process, session, frames, &model).await
@@ -311,10 +328,6 @@ impl Client {
             match self.reconnect(session, checker.next_sequence()).await {
                 Ok(reconnected) => (process, frames) = reconnected,
                 Err(outcome) => return outcome,
-            }
-            if self.machines.may_have_lost(session) {
-                // The store may have lost the epoch too, so sequence numbers may start over.
-                checker = SequenceChecker::default();
             }
         }
     }

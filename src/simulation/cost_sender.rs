@@ -12,15 +12,18 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use weir_solver::{Change, Update};
 
-use crate::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
+use crate::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
+use crate::policy::access::Permission;
 use crate::policy::durability::{Persistence, epoch_of};
 use crate::policy::invariants::Invariant;
+use crate::policy::names::NameError;
 use crate::protocol::frame::{Frame, FrameBody};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::traced_message::Label;
 use crate::session::messages::{SessionError, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
+use crate::simulation::acknowledgement::Acknowledgement;
 use crate::simulation::certificate_client::CertificateClient;
 use crate::simulation::checker::ReferenceModel;
 use crate::simulation::findings::{CheckFailure, LossCause, SharedFindings};
@@ -38,7 +41,7 @@ pub struct CostSender {
     pub trace: Trace,
     pub machines: MachinePool,
     pub session: SessionId,
-
+    pub name: Option<SessionName>,
     /// Delay before retrying after a broken connection, or `None` to give up.
     pub reconnects_after: Option<Duration>,
     /// The system as it was when the session was opened.
@@ -51,6 +54,8 @@ pub struct CostSender {
     /// The session's highest epoch (which increases with each restore or takeover) that the client
     /// has observed. No update may be accepted in an earlier one.
     pub latest_epoch: u64,
+    /// Number of rollbacks that `latest_epoch` accounts for.
+    pub rollbacks_seen: usize,
     pub findings: SharedFindings,
     /// The client that requests certificates, present if the nodes are validators.
     pub certificates: Option<CertificateClient>,
@@ -60,14 +65,22 @@ pub struct CostSender {
 /// and the epoch in which it was last confirmed as applied.
 pub struct SentUpdate {
     update: SourcedUpdate,
-    /// The version in the latest response, unless that was a rejection.
-    version: Option<SystemVersion>,
-    /// The epoch in which the final check last confirmed that the update was applied.
-    confirmed_epoch: Option<u64>,
-    /// Whether the update was acknowledged as durable.
-    is_durable: bool,
-    /// Whether it ever was. The final check resets `is_durable` if the store may have lost data.
-    was_durable: bool,
+    /// Time of the first attempt, or of the latest one that was accepted as new.
+    sent_at: Moment,
+    /// The latest response, unless that was a rejection.
+    acknowledgement: Option<Acknowledgement>,
+    /// The epoch and the number of rollbacks when the final check last confirmed the update.
+    confirmed_in: Option<(u64, usize)>,
+}
+
+impl SentUpdate {
+    fn version(&self) -> Option<SystemVersion> {
+        self.acknowledgement.map(|it| it.version)
+    }
+
+    fn durable(&self) -> Option<Acknowledgement> {
+        self.acknowledgement.filter(|it| it.is_durable)
+    }
 }
 
 /// Why a simulated client gave up on an update: the session no longer exists, or the request failed
@@ -107,10 +120,9 @@ impl CostSender {
             }
             self.sent.push(SentUpdate {
                 update,
-                version: None,
-                confirmed_epoch: None,
-                is_durable: false,
-                was_durable: false,
+                sent_at: self.clock.now(),
+                acknowledgement: None,
+                confirmed_in: None,
             });
             match self.deliver(index).await {
                 Ok(()) => {}
@@ -126,8 +138,9 @@ impl CostSender {
             }
             if is_nth(plan.unkeyed_every) {
                 self.clock.sleep(plan.every.0).await;
+                let sent_at = self.clock.now();
                 let result = self.send_once("unkeyed update", self.unkeyed.next_update()).await;
-                self.unkeyed.record(result.as_ref());
+                self.unkeyed.record(result.as_ref(), sent_at);
             }
             if is_nth(plan.burst) {
                 self.clock.sleep(plan.every.0).await;
@@ -179,6 +192,7 @@ impl CostSender {
     async fn deliver(&mut self, index: usize) -> Result<(), SendError> {
         loop {
             let process = self.machines.process().await;
+            self.check_name(&process).await;
             match self.try_send(index, &process).await {
                 Some(result) => return result,
                 None if self.reconnects_after.is_none() => {
@@ -190,6 +204,25 @@ impl CostSender {
                 }
             }
         }
+    }
+
+    /// Checks that `process` resolves the session's name to the session, if it can resolve it.
+    async fn check_name(&self, process: &Process) {
+        // Before that, the session and its name may be lost with their node.
+        let is_durable = self.sent.iter().any(|sent| sent.durable().is_some());
+        let Some(name) = self.name.filter(|_| is_durable) else { return };
+        let request = Box::pin(process.node.resolve(Permission::Read, name));
+        let found = match self.machines.call(process, request).await {
+            Some(Ok(session)) => Some(session),
+            Some(Err(error)) if error == NameError::Unknown(name).into() => None,
+            Some(Err(_)) | None => return,
+        };
+        let failure = (found != Some(self.session) && !self.is_absence_excused()).then(|| {
+            let node = self.machines.machine(process).name();
+            let found = if found.is_some() { "another session" } else { "no session" };
+            (Invariant::NamesAreStable, format!("{node} resolved `{name}` to {found}"))
+        });
+        self.record_check(&[Invariant::NamesAreStable], failure);
     }
 
     /// Sends the update at `index` to one process. Returns `None` if it should be retried, for
@@ -258,7 +291,7 @@ impl CostSender {
         let verdict: String = response.verdicts.iter().map(UpdateVerdict::describe).collect();
         self.log(index, &(verdict + &self.machines.location_suffix(process)));
         self.check_ownership(index, sent_at, &response);
-        self.track_verdicts(index, &response);
+        self.track_verdicts(index, sent_at, &response);
         Some(Ok(()))
     }
 
@@ -273,10 +306,10 @@ impl CostSender {
             return;
         };
         let epoch = epoch_of(version.0);
-        if self.may_have_lost() {
-            // After unrecoverable data loss, no node knows of a later epoch than the store does.
-            self.latest_epoch =
-                self.latest_epoch.min(self.machines.stored_epoch(self.session).unwrap_or_default());
+        let rollbacks = self.machines.rollbacks(self.session).len();
+        if epoch < self.latest_epoch && self.rollbacks_seen < rollbacks {
+            // No node knows of the epochs that the store has lost.
+            (self.latest_epoch, self.rollbacks_seen) = (epoch, rollbacks);
         }
         let has_two_owners = epoch < self.latest_epoch;
         let failure = has_two_owners.then(|| {
@@ -310,27 +343,21 @@ impl CostSender {
         self.record_check(&[Invariant::MinoritiesAreSilent], failure);
     }
 
-    fn track_verdicts(&mut self, index: usize, response: &UpdateVerdicts) {
-        let version = match response.verdicts[..] {
-            [
-                UpdateVerdict::Accepted { system_version }
-                | UpdateVerdict::Duplicate { system_version },
-            ] => Some(system_version),
-            _ => None,
-        };
-        let SentUpdate { version: previous, is_durable, was_durable, .. } = self.sent[index];
-        if was_durable && version != previous {
-            self.record_loss(self.machines.loss_cause(self.session));
-        }
-        if is_durable && !self.may_have_lost() {
-            let failure = (version != previous)
+    fn track_verdicts(&mut self, index: usize, sent_at: Moment, response: &UpdateVerdicts) {
+        let sent = &self.sent[index];
+        let is_new = matches!(response.verdicts[0], UpdateVerdict::Accepted { .. });
+        let sent_at = if is_new { sent_at } else { sent.sent_at };
+        let mut acknowledgement = Acknowledgement::new(response, sent_at);
+        let version = acknowledgement.map(|it| it.version);
+        if let Some(durable) = sent.durable() {
+            let is_lost = is_new || version != Some(durable.version);
+            let failure = (is_lost && !self.is_loss_excused(&durable))
                 .then(|| (Invariant::AcknowledgedUpdatesSurvive, self.describe_loss(index)));
             self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
+            acknowledgement.iter_mut().for_each(|it| it.is_durable |= !is_lost);
         }
-        self.sent[index].version = version;
-        self.sent[index].is_durable =
-            version.is_some() && response.persistence == Some(Persistence::Durable);
-        self.sent[index].was_durable |= self.sent[index].is_durable;
+        let sent = &mut self.sent[index];
+        (sent.sent_at, sent.acknowledgement) = (sent_at, acknowledgement);
         if let Some((client, system_version)) = self.certificates.as_ref().zip(version) {
             client.auditor.with_history(self.session, |history| {
                 history.record_applied(index, system_version)
@@ -338,19 +365,24 @@ impl CostSender {
         }
     }
 
-    /// Returns whether injected faults may have destroyed updates that were acknowledged as
-    /// durable.
-    fn may_have_lost(&self) -> bool {
-        self.machines.may_have_lost(self.session)
+    /// Returns whether an injected fault has destroyed a durable update, and records it if so.
+    fn is_loss_excused(&self, update: &Acknowledgement) -> bool {
+        let rollbacks = self.machines.rollbacks(self.session);
+        let excuse = update.excuse(&rollbacks);
+        excuse.inspect(|it| self.record_loss(it.cause, &it.to_string())).is_some()
+    }
+
+    /// Returns whether an injected fault has destroyed the session, and records it if so.
+    fn is_absence_excused(&self) -> bool {
+        let cause = self.machines.absence_cause(self.session);
+        cause.inspect(|cause| self.record_loss(*cause, "the session")).is_some()
     }
 
     /// Handles a missing session, which is a violation if any of its updates was acknowledged as
     /// durable.
     fn on_session_gone(&self) {
-        let durable = self.sent.iter().rposition(|sent| sent.is_durable);
-        let cause = self.machines.absence_cause(self.session);
-        self.record_loss(cause.filter(|_| self.sent.iter().any(|sent| sent.was_durable)));
-        let failure = durable.filter(|_| cause.is_none()).map(|index| {
+        let durable = self.sent.iter().rposition(|sent| sent.durable().is_some());
+        let failure = durable.filter(|_| !self.is_absence_excused()).map(|index| {
             let detail = format!("the session is gone, so {}", self.describe_loss(index));
             (Invariant::AcknowledgedUpdatesSurvive, detail)
         });
@@ -364,19 +396,17 @@ impl CostSender {
     }
 
     fn describe_loss(&self, index: usize) -> String {
-        let (SentUpdate { version, is_durable, .. }, number) = (&self.sent[index], index + 1);
-        let Some(version) = *version else { return format!("update {number} was lost") };
-        let (owner, durable) = (self.owner(version), if *is_durable { " as durable" } else { "" });
+        let number = index + 1;
+        let Some(Acknowledgement { version, is_durable, .. }) = self.sent[index].acknowledgement
+        else {
+            return format!("update {number} was lost");
+        };
+        let (owner, durable) = (self.owner(version), if is_durable { " as durable" } else { "" });
         format!("update {number} was lost after {owner} had acknowledged it{durable}")
     }
 
-    fn record_loss(&self, cause: Option<LossCause>) {
-        if let Some(cause) = cause
-            && self.findings.borrow_mut().losses.insert(cause)
-        {
-            let message = format!("missed durable data: {}", cause.description());
-            self.trace.log(self.clock.now(), &self.label, message);
-        }
+    fn record_loss(&self, cause: LossCause, lost: &str) {
+        self.trace.log(self.clock.now(), &self.label, self.findings.record_loss(cause, lost));
     }
 
     fn record_check(&self, checked: &[Invariant], failure: Option<CheckFailure>) {

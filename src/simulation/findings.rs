@@ -30,11 +30,8 @@ pub enum LossCause {
     Corrupted,
     NotInMemory,
     OwnerFailed,
-    /// The store lost a takeover, so another node took over while the owner could not write.
-    StoreFull,
-
-    /// The session still exists, and is found again once its owner has rewritten it.
-    OwnerUnknown,
+    /// The owner was frozen or could not reach the store, which other nodes cannot tell from a crash.
+    OwnerCutOff,
 }
 
 impl LossCause {
@@ -43,10 +40,7 @@ impl LossCause {
             Self::Corrupted => "the store corrupted a record",
             Self::NotInMemory => "the store lost data of a session that was not in memory",
             Self::OwnerFailed => "the store lost data, and the owner failed before rewriting it",
-            Self::StoreFull => "the store lost a takeover, and was too full for its rewrite",
-            Self::OwnerUnknown => {
-                "the store lost all data, and a new node reported a running session as missing"
-            }
+            Self::OwnerCutOff => "the store lost data, and the owner's lease expired meanwhile",
         }
     }
 }
@@ -81,6 +75,12 @@ impl SharedFindings {
     /// Records a check that was made now. See [`Findings::record`].
     pub fn record(&self, invariants: &[Invariant], source: &str, failure: Option<CheckFailure>) {
         self.borrow_mut().record(self.clock.now(), invariants, source, failure);
+    }
+
+    /// Records that a client has missed durable data, which `lost` names. Returns a line for the trace.
+    pub fn record_loss(&self, cause: LossCause, lost: &str) -> String {
+        self.borrow_mut().losses.insert(cause);
+        format!("missed {lost}: {}", cause.description())
     }
 
     pub fn borrow_mut(&self) -> RefMut<'_, Findings> {

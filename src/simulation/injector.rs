@@ -14,6 +14,7 @@ use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::traced_message::{Label, Party, Role};
 use crate::simulation::session_plan::MemoryFaultPlan;
+use crate::simulation::store::Store;
 use crate::simulation::subscriber_copy::{Selection, StateDigest};
 use crate::simulation::trace::Trace;
 
@@ -27,6 +28,7 @@ pub struct PlannedInjector {
     node: NodeId,
     trace: Trace,
     bug: Option<SeededBug>,
+    store: Option<Store>,
     pending: Mutex<Pending>,
     /// The digests of each `x` that the node's live sessions have published, with their versions.
     states: Mutex<BTreeSet<(SessionId, StateDigest, SystemVersion)>>,
@@ -44,8 +46,8 @@ struct Pending {
 }
 
 impl PlannedInjector {
-    pub fn new(node: NodeId, trace: Trace, bug: Option<SeededBug>) -> Self {
-        Self { node, trace, bug, pending: Mutex::default(), states: Mutex::default() }
+    pub fn new(node: NodeId, trace: Trace, bug: Option<SeededBug>, store: Option<Store>) -> Self {
+        Self { node, trace, bug, store, pending: Mutex::default(), states: Mutex::default() }
     }
 
     /// Schedules corruptions of values of `x`, `A` or `b` in a simulated session's memory, each at
@@ -116,10 +118,13 @@ impl FaultInjector for PlannedInjector {
         if now < self.pending().slow_until { SLOWDOWN_FACTOR } else { 1 }
     }
 
-    fn should_fail_worker(&self, _: Moment) -> bool {
+    fn should_fail_worker(&self, session: SessionId) -> bool {
         let worker_failures = &mut self.pending().worker_failures;
         let should_fail = *worker_failures > 0;
         *worker_failures -= u32::from(should_fail);
+        if let Some(store) = self.store.as_ref().filter(|_| should_fail) {
+            store.record_worker_failure(self.node, session);
+        }
         should_fail
     }
 

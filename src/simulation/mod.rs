@@ -1,6 +1,7 @@
 //! Deterministic simulation: runs the server's actors in virtual time with injected faults, and
 //! checks invariants. The same scenario and seed always produce a byte-identical trace.
 
+mod acknowledgement;
 mod agents;
 pub mod agents_plan;
 mod audit;

@@ -16,16 +16,17 @@ use weir_solver::{OutputSelection, Update};
 
 use crate::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
 use crate::node::NewSession;
-use crate::policy::durability::Persistence;
 use crate::policy::invariants::Invariant;
 use crate::protocol::watch::Watch;
 use crate::runtime::clock::Clock;
 use crate::runtime::tasks::race;
 use crate::runtime::traced_message::Label;
+use crate::session::messages::{SessionError, UpdateVerdicts};
 use crate::session::prepared::PreparedSession;
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
+use crate::simulation::acknowledgement::Acknowledgement;
 use crate::simulation::edge_table::EdgeTable;
-use crate::simulation::findings::SharedFindings;
+use crate::simulation::findings::{LossCause, SharedFindings};
 use crate::simulation::network_client::checks::{
     Comparison, Expectation, check_outputs, check_states,
 };
@@ -64,10 +65,10 @@ struct NetworkSession<'a> {
     session: SessionId,
     /// The network after each number of updates that were sent.
     tables: RefCell<Vec<EdgeTable>>,
-    /// The version after each number of updates that were acknowledged as durable.
-    versions: RefCell<Vec<SystemVersion>>,
+    /// The updates that were acknowledged as durable, in order.
+    durable: RefCell<Vec<(SourcedUpdate, Acknowledgement)>>,
     observations: RefCell<Vec<Observation>>,
-    has_stopped: Cell<bool>,
+    is_gone: Cell<bool>,
 }
 
 /// A result that is checked at the end, because it may name a version before its acknowledgement.
@@ -80,33 +81,44 @@ struct Observation {
 }
 
 impl NetworkClient {
-    /// Sends the planned updates and checks all results. Stops early if the store may have lost
-    /// durable data, because a version then no longer identifies a network.
+    /// Sends the planned updates and checks all results. After a rollback, a version no longer
+    /// identifies a network, so the client checks what has survived and continues in a new session.
     pub async fn run(mut self, mut rng: ChaCha8Rng) -> bool {
         self.clock.sleep(self.opens_at).await;
-        let session = Box::pin(self.open()).await;
+        let mut session = Box::pin(self.open()).await;
         let now = self.clock.now().since(Default::default());
         self.clock.sleep(self.costs.starts_at.0.saturating_sub(now)).await;
         self.machines = self.machines.load_balanced(ChaCha8Rng::from_rng(&mut rng));
+        let mut remaining = self.costs.updates;
+        loop {
+            remaining -= self.run_session(session, remaining, &mut rng).await;
+            if remaining == 0 {
+                return true;
+            }
+            session = Box::pin(self.open()).await;
+        }
+    }
+
+    /// Sends up to `updates` updates, and returns how many were acknowledged.
+    async fn run_session(&self, session: SessionId, updates: u64, rng: &mut ChaCha8Rng) -> u64 {
         let session = NetworkSession {
-            client: &self,
+            client: self,
             session,
             tables: RefCell::new(vec![self.table.clone()]),
-            versions: RefCell::new(vec![SystemVersion(0)]),
+            durable: RefCell::default(),
             observations: RefCell::default(),
-            has_stopped: Cell::new(false),
+            is_gone: Cell::new(false),
         };
-        let mut remaining = self.costs.updates;
-        while remaining > 0 && session.is_intact() {
-            let updates = remaining.min(self.costs.burst.into());
-            session.storm(updates, &mut rng).await;
-            remaining -= updates;
-            if remaining > 0 {
+        let remaining = || updates - session.durable.borrow().len() as u64;
+        while remaining() > 0 && session.is_intact() {
+            session.storm(remaining().min(self.costs.burst.into()), rng).await;
+            if remaining() > 0 && session.is_intact() {
                 self.clock.sleep(self.costs.every.0).await;
             }
         }
         session.observations.take().into_iter().for_each(|it| session.check(&it));
-        true
+        Box::pin(session.check_survivors()).await;
+        updates - remaining()
     }
 
     async fn open(&self) -> SessionId {
@@ -152,30 +164,79 @@ impl NetworkSession<'_> {
 
     /// Retries an update until it is acknowledged as durable.
     async fn deliver(&self, update: Update) {
-        let (NetworkClient { label, machines, clock, trace, .. }, session) =
-            (self.client, self.session);
-        let number = self.versions.borrow().len();
+        let NetworkClient { label, clock, .. } = self.client;
+        let (number, sent_at) = (self.durable.borrow().len() + 1, clock.now());
         let key = UpdateKey::Sequence(number as u64);
         let source = UpdateSource { node: label.clone(), key, sent_at: None };
         let update = SourcedUpdate::new(update, Some(source));
         while self.is_intact() {
-            let process = machines.process().await;
-            let request = process.node.apply_updates(session, vec![update.clone()]);
-            let request_label = || Label::new("Update").detail(format!("update {number}"));
-            let response = machines.request(&process, Some(session), request_label, request).await;
-            if let Some(Ok(response)) = response
-                && response.persistence == Some(Persistence::Durable)
-                && let [
-                    UpdateVerdict::Accepted { system_version }
-                    | UpdateVerdict::Duplicate { system_version },
-                ] = response.verdicts[..]
-                && self.is_intact()
-            {
-                let message = format!("update {number} {}", response.verdicts[0].describe());
-                trace.log(clock.now(), label, message);
-                return self.versions.borrow_mut().push(system_version);
+            let response = self.send(number, &update).await;
+            let acknowledgement = response.and_then(|it| Acknowledgement::new(&it, sent_at));
+            if let Some(durable) = acknowledgement.filter(|it| it.is_durable && self.is_intact()) {
+                return self.durable.borrow_mut().push((update, durable));
             }
             clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Sends an update once. Returns `None` if it gets no verdict.
+    async fn send(&self, number: usize, update: &SourcedUpdate) -> Option<UpdateVerdicts> {
+        let NetworkClient { label, machines, clock, trace, .. } = self.client;
+        let (process, session) = (machines.process().await, self.session);
+        let request = process.node.apply_updates(session, vec![update.clone()]);
+        let request_label = || Label::new("Update").detail(format!("update {number}"));
+        let response = machines.request(&process, Some(session), request_label, request).await?;
+        if let Err(SessionError::UnknownSession(_) | SessionError::Unreadable(_)) = response {
+            self.is_gone.set(true);
+            if !self.durable.borrow().is_empty() {
+                self.record_loss(machines.absence_cause(session), "the session");
+            }
+        }
+        let response = response.ok().filter(|it| it.verdicts != [UpdateVerdict::OutcomeUnknown])?;
+        trace.log(
+            clock.now(),
+            label,
+            format!("update {number} {}", response.verdicts[0].describe()),
+        );
+        Some(response)
+    }
+
+    /// Checks that the session has the last update that no injected fault has destroyed, and with it
+    /// all earlier ones.
+    async fn check_survivors(&self) {
+        let (NetworkClient { machines, clock, .. }, durable) =
+            (self.client, self.durable.borrow().clone());
+        for (index, (update, acknowledgement)) in durable.iter().enumerate().rev() {
+            let response = loop {
+                if self.is_gone.get() {
+                    return;
+                }
+                match self.send(index + 1, update).await {
+                    Some(response) => break response,
+                    None => clock.sleep(POLL_INTERVAL).await,
+                }
+            };
+            let survivor = UpdateVerdict::Duplicate { system_version: acknowledgement.version };
+            match acknowledgement.excuse(&machines.rollbacks(self.session)) {
+                Some(rollback) => self.record_loss(Some(rollback.cause), &rollback.to_string()),
+                None if response.verdicts == [survivor] => {
+                    return self.record(Invariant::AcknowledgedUpdatesSurvive, Ok(()));
+                }
+                None => return self.record_loss(None, &format!("update {}", index + 1)),
+            }
+        }
+    }
+
+    /// Records that durable data is missing, which is a violation unless it has a `cause`.
+    fn record_loss(&self, cause: Option<LossCause>, lost: &str) {
+        let NetworkClient { label, trace, findings, .. } = self.client;
+        match cause {
+            Some(cause) => {
+                trace.log(self.client.clock.now(), label, findings.record_loss(cause, lost))
+            }
+            None => {
+                self.record(Invariant::AcknowledgedUpdatesSurvive, Err(format!("{lost} was lost")))
+            }
         }
     }
 
@@ -190,7 +251,8 @@ impl NetworkSession<'_> {
             check_outputs(&table, last_frame, Expectation { is_solved: true, dead_band: 0.0 })
         };
         let started = clock.now();
-        while self.is_intact() {
+        // The next update finds out whether a missing session returns.
+        while self.is_intact() && machines.absence_cause(self.session).is_none() {
             let comparison = compare().map_err(|detail| format!("a watch is stale: {detail}"));
             if comparison.is_ok() || machines.healthy_time_since(started) > WATCH_TIMEOUT {
                 return self.record(Invariant::WatchesAreCurrent, comparison);
@@ -203,9 +265,10 @@ impl NetworkSession<'_> {
     /// comes from a restore or a lost write, and may include the update that was then in flight.
     fn check(&self, observation: &Observation) {
         let Observation { invariant, version, min_updates, compare } = observation;
-        let (tables, versions) = (self.tables.borrow(), self.versions.borrow());
-        let updates = versions.partition_point(|it| it <= version) - 1;
-        let in_flight = tables.get(updates + 1).filter(|_| versions[updates] != *version);
+        let (tables, durable) = (self.tables.borrow(), self.durable.borrow());
+        let updates = durable.partition_point(|(_, it)| it.version <= *version);
+        let named = durable[..updates].last().map_or(SystemVersion(0), |(_, it)| it.version);
+        let in_flight = tables.get(updates + 1).filter(|_| named != *version);
         let comparison = match updates < *min_updates {
             true => Err(format!("it lacks update {min_updates}, which was acknowledged before")),
             false => compare(&tables[updates])
@@ -218,10 +281,9 @@ impl NetworkSession<'_> {
         self.tables.borrow().last().expect("the initial table is never removed").clone()
     }
 
-    /// Returns `false` from the first time that the store may have lost durable data.
+    /// Returns `false` once the session is gone or was rolled back.
     fn is_intact(&self) -> bool {
-        self.has_stopped.update(|it| it || self.client.machines.may_have_lost(self.session));
-        !self.has_stopped.get()
+        !self.is_gone.get() && self.client.machines.rollbacks(self.session).is_empty()
     }
 
     fn observe(&self, observation: Observation) {

@@ -23,6 +23,7 @@ use crate::simulation::findings::LossCause;
 use crate::simulation::injector::PlannedInjector;
 use crate::simulation::labels::{ClientResponse, frame_label};
 use crate::simulation::machine::{Machine, Process};
+use crate::simulation::store::Rollback;
 use crate::simulation::trace::Trace;
 
 /// Delay before polling again when no machine has a running process.
@@ -241,14 +242,9 @@ impl MachinePool {
         self.machines.iter().map(Machine::injector)
     }
 
-    /// Returns whether injected faults may have destroyed durable updates of a session.
-    pub fn may_have_lost(&self, session: SessionId) -> bool {
-        self.loss_cause(session).is_some()
-    }
-
-    /// Returns why durable updates of a session may be missing, or `None` if none may be.
-    pub fn loss_cause(&self, session: SessionId) -> Option<LossCause> {
-        self.machines[0].store()?.loss_cause(session)
+    /// Returns the versions of a session that injected faults have destroyed for good.
+    pub fn rollbacks(&self, session: SessionId) -> Vec<Rollback> {
+        self.machines[0].store().map_or(vec![], |store| store.rollbacks(session))
     }
 
     /// Returns why a node may report a stored session as missing, or `None` if no node may.

@@ -419,7 +419,12 @@ impl Simulation {
         );
         let machines: Vec<Machine> = (0..scenario.nodes)
             .map(|node| {
-                let injector = Arc::new(PlannedInjector::new(NodeId(node), trace.clone(), *bug));
+                let injector = Arc::new(PlannedInjector::new(
+                    NodeId(node),
+                    trace.clone(),
+                    *bug,
+                    store.clone(),
+                ));
                 let environment = self.environment(NodeId(node), &injector);
                 Machine::start(MachineParts {
                     config: config(scenario),

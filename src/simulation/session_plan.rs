@@ -82,7 +82,11 @@ pub struct SessionPlan {
     /// Requests at fixed times, instead of `client`, `costs` and `agents`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub script: Vec<ScriptStep>,
-    /// With `script`: whether the session is evicted instead of ended when it is idle.
+    /// With `costs`: whether the client creates the session under its name, and resolves that name
+    /// before each update. A session with a `script` is always named.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub named: bool,
+    /// With `costs` or `script`: whether the session is evicted instead of ended when it is idle.
     #[serde(default, skip_serializing_if = "is_default")]
     pub persistent: bool,
     /// With `script`: the name of a feed that the session follows.
@@ -402,8 +406,8 @@ impl SessionPlan {
             max_x_partial_entries: PartialXLimit::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             live: self.costs.is_some() || self.agents.is_some() || is_opened,
-            name: SessionName::new(&self.name).filter(|_| is_opened),
-            persistent: self.persistent && is_opened || self.is_network(),
+            name: SessionName::new(&self.name).filter(|_| is_opened || self.named),
+            persistent: self.persistent && (is_opened || self.costs.is_some()) || self.is_network(),
             feeds: feed.into_iter().filter(|_| is_opened).map(cursor).collect(),
             cost_aggregation: self
                 .agents

@@ -9,6 +9,7 @@
 //! that it creates is invisible to other nodes until it completes.
 
 mod leases;
+mod losses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,7 +22,9 @@ use rand_chacha::ChaCha8Rng;
 use crate::ids::{NodeId, PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
+use crate::policy::ownership::{Ownership, next_token};
 use crate::policy::roster::{Roster, RosterChange};
+use crate::protocol::record::{SessionRecord, UpdateRecord, split_cursors};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
@@ -32,6 +35,8 @@ use crate::runtime::storage::{
 use crate::simulation::findings::LossCause;
 use crate::simulation::scenario::StorePlan;
 use leases::MountedLeases;
+use losses::Loss;
+pub use losses::Rollback;
 
 /// A simulated store, which survives crashes of the processes that write to it. Clones share state.
 #[derive(Debug, Clone)]
@@ -47,6 +52,8 @@ struct Contents {
     leases: BTreeMap<NodeId, Lease>,
     rosters: BTreeMap<Tenant, Roster>,
     names: NameTable,
+    /// The names before each recent change, oldest first.
+    name_history: Vec<(Moment, NameTable)>,
     /// The current process number of each node. Earlier processes are dead and may not write.
     processes: BTreeMap<NodeId, u64>,
     /// Commits that are in flight or recent enough to be lost, oldest first.
@@ -59,36 +66,29 @@ struct Contents {
     /// Number of times that an injected fault has made the simulated store lose recent writes or
     /// all data. Each loss breaks all connections to the store.
     loss_count: u64,
-    /// Sessions whose data the simulated store has lost, and whose owner has not yet written it
-    /// again from memory.
-    lost: BTreeMap<SessionId, Loss>,
-    /// Sessions whose lost data can no longer be rewritten, usually because another process took
-    /// them over first.
-    unrecoverable: BTreeMap<SessionId, LossCause>,
-    /// The processes that have seen the lease of another node.
-    acquainted: BTreeSet<Writer>,
+    /// The pending losses, oldest first.
+    losses: Vec<Loss>,
+    rollbacks: BTreeMap<SessionId, Vec<Rollback>>,
+    /// Sessions of which a node has read a damaged record.
+    corrupted: BTreeSet<SessionId>,
     /// For each session, when and why a process last failed to find it although no node was at
     /// fault.
     overlooked: BTreeMap<SessionId, (Moment, LossCause)>,
-    /// Nodes on which a worker panicked during a solve, and which may therefore have lost in-memory
-    /// state.
-    failed_worker_nodes: BTreeSet<NodeId>,
+    /// The sessions that a node has dropped in a worker panic, and not restored since.
+    dropped: BTreeSet<(NodeId, SessionId)>,
     /// Time of the store's last reply to each process.
     last_reply_at: BTreeMap<Writer, Moment>,
     /// Time of each process's last lease renewal. Unlike `leases`, this survives data loss.
     renewed_at: BTreeMap<Writer, Moment>,
 }
 
-/// A session's data loss, and the owner that could repair it by rewriting the session from memory.
+/// A process's record of a session that it owns.
 #[derive(Debug, Clone, Copy)]
-struct Loss {
+struct Claim {
     epoch: u64,
-    owner: Writer,
-    /// Time at which the simulated store first replied to the session's owner after losing its
-    /// data. The owner's deadline for rewriting the data counts from then.
-    first_reply_at: Option<Moment>,
-    /// Whether the store had no room when the owner tried to rewrite the session.
-    was_rejected: bool,
+    token: u64,
+    /// Number of writes that it has sent in this epoch.
+    writes: u64,
 }
 
 /// The outage and slowdown that affect one node's connection to the store.
@@ -109,7 +109,7 @@ struct Lease {
 
 /// Identifies a writer to the simulated store by its node and process number, so that writes from
 /// before a crash or restart can be rejected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Writer {
     node: NodeId,
     process: u64,
@@ -130,14 +130,15 @@ impl Writer {
 /// that any node may take it over.
 const NO_OWNER: Writer = Writer { node: NodeId(u16::MAX), process: 0 };
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct SessionEntry {
-    /// The session's fencing token: it increases each time a process restores or takes over the
-    /// session, and writes with a lower one are rejected.
     epoch: u64,
     owner: Writer,
-    /// Number of writes to the session in its current epoch.
-    writes: u64,
+    token: u64,
+    /// Number of writes in the current epoch; `None` if the records are those of an earlier one.
+    writes: Option<u64>,
+    /// The latest system version in the records.
+    version: u64,
     snapshot: Arc<Vec<u8>>,
     updates: BTreeMap<u64, Arc<Vec<u8>>>,
     has_ended: bool,
@@ -155,7 +156,7 @@ struct Commit {
     undo: Vec<(SessionId, Option<SessionEntry>)>,
     /// The sessions whose lost data this commit rewrote. They count as lost again if a crash rolls
     /// the commit back.
-    repaired: BTreeMap<SessionId, Loss>,
+    repaired: Vec<Loss>,
 }
 
 /// How an injected fault corrupts a record in the simulated store: by flipping a bit or by
@@ -174,14 +175,10 @@ pub enum Damage {
 pub struct MountedStore {
     store: Store,
     writer: Writer,
-    /// The epoch and the number of writes of each session that this process owns.
-    owned: BTreeMap<SessionId, (u64, u64)>,
+    owned: BTreeMap<SessionId, Claim>,
     losses_seen: u64,
     commit_latency: Duration,
 }
-
-/// Time within which an owner that can reach the store must rewrite lost data.
-const REWRITE_TIME: Duration = Duration::from_millis(200);
 
 /// Age up to which an acknowledged commit can be lost by `store_loses_latest`.
 pub const LOSS_WINDOW: Duration = Duration::from_millis(100);
@@ -218,6 +215,7 @@ impl Store {
             leases: BTreeMap::new(),
             rosters: BTreeMap::new(),
             names: NameTable::default(),
+            name_history: vec![],
             processes: BTreeMap::new(),
             commits: vec![],
             plan,
@@ -225,11 +223,11 @@ impl Store {
             full_until: Moment::default(),
             outages: BTreeMap::new(),
             loss_count: 0,
-            lost: BTreeMap::new(),
-            unrecoverable: BTreeMap::new(),
-            acquainted: BTreeSet::new(),
+            losses: vec![],
+            rollbacks: BTreeMap::new(),
+            corrupted: BTreeSet::new(),
             overlooked: BTreeMap::new(),
-            failed_worker_nodes: BTreeSet::new(),
+            dropped: BTreeSet::new(),
             last_reply_at: BTreeMap::new(),
             renewed_at: BTreeMap::new(),
         })))
@@ -299,38 +297,35 @@ impl Store {
         contents.full_until = contents.full_until.max(contents.clock.now().after(duration));
     }
 
-    /// Records that a worker of `node` panics during a solve.
-    pub fn record_worker_failure(&self, node: NodeId) {
-        self.contents().failed_worker_nodes.insert(node);
-    }
-
     /// Rolls back the commits that are in flight or completed within [`LOSS_WINDOW`].
     pub fn lose_latest(&self) {
         let mut contents = self.contents();
         let now = contents.clock.now();
         contents.commits.retain(|commit| commit.completes_at.after(LOSS_WINDOW) > now);
-        for commit in std::mem::take(&mut contents.commits).into_iter().rev() {
-            for (session, before) in commit.undo {
-                contents.record_loss(session);
-                contents.put(session, before);
-            }
+        let undo = Vec::from_iter(contents.commits.drain(..).flat_map(|commit| commit.undo));
+        let mut before = contents.sessions.clone();
+        before.retain(|session, _| undo.iter().any(|it| it.0 == *session));
+        undo.into_iter().rev().for_each(|(session, entry)| contents.put(session, entry));
+        let recent = contents.name_history.iter().find(|it| it.0.after(LOSS_WINDOW) > now);
+        if let Some((_, names)) = recent.cloned() {
+            contents.names = names;
         }
-        contents.loss_count += 1;
+        contents.name_history.clear();
+        contents.record_losses(before);
     }
 
     /// Erases all sessions, leases, rosters and names from the simulated store, like a restart of Redis
     /// without persistence.
     pub fn lose_all(&self) {
         let mut contents = self.contents();
-        let sessions: Vec<SessionId> = contents.sessions.keys().copied().collect();
-        sessions.into_iter().for_each(|session| contents.record_loss(session));
-        contents.sessions.clear();
+        let before = std::mem::take(&mut contents.sessions);
+        contents.record_losses(before);
+        contents.name_history.clear();
         contents.leases.clear();
         contents.rosters.clear();
         contents.names.0.clear();
         contents.commits.clear();
         contents.full_until = Moment::default();
-        contents.loss_count += 1;
     }
 
     /// Corrupts a random record of a random session that has not ended. Returns whether it
@@ -371,28 +366,14 @@ impl Store {
         true
     }
 
-    /// Returns why durable updates of the session may be missing, or `None` if none may be.
-    pub fn loss_cause(&self, session: SessionId) -> Option<LossCause> {
-        let contents = self.contents();
-        let is_damaged = contents.sessions.get(&session).is_some_and(|entry| entry.is_damaged);
-        let recorded = contents.unrecoverable.get(&session).copied();
-        recorded.or(contents.unrepaired(session)).or(is_damaged.then_some(LossCause::Corrupted))
-    }
-
-    /// Returns why a node may report the session as missing, or `None` if no node may.
-    pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
-        self.loss_cause(session).or_else(|| {
-            let contents = self.contents();
-            // The response may reach the client after the owner has rewritten the session.
-            let (at, cause) = *contents.overlooked.get(&session)?;
-            (contents.clock.now().since(at) < contents.lease?).then_some(cause)
-        })
-    }
-
     /// Returns the number of stored sessions that could be restored.
     pub fn stored_session_count(&self) -> usize {
         let contents = self.contents();
-        contents.sessions.values().filter(|entry| !entry.is_damaged && !entry.has_ended).count()
+        contents
+            .sessions
+            .values()
+            .filter(|entry| !entry.is_damaged && !entry.snapshot.is_empty())
+            .count()
     }
 
     fn contents(&self) -> MutexGuard<'_, Contents> {
@@ -410,7 +391,7 @@ impl Contents {
         let rolled_back: Vec<Commit> =
             self.commits.extract_if(.., |commit| is_in_flight(commit)).skip(surviving).collect();
         for commit in rolled_back.into_iter().rev() {
-            self.lost.extend(commit.repaired);
+            self.losses.extend(commit.repaired);
             for (session, before) in commit.undo {
                 self.put(session, before);
             }
@@ -431,52 +412,18 @@ impl Contents {
         };
     }
 
-    /// Records that a session has lost data, which only its last owner can rewrite.
-    fn record_loss(&mut self, session: SessionId) {
-        let Some(entry) = self.sessions.get(&session).filter(|entry| !entry.has_ended) else {
-            return;
-        };
-        if entry.updates.contains_key(&u64::MAX) {
-            // The session was closed, so no node has it in memory.
-            self.unrecoverable.entry(session).or_insert(LossCause::NotInMemory);
-        }
-        let loss = Loss {
-            epoch: entry.epoch,
-            owner: entry.owner,
-            first_reply_at: None,
-            was_rejected: false,
-        };
-        let existing = self.lost.entry(session).or_insert(loss);
-        if existing.epoch <= loss.epoch {
-            *existing = loss;
-        }
+    /// Replaces a session's entry at once, after the commits that its old and new owner have in flight.
+    fn change_owner(&mut self, session: SessionId, entry: SessionEntry) {
+        let node = entry.owner.node;
+        let before = self.sessions.insert(session, entry);
+        let nodes = before.iter().map(|it| it.owner.node).chain([node]);
+        nodes.for_each(|node| self.complete_commits(node));
+        let (completes_at, undo) = (self.clock.now(), vec![(session, before)]);
+        self.commits.push(Commit { node, completes_at, undo, repaired: vec![] });
     }
 
-    /// Returns why the owner cannot be expected to rewrite the data that a session has lost: it
-    /// exited or lost its lease too soon, or one of its workers panicked.
-    fn unrepaired(&self, session: SessionId) -> Option<LossCause> {
-        let Loss { owner, first_reply_at, was_rejected, .. } = self.lost.get(&session)?;
-        let last_reply_at = self.last_reply_at.get(owner).copied().unwrap_or_default();
-        let had_time = !was_rejected
-            && first_reply_at
-                .is_some_and(|first_reply_at| last_reply_at >= first_reply_at.after(REWRITE_TIME));
-        let renewed_at = self.renewed_at.get(owner).copied().unwrap_or_default();
-        let has_expired = self.clock.now() >= renewed_at.after(self.lease.unwrap_or_default());
-        let is_away = has_expired || self.processes.get(&owner.node) != Some(&owner.process);
-        let has_panicked = self.failed_worker_nodes.contains(&owner.node);
-        (is_away && !had_time)
-            .then_some(LossCause::OwnerFailed)
-            .or(has_panicked.then_some(LossCause::NotInMemory))
-    }
-
-    /// Records that `writer` supersedes the state that an owner could have rewritten, had it been
-    /// available and the store had room.
-    fn supersede(&mut self, session: SessionId, writer: Writer) {
-        let loss = self.lost.get(&session).filter(|loss| loss.owner != writer);
-        let was_full = loss.is_some_and(|loss| loss.was_rejected);
-        if let Some(cause) = self.unrepaired(session).or(was_full.then_some(LossCause::StoreFull)) {
-            self.unrecoverable.entry(session).or_insert(cause);
-        }
+    fn next_token(&self, previous: u64) -> u64 {
+        next_token(previous, self.clock.now().since(Moment::default()).as_millis() as u64)
     }
 
     /// Returns whether new data is rejected. As in Redis, the write that crosses the limit is not.
@@ -499,14 +446,17 @@ impl Contents {
         Duration::from_micros(self.plan.bandwidth.map_or(0, |rate| 1_000_000 * bytes / rate))
     }
 
-    /// Returns a session that `node` could restore: it has not ended, and no other node is still
-    /// sending its first record.
     fn restorable(&self, session: SessionId, node: NodeId) -> Option<&SessionEntry> {
+        self.visible(session, node).filter(|entry| !entry.snapshot.is_empty())
+    }
+
+    /// Returns a session that has not ended, unless another node is still sending its first record.
+    fn visible(&self, session: SessionId, node: NodeId) -> Option<&SessionEntry> {
         let now = self.clock.now();
         let others = self.commits.iter().filter(|it| it.node != node && it.completes_at > now);
         let is_incomplete =
             others.flat_map(|it| &it.undo).any(|(id, before)| *id == session && before.is_none());
-        self.sessions.get(&session).filter(|entry| !entry.snapshot.is_empty() && !is_incomplete)
+        self.sessions.get(&session).filter(|entry| !entry.has_ended && !is_incomplete)
     }
 
     /// Checks that `writer` is alive and can reach the store, and records the reply.
@@ -522,93 +472,100 @@ impl Contents {
             }
             () => {
                 self.last_reply_at.insert(writer, now);
-                let own = self.lost.values_mut().filter(|loss| loss.owner == writer);
+                let own = self.losses.iter_mut().filter(|loss| loss.owner == writer);
                 own.for_each(|loss| loss.first_reply_at = loss.first_reply_at.or(Some(now)));
                 Ok(())
             }
         }
     }
 
-    /// Returns whether `writer`'s ownership in `epoch` is over, because the session was taken over
-    /// or has ended.
-    fn is_fenced(&self, session: SessionId, epoch: u64, writer: Writer) -> bool {
+    /// Returns whether `writer`'s `claim` is over, because the session was taken over or has ended.
+    fn is_fenced(&self, session: SessionId, claim: Claim, writer: Writer) -> bool {
         self.sessions.get(&session).is_some_and(|entry| {
-            entry.epoch > epoch
-                || entry.epoch == epoch && (entry.owner != writer || entry.has_ended)
+            let is_own = (entry.owner, entry.epoch) == (writer, claim.epoch) && !entry.has_ended;
+            entry.token >= claim.token && !is_own
         })
+    }
+
+    /// Returns the entry of a session if it has all writes of `claim`.
+    fn intact(
+        &mut self,
+        session: SessionId,
+        claim: Claim,
+        writer: Writer,
+    ) -> Option<&mut SessionEntry> {
+        let expected = (writer, claim.epoch, Some(claim.writes));
+        self.sessions.get_mut(&session).filter(|it| (it.owner, it.epoch, it.writes) == expected)
     }
 
     fn write(
         &mut self,
         writer: Writer,
-        owned: &mut BTreeMap<SessionId, (u64, u64)>,
+        owned: &mut BTreeMap<SessionId, Claim>,
         write: &StorageWrite,
+        repaired: &mut Vec<Loss>,
     ) -> Result<(), StorageError> {
         let session = write.session();
         match write {
             StorageWrite::Checkpoint { epoch, record, .. } => {
-                let (epoch, writes) = owned.entry(session).or_insert((*epoch, 0));
-                if self.is_fenced(session, *epoch, writer) {
+                let claim = Claim { epoch: *epoch, token: 0, writes: 0 };
+                let claim = owned.entry(session).or_insert(claim);
+                if self.is_fenced(session, *claim, writer) {
                     return Err(StorageError::Fenced);
                 }
-                *writes += 1;
+                claim.writes += 1;
+                let Claim { epoch, token, writes } = *claim;
+                let is_own =
+                    |it: &Loss| (it.session, it.owner, it.epoch) == (session, writer, epoch);
                 if self.is_full() {
-                    let own = self.lost.get_mut(&session).filter(|loss| loss.owner == writer);
-                    own.into_iter().for_each(|loss| loss.was_rejected = true);
+                    self.losses.iter_mut().for_each(|loss| loss.was_rejected |= is_own(loss));
                     return Err(StorageError::Full);
                 }
-                if self.lost.get(&session).is_some_and(|loss| loss.owner != writer) {
-                    self.supersede(session, writer);
-                }
-                let own = |loss: &Loss| (loss.epoch, loss.owner) == (*epoch, writer);
-                if self.lost.get(&session).is_some_and(own) {
-                    self.lost.remove(&session);
-                }
-                self.sessions.insert(
-                    session,
-                    SessionEntry {
-                        epoch: *epoch,
-                        owner: writer,
-                        writes: *writes,
-                        snapshot: Arc::new(record.clone()),
-                        updates: BTreeMap::new(),
-                        has_ended: false,
-                        is_damaged: false,
-                    },
-                );
+                repaired.extend(self.losses.extract_if(.., |loss| is_own(loss)));
+                let decoded = SessionRecord::from_bytes(session, record);
+                let entry = SessionEntry {
+                    epoch,
+                    owner: writer,
+                    token,
+                    writes: Some(writes),
+                    version: decoded.map_or(0, |it| it.checkpoint.version.0),
+                    snapshot: Arc::new(record.clone()),
+                    ..SessionEntry::default()
+                };
+                self.sessions.insert(session, entry);
             }
             StorageWrite::Updates { number, record, .. } => {
-                let Some((epoch, writes)) = owned.get_mut(&session) else {
-                    return Err(StorageError::DataLost);
-                };
-                if self.is_fenced(session, *epoch, writer) {
+                let claim = owned.get_mut(&session).ok_or(StorageError::DataLost)?;
+                if self.is_fenced(session, *claim, writer) {
                     return Err(StorageError::Fenced);
                 }
                 let is_full = self.is_full();
-                let entry = self.sessions.get_mut(&session);
-                let is_intact =
-                    |entry: &&mut SessionEntry| (entry.epoch, entry.writes) == (*epoch, *writes);
-                let entry = entry.filter(is_intact).ok_or(StorageError::DataLost)?;
-                *writes += 1;
+                let entry = self.intact(session, *claim, writer).ok_or(StorageError::DataLost)?;
+                claim.writes += 1;
                 if is_full {
                     return Err(StorageError::Full);
                 }
-                entry.writes = *writes;
+                entry.writes = Some(claim.writes);
+                let updates =
+                    split_cursors(record).and_then(|it| UpdateRecord::from_bytes(session, it.0));
+                entry.version =
+                    updates.iter().flatten().last().map_or(entry.version, |it| it.version.0);
                 entry.updates.insert(*number, Arc::new(record.clone()));
             }
             StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
                 self.reject_if_full_with(SeededBug::FullStoreRejectsDeletions)?;
-                let own = owned.remove(&session).map(|it| it.0).or(write.deleted_epoch());
+                let own = owned.remove(&session).map(|it| it.token).or(write.deleted_token());
                 let entry = self.sessions.get_mut(&session).filter(|entry| !entry.has_ended);
                 let Some(entry) = entry else { return Ok(()) };
                 let is_own = match own {
-                    Some(epoch) => entry.epoch <= epoch,
+                    Some(token) => entry.token < token || entry.owner == writer,
                     None => entry.owner.node == writer.node,
                 };
                 if !is_own {
                     return Err(StorageError::Fenced);
                 }
                 (entry.has_ended, entry.snapshot) = (true, Arc::default());
+                entry.token = entry.token.max(own.unwrap_or(0));
                 entry.updates.clear();
             }
         }
@@ -632,17 +589,19 @@ impl Storage for MountedStore {
         let now = contents.clock.now();
         contents.commits.retain(|commit| commit.completes_at.after(LOSS_WINDOW) > now);
         let (mut undo, mut failures) = (vec![], WriteFailures::new());
-        let mut repaired = contents.lost.clone();
+        let mut repaired = vec![];
         for write in writes {
             let session = write.session();
-            if undo.iter().all(|(existing, _)| *existing != session) {
-                undo.push((session, contents.sessions.get(&session).cloned()));
-            }
-            if let Err(error) = contents.write(self.writer, &mut self.owned, write) {
-                if error == StorageError::Fenced {
-                    self.owned.remove(&session);
+            let before = contents.sessions.get(&session).cloned();
+            match contents.write(self.writer, &mut self.owned, write, &mut repaired) {
+                Ok(()) if undo.iter().any(|(existing, _)| *existing == session) => {}
+                Ok(()) => undo.push((session, before)),
+                Err(error) => {
+                    if error == StorageError::Fenced {
+                        self.owned.remove(&session);
+                    }
+                    failures.entry(session).or_insert(error);
                 }
-                failures.entry(session).or_insert(error);
             }
         }
         let node = self.writer.node;
@@ -655,7 +614,6 @@ impl Storage for MountedStore {
         let own = contents.commits.iter().rfind(|commit| commit.node == node);
         let start = own.map_or(now, |commit| commit.completes_at.max(now));
         let completes_at = start.after(latency + contents.transfer_time(writes));
-        repaired.retain(|session, _| !contents.lost.contains_key(session));
         contents.commits.push(Commit { node, completes_at, undo, repaired });
         self.commit_latency = completes_at.since(now);
         if failures.is_empty() { Ok(()) } else { Err(failures) }
@@ -682,55 +640,33 @@ impl Storage for MountedStore {
         let mut contents = self.store.contents();
         contents.check_access(self.writer)?;
         let now = contents.clock.now();
-        let Some(entry) = contents.restorable(session, self.writer.node).cloned() else {
-            let mut repairs = contents.commits.iter().filter(|it| it.completes_at > now);
-            let is_lost = contents.lost.contains_key(&session)
-                || repairs.any(|it| it.repaired.contains_key(&session));
-            let is_unaware = is_lost && !contents.acquainted.contains(&self.writer);
-            let cause = contents.unrepaired(session);
-            if let Some(cause) = cause.or(is_unaware.then_some(LossCause::OwnerUnknown)) {
-                contents.overlooked.insert(session, (now, cause));
-            }
+        let (node, half) = (self.writer.node, contents.lease.unwrap_or_default() / 2);
+        let owner = contents.visible(session, node).map_or(NO_OWNER, |entry| entry.owner);
+        let lease = contents.leases.get(&owner.node).filter(|it| it.process == owner.process);
+        match lease.filter(|_| owner.node != node).map_or(Duration::ZERO, |it| it.until.since(now))
+        {
+            Duration::ZERO => {}
+            remaining if remaining < half => return Ok(AcquireOutcome::RetryLater),
+            _ => return Ok(AcquireOutcome::OwnedBy(node_address(owner.node))),
+        }
+        let Some(entry) = contents.restorable(session, node).cloned() else {
+            contents.record_miss(session);
             self.owned.remove(&session);
             return Ok(AcquireOutcome::Missing);
         };
-        let (owner, lease) = (entry.owner, contents.leases.get(&entry.owner.node));
-        if owner.node != self.writer.node && owner != NO_OWNER {
-            let remaining = lease.filter(|lease| lease.process == owner.process);
-            let remaining = remaining.map_or(Duration::ZERO, |lease| lease.until.since(now));
-            let half = contents.lease.unwrap_or_default() / 2;
-            match () {
-                () if remaining >= half && !remaining.is_zero() => {
-                    return Ok(AcquireOutcome::OwnedBy(node_address(owner.node)));
-                }
-                () if !remaining.is_zero() || !from_others => {
-                    return Ok(AcquireOutcome::RetryLater);
-                }
-                () => {}
-            }
-        } else if !from_others
-            && owner != NO_OWNER
-            && self.owned_epoch(session) != Some(entry.epoch)
-            && contents.leases.keys().any(|node| *node != self.writer.node)
-        {
+        let is_held = self.owned.get(&session).is_some_and(|claim| claim.epoch == entry.epoch);
+        let is_alone = contents.leases.keys().all(|other| *other == node);
+        if !(from_others || owner.node == node && (is_held || is_alone)) {
             return Ok(AcquireOutcome::RetryLater);
         }
-        contents.supersede(session, self.writer);
-        // The previous owner's commits in flight complete now, and so does the epoch increment.
-        contents.complete_commits(owner.node);
-        let node = self.writer.node;
-        contents.commits.push(Commit {
-            node,
-            completes_at: now,
-            undo: vec![(session, Some(entry.clone()))],
-            repaired: BTreeMap::new(),
-        });
-        let epoch = entry.epoch + 1;
+        contents.supersede(session, self.writer, None);
+        contents.dropped.remove(&(node, session));
+        contents.corrupted.extend(entry.is_damaged.then_some(session));
+        let (epoch, token) = (entry.epoch + 1, contents.next_token(entry.token));
         let (updates, snapshot) = (entry.updates.clone(), Arc::clone(&entry.snapshot));
-        self.owned.insert(session, (epoch, 0));
-        contents
-            .sessions
-            .insert(session, SessionEntry { epoch, owner: self.writer, writes: 0, ..entry });
+        self.owned.insert(session, Claim { epoch, token, writes: 0 });
+        let entry = SessionEntry { epoch, owner: self.writer, token, writes: Some(0), ..entry };
+        contents.change_owner(session, entry);
         Ok(AcquireOutcome::Acquired(StoredSession {
             epoch,
             checkpoint: snapshot.to_vec(),
@@ -760,6 +696,15 @@ impl Storage for MountedStore {
     ) -> Result<Vec<Option<Binding>>, StorageError> {
         let mut contents = self.store.contents();
         contents.check_access(self.writer)?;
+        if changes.iter().any(|(_, change)| change.is_some()) {
+            // A real commit blocks, so it precedes this change.
+            contents.complete_commits(self.writer.node);
+            let (now, names) = (contents.clock.now(), contents.names.clone());
+            contents.name_history.retain(|it| it.0.after(LOSS_WINDOW) > now);
+            contents.name_history.push((now, names));
+        }
+        let lost = Vec::from_iter(contents.losses.iter().map(|loss| loss.session));
+        lost.into_iter().for_each(|session| contents.record_miss(session));
         Ok(changes.iter().map(|(key, change)| contents.names.apply(key, *change)).collect())
     }
 
@@ -776,10 +721,10 @@ impl Storage for MountedStore {
         let mut contents = self.store.contents();
         contents.check_access(self.writer)?;
         if self.owned.remove(&session).is_some()
-            && let Some(entry) = contents.sessions.get_mut(&session)
+            && let Some(entry) = contents.sessions.get(&session).cloned()
             && entry.owner == self.writer
         {
-            entry.owner = NO_OWNER;
+            contents.change_owner(session, SessionEntry { owner: NO_OWNER, ..entry });
         }
         Ok(())
     }
@@ -793,28 +738,30 @@ impl Storage for MountedStore {
         Some(Box::new(MountedLeases { store, writer, losses_seen }))
     }
 
-    fn owned_epoch(&self, session: SessionId) -> Option<u64> {
-        self.owned.get(&session).map(|(epoch, _)| *epoch)
+    fn fencing_token(&self, session: SessionId) -> Option<u64> {
+        self.owned.get(&session).map(|claim| claim.token)
     }
 
-    fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
-        let failure = |(session, (epoch, writes)): (&SessionId, &(u64, u64))| {
-            let entry = contents.sessions.get(session);
-            match () {
-                () if contents.is_fenced(*session, *epoch, self.writer) => {
-                    Some((*session, StorageError::Fenced))
-                }
-                () if entry
-                    .is_some_and(|entry| (entry.epoch, entry.writes) == (*epoch, *writes)) =>
-                {
-                    None
-                }
-                () => Some((*session, StorageError::DataLost)),
+    fn verify_owned(&mut self, ownership: Ownership) -> Result<WriteFailures, StorageError> {
+        let (mut contents, owner) = (self.store.contents(), self.writer);
+        contents.check_access(owner)?;
+        let mut failures = WriteFailures::new();
+        for (&session, claim) in &mut self.owned {
+            if contents.is_fenced(session, *claim, owner) {
+                failures.insert(session, StorageError::Fenced);
+                continue;
             }
-        };
-        let failures: WriteFailures = self.owned.iter().filter_map(failure).collect();
+            let writes = contents.intact(session, *claim, owner).and_then(|entry| entry.writes);
+            failures.extend(writes.is_none().then_some((session, StorageError::DataLost)));
+            if ownership == Ownership::Confirmed {
+                claim.token = contents.next_token(claim.token);
+                contents.supersede(session, owner, Some(claim.epoch));
+            }
+            let Claim { epoch, token, .. } = *claim;
+            let entry = contents.sessions.get(&session).cloned().unwrap_or_default();
+            let entry = SessionEntry { epoch, owner, token, writes, has_ended: false, ..entry };
+            contents.change_owner(session, entry);
+        }
         self.owned.retain(|session, _| failures.get(session) != Some(&StorageError::Fenced));
         Ok(failures)
     }

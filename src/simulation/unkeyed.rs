@@ -7,11 +7,13 @@
 
 use weir_solver::{Change, Update};
 
-use crate::policy::durability::{Persistence, epoch_of};
 use crate::policy::invariants::Invariant;
+use crate::runtime::moment::Moment;
 use crate::session::messages::{SessionError, UpdateVerdicts};
 use crate::session::solve::UpdateVerdict;
+use crate::simulation::acknowledgement::Acknowledgement;
 use crate::simulation::findings::CheckFailure;
+use crate::simulation::store::Rollback;
 
 /// Tracks the outcomes of the updates that a simulated client has sent to one session without an
 /// idempotency key, to check that none is applied twice or wrongly lost.
@@ -26,7 +28,7 @@ pub struct UnkeyedUpdates {
 /// epoch, and whether durably), that it was rejected, or nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
-    Accepted { epoch: u64, is_durable: bool },
+    Accepted(Acknowledgement),
     Unknown,
     Rejected,
 }
@@ -46,26 +48,26 @@ impl UnkeyedUpdates {
 
     /// Records whether the update just sent without an idempotency key was accepted, was rejected
     /// or has an unknown outcome. `result` is `None` if there was no response.
-    pub fn record(&mut self, result: Option<&Result<UpdateVerdicts, SessionError>>) {
+    pub fn record(
+        &mut self,
+        result: Option<&Result<UpdateVerdicts, SessionError>>,
+        sent_at: Moment,
+    ) {
         self.outcomes.push(match result {
-            Some(Ok(response)) => match response.verdicts[0] {
-                UpdateVerdict::Accepted { system_version } => Outcome::Accepted {
-                    epoch: epoch_of(system_version.0),
-                    is_durable: response.persistence == Some(Persistence::Durable),
-                },
-                UpdateVerdict::OutcomeUnknown => Outcome::Unknown,
-                _ => Outcome::Rejected,
-            },
+            Some(Ok(it)) if it.verdicts == [UpdateVerdict::OutcomeUnknown] => Outcome::Unknown,
+            Some(Ok(it)) => {
+                Acknowledgement::new(it, sent_at).map_or(Outcome::Rejected, Outcome::Accepted)
+            }
             None | Some(Err(SessionError::InDoubt)) => Outcome::Unknown,
             Some(Err(_)) => Outcome::Rejected,
         });
     }
 
-    /// Allows any sent update to be missing, after the store has lost data that could not be
-    /// rewritten.
-    pub fn allow_losses(&mut self) {
-        let sent = self.outcomes.iter_mut().filter(|outcome| **outcome != Outcome::Rejected);
-        sent.for_each(|outcome| *outcome = Outcome::Unknown);
+    pub fn acknowledgements(&self) -> impl Iterator<Item = &Acknowledgement> {
+        self.outcomes.iter().filter_map(|outcome| match outcome {
+            Outcome::Accepted(acknowledgement) => Some(acknowledgement),
+            Outcome::Unknown | Outcome::Rejected => None,
+        })
     }
 
     /// Returns the sum of the unkeyed updates that are applied in a solved state of `epoch`.
@@ -73,11 +75,14 @@ impl UnkeyedUpdates {
     ///
     /// # Errors
     /// Returns a failure if the number applied in a row is inconsistent with the responses.
-    pub fn applied_sum(&self, residual: &[f64], epoch: u64) -> Result<Update, CheckFailure> {
+    pub fn applied_sum(
+        &self,
+        residual: &[f64],
+        epoch: u64,
+        rollbacks: &[Rollback],
+    ) -> Result<Update, CheckFailure> {
         let must_be_applied = |outcome: &&Outcome| match **outcome {
-            Outcome::Accepted { epoch: accepted_in, is_durable } => {
-                is_durable || accepted_in == epoch
-            }
+            Outcome::Accepted(it) => it.must_survive(epoch, rollbacks),
             Outcome::Unknown | Outcome::Rejected => false,
         };
         let mut sum = Update::default();
@@ -105,18 +110,25 @@ impl UnkeyedUpdates {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::SystemVersion;
+    use crate::policy::durability::epoch_start;
 
     #[test]
     fn applied_count_must_match_outcome() {
         let check = |outcome, allowed: &[u8]| {
             let sent = UnkeyedUpdates { order: 1, outcomes: vec![outcome] };
-            let found = (0..3).filter(|count| sent.applied_sum(&[-f64::from(*count)], 1).is_ok());
+            let found =
+                (0..3).filter(|count| sent.applied_sum(&[-f64::from(*count)], 1, &[]).is_ok());
             assert_eq!(found.collect::<Vec<u8>>(), allowed, "{outcome:?}");
+        };
+        let accepted = |epoch, is_durable| {
+            let (version, sent_at) = (SystemVersion(epoch_start(epoch) + 1), Moment::default());
+            Outcome::Accepted(Acknowledgement { version, sent_at, is_durable })
         };
         check(Outcome::Rejected, &[0]);
         check(Outcome::Unknown, &[0, 1]);
-        check(Outcome::Accepted { epoch: 0, is_durable: false }, &[0, 1]);
-        check(Outcome::Accepted { epoch: 1, is_durable: false }, &[1]);
-        check(Outcome::Accepted { epoch: 0, is_durable: true }, &[1]);
+        check(accepted(0, false), &[0, 1]);
+        check(accepted(1, false), &[1]);
+        check(accepted(0, true), &[1]);
     }
 }

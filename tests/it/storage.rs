@@ -13,6 +13,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use weir::ids::{PublicKey, SessionId, SystemVersion};
 use weir::policy::access::Tenant;
+use weir::policy::ownership::Ownership;
 use weir::policy::roster::{Roster, RosterChange};
 use weir::protocol::record::UpdateRecord;
 use weir::runtime::storage::folder::FolderStorage;
@@ -511,7 +512,7 @@ fn deletion_leaves_only_a_small_marker_that_expires() {
         .unwrap();
     (0..2).for_each(|_| storage.commit(&[StorageWrite::Delete(session)]).unwrap());
     assert_eq!(redis.command(&["KEYS", "weir:[so]*"]).trim(), key);
-    assert_eq!(redis.command(&["HVALS", &key]), "0\nended\n0\n");
+    assert_eq!(redis.command(&["HVALS", &key]), "0\nended\n0\n0\n");
     assert!(redis.command(&["PTTL", &key]).trim().parse::<i64>().unwrap() > 0);
     assert_eq!(write_error(&mut storage, checkpoint_write(session, 0)), Some(StorageError::Fenced));
 }
@@ -580,7 +581,7 @@ fn takeover_fences_the_previous_owner() {
     assert_eq!(write_error(&mut second, update_write(session, 3)), None);
     assert!(
         first.take_leases().unwrap().renew().unwrap().store_was_reset
-            && first.verify_owned().unwrap().is_empty()
+            && first.verify_owned(Ownership::Confirmed).unwrap().is_empty()
     );
     drop(second);
     let mut second = open_storage(&redis, 2, 2);
@@ -632,10 +633,82 @@ fn repeated_deletion_succeeds_although_the_takeover_was_lost() {
     let (redis, session) = (Redis::start(), SessionId::from_random_bits(1));
     let (mut first, mut second) = (open_storage(&redis, 1, 1), open_storage(&redis, 2, 2));
     first.commit(&[checkpoint_write(session, 0)]).unwrap();
-    let deletion = |epoch| StorageWrite::DeleteAgain { session, epoch };
+    let deletion = |token| StorageWrite::DeleteAgain { session, token };
     assert_eq!(write_error(&mut second, deletion(None)), Some(StorageError::Fenced));
     assert_eq!(write_error(&mut second, deletion(Some(1))), None);
     assert_eq!(first.acquire(session, true).unwrap(), AcquireOutcome::Missing);
+}
+
+/// Saves the stored state of `session`, and returns a function that makes Redis lose all later writes
+/// of it.
+fn save_point(redis: &Redis, session: SessionId) -> impl Fn() {
+    let key = Redis::session_key(&session.to_string());
+    let copy = move |from: &str, to: &str| {
+        for key in [key.clone(), format!("{key}:log")] {
+            let (from, to) = (format!("{key}{from}"), format!("{key}{to}"));
+            assert_eq!(redis.command(&["COPY", &from, &to, "REPLACE"]).trim(), "1");
+        }
+    };
+    copy("", ":saved");
+    move || copy(":saved", "")
+}
+
+/// Returns two nodes with leases, and a stored session that a third one has released.
+fn released_session(redis: &Redis) -> ([RedisStorage; 2], SessionId) {
+    let (mut first, session) = (open_storage(redis, 1, 1), SessionId::from_random_bits(1));
+    first.commit(&[checkpoint_write(session, 0)]).unwrap();
+    first.release(session).unwrap();
+    let open = |port| {
+        let identity = NodeIdentity { lease: HOUR, ..identity(port, 2) };
+        RedisStorage::open(&redis.address(), HOUR, identity).unwrap()
+    };
+    ([2, 3].map(open), session)
+}
+
+#[test]
+fn released_session_is_listed_for_a_backup_and_needs_a_takeover() {
+    let redis = Redis::start();
+    let ([mut node, _], session) = released_session(&redis);
+    assert_eq!(node.all_sessions(), Ok(vec![session]));
+    assert_eq!(node.acquire(session, false), Ok(AcquireOutcome::RetryLater));
+    assert!(node.acquire(session, true).unwrap().acquired().is_some());
+    assert_eq!(redis.command(&["EXISTS", "weir:owned:none"]).trim(), "0");
+}
+
+#[test]
+fn owner_reclaims_a_lost_takeover_although_redis_is_full() {
+    let redis = Redis::start();
+    let ([mut owner, mut other], session) = released_session(&redis);
+    let roll_back = save_point(&redis, session);
+    let epoch = owner.acquire(session, true).unwrap().acquired().unwrap().epoch;
+    roll_back();
+    redis.command(&["CONFIG", "SET", "maxmemory", "1"]);
+    let lost = owner.verify_owned(Ownership::Confirmed).unwrap();
+    assert_eq!(lost, [(session, StorageError::DataLost)].into());
+    assert!(matches!(other.acquire(session, true), Ok(AcquireOutcome::OwnedBy(_))));
+    redis.command(&["CONFIG", "SET", "maxmemory", "0"]);
+    assert_eq!(write_error(&mut owner, update_write(session, 1)), Some(StorageError::DataLost));
+    assert_eq!(write_error(&mut owner, checkpoint_write(session, epoch)), None);
+}
+
+#[test]
+fn former_owner_with_a_lost_later_epoch_does_not_displace_the_current_one() {
+    let redis = Redis::start();
+    let ([mut former, mut current], session) = released_session(&redis);
+    let roll_back = save_point(&redis, session);
+    let acquire =
+        |node: &mut RedisStorage| node.acquire(session, true).unwrap().acquired().unwrap().epoch;
+    let lost_epoch = acquire(&mut former).max(acquire(&mut former));
+    roll_back();
+    // A node waits for a lease before it takes over.
+    let (token, now) =
+        (former.fencing_token(session).unwrap(), || std::time::UNIX_EPOCH.elapsed().unwrap());
+    while now().as_millis() <= token.into() {}
+    let epoch = acquire(&mut current);
+    assert!(epoch < lost_epoch);
+    let returned = write_error(&mut former, checkpoint_write(session, lost_epoch));
+    assert_eq!(returned, Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut current, checkpoint_write(session, epoch)), None);
 }
 
 #[test]
@@ -718,7 +791,7 @@ fn redis_data_loss_is_detected() {
         storage.commit(&[checkpoint_write(session, 0), update_write(session, 1)]).unwrap();
         redis.command(&command);
 
-        let found = storage.verify_owned().unwrap().remove(&session);
+        let found = storage.verify_owned(Ownership::Confirmed).unwrap().remove(&session);
         assert_eq!(
             (found, write_error(&mut storage, update_write(session, 2))),
             (expected.clone(), expected),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::ids::{PublicKey, SessionId};
-use crate::node::messages::{GetCapacity, GetEvictedStatus, RefreshPeers};
+use crate::node::messages::{GetCapacity, GetEvictedStatus, OfferSession, RefreshPeers};
 use crate::node::relay::Relay;
 use crate::node::relay::streams::FrameSource;
 use crate::node::{Node, OpenedSession};
@@ -132,6 +132,7 @@ impl Node {
                 Ok(Response::Session(session))
             }
             Operation::TakeOver(session) => {
+                relay.store.address.do_send(OfferSession(session));
                 self.find_or_restore(session).await.map(|_| Response::Session(session))
             }
             Operation::Find(session) => {

@@ -7,6 +7,7 @@
 //! | `weir:session:…` | sessions; see `redis/records.rs` |
 //! | `weir:{nodes}…` | leases and the secret for signed links; see `redis/leases.rs` |
 //! | `weir:owned:ADDRESS` | set: the sessions that a node has written; only a hint |
+//! | `weir:owned:none` | set: the sessions that their owners have released |
 //! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
 //! | `weir:names:…` | session names; see `redis/names.rs` |
 //! | `weir:agents:TENANT` | hash: the public keys of agents, by name |
@@ -35,6 +36,7 @@ use ::redis::{Cmd, cmd};
 use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey};
+use crate::policy::ownership::{Ownership, next_token};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::protocol::record::FORMAT_VERSION;
 use crate::runtime::clock::Clock;
@@ -53,9 +55,9 @@ pub use url::RedisUrl;
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Returns the store's format version, which is set first if there is none.
+/// Returns the store's format version, which is set first if there is none, even if Redis is full.
 const FORMAT: &str = "
-if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('SET', KEYS[1], ARGV[1]) end
+if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) end
 return redis.call('GET', KEYS[1])
 ";
 
@@ -66,9 +68,9 @@ pub struct RedisStorage {
     /// Time after which Redis deletes a session's stored data, unless a new checkpoint refreshes
     /// the expiry.
     time_to_live: Duration,
-    /// The sessions that this process believes it owns, each with its epoch and the sequence number
-    /// of the last write that was sent in it, or 0.
-    owned: BTreeMap<SessionId, (u64, u64)>,
+    /// The sessions that this process believes it owns, each with the sequence number of the last
+    /// write that was sent in its epoch, or 0.
+    owned: BTreeMap<SessionId, (Claim, u64)>,
     /// The sequence number of the last write of any session.
     sequence: u64,
     published: Arc<Published>,
@@ -126,27 +128,28 @@ impl RedisStorage {
         for write in writes {
             match write {
                 StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
-                    let epoch = self.owned_epoch(session).or(write.deleted_epoch());
+                    let token = self.fencing_token(session).or(write.deleted_token());
                     return Ok(vec![records::delete_command(
                         session,
-                        epoch,
+                        token,
                         owner,
                         self.time_to_live,
                     )]);
                 }
                 StorageWrite::Checkpoint { epoch, is_persistent, record, .. } => {
-                    self.owned.entry(session).or_insert((*epoch, 0));
+                    let claim = Claim { session, epoch: *epoch, owner, token: 0 };
+                    self.owned.entry(session).or_insert((claim, 0));
                     kind = Some(WriteKind::Replace((!is_persistent).then_some(self.time_to_live)));
                     records = vec![record.as_slice()];
                 }
                 StorageWrite::Updates { record, .. } => records.push(record),
             }
         }
-        let (epoch, last) = self.owned.get_mut(&session).ok_or(StorageError::DataLost)?;
+        let (claim, last) = self.owned.get_mut(&session).ok_or(StorageError::DataLost)?;
         self.sequence += 1;
         let previous = std::mem::replace(last, self.sequence);
         let write = Write {
-            claim: Claim { session, epoch: *epoch, owner },
+            claim: *claim,
             sequence: self.sequence,
             kind: kind.unwrap_or(WriteKind::Append(previous)),
             records,
@@ -170,8 +173,8 @@ impl RedisStorage {
 
     /// Returns `None` if this node may acquire a session in this `state`, or else the outcome to report.
     ///
-    /// Redis may have lost a takeover, so a session that is stored under this node's address
-    /// without being held, may be running elsewhere. Acquiring it counts as a takeover.
+    /// Redis may have lost a takeover, so a session may be running elsewhere although it is stored
+    /// as released, or under this node's address. Unless it is held, acquiring it counts as a takeover.
     fn check_owner(
         &self,
         session: SessionId,
@@ -180,12 +183,13 @@ impl RedisStorage {
         allow_takeover: bool,
     ) -> Option<AcquireOutcome> {
         let own = self.identity.address;
-        let owner = state.owner?;
+        let takeover = (!allow_takeover).then_some(AcquireOutcome::RetryLater);
+        let takeover = takeover.filter(|_| state.is_complete);
+        let Some(owner) = state.owner else { return takeover };
         if owner.address == own {
             let is_alone = nodes.leases.keys().all(|it| *it == own);
-            let is_held = self.owned_epoch(session) == Some(state.epoch);
-            return (!(is_alone || is_held || allow_takeover))
-                .then_some(AcquireOutcome::RetryLater);
+            let is_held = self.owned.get(&session).is_some_and(|it| it.0.epoch == state.epoch);
+            return takeover.filter(|_| !is_alone && !is_held);
         }
         match nodes.valid(owner.address).filter(|(lease, _)| lease.run == owner.run) {
             // The owner has missed a renewal, so it is either down or about to renew.
@@ -196,7 +200,7 @@ impl RedisStorage {
                 let (socket, is_encrypted) = (owner.address, lease.is_encrypted);
                 Some(AcquireOutcome::OwnedBy(NodeAddress { socket, is_encrypted }))
             }
-            None => (!allow_takeover).then_some(AcquireOutcome::RetryLater),
+            None => takeover,
         }
     }
 
@@ -315,13 +319,21 @@ impl Storage for RedisStorage {
     fn all_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         let nodes = Nodes::parse(self.connection.query(&Nodes::read_command()))?;
         let mut all = vec![];
-        for &address in nodes.leases.keys() {
+        // A session joins its new set before it leaves the old one, so one pass could miss it.
+        let owners = Vec::from_iter(nodes.leases.into_keys().map(Some).chain([None]));
+        for owner in owners.repeat(2) {
             let listed =
-                parse_sessions(self.connection.query(cmd("SMEMBERS").arg(sessions_key(address)))?)?;
+                parse_sessions(self.connection.query(cmd("SMEMBERS").arg(sessions_key(owner)))?)?;
             for (state, session) in self.states(&listed)?.into_iter().zip(listed) {
-                all.extend(state.filter(|it| it.is_complete).map(|_| session));
+                if state.is_some_and(|it| it.is_complete) {
+                    all.push(session);
+                } else if owner.is_none() {
+                    self.connection.query(&unregister(None, session))?;
+                }
             }
         }
+        all.sort_unstable();
+        all.dedup();
         Ok(all)
     }
 
@@ -335,20 +347,25 @@ impl Storage for RedisStorage {
             let commands = [StoredState::command(session), Nodes::read_command()];
             let mut replies = self.connection.query_all(&commands)?;
             let (nodes, state) = (Nodes::parse(replies.remove(1))?, replies.remove(0));
-            let Some(state) = StoredState::parse(state)?.filter(|it| it.is_complete) else {
+            let state = StoredState::parse(state)?;
+            let refusal =
+                state.and_then(|it| self.check_owner(session, it, &nodes, allow_takeover));
+            if let Some(outcome) = refusal {
+                return Ok(outcome);
+            }
+            let Some(state) = state.filter(|it| it.is_complete) else {
                 self.disown(&[session]);
                 return Ok(AcquireOutcome::Missing);
             };
-            if let Some(outcome) = self.check_owner(session, state, &nodes, allow_takeover) {
-                return Ok(outcome);
-            }
-            let epoch = state.epoch + 1;
-            let Some(log) = self.read_log(Claim { session, epoch, owner: own })? else { continue };
-            self.owned.insert(session, (epoch, 0));
+            let (epoch, token) = (state.epoch + 1, next_token(state.token, nodes.now_ms));
+            let claim = Claim { session, epoch, owner: own, token };
+            let Some(log) = self.read_log(claim)? else { continue };
+            self.owned.insert(session, (claim, 0));
             self.publish_count();
-            let is_takeover = state.owner.is_none_or(|it| it.address != own.address);
-            if let Some(former) = state.owner.filter(|_| is_takeover) {
-                let _ = self.connection.query(&unregister(former.address, session));
+            let former = state.owner.map(|it| it.address);
+            let is_takeover = former != Some(own.address);
+            if is_takeover {
+                let _ = self.connection.query(&unregister(former, session));
             }
             let (checkpoint, updates) = records::split_log(&log);
             let stored =
@@ -401,8 +418,8 @@ impl Storage for RedisStorage {
     }
 
     fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
-        let Some((epoch, _)) = self.owned.remove(&session) else { return Ok(()) };
-        let claim = Claim { session, epoch, owner: self.identity.owner() };
+        let Some((claim, _)) = self.owned.remove(&session) else { return Ok(()) };
+        self.connection.query(&register(None, session))?;
         self.connection.query(&claim.release_command())?;
         self.disown(&[session]);
         Ok(())
@@ -420,22 +437,28 @@ impl Storage for RedisStorage {
         self.leases.take().map(|leases| Box::new(leases) as _)
     }
 
-    fn owned_epoch(&self, session: SessionId) -> Option<u64> {
-        self.owned.get(&session).map(|(epoch, _)| *epoch)
+    fn fencing_token(&self, session: SessionId) -> Option<u64> {
+        self.owned.get(&session).map(|(claim, _)| claim.token)
     }
 
-    fn verify_owned(&mut self) -> Result<WriteFailures, StorageError> {
-        let sessions: Vec<SessionId> = self.owned.keys().copied().collect();
-        let (mut failures, own) = (WriteFailures::new(), Some(self.identity.owner()));
-        for (state, (&session, &(epoch, sequence))) in
-            self.states(&sessions)?.into_iter().zip(&self.owned)
-        {
-            let error = match state.filter(|state| state.epoch >= epoch) {
-                Some(state) if (state.epoch, state.owner) != (epoch, own) => StorageError::Fenced,
-                Some(state) if state.is_complete && state.sequence >= sequence => continue,
-                Some(_) | None => StorageError::DataLost,
-            };
-            failures.insert(session, error);
+    fn verify_owned(&mut self, ownership: Ownership) -> Result<WriteFailures, StorageError> {
+        let now_ms = Nodes::parse(self.connection.query(&Nodes::read_command()))?.now_ms;
+        let token = |claim: &Claim| match ownership {
+            Ownership::InDoubt => claim.token,
+            Ownership::Confirmed => next_token(claim.token, now_ms),
+        };
+        let commands = self.owned.values().flat_map(|(claim, sequence)| {
+            let verify = claim.verify_command(*sequence, token(claim), self.time_to_live);
+            [verify, register(claim.owner.address, claim.session)]
+        });
+        let replies = self.connection.query_all(&Vec::from_iter(commands))?.into_iter().step_by(2);
+        let mut failures = WriteFailures::new();
+        for (reply, (claim, _)) in replies.zip(self.owned.values_mut()) {
+            let error = records::parse_outcome(Ok(reply?)).err();
+            if error != Some(StorageError::Fenced) {
+                claim.token = token(claim);
+            }
+            failures.extend(error.map(|error| (claim.session, error)));
         }
         let fenced = failures.iter().filter(|(_, error)| **error == StorageError::Fenced);
         self.disown(&fenced.map(|(session, _)| *session).collect::<Vec<_>>());
@@ -471,19 +494,20 @@ fn hash_tag(tenant: &Tenant) -> String {
     format!("{{{}}}", &blake3::hash(tenant.as_str().as_bytes()).to_hex()[..32])
 }
 
-fn sessions_key(address: SocketAddr) -> String {
-    format!("weir:owned:{address}")
+/// Returns the key of a node's set of sessions, or with `None` that of the released sessions.
+fn sessions_key(address: impl Into<Option<SocketAddr>>) -> String {
+    address.into().map_or("weir:owned:none".to_owned(), |address| format!("weir:owned:{address}"))
 }
 
 /// Returns the command that adds `session` to a node's set, even if Redis is out of memory.
-fn register(address: SocketAddr, session: SessionId) -> Cmd {
+fn register(address: impl Into<Option<SocketAddr>>, session: SessionId) -> Cmd {
     const REGISTER: &str = "redis.call('SREM', KEYS[1], '') redis.call('SADD', KEYS[1], ARGV[1])";
     let mut command = script(REGISTER, &[sessions_key(address)]);
     command.arg(session.to_string());
     command
 }
 
-fn unregister(address: SocketAddr, session: SessionId) -> Cmd {
+fn unregister(address: impl Into<Option<SocketAddr>>, session: SessionId) -> Cmd {
     let mut command = cmd("SREM");
     command.arg(sessions_key(address)).arg(session.to_string());
     command

@@ -29,12 +29,7 @@ impl Client {
         checker: &mut SequenceChecker,
         model: &ReferenceModel,
     ) {
-        if frame.sequence.0 < checker.next_sequence()
-            && self.machines.may_have_lost(frame.session_id)
-        {
-            // The store may have lost the epoch, so sequence numbers may start over.
-            *checker = SequenceChecker::default();
-        }
+        checker.allow_restart(frame, self.machines.rollbacks(frame.session_id).len());
         self.record_frame_check(process, checker.check_frame(frame));
         if let FrameBody::Solution(solution) = &frame.body
             && frame.system_version.0 == 0

@@ -38,14 +38,15 @@ impl CostSender {
             Ok(current) => current,
             Err(reason) => return Some(Err(reason)),
         };
-        let may_be_lost = self.may_have_lost();
+        let rollbacks = self.machines.rollbacks(self.session);
+        let history = Some((epoch, rollbacks.len()));
         let has_replacements = self.has_replacements();
         for index in 0..self.sent.len() {
-            self.sent[index].is_durable &= !may_be_lost;
-            let must_confirm = has_replacements || !self.sent[index].is_durable;
-            if must_confirm && self.sent[index].confirmed_epoch != Some(epoch) {
+            let is_safe =
+                self.sent[index].durable().is_some_and(|it| it.excuse(&rollbacks).is_none());
+            if (has_replacements || !is_safe) && self.sent[index].confirmed_in != history {
                 match self.try_send(index, process).await? {
-                    Ok(()) => self.sent[index].confirmed_epoch = Some(epoch),
+                    Ok(()) => self.sent[index].confirmed_in = history,
                     Err(reason) => return Some(Err(reason)),
                 }
             }
@@ -60,6 +61,9 @@ impl CostSender {
             let request = process.node.solution(self.session);
             let label = || Label::new("Read");
             match self.machines.request(process, Some(self.session), label, request).await? {
+                Ok(_) if self.machines.rollbacks(self.session).len() > rollbacks.len() => {
+                    return None;
+                }
                 Ok(state) if epoch_of(state.system_version.0) != epoch => return None,
                 Ok(state) if state.system_version.0 < version => {
                     let state_version = state.system_version.0;
@@ -102,10 +106,11 @@ impl CostSender {
     /// Checks a session's final solution against the client's own copy of `A` and `b`, in which
     /// every update with an idempotency key is applied exactly once.
     fn check_final_state(&mut self, state: &SolutionState, epoch: u64) -> Option<CheckFailure> {
-        if self.may_have_lost() {
-            self.unkeyed.allow_losses();
-        }
-        let unkeyed = match self.unkeyed.applied_sum(&self.model.residual_rows(&state.x), epoch) {
+        let durable = self.unkeyed.acknowledgements().filter(|it| it.is_durable);
+        durable.for_each(|it| _ = self.is_loss_excused(it));
+        let (residual, rollbacks) =
+            (self.model.residual_rows(&state.x), self.machines.rollbacks(self.session));
+        let unkeyed = match self.unkeyed.applied_sum(&residual, epoch, &rollbacks) {
             Ok(sum) => sum,
             Err(failure) => return Some(failure),
         };

@@ -57,15 +57,15 @@ impl CostSender {
     /// Applies the accepted updates to the initial system, in the order of their versions.
     fn replay(&self) -> Result<ReferenceModel, CheckFailure> {
         let mut order: Vec<usize> = (0..self.sent.len()).collect();
-        order.sort_by_key(|&index| self.sent[index].version);
+        order.sort_by_key(|&index| self.sent[index].version());
         let mut model = self.initial.clone();
         for index in order {
             let (sent, number) = (&self.sent[index], index + 1);
-            if sent.version.is_none() && sent.update.is_replacement() {
+            if sent.version().is_none() && sent.update.is_replacement() {
                 let detail = format!("update {number}, a valid replacement, was rejected");
                 return Err((Invariant::ClientsAreServed, detail));
             }
-            if sent.version.is_some() && !model.apply_sent(&sent.update) {
+            if sent.version().is_some() && !model.apply_sent(&sent.update) {
                 let detail = format!("update {number} was accepted with an index out of range");
                 return Err((Invariant::UpdatesApplyOnce, detail));
             }

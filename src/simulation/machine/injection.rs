@@ -58,10 +58,7 @@ impl Machine {
                 self.0.frozen_until.set(until.max(self.0.frozen_until.get()));
             }
             (FaultKind::SlowNode, _) => injector.slow_down_for(clock.now(), duration),
-            (FaultKind::WorkerPanic, _) => {
-                injector.fail_worker();
-                store.iter().for_each(|store| store.record_worker_failure(node));
-            }
+            (FaultKind::WorkerPanic, _) => injector.fail_worker(),
             (FaultKind::QueueFull, _) => injector.fill_queues_for(clock.now(), duration),
             (FaultKind::ClockAhead, _) => self.skew_clock(CLOCK_SKEW_MICROS, duration),
             (FaultKind::ClockBehind, _) => self.skew_clock(-CLOCK_SKEW_MICROS, duration),

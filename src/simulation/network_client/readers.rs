@@ -76,7 +76,7 @@ impl NetworkSession<'_> {
         loop {
             self.pause(&mut rng).await;
             let process = machines.process().await;
-            let min_updates = self.versions.borrow().len() - 1;
+            let min_updates = self.durable.borrow().len();
             if rng.random_bool(0.7) {
                 let request = process.node.outputs(session, OutputSelection::All);
                 let Some(Ok(result)) = machines.call(&process, request).await else { continue };

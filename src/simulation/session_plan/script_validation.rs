@@ -23,8 +23,17 @@ impl SessionPlan {
 
     fn unmet_script_requirement(&self, time_limit: ScenarioDuration) -> Option<&'static str> {
         let Some((first, rest)) = self.script.split_first() else {
-            let needs_script = self.persistent || self.feed.is_some();
-            return needs_script.then_some("`persistent` and `feed` require a `script`");
+            let is_sender = self.costs.is_some() && !self.is_network();
+            return Some(match () {
+                () if self.feed.is_some() => "`feed` requires a `script`",
+                () if (self.named || self.persistent) && !is_sender => {
+                    "`named` and `persistent` require a `script`, or `costs` without a network"
+                }
+                () if self.named && SessionName::new(&self.name).is_none() => {
+                    "`named` requires a `name` that is a valid session name"
+                }
+                () => return None,
+            });
         };
         let creates = |step: &ScriptStep| matches!(step.action, Action::Solve | Action::Open);
         let has_client =

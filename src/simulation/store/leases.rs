@@ -43,9 +43,6 @@ impl LeaseStore for MountedLeases {
         };
         let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
         let (local, peers): (_, Vec<_>) = (peer((&node, &lease)), others.map(peer).collect());
-        if !peers.is_empty() {
-            contents.acquainted.insert(self.writer);
-        }
         Ok(LeaseRenewal {
             local,
             peers,
@@ -61,6 +58,7 @@ impl LeaseStore for MountedLeases {
         if key == self.writer.key() {
             // A real commit blocks, so a node releases its lease only after its last one.
             contents.complete_commits(self.writer.node);
+            contents.renewed_at.remove(&self.writer);
         }
         contents.leases.retain(|&node, &mut Lease { process, .. }| {
             (socket_address(node), Writer { node, process }.key()) != (address, key)

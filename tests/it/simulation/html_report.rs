@@ -85,6 +85,7 @@ fn every_invariant_is_checked_in_a_shipped_scenario() {
         "false_reports",
         "rolling_restart",
         "networks",
+        "swarm_day",
     ];
     for name in names {
         let text = fs::read_to_string(format!("{SCENARIOS}/{name}.yaml")).unwrap();

@@ -141,6 +141,8 @@ fn regression_scenarios_pass() {
         (5343, include_str!("../cases/simulations/store-loses-takeover-and-deletion-5343.yaml")),
         (373, include_str!("../cases/simulations/takeover-during-startup-373.yaml")),
         (7781, include_str!("../cases/simulations/eviction-while-store-is-full-7781.yaml")),
+        (2304, include_str!("../cases/simulations/evicted-session-lost-twice-2304.yaml")),
+        (591, include_str!("../cases/simulations/stale-name-during-outage-591.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
@@ -163,10 +165,10 @@ fn draining_node_rewrites_session_that_failed_during_quarantine() {
 }
 
 #[test]
-fn takeover_that_a_full_store_has_lost_is_reported_by_cause() {
+fn takeover_that_a_full_store_has_lost_stays_with_its_owner() {
     let text = include_str!("../cases/simulations/takeover-lost-in-full-store-15972.yaml");
     let findings = run(text, 15972).findings;
-    assert_eq!((findings.violations, findings.losses), (vec![], [LossCause::StoreFull].into()));
+    assert_eq!((findings.violations, findings.losses), (vec![], BTreeSet::new()));
 }
 
 /// The store loses all data just after the renewals at 400 ms, and the second update is sent to node
@@ -188,7 +190,8 @@ fn missed_durable_data_is_reported_by_cause() {
     };
     check("at: 420 ms, kind: crash, duration: 1 s", &[LossCause::OwnerFailed]);
     check("at: 510 ms, kind: crash, duration: 1 s", &[]);
-    check("node: 2, at: 300 ms, kind: crash, duration: 130 ms", &[LossCause::OwnerUnknown]);
+    check("node: 2, at: 300 ms, kind: crash, duration: 130 ms", &[]);
+    check("at: 420 ms, kind: freeze, duration: 1 s", &[LossCause::OwnerCutOff]);
 }
 
 /// Returns a three-node scenario in which the session's owner fails at `at_ms` and stays down until

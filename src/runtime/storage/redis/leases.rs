@@ -67,6 +67,8 @@ pub struct Published {
 
 /// The leases of all nodes at one moment.
 pub struct Nodes {
+    /// That moment, on the clock of Redis.
+    pub now_ms: u64,
     /// Each node's lease and the time until it expires, which is zero if it has.
     pub leases: BTreeMap<SocketAddr, (Lease, Duration)>,
     /// The lease that the command addressed, as it was before.
@@ -97,7 +99,7 @@ impl Nodes {
         let created = fields.remove("created");
         let leases =
             fields.iter().filter_map(|(node, text)| Some((node.parse().ok()?, lease(text)?)));
-        Ok(Self { leases: leases.collect(), previous: lease(&previous), created })
+        Ok(Self { now_ms: now, leases: leases.collect(), previous: lease(&previous), created })
     }
 
     /// Returns the lease of `address` and its remaining time, unless it has expired.

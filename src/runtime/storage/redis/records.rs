@@ -2,11 +2,11 @@
 //!
 //! | key | contents |
 //! |---|---|
-//! | `weir:session:{ID}` | hash: `epoch`, `owner`, the `sequence` of the last write, and the number of `parts` |
+//! | `weir:session:{ID}` | hash: `epoch`, `owner`, `token`, the `sequence` of the last write, and the number of `parts` |
 //! | `weir:session:{ID}:log` | list: the checkpoint and later updates, each after its length, cut into parts |
 //! | `weir:session:{ID}:WRITE` | list: the parts of a large write until its last one arrives; it expires |
 //!
-//! The epoch is a fencing token: a script rejects a writer of an earlier epoch. `owner` is empty for
+//! A script rejects any writer but the owner, unless its fencing token is larger. `owner` is empty for
 //! a released session, and `ended` for a deleted one. A script that has deleted something may write
 //! although Redis is out of memory, which takeovers and deletions rely on.
 
@@ -22,15 +22,30 @@ use crate::runtime::storage::StorageError;
 const PART_BYTES: usize = ROUND_TRIP_BYTES - 2_048;
 
 const PRELUDE: &str = "
-local state, log, epoch, owner = KEYS[1], KEYS[2], tonumber(ARGV[1]), ARGV[2]
-local found = redis.call('HMGET', state, 'epoch', 'owner', 'sequence', 'parts')
-local stored = tonumber(found[1]) or -1
+local state, log, epoch, owner, token = KEYS[1], KEYS[2], tonumber(ARGV[1]), ARGV[2], tonumber(ARGV[3])
+local found = redis.call('HMGET', state, 'epoch', 'owner', 'sequence', 'parts', 'token')
+local stored, stored_token = tonumber(found[1]) or -1, tonumber(found[5]) or -1
 local is_own = stored == epoch and found[2] == owner
-local is_fenced = stored >= epoch and not is_own
+local is_fenced = stored_token >= token and not is_own
+local function set_owner(owner, token, sequence)
+  redis.call('HDEL', state, 'owner')
+  token = string.format('%.0f', math.max(token, stored_token))
+  redis.call('HSET', state, 'epoch', epoch, 'owner', owner, 'token', token, 'sequence', sequence)
+end
 local is_complete = redis.call('LLEN', log) == tonumber(found[4])
 ";
 
-const STATE: &str = "return stored >= 0 and {stored, found[2], found[3], is_complete and 1 or 0}";
+const STATE: &str =
+    "return stored >= 0 and {stored, found[2], stored_token, is_complete and 1 or 0}";
+
+/// Checks that the log ends with write `sequence`, and makes the caller the owner unless it is fenced.
+const VERIFY: &str = "
+local sequence, new_token, time_to_live = unpack(ARGV, 4)
+if is_fenced then return 'fenced' end
+set_owner(owner, tonumber(new_token), is_own and found[3] or -1)
+if stored < 0 then redis.call('PEXPIRE', state, time_to_live) end
+return is_own and is_complete and tonumber(found[3]) >= tonumber(sequence) and 'ok' or 'lost'
+";
 
 /// Adds the part with the given index, unless a previous attempt has.
 const STAGE: &str = "
@@ -40,7 +55,7 @@ redis.call('PEXPIRE', KEYS[1], 60000)
 
 /// Makes the staged parts and the last one visible: as the whole log, or after write `previous`.
 const COMMIT: &str = "
-local sequence, previous, count, time_to_live, part = unpack(ARGV, 3)
+local sequence, previous, count, time_to_live, part = unpack(ARGV, 4)
 if is_fenced then return 'fenced' end
 if is_own and tonumber(found[3]) >= tonumber(sequence) then return 'ok' end
 if previous ~= '' and not (is_own and is_complete and found[3] == previous)
@@ -49,7 +64,8 @@ local pushed = redis.pcall('RPUSH', KEYS[3], part)
 if type(pushed) == 'table' then redis.call('UNLINK', KEYS[3]) return pushed end
 if previous == '' then redis.call('RENAME', KEYS[3], log)
 else while redis.call('LMOVE', KEYS[3], log, 'LEFT', 'RIGHT') do end end
-redis.call('HSET', state, 'epoch', epoch, 'owner', owner, 'sequence', sequence, 'parts', redis.call('LLEN', log))
+if previous == '' then set_owner(owner, token, sequence) end
+redis.call('HSET', state, 'sequence', sequence, 'parts', redis.call('LLEN', log))
 for key = 1, previous == '' and 2 or 0 do
   if time_to_live == '' then redis.call('PERSIST', KEYS[key])
   else redis.call('PEXPIRE', KEYS[key], time_to_live) end
@@ -60,11 +76,9 @@ return 'ok'
 /// Starts `epoch` if it is the next one and `from` is 0. Returns the number of parts and a page of
 /// them, or nil if the epoch is not the caller's.
 const ACQUIRE: &str = "
-local from, budget, page, width = tonumber(ARGV[3]), tonumber(ARGV[4]), {}, 1
+local from, budget, page, width = tonumber(ARGV[4]), tonumber(ARGV[5]), {}, 1
 if not is_complete then return false end
-if from == 0 and stored == epoch - 1 then
-  redis.call('HDEL', state, 'owner')
-  redis.call('HSET', state, 'epoch', epoch, 'owner', owner, 'sequence', 0)
+if from == 0 and stored == epoch - 1 and not is_fenced then set_owner(owner, token, 0)
 elseif not is_own then return false end
 while budget > 0 and from + #page < tonumber(found[4]) do
   for _, part in ipairs(redis.call('LRANGE', log, from + #page, from + #page + width - 1)) do
@@ -77,19 +91,19 @@ return {found[4], page}
 
 const RELEASE: &str = "
 if not is_own then return end
-redis.call('HDEL', state, 'owner')
-redis.call('HSET', state, 'epoch', epoch + 1, 'owner', '')
+epoch = epoch + 1
+set_owner('', token, 0)
 ";
 
-/// Leaves a marker that keeps former owners from writing the session again. An `epoch` of -1 means
+/// Leaves a marker that keeps former owners from writing the session again. A `token` of -1 means
 /// that the caller has not acquired the session, but an earlier run at its address may have.
 const DELETE: &str = "
-if found[2] == 'ended' or epoch < 0 and stored < 0 then return 'ok' end
-local is_local = epoch < 0 and (found[2] == '' or found[2]:match('^%S+') == owner:match('^%S+'))
-if is_fenced and not is_local then return 'fenced' end
+if found[2] == 'ended' or token < 0 and stored < 0 then return 'ok' end
+local is_local = token < 0 and (found[2] == '' or found[2]:match('^%S+') == owner:match('^%S+'))
+if is_fenced and found[2] ~= owner and not is_local then return 'fenced' end
 redis.call('UNLINK', state, log)
-redis.call('HSET', state, 'epoch', math.max(epoch, stored), 'owner', 'ended', 'sequence', 0)
-redis.call('PEXPIRE', state, ARGV[3])
+set_owner('ended', token, 0)
+redis.call('PEXPIRE', state, ARGV[4])
 return 'ok'
 ";
 
@@ -99,23 +113,22 @@ pub struct StoredState {
     pub epoch: u64,
     /// `None` if the session was released or has ended.
     pub owner: Option<Owner>,
-
-    pub sequence: u64,
+    pub token: u64,
     /// Whether the session can be restored.
     pub is_complete: bool,
 }
 
 impl StoredState {
     pub fn command(session: SessionId) -> Cmd {
-        session_script(STATE, session, None, 0, String::new())
+        session_script(STATE, session, None, (0, String::new(), 0))
     }
 
     pub fn parse(reply: Reply) -> Result<Option<Self>, StorageError> {
         let found: Option<(u64, String, u64, bool)> = parse_reply(reply?)?;
-        Ok(found.map(|(epoch, owner, sequence, is_complete)| Self {
+        Ok(found.map(|(epoch, owner, token, is_complete)| Self {
             epoch,
             owner: Owner::parse(&owner),
-            sequence,
+            token,
             is_complete,
         }))
     }
@@ -127,6 +140,7 @@ pub struct Claim {
     pub session: SessionId,
     pub epoch: u64,
     pub owner: Owner,
+    pub token: u64,
 }
 
 /// How a write relates to the stored log.
@@ -197,24 +211,37 @@ impl Claim {
         command
     }
 
+    /// Returns the command that verifies the last write, and continues the claim with `new_token`.
+    /// If Redis has lost the session, the claim expires after `time_to_live`.
+    pub fn verify_command(&self, sequence: u64, new_token: u64, time_to_live: Duration) -> Cmd {
+        let mut command = self.script(VERIFY, None);
+        command.arg(sequence).arg(new_token).arg(time_to_live.as_millis() as u64);
+        command
+    }
+
     pub fn release_command(&self) -> Cmd {
         self.script(RELEASE, None)
     }
 
     fn script(&self, body: &str, staged: Option<String>) -> Cmd {
-        session_script(body, self.session, staged, self.epoch as i64, self.owner.to_string())
+        session_script(
+            body,
+            self.session,
+            staged,
+            (self.epoch, self.owner.to_string(), self.token as i64),
+        )
     }
 }
 
-/// Returns the command that deletes a session, which `owner` holds in `epoch` if that is known.
+/// Returns the command that deletes a session, which `owner` holds with `token` if that is known.
 pub fn delete_command(
     session: SessionId,
-    epoch: Option<u64>,
+    token: Option<u64>,
     owner: Owner,
     time_to_live: Duration,
 ) -> Cmd {
-    let epoch = epoch.map_or(-1, |epoch| epoch as i64);
-    let mut command = session_script(DELETE, session, None, epoch, owner.to_string());
+    let token = token.map_or(-1, |token| token as i64);
+    let mut command = session_script(DELETE, session, None, (0, owner.to_string(), token));
     command.arg(time_to_live.as_millis() as u64);
     command
 }
@@ -244,13 +271,12 @@ fn session_script(
     body: &str,
     session: SessionId,
     staged: Option<String>,
-    epoch: i64,
-    owner: String,
+    (epoch, owner, token): (u64, String, i64),
 ) -> Cmd {
     let keys = [state_key(session), format!("{}:log", state_key(session))];
     let keys: Vec<String> = keys.into_iter().chain(staged).collect();
     let mut command = script(&[PRELUDE, body].concat(), &keys);
-    command.arg(epoch).arg(owner);
+    command.arg(epoch).arg(owner).arg(token);
     command
 }
 

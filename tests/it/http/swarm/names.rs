@@ -135,3 +135,15 @@ fn records_and_name_of_a_named_live_session_do_not_expire() {
     redis.command(&["EXPIRE", &key("weir:names:*:grid"), "300"]);
     eventually("the name is renewed", || (seconds("weir:names:*:grid") > 300).then_some(()));
 }
+
+#[test]
+fn name_is_freed_when_a_failed_deletion_is_retried() {
+    let redis = Redis::start();
+    let [node] = cluster(&redis, "--durability sync");
+    assert_eq!(create(node.address, "grid", 5, persistent()).status, 201);
+    redis.command(&["ACL", "SETUSER", "default", "-unlink"]);
+    assert_eq!(delete(node.address, "grid"), 503);
+    redis.command(&["ACL", "SETUSER", "default", "+unlink"]);
+    let is_free = || redis.command(&["KEYS", "weir:names:*:grid"]).trim().is_empty();
+    eventually("the name is free", || is_free().then_some(()));
+}

@@ -1,0 +1,43 @@
+//! What the response to an update has promised its sender.
+
+use crate::ids::SystemVersion;
+use crate::policy::durability::{Persistence, epoch_of};
+use crate::runtime::moment::Moment;
+use crate::session::messages::UpdateVerdicts;
+use crate::session::solve::UpdateVerdict;
+use crate::simulation::store::Rollback;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Acknowledgement {
+    pub version: SystemVersion,
+    /// Time of the first attempt that may have produced `version`.
+    pub sent_at: Moment,
+    pub is_durable: bool,
+}
+
+impl Acknowledgement {
+    /// Reads the response to one update. Returns `None` unless the update is applied.
+    pub fn new(response: &UpdateVerdicts, sent_at: Moment) -> Option<Self> {
+        let (UpdateVerdict::Accepted { system_version: version }
+        | UpdateVerdict::Duplicate { system_version: version }) = response.verdicts[0]
+        else {
+            return None;
+        };
+        let is_durable = response.persistence == Some(Persistence::Durable);
+        Some(Self { version, sent_at, is_durable })
+    }
+
+    /// Returns the rollback that has destroyed the update, if any.
+    pub fn excuse<'a>(&self, rollbacks: &'a [Rollback]) -> Option<&'a Rollback> {
+        rollbacks.iter().find(|it| it.includes(self.version, self.sent_at))
+    }
+
+    /// Returns whether a state of `epoch` must include the update. After a rollback, an epoch no
+    /// longer identifies the process that has the pending updates.
+    pub fn must_survive(&self, epoch: u64, rollbacks: &[Rollback]) -> bool {
+        match self.is_durable {
+            true => self.excuse(rollbacks).is_none(),
+            false => epoch_of(self.version.0) == epoch && rollbacks.is_empty(),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! What injected faults have destroyed in the simulated store, and which of it a client may miss.
+//!
+//! A loss is pending until its owner rewrites the session, or another state of the session replaces
+//! it. In the second case it becomes a [`Rollback`] only if the owner could not have rewritten it.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::{Contents, SessionEntry, Store, Writer};
+use crate::ids::{NodeId, SessionId, SystemVersion};
+use crate::runtime::moment::Moment;
+use crate::simulation::findings::LossCause;
+
+/// Time within which an owner that can reach the store must rewrite lost data.
+const REWRITE_TIME: Duration = Duration::from_millis(200);
+
+/// Versions of a session that the store has lost, and that only `owner` can rewrite.
+#[derive(Debug, Clone)]
+pub(super) struct Loss {
+    pub session: SessionId,
+    pub owner: Writer,
+    pub epoch: u64,
+    versions: RangeInclusive<u64>,
+    at: Moment,
+    was_closed: bool,
+    /// Time of the store's first reply to the owner after the latest loss of data.
+    pub first_reply_at: Option<Moment>,
+    /// Whether the store had no room when the owner tried to rewrite the session.
+    pub was_rejected: bool,
+}
+
+/// Versions that an injected fault has destroyed for good. The range is empty if the store lost only
+/// a takeover. The session may then issue an epoch, its versions and its frame numbers again.
+#[derive(Debug, Clone)]
+pub struct Rollback {
+    versions: RangeInclusive<u64>,
+    at: Moment,
+    pub cause: LossCause,
+}
+
+impl Rollback {
+    /// Returns whether this includes the update that was sent at `sent_at` and got `version`.
+    pub fn includes(&self, version: SystemVersion, sent_at: Moment) -> bool {
+        sent_at <= self.at && self.versions.contains(&version.0)
+    }
+}
+
+impl fmt::Display for Rollback {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "versions {} to {}", self.versions.start(), self.versions.end())
+    }
+}
+
+impl Store {
+    /// Records that a worker of `node` panics while it has the only copy of `session` in memory.
+    pub fn record_worker_failure(&self, node: NodeId, session: SessionId) {
+        self.contents().dropped.insert((node, session));
+    }
+
+    /// Returns the rollbacks of a session, oldest first.
+    pub fn rollbacks(&self, session: SessionId) -> Vec<Rollback> {
+        self.contents().rollbacks.get(&session).cloned().unwrap_or_default()
+    }
+
+    /// Returns why a node may report the session as missing, or `None` if no node may.
+    pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
+        let contents = self.contents();
+        // The response may reach the client after the owner has rewritten the session.
+        let is_recent = |at| Some(contents.clock.now().since(at)) < contents.lease;
+        let recent = contents.overlooked.get(&session).filter(|it| is_recent(it.0));
+        let corrupted = contents.corrupted.contains(&session).then_some(LossCause::Corrupted);
+        corrupted.or(contents.erasure_cause(session)).or(recent.map(|it| it.1))
+    }
+}
+
+impl Contents {
+    /// Records that the store has gone back from the entries `before` to the current ones.
+    pub(super) fn record_losses(
+        &mut self,
+        before: impl IntoIterator<Item = (SessionId, SessionEntry)>,
+    ) {
+        self.loss_count += 1;
+        self.losses.iter_mut().for_each(|loss| loss.first_reply_at = None);
+        for (session, entry) in before.into_iter().filter(|(_, entry)| !entry.has_ended) {
+            let surviving = self.sessions.get(&session).filter(|it| !it.snapshot.is_empty());
+            // An earlier loss may have removed the close marker.
+            let was_closed = entry.updates.contains_key(&u64::MAX)
+                || self
+                    .losses
+                    .iter()
+                    .any(|it| it.was_closed && it.session == session && it.epoch >= entry.epoch);
+            self.losses.push(Loss {
+                session,
+                owner: entry.owner,
+                epoch: entry.epoch,
+                versions: surviving.map_or(0, |it| it.version + 1)..=entry.version,
+                at: self.clock.now(),
+                was_closed,
+                first_reply_at: None,
+                was_rejected: false,
+            });
+        }
+    }
+
+    /// Returns why the owner cannot be expected to repair `loss`.
+    fn excuse(&self, loss: &Loss) -> Option<LossCause> {
+        let Loss { session, owner, first_reply_at, was_rejected, was_closed, .. } = *loss;
+        let last_reply_at = self.last_reply_at.get(&owner).copied().unwrap_or_default();
+        let had_time = first_reply_at.is_some_and(|it| last_reply_at >= it.after(REWRITE_TIME));
+        let renewed_at = self.renewed_at.get(&owner).copied().unwrap_or_default();
+        let has_expired = self.clock.now() >= renewed_at.after(self.lease.unwrap_or_default());
+        let has_exited = self.processes.get(&owner.node) != Some(&owner.process)
+            || !self.renewed_at.contains_key(&owner);
+        match () {
+            () if was_closed || self.dropped.contains(&(owner.node, session)) => {
+                Some(LossCause::NotInMemory)
+            }
+            () if had_time && !was_rejected => None,
+            () if has_exited => Some(LossCause::OwnerFailed),
+            () => has_expired.then_some(LossCause::OwnerCutOff),
+        }
+    }
+
+    /// Records that a node has looked for a session or its name in vain.
+    pub(super) fn record_miss(&mut self, session: SessionId) {
+        let miss = self.erasure_cause(session).map(|cause| (session, (self.clock.now(), cause)));
+        self.overlooked.extend(miss);
+    }
+
+    /// Returns why the store has no records of a session, if its last owner has an excuse.
+    fn erasure_cause(&self, session: SessionId) -> Option<LossCause> {
+        let is_erased = self.sessions.get(&session).is_none_or(|it| it.snapshot.is_empty());
+        self.excuse(self.losses.iter().rfind(|loss| is_erased && loss.session == session)?)
+    }
+
+    /// Records that `writer` continues `session` in `epoch`, or from the stored records, so that no
+    /// other state can return.
+    pub(super) fn supersede(&mut self, session: SessionId, writer: Writer, epoch: Option<u64>) {
+        let is_other =
+            |it: &mut Loss| it.session == session && (it.owner, Some(it.epoch)) != (writer, epoch);
+        for loss in Vec::from_iter(self.losses.extract_if(.., is_other)) {
+            let cause = self.excuse(&loss);
+            let rollback =
+                cause.map(|cause| Rollback { versions: loss.versions, at: loss.at, cause });
+            self.rollbacks.entry(session).or_default().extend(rollback);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+# Minimized regression case; run with seed 591.
+# A node that cannot reach the store has cached a name that was created again.
+name: any node serves any session
+time_limit: 10 s
+nodes: 6
+node:
+  workers: 1
+  picoseconds_per_nonzero: 100000
+  store:
+    durability: sync
+    latency: 500 us
+    bandwidth: 1000000
+    lease: 300 ms
+sessions:
+- name: dominant
+  node: 1
+  system:
+    kind: diagonally_dominant
+    unknowns: 30
+    nonzeros: 120
+  method: hybrid
+  client:
+    opens_at: 2 ms
+    reconnects_after: 20 ms
+    load_balanced: true
+  costs:
+    starts_at: 3 ms
+    every: 50 ms
+    updates: 8
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    unkeyed_every: 2
+  named: true
+faults:
+- node: 4
+  at: 768 ms
+  kind: torn_record
+- node: 1
+  at: 839 ms
+  kind: worker_panic
+- node: 4
+  at: 897 ms
+  kind: store_down
+  duration: 218.5 ms
