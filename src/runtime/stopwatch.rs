@@ -80,6 +80,11 @@ impl Stopwatch {
         self.clock.now().since(self.started) + self.charged
     }
 
+    /// Returns the current time, including the simulated work so far.
+    pub fn now(&self) -> Moment {
+        self.clock.now().after(self.charged)
+    }
+
     /// Returns the simulated duration of the solver work timed so far, or zero with a real clock.
     /// The worker must sleep for this long before delivering its result.
     pub fn charged_time(&self) -> Duration {

@@ -36,6 +36,7 @@ pub use quantum::{
     FinishedSetup, Quantum, QuantumInput, RecordOptions, SourcedUpdate, UpdateVerdict,
     WorkerFailure,
 };
+use queries::QueryBatch;
 pub use replacement::{Replacement, ReplacementError};
 use report::LastPublished;
 pub use report::{LiveReport, QuantumReport, Report, StateReport};
@@ -55,7 +56,7 @@ pub struct Solve {
     verifies_result: bool,
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
     is_persistent: bool,
-    unfinished: Option<Box<UpdateBatch>>,
+    unfinished: Option<Unfinished>,
     changes: ChangeTracker,
     update_every: UpdateEvery,
     since_publish: SincePublished,
@@ -75,6 +76,12 @@ pub struct Solve {
     is_retired: bool,
     /// In a simulation, the recipient of each published `x`.
     observer: Option<(SessionId, Arc<dyn FaultInjector>)>,
+}
+
+/// The part of a quantum that its time slice interrupted. To the session, all slices are one quantum.
+enum Unfinished {
+    Updates(Box<UpdateBatch>),
+    Queries(Box<QueryBatch>),
 }
 
 /// Whether a solver's next step is a setup, such as a factorization, or an iteration.
@@ -243,6 +250,15 @@ impl Solve {
         self.solver.next().map_or(Lane::Short, |next| scheduling::lane_for_step(next.work))
     }
 
+    /// Returns the lane on which the last quantum must continue, if it has updates or queries left.
+    pub fn unfinished_lane(&self) -> Option<Lane> {
+        let (_, lane) = match self.unfinished.as_ref()? {
+            Unfinished::Updates(batch) => batch.lanes,
+            Unfinished::Queries(batch) => batch.lanes,
+        };
+        Some(lane.max(Lane::Short))
+    }
+
     /// Runs one quantum: applies the updates, installs a finished setup, applies a correction, runs
     /// the queries, and then steps the solver. A retired solve only runs the queries.
     ///
@@ -258,33 +274,27 @@ impl Solve {
         stopwatch: &mut Stopwatch,
         cancel: &CancelToken,
     ) -> QuantumReport {
-        if self.is_retired {
-            let results = self.run_queries(input.queries, stopwatch, cancel);
-            return QuantumReport {
-                query_results: results,
-                elapsed: stopwatch.elapsed(),
-                ..Default::default()
-            };
-        }
-        let resumed = self.unfinished.take().map(|batch| *batch);
-        let mut batch =
-            resumed.unwrap_or_else(|| UpdateBatch::new(input, (self.lane(), budget.lane)));
+        let mut batch = match self.unfinished.take() {
+            Some(Unfinished::Updates(batch)) => *batch,
+            Some(Unfinished::Queries(batch)) => {
+                return self.query_and_step(*batch, budget, stopwatch, cancel);
+            }
+            None if self.is_retired => {
+                let lanes = (budget.lane, budget.lane);
+                let batch = QueryBatch::new(input.queries, lanes, QuantumReport::default());
+                return self.query_and_step(batch, budget, stopwatch, cancel);
+            }
+            None => UpdateBatch::new(input, (self.lane(), budget.lane)),
+        };
         if self.last_published.is_none() && batch.verdicts.is_empty() {
             self.publish(None, stopwatch, &mut batch.reports);
         }
         if !self.apply_updates(&mut batch, budget, stopwatch) {
-            self.unfinished = Some(Box::new(batch));
+            self.unfinished = Some(Unfinished::Updates(Box::new(batch)));
             return QuantumReport { elapsed: stopwatch.elapsed(), ..Default::default() };
         }
         let UpdateBatch {
-            input,
-            lanes: (lane, _),
-            mut reports,
-            verdicts,
-            records,
-            accepted,
-            is_replaced,
-            ..
+            input, lanes, mut reports, verdicts, records, accepted, is_replaced, ..
         } = batch;
         let QuantumInput { queries, setup, correction, recording, .. } = input;
         let needs_checkpoint = recording.checkpoint || is_replaced && recording.updates;
@@ -309,34 +319,46 @@ impl Solve {
         }
         let ended = setup.and_then(|it| self.install_setup(it, stopwatch, &mut reports));
         let corrected = correction.and_then(|it| self.correct(it, stopwatch, &mut reports));
-        let results = self.run_queries(queries, stopwatch, cancel);
-        let outcome = match corrected {
-            _ if ended.is_some() => ended,
-            Some(reason) => Some(Outcome::Stopped(reason)),
-            // The updates made the next step too long for this worker's lane.
-            None if (lane, self.lane()) == (Lane::Short, Lane::Heavy)
-                || !self.fits_budget(budget) =>
-            {
-                None
-            }
-            None => {
-                let has_output = !(verdicts.is_empty() && results.is_empty());
-                self.step_loop((lane, has_output), budget, stopwatch, cancel, &mut reports)
-            }
-        };
-        let (residual_gap, elapsed) =
-            (take(&mut self.solver.activity().residual_gap), stopwatch.elapsed());
-        QuantumReport {
+        let outcome = ended.or(corrected.map(Outcome::Stopped));
+        let report = QuantumReport {
             verdicts,
             accepted,
             updates: records,
             checkpoint,
-            query_results: results,
             reports,
             outcome,
-            residual_gap,
-            elapsed,
+            ..Default::default()
+        };
+        self.query_and_step(QueryBatch::new(queries, lanes, report), budget, stopwatch, cancel)
+    }
+
+    /// Runs the rest of a quantum, from its queries on.
+    fn query_and_step(
+        &mut self,
+        mut batch: QueryBatch,
+        budget: &QuantumBudget,
+        stopwatch: &mut Stopwatch,
+        cancel: &CancelToken,
+    ) -> QuantumReport {
+        if !self.run_queries(&mut batch, budget, stopwatch, cancel) {
+            self.unfinished = Some(Unfinished::Queries(Box::new(batch)));
+            return QuantumReport { elapsed: stopwatch.elapsed(), ..Default::default() };
         }
+        let QueryBatch { lanes: (lane, _), mut report, .. } = batch;
+        if !self.is_retired {
+            // The updates may have made the next step too long for this worker's lane.
+            if report.outcome.is_none()
+                && (lane, self.lane()) != (Lane::Short, Lane::Heavy)
+                && self.fits_budget(budget)
+            {
+                let has_output = !(report.verdicts.is_empty() && report.query_results.is_empty());
+                let reports = &mut report.reports;
+                report.outcome =
+                    self.step_loop((lane, has_output), budget, stopwatch, cancel, reports);
+            }
+            report.residual_gap = take(&mut self.solver.activity().residual_gap);
+        }
+        QuantumReport { elapsed: stopwatch.elapsed(), ..report }
     }
 
     /// Steps the solver until the quantum ends. Returns the outcome if the solve has ended.

@@ -17,6 +17,7 @@ mod node;
 mod numpy;
 mod persistence;
 mod pipes;
+mod quanta;
 mod resume;
 mod simulation;
 mod storage;

@@ -3,6 +3,9 @@
 //! A cold solve does not track the residuals of individual rows. Probing it therefore shows only
 //! how large the residuals are and whether any rows are corrupted.
 
+use std::collections::VecDeque;
+use std::time::Duration;
+
 use rand::SeedableRng;
 use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
@@ -11,17 +14,38 @@ use weir_solver::advanced::entries::Deadline;
 use weir_solver::advanced::{Claim, Diagnosis, RowProbe, SolverExt, Work};
 use weir_solver::{CancelToken, Network, OutputSelection};
 
-use crate::policy::scheduling::{self, Lane};
+use crate::policy::scheduling::{self, Lane, QuantumBudget};
 use crate::policy::verification::{PROBE_ROWS, Verdict};
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::system::SystemSnapshot;
+use crate::runtime::moment::Moment;
 use crate::runtime::stopwatch::Stopwatch;
 use crate::session::query::{
     EntriesQuery, EntriesResult, NetworkQueryError, OutputsResult, ProbeResult, Query, QueryResult,
     RowSample,
 };
-use crate::session::solve::Solve;
 use crate::session::solve::replacement::ANALYSIS_PASSES;
+use crate::session::solve::{QuantumReport, Solve};
+
+/// Number of matrix and factor entries after which a query for entries of `x` yields: about 10 ms.
+/// Each slice has its own budget for pushes, so a limit in time would make results irreproducible.
+const MAX_SLICE_ENTRIES: u64 = 1 << 22;
+
+/// The progress of a quantum's queries. The system does not change until all have run.
+pub(super) struct QueryBatch {
+    remaining: VecDeque<Query>,
+    /// The deadline and the results so far of an interrupted query for entries.
+    entries: Option<(Moment, EntriesResult)>,
+    /// The lane of the solve before the updates, and that of the worker.
+    pub lanes: (Lane, Lane),
+    pub report: QuantumReport,
+}
+
+impl QueryBatch {
+    pub fn new(queries: Vec<Query>, lanes: (Lane, Lane), report: QuantumReport) -> Self {
+        Self { remaining: queries.into(), entries: None, lanes, report }
+    }
+}
 
 impl Solve {
     /// Returns which workers, short or heavy, should run `queries`, from the number of matrix
@@ -48,23 +72,50 @@ impl Solve {
         scheduling::lane_for_step(entries_work + Work { nonzeros, flops: 2 * nonzeros })
     }
 
-    /// Runs the queries in order. Like an update, an entries query switches a cold solve to live
-    /// mode.
+    /// Runs queries in order, and returns `false` if the slice ends before they do. Each call completes
+    /// at least one query or entry.
     pub(super) fn run_queries(
         &mut self,
-        queries: Vec<Query>,
+        batch: &mut QueryBatch,
+        budget: &QuantumBudget,
         stopwatch: &mut Stopwatch,
         cancel: &CancelToken,
-    ) -> Vec<QueryResult> {
-        let run = |query| match query {
-            Query::Entries(request) => {
-                QueryResult::Entries(self.query_entries(&request, stopwatch, cancel))
+    ) -> bool {
+        while let Some(query) = batch.remaining.front()
+            && let Some(result) = self.run_query(query, &mut batch.entries, stopwatch, cancel)
+        {
+            batch.remaining.pop_front();
+            batch.report.query_results.push(result);
+            if budget.is_exhausted(stopwatch.elapsed(), false) {
+                break;
             }
-            Query::Probes(sample) => QueryResult::Probes(self.probe(&sample, stopwatch)),
+        }
+        batch.remaining.is_empty()
+    }
+
+    /// Runs one query, or returns `None` and leaves its progress in `entries`.
+    fn run_query(
+        &mut self,
+        query: &Query,
+        entries: &mut Option<(Moment, EntriesResult)>,
+        stopwatch: &mut Stopwatch,
+        cancel: &CancelToken,
+    ) -> Option<QueryResult> {
+        Some(match query {
+            Query::Entries(query) => {
+                let progress = entries.get_or_insert_with(|| {
+                    (stopwatch.now().after(query.options.time_budget), self.begin_entries())
+                });
+                self.query_entries(query, progress, stopwatch, cancel);
+                let (_, result) =
+                    entries.take_if(|(_, it)| it.entries.len() == query.entries.len())?;
+                QueryResult::Entries(result)
+            }
+            Query::Probes(sample) => QueryResult::Probes(self.probe(sample, stopwatch)),
             Query::Outputs(selection) => {
                 // The token that the solver was given is cancelled once the session has ended.
                 self.solver.set_cancel_token(cancel.clone());
-                QueryResult::Outputs(self.outputs(&selection, stopwatch))
+                QueryResult::Outputs(self.outputs(selection, stopwatch))
             }
             Query::Export => {
                 let checkpoint = Box::new(self.checkpoint());
@@ -72,8 +123,7 @@ impl Solve {
                 QueryResult::Checkpoint(checkpoint)
             }
             Query::System => QueryResult::System(Box::new(self.copy_system(stopwatch))),
-        };
-        queries.into_iter().map(run).collect()
+        })
     }
 
     /// Returns n and the number of stored entries of `A`.
@@ -124,45 +174,50 @@ impl Solve {
         ProbeResult { system_version, iteration, claim, verdict, is_being_corrected, elapsed }
     }
 
-    fn query_entries(
-        &mut self,
-        query: &EntriesQuery,
-        stopwatch: &mut Stopwatch,
-        cancel: &CancelToken,
-    ) -> EntriesResult {
+    /// Switches a cold solve to live mode, like an update, and returns a result without entries.
+    fn begin_entries(&mut self) -> EntriesResult {
         self.go_live();
-        let EntriesQuery { entries, options } = query;
-        let started = stopwatch.elapsed();
         let (unknowns, nonzeros) = self.size();
-        let (system_version, converged) = (self.system_version(), self.solver.is_settled());
-        let deadline = started.saturating_add(options.time_budget);
-        let should_continue = || stopwatch.elapsed_now() < deadline && !cancel.is_cancelled();
-        let mut entry_solver = self
-            .solver
-            .entry_solver(options.solver, Deadline(&should_continue))
-            .expect("the solver is live");
-        let mut results = Vec::with_capacity(entries.len());
-        let mut lap = stopwatch.elapsed_now();
-        for (index, &entry) in entries.iter().enumerate() {
-            // Out-of-range entries were rejected earlier.
-            let Some(result) = entry_solver.solve(entry, entries.len() - index) else {
-                continue;
-            };
-            let now = stopwatch.elapsed_now();
-            results.push((result, now.saturating_sub(std::mem::replace(&mut lap, now))));
-        }
-        let touched_entries = entry_solver.touched_entries();
-        stopwatch.lap(Work { nonzeros: touched_entries, flops: 2 * touched_entries });
         EntriesResult {
-            system_version,
+            system_version: self.system_version(),
             unknowns,
             nonzeros,
-            converged,
+            converged: self.solver.is_settled(),
             missed_feed_updates: false,
-            entries: results,
-            touched_entries,
-            elapsed: stopwatch.elapsed().saturating_sub(started),
+            entries: vec![],
+            touched_entries: 0,
+            elapsed: Duration::ZERO,
         }
+    }
+
+    /// Adds entries to `result` until it has all of them or the slice ends.
+    fn query_entries(
+        &mut self,
+        EntriesQuery { entries, options }: &EntriesQuery,
+        (deadline, result): &mut (Moment, EntriesResult),
+        stopwatch: &mut Stopwatch,
+        cancel: &CancelToken,
+    ) {
+        let mut options = options.solver;
+        options.max_entries = options.max_entries.saturating_sub(result.touched_entries);
+        let should_continue = || stopwatch.now() < *deadline && !cancel.is_cancelled();
+        let mut entry_solver = self
+            .solver
+            .entry_solver(options, Deadline(&should_continue))
+            .expect("the solver is live");
+        let mut lap = stopwatch.now();
+        for (index, &entry) in entries.iter().enumerate().skip(result.entries.len()) {
+            let found = entry_solver.solve(entry, entries.len() - index);
+            let found = found.expect("the session has checked the range");
+            let now = stopwatch.now();
+            result.entries.push((found, now.since(std::mem::replace(&mut lap, now))));
+            if entry_solver.touched_entries() >= MAX_SLICE_ENTRIES {
+                break;
+            }
+        }
+        let nonzeros = entry_solver.touched_entries();
+        result.touched_entries += nonzeros;
+        result.elapsed += stopwatch.lap(Work { nonzeros, flops: 2 * nonzeros });
     }
 }
 

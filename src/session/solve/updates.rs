@@ -52,11 +52,6 @@ impl UpdateBatch {
 }
 
 impl Solve {
-    /// Returns the lane on which the last quantum must continue, if it has updates left.
-    pub fn unfinished_lane(&self) -> Option<Lane> {
-        self.unfinished.as_ref().map(|batch| batch.lanes.1.max(Lane::Short))
-    }
-
     /// Applies updates in order, at least one, and returns `false` if `budget` ends before they do.
     pub(super) fn apply_updates(
         &mut self,

@@ -9,7 +9,7 @@ use crate::protocol::frame::EndReason;
 use crate::session::effect::{Effect, QueryReply};
 use crate::session::messages::{QueryError, SessionError};
 use crate::session::query::{Query, QueryResult};
-use crate::session::solve::{QuantumReport, Solve, WorkerFailure};
+use crate::session::solve::{QuantumInput, QuantumReport, Solve, WorkerFailure};
 use crate::session::state::State;
 use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
 
@@ -118,6 +118,9 @@ impl State {
         self.log.reject_all(error, &mut self.effects);
         match result {
             Ok((solve, mut report)) if solve.is_retired() => {
+                if let Some(lane) = solve.unfinished_lane() {
+                    return self.run_quantum(solve, QuantumInput::default(), lane);
+                }
                 self.complete_queries(&mut report, true);
                 self.set_ended_solve(EndedSolve::Retired(solve));
                 if !self.queries.is_empty() {

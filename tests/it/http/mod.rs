@@ -36,7 +36,7 @@ mod replacements;
 mod reports;
 mod request_errors;
 mod request_memory;
-mod server;
+pub mod server;
 mod specification;
 mod streaming;
 mod stress;
