@@ -28,6 +28,10 @@ const UNSUPPORTED_KEY = { kty: 'AKP', alg: 'ML-DSA-44', use: 'sig', kid: 'unsupp
 const ISSUER_PATH = '/realms/plant';
 
 const server = createServer((request, response) => {
+  if (droppedUrls && !droppedUrls.has(request.url)) {
+    droppedUrls.add(request.url);
+    return request.socket.destroy();
+  }
   // oidc-provider derives its mount path by comparing `originalUrl` with `url`.
   request.originalUrl = request.url;
   request.url = request.url.split(ISSUER_PATH)[1] ?? '/';
@@ -40,6 +44,7 @@ const entries = new Map();
 const requestCounts = { discovery: 0, jwks: 0, introspection: 0 };
 let responseGate = Promise.resolve();
 let openGate = () => {};
+let droppedUrls;
 let keys = [];
 let provider;
 let handleRequest;
@@ -171,6 +176,9 @@ const commands = {
   /** Delays the responses to discovery, JWKS and introspection requests until `release`. */
   hold() { responseGate = new Promise(resolve => { openGate = resolve; }); },
   release() { openGate(); },
+
+  /** Closes the connection of the next request for each URL, without a response. */
+  drop_next_requests() { droppedUrls = new Set(); },
 
   counts: () => requestCounts,
 };

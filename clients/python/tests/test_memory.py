@@ -54,6 +54,26 @@ def test_a_result_that_does_not_fit_raises_memory_error() -> None:
     subprocess.run([sys.executable, "-c", LARGE_RESULTS], check=True)
 
 
+IN_CGROUP = """
+import numpy as np, pytest, weir
+from scipy import sparse
+
+lu = weir.splu(sparse.eye_array(3_000, format="csc"))
+lu.solve(np.zeros((3_000, 1_000), order="F"))
+pytest.raises(MemoryError, lu.solve, np.zeros((3_000, 20_000), order="F"))
+"""
+
+
+@pytest.mark.parametrize("file", ["memory.max", "memory/memory.limit_in_bytes"])
+def test_a_result_that_exceeds_the_cgroup_limit_raises_memory_error(file: str) -> None:
+    # A mount namespace shows the child a limit, without the privilege to create a cgroup.
+    mount = "unshare -rm sh -ec 'mount -t tmpfs none /sys/fs/cgroup; {}'"
+    if subprocess.run(mount.format("true"), shell=True, check=False).returncode:
+        pytest.skip("needs unprivileged mount namespaces")
+    limit = f"mkdir /sys/fs/cgroup/memory; echo {500 << 20} > /sys/fs/cgroup/{file}"
+    subprocess.run(mount.format(f'{limit}; "{sys.executable}"'), shell=True, input=IN_CGROUP, text=True, check=True)
+
+
 def test_a_dia_matrix_with_too_few_offsets_is_rejected() -> None:
     A = sparse.diags_array([1.0, 4, 1], offsets=[-1, 0, 1], shape=(3, 3))
     A.offsets = A.offsets[:1]

@@ -165,6 +165,11 @@ impl OpenIdProvider {
         self.call("release", ())
     }
 
+    /// Closes the connection of the next request to each endpoint, without a response.
+    pub fn drop_next_requests(&self) {
+        self.call("drop_next_requests", ())
+    }
+
     fn call<Reply: DeserializeOwned>(&self, command: &str, argument: impl Serialize) -> Reply {
         let (stdin, stdout) = &mut *self.commands.lock().unwrap();
         writeln!(stdin, "{}", json!([command, argument])).unwrap();

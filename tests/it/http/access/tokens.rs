@@ -279,3 +279,13 @@ fn token_with_a_new_key_is_not_rejected_while_the_keys_are_unavailable() {
     drop(provider);
     assert_eq!([&new, &new, &old].map(|token| status(&server, token)), [503, 503, 200]);
 }
+
+#[test]
+fn request_is_retried_if_the_issuer_closes_the_connection() {
+    let provider = OpenIdProvider::start();
+    let server = start_server(&provider);
+    let tokens =
+        [signed_token(&provider, Algorithm::Rs256), provider.token(&TokenRequest::default())];
+    provider.drop_next_requests();
+    assert_eq!(tokens.map(|token| status(&server, &token)), [200, 200]);
+}
