@@ -317,3 +317,18 @@ test('100 cuts and a failover during a cost storm leave x exact and each update 
   assertSolves(matrix, expected, state.x);
   await live.close();
 });
+
+test('a watch warns while the server lacks memory, and then catches up', async t => {
+  const { url } = await during(t, startServer(['--max-request-memory', '1500KiB']));
+  const edges = Array.from({ length: 1000 }, (_, edge) => ({
+    name: String(edge).padStart(250, '0'), from: 0, to: null, weight: 1, limit: edge ? 3 : 1,
+  }));
+  const star = await weir.connect(url).network({ edges, injection: [0] }), alerts = star.watch();
+  assert.deepEqual((await alerts.next()).value.outputs, []);
+  const warned = new Promise(resolve => t.mock.method(console, 'warn', resolve));
+  await star.set(0, 4000);
+  assert.match(await warned, /memory/);
+  await star.set(0, 2000);
+  assert.equal((await alerts.next()).value.outputs.length, 1);
+  await star.close();
+});

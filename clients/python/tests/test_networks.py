@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -165,6 +166,22 @@ def test_watch_reports_what_changed_while_it_was_disconnected(server: weir.Serve
         alerts._source._connection.close()
         line.set([1, 2], [0, 2])
         assert {name: it.state for name, it in next(alerts).items()} == {"1": "within", "2": "violated"}
+
+
+@pytest.mark.server
+def test_watch_warns_while_the_server_lacks_memory(
+    monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
+    monkeypatch.setenv("WEIR_MAX_REQUEST_MEMORY", "1500KiB")
+    server, names = request.getfixturevalue("server"), [f"{edge:0250}" for edge in range(1_000)]
+    star = server.network([0] * 1_000, [None] * 1_000, 1, [0], limit=[1] + [3] * 999, edge_names=names)
+    with star.watch() as alerts, warnings.catch_warnings():
+        assert not next(alerts)
+        # A frame with all edges does not fit. Only the warning reduces the load.
+        warnings.simplefilter("always")
+        warnings.showwarning = lambda *_: star.set(0, 2_000)
+        star.set(0, 4_000)
+        assert list(next(alerts)) == names[:1]
 
 
 def test_unknown_names_have_the_closest_match_and_change_nothing(grid: weir.Live) -> None:

@@ -51,6 +51,10 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     const outputs = [...current.values()];
     publish(() => ({ version, outputs: outputs.map(decodeValue) }));
   };
+  const onFrame = ({ problem }) => {
+    if (problem?.type !== '/problems/insufficient-memory') return;
+    console.warn(`weir: the watch is paused until the server has enough memory: ${problem.detail}`);
+  };
   const query = { outputs: encodeNames(names) ?? 'limits', dead_band: deadBand };
-  return new Subscription(session, { indices: [], query, onOutputs, onConnection: () => current.clear() }, () => {}, signal).run();
+  return new Subscription(session, { indices: [], query, onOutputs, onFrame, onConnection: () => current.clear() }, () => {}, signal).run();
 }

@@ -7,7 +7,7 @@ from collections.abc import Generator
 from typing import Any
 from urllib.parse import quote
 
-from weir._errors import Closed, InvalidOption, error_from_problem
+from weir._errors import Closed, InvalidOption, error_from_problem, warn
 from weir._http import ConnectionLost
 from weir._names import Id, unknown_name
 from weir._outputs import Document, OutputValues
@@ -132,6 +132,8 @@ class RemoteWatch(FrameStream):
                         self._end_reason = frame["reason"]
                     elif frame["type"] == "error" and frame["problem"]["type"] == "/problems/unknown-name":
                         raise error_from_problem(frame["problem"], frame["problem"]["detail"])
+                    elif frame["type"] == "error" and frame["problem"]["type"] == "/problems/insufficient-memory":
+                        warn(f"the watch is paused until the server has enough memory: {frame['problem']['detail']}")
                     elif frame["type"] == "outputs":
                         values = frame["outputs"] if self._names else self._new_states(frame["outputs"], is_first)
                         is_first = False
