@@ -3,6 +3,7 @@
 use weir_formats::matrix_file::declared_entries;
 use weir_formats::numpy;
 
+use crate::protocol::json::JsonReader;
 use crate::protocol::network::NetworkParts;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::Problem;
@@ -22,10 +23,13 @@ const BYTES_PER_MATRIX_LINE: u64 = 56;
 const BYTES_PER_VECTOR_LINE: u64 = 8;
 /// Memory per line of an edge table, apart from the text of its node names. A line adds an edge,
 /// four COO and four CSR entries, and up to two nodes, each stored in a list and in an index.
+/// Measured: 450 bytes in a grid, and 730 if every line adds two nodes.
 const BYTES_PER_EDGE: u64 = 1_024;
-/// Memory per JSON array item if the body may have edges, each of which takes at least three items.
-const BYTES_PER_NETWORK_ITEM: u64 = BYTES_PER_EDGE / 4;
-/// Memory per JSON array item if the body may have outputs, each of whose terms takes two items.
+/// Memory per node of a system of edges. Measured: 220 bytes.
+const BYTES_PER_NODE: u64 = 256;
+/// Memory per JSON array item of `edges`, of which an edge takes at least three. Measured: 88 bytes.
+const BYTES_PER_EDGE_ITEM: u64 = 96;
+/// Memory per JSON array item, and per string, of labels and outputs. Measured: 30 to 52 bytes.
 const BYTES_PER_TERM_ITEM: u64 = 64;
 /// Memory per label or name apart from its text: up to three copies, and an entry in an index.
 const BYTES_PER_STRING: u64 = 192;
@@ -80,16 +84,36 @@ impl RawRequest {
 
 /// Returns an upper bound on the memory for the decoded arrays of a JSON text, in bytes.
 pub(crate) fn estimate_json_bytes(text: &[u8]) -> u64 {
-    let has_any = |markers: [&str; 3]| {
-        markers.iter().any(|it| memchr::memmem::find(text, it.as_bytes()).is_some())
-    };
     // The letters of a field name can also be spelled with escapes.
-    let item_bytes = match () {
-        () if has_any([r#""edges""#, r"\u006", r"\u007"]) => BYTES_PER_NETWORK_ITEM,
-        () if has_any([r#""labels""#, r#""outputs""#, r#""limits""#]) => BYTES_PER_TERM_ITEM,
-        () => return BYTES_PER_ITEM * max_json_items(text),
-    };
-    item_bytes * max_json_items(text) + estimate_string_bytes(text)
+    let markers = [r#""edges""#, r#""labels""#, r#""outputs""#, r#""limits""#, r"\u006", r"\u007"];
+    if markers.iter().all(|it| memchr::memmem::find(text, it.as_bytes()).is_none()) {
+        return BYTES_PER_ITEM * max_json_items(text);
+    }
+    estimate_network_bytes(text)
+        .unwrap_or_else(|| BYTES_PER_NODE * max_json_items(text) + estimate_string_bytes(text))
+}
+
+/// Estimates each field of a JSON object at its own rate. Returns `None` if the text is malformed.
+fn estimate_network_bytes(text: &[u8]) -> Option<u64> {
+    let mut reader = JsonReader::new(std::str::from_utf8(text).ok()?, "");
+    let (mut bytes, mut unknowns, mut bytes_per_unknown) = (0, 0, BYTES_PER_ITEM);
+    let is_object = reader.object("an object", |reader, name| {
+        let start = text.len() - reader.bytes_left();
+        reader.skip()?;
+        let value = &text[start..text.len() - reader.bytes_left()];
+        let (items, name_bytes) = (max_json_items(value), 3 * value.len() as u64);
+        match name {
+            "matrix" => bytes += BYTES_PER_ITEM * items,
+            "vector" => unknowns = items,
+            "edges" => {
+                bytes += BYTES_PER_EDGE_ITEM * items + name_bytes;
+                bytes_per_unknown = BYTES_PER_NODE;
+            }
+            _ => bytes += BYTES_PER_TERM_ITEM * (items + count(value, b'"') / 2) + name_bytes,
+        }
+        Ok(())
+    });
+    is_object.ok()?.then_some(bytes + bytes_per_unknown * unknowns)
 }
 
 /// Returns an upper bound on the memory for the labels and names in a JSON text, in bytes.
@@ -114,7 +138,8 @@ pub(crate) fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
 /// Returns an upper bound on the memory for a decoded table of edges, in bytes.
 pub(crate) fn estimate_table_bytes(edges: &[u8]) -> u64 {
     // A CSV record can also end with a carriage return alone.
-    let lines = 1 + count(edges, b'\n') + count(edges, b'\r');
+    let pairs = memchr::memmem::find_iter(edges, b"\r\n").count() as u64;
+    let lines = 1 + count(edges, b'\n') + count(edges, b'\r') - pairs;
     BYTES_PER_EDGE * lines + 4 * edges.len() as u64
 }
 
