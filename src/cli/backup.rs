@@ -163,9 +163,9 @@ async fn restore(client: &ApiClient, path: &Path) -> Result<ExitCode, Error> {
 
 fn explain_import_error(error: ApiError) -> String {
     match error {
-        // The server closes the connection before the client has read its 413.
+        // The server closes the connection before the client has read its error.
         ApiError::Unreachable { error, .. } => {
-            format!("{error}; check that the server is running and its `--max-body` is enough")
+            format!("{error}; check that the server is running and has enough request memory")
         }
         ApiError::Problem { code, .. } if code == ProblemKind::SessionExists.code() => {
             "a session of that name exists; delete it first to replace it".to_owned()

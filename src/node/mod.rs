@@ -76,7 +76,7 @@ use crate::node::work_queue::WorkQueue;
 use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::durability::{Durability, StoreActivity};
-use crate::policy::request_memory::RequestMemory;
+use crate::policy::request_memory::{Purpose, RequestMemory};
 use crate::policy::scheduling::{Lane, QueueLength};
 use crate::policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
 use crate::protocol::record::Checkpoint;
@@ -840,6 +840,7 @@ impl Node {
         socket: &ClientSocket,
     ) -> Result<(FrameSender, FrameReceiver), NodeError> {
         let (sender, receiver) = frame_channel(socket);
+        sender.charge_to(self.reservation(Purpose::Response));
         if socket.is_remote() {
             return Ok((sender, receiver));
         }

@@ -1,22 +1,30 @@
 //! Reservations of request memory, and the queries whose results grow with a session. Each reserves
 //! an estimate from the session's status first, and corrects it once the result is known.
 
-use weir_solver::{Network, OutputSelection, OutputValue};
+use weir_solver::{Id, Network, OutputSelection, OutputValue};
 
 use crate::ids::SessionId;
 use crate::node::{Node, NodeError};
 use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
+use crate::policy::stored_bytes::checkpoint_bytes;
 use crate::protocol::outputs::BYTES_PER_OUTPUT;
+use crate::protocol::status::SessionStatus;
 use crate::protocol::system::SystemSnapshot;
 use crate::session::query::OutputsResult;
+use crate::swarm::message::Query;
 
 impl Node {
+    /// Returns an empty reservation.
+    pub fn reservation(&self, purpose: Purpose) -> Reservation {
+        self.inner.request_memory.reservation(self.caller.clone(), purpose)
+    }
+
     /// Reserves `bytes` against the budgets of the node and of the caller's tenant.
     ///
     /// # Errors
     /// Fails if either has less free.
     pub fn reserve(&self, purpose: Purpose, bytes: u64) -> Result<Reservation, MemoryError> {
-        let mut memory = self.inner.request_memory.reservation(self.caller.clone(), purpose);
+        let mut memory = self.reservation(purpose);
         memory.resize(bytes).map(|()| memory)
     }
 
@@ -28,14 +36,11 @@ impl Node {
         &self,
         session: SessionId,
     ) -> Result<(SystemSnapshot, Reservation), NodeError> {
-        let bytes = |unknowns: usize, nonzeros: usize| (12 * (unknowns + nonzeros)) as u64;
-        let status = self.status(session).await?;
-        // A local copy of a network shares its names with the session.
-        let estimate = bytes(status.unknowns, status.nonzeros) + 64 * status.output_count() as u64;
+        let estimate = copy_bytes(&self.status(session).await?);
         let mut memory = self.reserve(Purpose::Response, estimate)?;
         let copy = self.system(session).await?;
         let network_bytes = copy.network.as_ref().map_or(0, Network::memory_bytes);
-        memory.resize(bytes(copy.rhs.len(), copy.matrix.nnz()) + network_bytes)?;
+        memory.resize(checkpoint_bytes(copy.rhs.len(), copy.matrix.nnz()) + network_bytes)?;
         Ok((copy, memory))
     }
 
@@ -52,13 +57,9 @@ impl Node {
     ) -> Result<(OutputsResult, Reservation), NodeError> {
         let estimate = match (previous_bytes, &selection) {
             (Some(bytes), _) => bytes,
-            (None, OutputSelection::Listed(ids)) => {
-                (BYTES_PER_OUTPUT + Network::MAX_NAME_BYTES as u64) * ids.len() as u64
-            }
+            (None, OutputSelection::Listed(ids)) => listed_bytes(ids),
             (None, OutputSelection::All | OutputSelection::Limited) => {
-                let status = self.status(session).await?;
-                let count = status.output_count();
-                BYTES_PER_OUTPUT * count as u64 + status.max_name_bytes(count)
+                outputs_bytes(&self.status(session).await?)
             }
         };
         let mut memory = self.reserve(Purpose::Response, estimate)?;
@@ -67,4 +68,68 @@ impl Node {
         memory.resize(result.values.iter().map(bytes).sum())?;
         Ok((result, memory))
     }
+
+    /// Returns the result of [`export`](Self::export) with its reservation.
+    ///
+    /// # Errors
+    /// Also fails if the record does not fit into the budget.
+    pub async fn reserved_export(
+        &self,
+        session: SessionId,
+    ) -> Result<(Vec<u8>, Reservation), NodeError> {
+        let mut memory = self.reserve_for_export(copy_bytes(&self.status(session).await?))?;
+        let record = self.export(session).await?;
+        memory.resize(record.len() as u64)?;
+        Ok((record, memory))
+    }
+
+    /// Reserves `bytes`. A backup may use the whole budget, whatever its administrator's quota.
+    pub(super) fn reserve_for_export(&self, bytes: u64) -> Result<Reservation, MemoryError> {
+        let is_backup = self.caller.can_access_all();
+        self.reserve(if is_backup { Purpose::Input } else { Purpose::Response }, bytes)
+    }
+
+    /// Reserves the copy that a session's owner makes to answer another node's `query`.
+    pub(super) async fn reserve_for_peer(
+        &self,
+        session: SessionId,
+        query: &Query,
+    ) -> Result<Reservation, NodeError> {
+        let status = || Box::pin(self.status_local(session));
+        let bytes = match query {
+            Query::Export => return Ok(self.reserve_for_export(copy_bytes(&status().await?))?),
+            Query::System => copy_bytes(&status().await?),
+            Query::Outputs(OutputSelection::Listed(ids)) | Query::Labels(Some(ids)) => {
+                listed_bytes(ids)
+            }
+            Query::Outputs(_) => outputs_bytes(&status().await?),
+            Query::Labels(None) => status().await?.max_label_bytes(),
+            // These are small, share `x` with the session, or make their own reservation.
+            Query::Status
+            | Query::CatchUp
+            | Query::Residuals
+            | Query::Read { .. }
+            | Query::Update(_)
+            | Query::Entries(_)
+            | Query::Verify(_)
+            | Query::Certificate(_)
+            | Query::Picture
+            | Query::Delete => 0,
+        };
+        Ok(self.reserve(Purpose::Response, bytes)?)
+    }
+}
+
+/// Estimates a local copy of a system, which shares its names with the session.
+fn copy_bytes(status: &SessionStatus) -> u64 {
+    checkpoint_bytes(status.unknowns, status.nonzeros) + 64 * status.output_count() as u64
+}
+
+fn outputs_bytes(status: &SessionStatus) -> u64 {
+    let count = status.output_count();
+    BYTES_PER_OUTPUT * count as u64 + status.max_name_bytes(count)
+}
+
+fn listed_bytes(ids: &[Id]) -> u64 {
+    (BYTES_PER_OUTPUT + Network::MAX_NAME_BYTES as u64) * ids.len() as u64
 }

@@ -59,7 +59,7 @@ impl Node {
         let name = Box::pin(self.status(session)).await?.session_id;
         let reader = self.inner.output_readers.get(session, &watch.outputs, self.share());
         let first = reader.read(self).await?;
-        let mut states = LimitStates::new(&watch, self.reserve(Purpose::Response, 0)?);
+        let mut states = LimitStates::new(&watch, self.reservation(Purpose::Response));
         let (version, converged) = (first.0.system_version, first.0.converged);
         let first = (version, states.advance(self, &first, Finality::Final)?);
         let (sender, watched) = frame_channel(socket);

@@ -11,7 +11,7 @@ pub use feeds::{
     feed_update_from_bytes, feed_update_to_bytes, journal_from_bytes, journal_to_bytes,
     split_cursors, with_cursors,
 };
-pub use import::{EXPORT_MEDIA_TYPE, MAX_IMPORT_EXPANSION};
+pub use import::{EXPORT_MEDIA_TYPE, MAX_IMPORT_EXPANSION, USUAL_IMPORT_EXPANSION};
 
 use std::borrow::Cow;
 use std::num::NonZeroU64;
@@ -30,6 +30,7 @@ use crate::policy::idempotency::{AppliedUpdate, IdempotencyTable, RecentIds, Wat
 use crate::policy::publish_interval::UpdateEvery;
 use crate::policy::reports::{CostReport, Reports};
 use crate::policy::roster::Roster;
+use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::follow::Follow;
 use crate::protocol::stream_options::StreamOptions;
@@ -206,6 +207,13 @@ enum EncodedChange {
 }
 
 impl Checkpoint {
+    /// Estimates the memory for encoding this. A network is first converted to its definition.
+    pub fn encoding_bytes(&self) -> u64 {
+        let history_bytes = self.accepted.memory_bytes() + self.reports.memory_bytes();
+        checkpoint_bytes(self.rhs.len(), self.matrix.nnz())
+            + 3 * (network_bytes(self.network.as_ref()) + history_bytes)
+    }
+
     /// Copies the solver's system and `x`, without idempotency keys or reports. O(nnz).
     pub fn from_solver(solver: &mut Solver) -> Self {
         Self {

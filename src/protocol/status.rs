@@ -320,6 +320,11 @@ impl SessionStatus {
         ((count * Network::MAX_NAME_BYTES) as u64).min((1e6 * self.memory_usage_mb) as u64)
     }
 
+    /// Returns an upper bound on the memory for a copy of all labels.
+    pub fn max_label_bytes(&self) -> u64 {
+        (self.unknowns * size_of::<String>()) as u64 + self.max_name_bytes(self.unknowns)
+    }
+
     pub fn position(&self) -> ListPosition {
         (self.session_id, self.internal_id)
     }

@@ -13,6 +13,7 @@ use std::task::{Context, Poll, Waker, ready};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::ids::NodeId;
+use crate::policy::request_memory::Reservation;
 use crate::protocol::frame::{EndReason, Frame};
 use crate::protocol::published_frames::PublishedFrames;
 use crate::stream::outbound_queue::{FrameBatch, OutboundQueue};
@@ -113,6 +114,8 @@ struct Channel {
 #[derive(Debug)]
 struct State {
     queue: OutboundQueue,
+    /// Covers the conflated frames until the socket has caught up.
+    memory: Option<Reservation>,
     /// Wakes the socket's task when it is waiting on an empty queue.
     receiver_waker: Option<Waker>,
     /// Whether the socket's task is still writing the last dequeued batch of frames to the client.
@@ -136,6 +139,7 @@ struct State {
 pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
     let state = State {
         queue: OutboundQueue::default(),
+        memory: None,
         receiver_waker: None,
         is_writing: false,
         is_closed: false,
@@ -177,6 +181,11 @@ impl Channel {
 }
 
 impl FrameSender {
+    /// Charges the frames that are conflated for this subscriber to `memory`.
+    pub fn charge_to(&self, memory: Reservation) {
+        self.channel.state().memory = Some(memory);
+    }
+
     /// Sends an `end` frame and prevents the stream from resuming, whatever the end reason.
     pub fn end_with(self, end: Frame, node: NodeId) {
         self.channel.state().is_final = true;
@@ -200,15 +209,17 @@ impl FrameSender {
     }
 
     /// Queues frames for the subscriber without blocking, conflating them if the queue is full. For
-    /// the cost, see `OutboundQueue::push`. If the queue overflows, the subscriber is disconnected
-    /// and has to resume.
+    /// the cost, see `OutboundQueue::push`. If the queue overflows or memory is short, the
+    /// subscriber is disconnected and has to resume.
     pub fn send(&self, published: &Arc<PublishedFrames>, node: NodeId) {
         self.modify(node, |state| {
             if state.is_receiver_dropped || state.is_closed {
                 return;
             }
             state.conflated += state.queue.push(published);
-            if state.queue.is_overflowing() {
+            let bytes = state.queue.conflated_bytes();
+            let lacks_memory = |it: &mut Reservation| it.resize(bytes.max(it.bytes())).is_err();
+            if state.queue.is_overflowing() || state.memory.as_mut().is_some_and(lacks_memory) {
                 (state.queue, state.is_closed) = (OutboundQueue::default(), true);
                 self.socket.abort();
             }
@@ -352,6 +363,7 @@ impl FrameReceiver {
             batch.iter().for_each(|batch| resumption.position.advance(batch));
             if resumes {
                 let (sender, mut previous) = frame_channel(&self.socket);
+                sender.channel.state().memory = self.channel.state().memory.take();
                 std::mem::swap(&mut self.channel, &mut previous.channel);
                 self.ended = false;
                 (resumption.resume)(resumption.position, sender);
@@ -378,6 +390,7 @@ impl FrameReceiver {
             sender_waker.into_iter().for_each(Waker::wake);
             return Poll::Ready(Some(batch));
         }
+        state.memory.iter_mut().for_each(|memory| memory.shrink_to(0));
         if state.is_closed {
             self.ended = true;
             return Poll::Ready(None);

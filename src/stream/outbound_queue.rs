@@ -95,6 +95,12 @@ impl OutboundQueue {
             || self.entries + self.solution_entries > max_entries
     }
 
+    /// Returns the size of the entries of `x` that are being conflated, which no other queue shares.
+    pub fn conflated_bytes(&self) -> u64 {
+        let updates = self.held.iter().filter_map(|frame| frame.update());
+        updates.map(|update| 12 * update.x_partial.values.len() as u64).sum()
+    }
+
     /// Sets the frames to replay ahead of all others. Call this before pushing any frame.
     pub fn replay(&mut self, missed: Vec<Arc<PublishedFrames>>) {
         self.missed = missed.into();

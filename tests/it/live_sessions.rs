@@ -1,9 +1,11 @@
 //! Tests of live sessions on a node with real threads: updates that arrive during a solve, and the
 //! resulting frames and verdicts.
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use weir::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
 use weir::node::{NewSession, Node, OpenedSession};
+use weir::protocol::follow::Follow;
 use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::status::SessionState;
 use weir::protocol::stream_options::StreamOptions;
@@ -279,4 +281,23 @@ async fn only_running_live_sessions_accept_updates() {
     let unknown = SessionId::from_random_bits(9);
     let result = node.apply_updates(unknown, vec![]).await;
     assert_eq!(result, Err(SessionError::UnknownSession(unknown)));
+}
+
+#[actix_web::test]
+async fn lagging_subscriber_is_disconnected_if_its_conflated_frames_exceed_the_budget() {
+    const SIDE: usize = 100;
+    for (max_request_memory_bytes, is_disconnected) in [(1 << 20, false), (0, true)] {
+        let config = NodeConfig { max_request_memory_bytes, ..NodeConfig::for_cores(2) };
+        let node = Node::launch(&config, NodeId::default());
+        let request =
+            live_session(gallery::poisson_2d(SIDE, 1).unwrap(), Options::default().method);
+        let opened = node.open(NewSession { subscriber: None, ..request }).await.unwrap();
+        let socket = ClientSocket::default();
+        let _unread = node.subscribe(opened.session, Follow::All, None, &socket).await.unwrap();
+        for version in (1..40).map(SystemVersion) {
+            node.apply_updates(opened.session, vec![add_cost(SIDE * SIDE / 2, 1e3)]).await.unwrap();
+            node.read(opened.session, Some(version), None).await.unwrap();
+        }
+        assert_eq!(socket.aborted().now_or_never().is_some(), is_disconnected);
+    }
 }

@@ -6,6 +6,7 @@ use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 
 use crate::http::access::{Access, AccessRule};
+use crate::http::api::download::reserved_json;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
@@ -74,7 +75,7 @@ pub const LIST_AGENTS: Endpoint = Endpoint {
                  has one.",
             )
             .json::<AgentList>(200, "The names and public keys of the agents")
-            .problems(&[ProblemKind::NotAcceptable])
+            .problems(&[ProblemKind::NotAcceptable, ProblemKind::InsufficientMemory])
     },
 };
 
@@ -83,7 +84,7 @@ async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, Http
     access.authorize()?;
     let roster = access.node.agents().await?;
     let agents = roster_to_json(&roster, access.node.has_static_roster());
-    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(agents))
+    Ok(reserved_json(&access, &agents)?)
 }
 
 pub const REMOVE_AGENT: Endpoint = Endpoint {

@@ -1,6 +1,5 @@
 //! Endpoints that export and import one session, and list the sessions for a backup.
 
-use actix_web::body::SizedStream;
 use actix_web::http::Method;
 use actix_web::http::header::LOCATION;
 use actix_web::web::{Path, Payload};
@@ -8,7 +7,7 @@ use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::Download;
+use crate::http::api::download::{reserved_json, reserved_response};
 use crate::http::api::feeds::tenant_param;
 use crate::http::api::system::download_slot;
 use crate::http::endpoint::Endpoint;
@@ -52,15 +51,11 @@ async fn export(
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(parse_session_name(&path)?).await?;
     let slot = download_slot(&access).await?;
-    let record = access.node.export(session).await?;
+    let (record, memory) = access.node.reserved_export(session).await?;
     access.revalidate().await?;
-    let (download, body) = Download::new(&access, slot);
-    let body = SizedStream::new(record.len() as u64, body);
-    actix_rt::spawn(async move { download.send(std::iter::once(record)).await });
-    Ok(HttpResponse::Ok()
-        .content_type(EXPORT_MEDIA_TYPE)
-        .insert_header(("cache-control", "no-store"))
-        .body(body))
+    let mut head = HttpResponse::Ok();
+    head.content_type(EXPORT_MEDIA_TYPE).insert_header(("cache-control", "no-store"));
+    Ok(reserved_response(&access, head, record, memory, slot))
 }
 
 pub const IMPORT_SESSION: Endpoint = Endpoint {
@@ -135,7 +130,7 @@ pub const GET_MANIFEST: Endpoint = Endpoint {
             .named("getBackupManifest", Tag::Sessions, "List the sessions to back up")
             .description("Lists the live sessions of all tenants, even if no node has loaded them.")
             .json::<BackupManifest>(200, "The sessions")
-            .problems(&[ProblemKind::NotAcceptable])
+            .problems(&[ProblemKind::NotAcceptable, ProblemKind::InsufficientMemory])
     },
 };
 
@@ -143,5 +138,5 @@ async fn manifest(request: HttpRequest, access: Access) -> Result<HttpResponse, 
     negotiate(&request, &["application/json"])?;
     access.authorize()?;
     let manifest = access.node.backup_manifest().await?;
-    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(manifest))
+    Ok(reserved_json(&access, &manifest)?)
 }

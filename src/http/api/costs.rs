@@ -53,7 +53,7 @@ use crate::session::messages::SessionError;
 /// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
 /// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).
 const BYTES_PER_ITEM: u64 = 64;
-/// Memory for the outcome of one update of an array and its text, and for each error in it.
+/// Memory for the outcome of one update and its text, and for each error or warning in it.
 const BYTES_PER_OUTCOME: u64 = 1_024;
 const BYTES_PER_ERROR: u64 = 512;
 
@@ -358,6 +358,15 @@ pub async fn await_settled_version(
     result.state.and(result.status.settled_version)
 }
 
+/// Returns the memory for the outcome of an update and its text, if every edit is rejected.
+fn max_outcome_bytes(update: &ParsedUpdate) -> u64 {
+    let messages = match update {
+        Ok(update) => update.delta.len().clamp(1, MAX_ERRORS) + update.receipt.warnings.len(),
+        Err(invalid) => invalid.problem.errors.len() + invalid.receipt.warnings.len(),
+    };
+    BYTES_PER_OUTCOME + BYTES_PER_ERROR * messages as u64
+}
+
 /// Applies an array of updates in order, in batches. Each update has its own acknowledgement, so
 /// the status is always 200. An update is rejected if its session's queue stays full.
 async fn handle_array(
@@ -367,11 +376,7 @@ async fn handle_array(
     mut memory: Reservation,
 ) -> Result<HttpResponse, HttpProblem> {
     // The request must not fail once an update is applied, so assume that every edit is rejected.
-    let errors = updates.iter().map(|update| match update {
-        Ok(update) => update.delta.len().clamp(1, MAX_ERRORS),
-        Err(invalid) => invalid.problem.errors.len(),
-    });
-    memory.grow(errors.map(|count| BYTES_PER_OUTCOME + BYTES_PER_ERROR * count as u64).sum())?;
+    memory.grow(updates.iter().map(max_outcome_bytes).sum())?;
     let mut outcomes = Vec::with_capacity(updates.len());
     let mut updates = updates.into_iter().peekable();
     while updates.peek().is_some() {

@@ -32,7 +32,7 @@ pub fn reserved_json(
     access: &Access,
     document: &impl Serialize,
 ) -> Result<HttpResponse, MemoryError> {
-    let mut memory = access.node.reserve(Purpose::Response, 0)?;
+    let mut memory = access.node.reservation(Purpose::Response);
     let body = to_reserved_vec(document, &mut memory)?;
     Ok(reserved_response(access, json_head(), body, memory, ()))
 }

@@ -6,6 +6,7 @@ use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
+use crate::http::api::download::reserved_json;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
@@ -31,14 +32,18 @@ pub const LIST_FEEDS: Endpoint = Endpoint {
             .description("Returns the feeds of the caller's tenant, ordered by name.")
             .query("tenant", TENANT, json!({ "type": "string" }))
             .json::<FeedList>(200, "The feeds")
-            .problems(&[ProblemKind::NotAcceptable, ProblemKind::InvalidQuery])
+            .problems(&[
+                ProblemKind::NotAcceptable,
+                ProblemKind::InvalidQuery,
+                ProblemKind::InsufficientMemory,
+            ])
     },
 };
 
 async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let feeds = authorize_tenant(&request, &access)?.feeds().await?;
-    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(FeedList { feeds }))
+    Ok(reserved_json(&access, &FeedList { feeds })?)
 }
 
 pub const DELETE_FEED: Endpoint = Endpoint {

@@ -9,6 +9,7 @@ use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
+use crate::http::api::download::reserved_json;
 use crate::http::api::solve_stream::{describe_system, open_session};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
@@ -283,7 +284,11 @@ pub const LIST_SESSIONS: Endpoint = Endpoint {
                 json!({ "type": "string", "pattern": POSITION_PATTERN }),
             )
             .json::<SessionPage>(200, "A page of sessions")
-            .problems(&[ProblemKind::NotAcceptable, ProblemKind::InvalidQuery])
+            .problems(&[
+                ProblemKind::NotAcceptable,
+                ProblemKind::InvalidQuery,
+                ProblemKind::InsufficientMemory,
+            ])
     },
 };
 
@@ -312,7 +317,7 @@ async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, Http
     }
     access.authorize()?;
     let page = access.node.list_page(after, limit).await?;
-    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(page))
+    Ok(reserved_json(&access, &page)?)
 }
 
 pub fn parse_position(text: &str) -> Option<ListPosition> {
@@ -330,7 +335,7 @@ pub const GET_OVERVIEW: Endpoint = Endpoint {
             .named("getOverview", Tag::Sessions, "Get an overview")
             .description("Returns the server's status and up to 1,000 sessions, ordered by name.")
             .json::<NodeOverview>(200, "The server's status and its sessions")
-            .problems(&[ProblemKind::NotAcceptable])
+            .problems(&[ProblemKind::NotAcceptable, ProblemKind::InsufficientMemory])
     },
 };
 
@@ -343,9 +348,5 @@ async fn overview(request: HttpRequest, access: Access) -> Result<HttpResponse, 
     };
     let SessionList { sessions, unreachable_nodes } = access.node.list(MAX_LISTED_SESSIONS).await?;
     let unreachable_nodes = unreachable_nodes.iter().map(ToString::to_string).collect();
-    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(NodeOverview {
-        node,
-        sessions,
-        unreachable_nodes,
-    }))
+    Ok(reserved_json(&access, &NodeOverview { node, sessions, unreachable_nodes })?)
 }

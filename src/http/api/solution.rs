@@ -120,7 +120,7 @@ async fn solution(
         access.charge_if_unknown(name, pin!(read)).await?;
     let has_names = ids.iter().flatten().any(|id| matches!(id, Id::Name(_)));
     let has_labels = result.status.network.is_some_and(|network| network.labels);
-    let mut label_memory = access.node.reserve(Purpose::Response, 0)?;
+    let mut label_memory = access.node.reservation(Purpose::Response);
     let labels = match has_names || has_labels && format == "application/json" {
         true => {
             Box::pin(read_labels(
@@ -177,9 +177,7 @@ async fn read_labels(
 ) -> Result<Option<Vec<String>>, HttpProblem> {
     memory.grow(match &ids {
         Some(ids) => (ids.len() * (size_of::<String>() + Network::MAX_NAME_BYTES)) as u64,
-        None => {
-            (status.unknowns * size_of::<String>()) as u64 + status.max_name_bytes(status.unknowns)
-        }
+        None => status.max_label_bytes(),
     })?;
     let found = access.node.labels(session, ids).await?;
     if found.since > status.system_version || indices.iter().any(|it| *it != found.indices) {

@@ -17,8 +17,10 @@ use crate::http::access::Access;
 use crate::http::mcp::executor::Executor;
 use crate::http::mcp::files::FileRoot;
 use crate::http::mcp::handler::Handler;
+use crate::http::request::raw::estimate_tree_bytes;
 use crate::http::state::AppState;
 use crate::node::Node;
+use crate::policy::request_memory::{Purpose, Reservation};
 
 const BUFFER_BYTES: usize = 1 << 16;
 const PARSE_ERROR: i32 = -32_700;
@@ -30,9 +32,10 @@ const PARSE_ERROR: i32 = -32_700;
 /// Fails if the directory does not exist, or if the client does not follow the protocol.
 pub async fn serve_stdio(node: Node, state: AppState, directory: &Path) -> io::Result<()> {
     let files = Some(FileRoot::new(directory)?);
+    let memory = node.reservation(Purpose::Input);
     let (executor, _guard) = Executor::start(Access::unrestricted(node, Data::new(state)));
     let ((stdin, stdout), (requests, screened)) = (rmcp::transport::stdio(), duplex(BUFFER_BYTES));
-    actix_rt::spawn(screen_requests(stdin, requests));
+    actix_rt::spawn(screen_requests(stdin, requests, memory));
     match (Handler { executor: Some(executor), files }).serve((screened, stdout)).await {
         Ok(running) => running.waiting().await.map(drop).map_err(io::Error::other),
         Err(ServerInitializeError::ConnectionClosed(_)) => Ok(()),
@@ -40,8 +43,13 @@ pub async fn serve_stdio(node: Node, state: AppState, directory: &Path) -> io::R
     }
 }
 
-/// Passes the lines of `input` on to the SDK, except for requests that it would silently drop.
-async fn screen_requests(input: impl AsyncRead + Unpin, mut sdk: DuplexStream) -> io::Result<()> {
+/// Passes the lines of `input` on to the SDK, except for requests that it would silently drop, and
+/// those that it could not parse within the budget. `memory` covers the latest line.
+async fn screen_requests(
+    input: impl AsyncRead + Unpin,
+    mut sdk: DuplexStream,
+    mut memory: Reservation,
+) -> io::Result<()> {
     let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
     loop {
         let mut line = vec![];
@@ -50,24 +58,32 @@ async fn screen_requests(input: impl AsyncRead + Unpin, mut sdk: DuplexStream) -
         {
             return Ok(());
         }
-        match parse_error(&line) {
-            // The SDK also writes whole lines under this lock.
-            Some(response) => writeln!(io::stdout().lock(), "{response}")?,
-            None => sdk.write_all(&line).await?,
+        if let Err(error) = memory.resize(estimate_tree_bytes(&line)) {
+            reject(&line, &format!("{error}; pass a file, or raise `--max-request-memory`"))?;
+            // The SDK may have received the start of an overlong line.
+            line = vec![b'\n'];
+        } else if let Err(error) = serde_json::from_slice::<Value>(&line)
+            // For example, it has the number 1e999.
+            && reject(&line, &error.to_string())?
+        {
+            continue;
         }
+        sdk.write_all(&line).await?;
     }
 }
 
-/// Returns the response to a request that has an ID but cannot be represented, for example because
-/// it has the number 1e999.
-fn parse_error(line: &[u8]) -> Option<Value> {
+/// Responds to `line` with a parse error if it has an ID, and returns whether it did.
+fn reject(line: &[u8], message: &str) -> io::Result<bool> {
     #[derive(Deserialize)]
-    struct Request {
-        id: Value,
+    struct Request<T> {
+        id: T,
     }
-    let message = serde_json::from_slice::<Value>(line).err()?.to_string();
-    let Request { id } = serde_json::from_slice(line).ok()?;
-    Some(
-        json!({ "jsonrpc": "2.0", "id": id, "error": { "code": PARSE_ERROR, "message": message } }),
-    )
+    // An ID of any other type could be a large tree.
+    let id = serde_json::from_slice(line).map(|Request::<i64> { id }| json!(id));
+    let id = id.or_else(|_| serde_json::from_slice(line).map(|Request::<String> { id }| json!(id)));
+    let Ok(id) = id else { return Ok(false) };
+    let error = json!({ "code": PARSE_ERROR, "message": message });
+    // The SDK also writes whole lines under this lock.
+    writeln!(io::stdout().lock(), "{}", json!({ "jsonrpc": "2.0", "id": id, "error": error }))?;
+    Ok(true)
 }

@@ -15,6 +15,7 @@ use weir_solver::advanced::ByteSize;
 
 use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
 use crate::node::{Node, Slot};
+use crate::policy::request_memory::{Reservation, UNCHARGED_BYTES};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::record::EXPORT_MEDIA_TYPE;
 use crate::runtime::clock::Clock;
@@ -128,13 +129,12 @@ impl BodyMeter {
     /// # Errors
     /// 413 if `Content-Length` exceeds the size limit, 429 if the tenant has too many uploads.
     pub fn new(request: &HttpRequest, limits: &BodyLimits, node: &Node) -> Result<Self, Problem> {
-        let content_length =
-            header(request, &CONTENT_LENGTH).and_then(|text| text.parse::<u64>().ok());
-        if content_length.is_some_and(|content_length| content_length > limits.max_bytes as u64) {
+        let content_length = content_length(request);
+        if content_length.is_some_and(|content_length| content_length > limits.max_bytes) {
             return Err(too_large(limits.max_bytes));
         }
         let mut meter = Self::for_message(limits, node);
-        if content_length.is_some_and(|content_length| content_length > UNMETERED_BYTES as u64) {
+        if content_length.is_some_and(|content_length| content_length > UNMETERED_BYTES) {
             // Count the upload now, so that it is rejected before it has been sent.
             meter.reserve_kib(0)?;
         }
@@ -274,9 +274,7 @@ pub async fn read_to_end(
     mut payload: Payload,
     meter: &mut BodyMeter,
 ) -> Result<Vec<u8>, Problem> {
-    let content_length: Option<usize> =
-        header(request, &CONTENT_LENGTH).and_then(|text| text.parse().ok());
-    let max_len = content_length.unwrap_or(meter.limits.max_bytes);
+    let max_len = content_length(request).unwrap_or(meter.limits.max_bytes);
     let mut body = Vec::with_capacity(max_len.min(INITIAL_CAPACITY));
     while let Some(chunk) = meter.next_chunk(&mut payload).await? {
         if body.len() + chunk.len() > body.capacity() {
@@ -344,12 +342,17 @@ pub fn content_format(
     }
 }
 
-/// Decompresses a gzip body to at most `max_bytes` bytes, in time linear in its size.
+/// Decompresses a gzip body to at most `max_bytes` bytes, in time linear in its size. Adds
+/// them to `memory` in small steps.
 ///
 /// # Errors
 /// 413 if the result exceeds `max_bytes`, 400 if the body is not valid gzip or has too many
-/// members.
-pub fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
+/// members, 503 if memory is short.
+pub fn inflate(
+    body: &[u8],
+    max_bytes: usize,
+    memory: &mut Reservation,
+) -> Result<Vec<u8>, Problem> {
     let malformed = |detail: String| Problem::new(ProblemKind::MalformedBody, detail);
     let max_members = BASE_GZIP_MEMBERS + GZIP_MEMBERS_PER_KIB * (body.len() >> 10);
     let mut inflated = Vec::with_capacity(body.len().saturating_mul(3).min(max_bytes));
@@ -357,12 +360,17 @@ pub fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
     for _ in 0..max_members {
         let limit = (max_bytes - inflated.len()) as u64 + 1;
         let mut member = flate2::bufread::GzDecoder::new(rest).take(limit);
-        member.read_to_end(&mut inflated).map_err(|error| {
+        let invalid = |error| {
             malformed(format!(
                 "the uploaded data is not valid gzip: {error}; compress it again, or send it \
                  uncompressed and without `Content-Encoding`"
             ))
-        })?;
+        };
+        while let count @ 1.. =
+            member.by_ref().take(UNCHARGED_BYTES).read_to_end(&mut inflated).map_err(invalid)?
+        {
+            memory.grow(count as u64)?;
+        }
         if inflated.len() > max_bytes {
             return Err(too_large(max_bytes));
         }
@@ -374,6 +382,10 @@ pub fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
     Err(malformed(format!(
         "the body has more than {max_members} gzip members; compress it as a single member"
     )))
+}
+
+pub fn content_length(request: &HttpRequest) -> Option<usize> {
+    header(request, &CONTENT_LENGTH)?.parse().ok()
 }
 
 fn header<'r>(request: &'r HttpRequest, name: &HeaderName) -> Option<&'r str> {
@@ -394,6 +406,17 @@ mod tests {
     use std::io::Write;
 
     use super::*;
+    use crate::policy::access::Caller;
+    use crate::policy::request_memory::{Purpose, RequestMemory};
+
+    fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
+        let budget = RequestMemory::new(u64::MAX, Default::default());
+        super::inflate(
+            body,
+            max_bytes,
+            &mut budget.reservation(Caller::anonymous(), Purpose::Input),
+        )
+    }
 
     fn gzip(bytes: &[u8]) -> Vec<u8> {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());

@@ -20,10 +20,11 @@ use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
 use crate::http::request::form::{Form, inflate_if_gzip};
 use crate::http::request::raw::RawRequest;
 use crate::node::Node;
+use crate::policy::access::Permission;
 use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::record::MAX_IMPORT_EXPANSION;
+use crate::protocol::record::{MAX_IMPORT_EXPANSION, USUAL_IMPORT_EXPANSION};
 use crate::protocol::system::ReplacementRequest;
 use crate::session::prepared::PreparedSession;
 
@@ -126,6 +127,9 @@ impl RequestDecoder {
     /// Reads an exported session, and runs `prepare` on the blocking pool. Hold the reservation until
     /// the session is admitted or rejected.
     ///
+    /// A session can be much larger than the request that created it. So that a backup can be
+    /// restored, an administrator's record is limited only by its usual need for request memory.
+    ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
     pub async fn read_export<T: Send + 'static>(
@@ -135,10 +139,27 @@ impl RequestDecoder {
         prepare: fn(&[u8]) -> Result<T, Problem>,
     ) -> Result<(T, Reservation), Problem> {
         body::content_format(request, &[BodyKind::Export])?;
-        let mut meter = self.body_meter(request)?;
+        let (mut limits, mut expansion) = (self.pools.limits.clone(), MAX_IMPORT_EXPANSION);
+        let mut body_memory = self.node.reservation(Purpose::Input);
+        if self.node.require(Permission::Admin).is_ok() {
+            expansion = USUAL_IMPORT_EXPANSION;
+            if let Some(length) = body::content_length(request).filter(|it| *it > limits.max_bytes)
+            {
+                body_memory.grow(length as u64)?;
+                let kib = length.div_ceil(1_024);
+                (limits.max_bytes, limits.budget) =
+                    (length, Arc::new(FairSemaphore::new(kib, kib)));
+            }
+        }
+        let mut meter = BodyMeter::new(request, &limits, &self.node)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
-        let estimate = |bytes: &Vec<u8>| MAX_IMPORT_EXPANSION * bytes.len() as u64;
-        self.decode_with(meter, || Ok(bytes), estimate, move |bytes| prepare(&bytes)).await
+        let estimate = body_memory.bytes() + expansion * bytes.len() as u64;
+        // With one reservation for both, an error says correctly whether a retry can succeed.
+        let unpack = move |_: &mut Reservation| {
+            drop(body_memory);
+            Ok(bytes)
+        };
+        self.decode_with(meter, unpack, move |_| estimate, move |bytes| prepare(&bytes)).await
     }
 
     /// Reads a body that holds a system in any format, and runs `prepare` on the blocking pool.
@@ -156,24 +177,27 @@ impl RequestDecoder {
             // Only JSON can occur here: `content_format` has rejected the others.
             BodyKind::Json | BodyKind::Ndjson | BodyKind::Export => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
-                self.decode_system(meter, prepare, move || {
-                    Ok(RawRequest::Json(decompress(bytes, encoding, max_bytes)?, options))
+                self.decode_system(meter, prepare, move |memory| {
+                    Ok(RawRequest::Json(decompress(bytes, encoding, max_bytes, memory)?, options))
                 })
                 .await
             }
             BodyKind::MatrixMarket | BodyKind::Numpy => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
-                self.decode_system(meter, prepare, move || {
-                    let matrix =
-                        inflate_if_gzip(decompress(bytes, encoding, max_bytes)?, max_bytes)?;
+                self.decode_system(meter, prepare, move |memory| {
+                    let matrix = inflate_if_gzip(
+                        decompress(bytes, encoding, max_bytes, memory)?,
+                        max_bytes,
+                        memory,
+                    )?;
                     Ok(RawRequest::Files { matrix, vector: None, initial_guess: None, options })
                 })
                 .await
             }
             BodyKind::Form => {
                 let form = Form::read(request, payload, &mut meter, &self.pools.limits).await?;
-                self.decode_system(meter, prepare, move || {
-                    form.into_raw_request(options, max_bytes)
+                self.decode_system(meter, prepare, move |memory| {
+                    form.into_raw_request(options, max_bytes, memory)
                 })
                 .await
             }
@@ -197,10 +221,10 @@ impl RequestDecoder {
         let mut meter = self.body_meter(request)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
         if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
-            return Ok((decode(&bytes)?, self.node.reserve(Purpose::Input, 0)?));
+            return Ok((decode(&bytes)?, self.node.reservation(Purpose::Input)));
         }
         let max_bytes = self.pools.limits.max_bytes;
-        let unpack = move || decompress(bytes, encoding, max_bytes);
+        let unpack = move |memory: &mut Reservation| decompress(bytes, encoding, max_bytes, memory);
         self.decode_with(meter, unpack, move |text| estimate_bytes(text), move |text| decode(&text))
             .await
     }
@@ -217,7 +241,7 @@ impl RequestDecoder {
         decode: impl FnOnce(&[u8]) -> T + Send + 'static,
     ) -> Result<T, Problem> {
         let prepare = move |text: Vec<u8>| Ok(decode(&text));
-        Ok(self.decode_with((), || Ok(text), move |text| estimate_bytes(text), prepare).await?.0)
+        Ok(self.decode_with((), |_| Ok(text), move |text| estimate_bytes(text), prepare).await?.0)
     }
 
     /// Runs `decode` on the blocking pool, for a message that is too large to decode inline.
@@ -246,7 +270,7 @@ impl RequestDecoder {
         permit: Option<BodyPermit>,
     ) -> Result<PreparedSession, Problem> {
         let options = self.pools.default_options.clone();
-        let unpack = move || Ok(RawRequest::Json(text.into_bytes(), options));
+        let unpack = move |_: &mut Reservation| Ok(RawRequest::Json(text.into_bytes(), options));
         Ok(self.decode_system(permit, prepare_session, unpack).await?.0)
     }
 
@@ -294,28 +318,32 @@ impl RequestDecoder {
         &self,
         guard: H,
         prepare: fn(RawRequest) -> Result<T, Problem>,
-        unpack: impl FnOnce() -> Result<RawRequest, Problem> + Send + 'static,
+        unpack: impl FnOnce(&mut Reservation) -> Result<RawRequest, Problem> + Send + 'static,
     ) -> Result<(T, Reservation), Problem> {
         self.decode_with(guard, unpack, RawRequest::max_decoded_bytes, prepare).await
     }
 
     /// Runs `unpack` and then `prepare` on the blocking pool, and reserves `estimate_bytes` of
-    /// memory in between. Returns the result with that reservation.
+    /// memory in between. Returns the result with that reservation. `unpack` reserves what it
+    /// decompresses.
     async fn decode_with<H: Send + 'static, U: Send + 'static, T: Send + 'static>(
         &self,
         guard: H,
-        unpack: impl FnOnce() -> Result<U, Problem> + Send + 'static,
+        unpack: impl FnOnce(&mut Reservation) -> Result<U, Problem> + Send + 'static,
         estimate_bytes: impl FnOnce(&U) -> u64 + Send + 'static,
         prepare: impl FnOnce(U) -> Result<T, Problem> + Send + 'static,
     ) -> Result<(T, Reservation), Problem> {
         let guards = (self.slot().await?, guard);
-        let mut memory = self.node.reserve(Purpose::Input, 0)?;
+        let mut memory = self.node.reservation(Purpose::Input);
         // The job owns its guards, because it keeps running even if the client disconnects.
         run_blocking(move || {
             let _guards = guards;
-            let raw = unpack()?;
-            memory.grow(estimate_bytes(&raw))?;
-            Ok((prepare(raw)?, memory))
+            let raw = unpack(&mut memory)?;
+            let decoded_bytes = estimate_bytes(&raw);
+            memory.grow(decoded_bytes)?;
+            let prepared = prepare(raw)?;
+            memory.shrink_to(decoded_bytes);
+            Ok((prepared, memory))
         })
         .await
     }
@@ -336,9 +364,14 @@ async fn run_blocking<T: Send + 'static>(
     })?
 }
 
-fn decompress(body: Vec<u8>, encoding: BodyEncoding, max_bytes: usize) -> Result<Vec<u8>, Problem> {
+fn decompress(
+    body: Vec<u8>,
+    encoding: BodyEncoding,
+    max_bytes: usize,
+    memory: &mut Reservation,
+) -> Result<Vec<u8>, Problem> {
     match encoding {
         BodyEncoding::Plain => Ok(body),
-        BodyEncoding::Gzip => body::inflate(&body, max_bytes),
+        BodyEncoding::Gzip => body::inflate(&body, max_bytes, memory),
     }
 }

@@ -10,6 +10,7 @@ use weir_formats::numpy::inflated_bytes;
 
 use crate::http::request::body::{self, BodyLimits, BodyMeter};
 use crate::http::request::raw::RawRequest;
+use crate::policy::request_memory::Reservation;
 use crate::protocol::network::NetworkParts;
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
@@ -107,6 +108,7 @@ impl Form {
         mut self,
         query_options: RequestOptions,
         max_bytes: usize,
+        memory: &mut Reservation,
     ) -> Result<RawRequest, Problem> {
         let options = match self.options.take() {
             Some(options) => query_options.with_json(&options, "options")?,
@@ -115,9 +117,9 @@ impl Form {
         let Some(edges) = self.edges else {
             let initial_guess = self.initial_guess.take();
             let initial_guess = initial_guess
-                .map(|part| inflate_part("initial_guess", part, max_bytes))
+                .map(|part| inflate_part("initial_guess", part, max_bytes, memory))
                 .transpose()?;
-            let InflatedForm { matrix, vector, .. } = self.inflate(max_bytes)?;
+            let InflatedForm { matrix, vector, .. } = self.inflate(max_bytes, memory)?;
             return Ok(RawRequest::Files { matrix, vector, initial_guess, options });
         };
         if self.initial_guess.is_some() {
@@ -126,7 +128,7 @@ impl Form {
         if self.matrix.is_some() || self.vector.is_some() {
             return Err(invalid_part("edges", "either `edges`, or `matrix` and `vector`", "both"));
         }
-        let edges = inflate_if_gzip(edges, max_bytes)?;
+        let edges = inflate_if_gzip(edges, max_bytes, memory)?;
         let parts = NetworkParts { edges, ground: self.ground, inject: self.inject };
         Ok(RawRequest::Network(parts, options))
     }
@@ -136,7 +138,11 @@ impl Form {
     ///
     /// # Errors
     /// Fails if `matrix` is missing, another part is present, or a file is invalid gzip or too large.
-    pub fn inflate(self, max_bytes: usize) -> Result<InflatedForm, Problem> {
+    pub fn inflate(
+        self,
+        max_bytes: usize,
+        memory: &mut Reservation,
+    ) -> Result<InflatedForm, Problem> {
         let matrix = self.matrix.ok_or_else(|| {
             invalid_part("matrix", "a Matrix Market, Harwell-Boeing or NumPy file", "nothing")
         })?;
@@ -147,14 +153,20 @@ impl Form {
         if self.initial_guess.is_some() {
             return Err(invalid_part("initial_guess", "no such part at this endpoint", "one"));
         }
-        let matrix = inflate_part("matrix", matrix, max_bytes)?;
-        let vector = self.vector.map(|part| inflate_part("vector", part, max_bytes)).transpose()?;
+        let matrix = inflate_part("matrix", matrix, max_bytes, memory)?;
+        let vector =
+            self.vector.map(|part| inflate_part("vector", part, max_bytes, memory)).transpose()?;
         Ok(InflatedForm { matrix, vector, options: self.options })
     }
 }
 
-fn inflate_part(name: &str, part: Vec<u8>, max_bytes: usize) -> Result<Vec<u8>, Problem> {
-    inflate_if_gzip(part, max_bytes).map_err(|mut problem| {
+fn inflate_part(
+    name: &str,
+    part: Vec<u8>,
+    max_bytes: usize,
+    memory: &mut Reservation,
+) -> Result<Vec<u8>, Problem> {
+    inflate_if_gzip(part, max_bytes, memory).map_err(|mut problem| {
         problem.detail = format!("part `{name}`: {}", problem.detail);
         problem
     })
@@ -165,9 +177,13 @@ fn inflate_part(name: &str, part: Vec<u8>, max_bytes: usize) -> Result<Vec<u8>, 
 ///
 /// # Errors
 /// See [`body::inflate`].
-pub fn inflate_if_gzip(part: Vec<u8>, max_bytes: usize) -> Result<Vec<u8>, Problem> {
+pub fn inflate_if_gzip(
+    part: Vec<u8>,
+    max_bytes: usize,
+    memory: &mut Reservation,
+) -> Result<Vec<u8>, Problem> {
     let file = match part.starts_with(&GZIP_MAGIC) {
-        true => body::inflate(&part, max_bytes)?,
+        true => body::inflate(&part, max_bytes, memory)?,
         false => part,
     };
     check_inflated_size(&file, max_bytes)?;

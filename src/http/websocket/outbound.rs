@@ -22,6 +22,7 @@ use crate::http::transport::chunk_source::{
 use crate::http::transport::connection::StreamGuard;
 use crate::http::transport::flush::FlushTimer;
 use crate::http::websocket::subscriptions::{Batch, SubscriptionStream, SubscriptionStreams};
+use crate::policy::request_memory::Reservation;
 use crate::protocol::frame::Frame;
 use crate::protocol::frame_encoder::FrameEncoder;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -41,6 +42,8 @@ const MAX_CLOSE_REASON_BYTES: usize = 123;
 #[derive(Debug)]
 pub enum Outgoing {
     Message(Vec<u8>),
+    /// A reply that may contain `x`. It is fragmented, so that it does not outlive its reservation.
+    LargeMessage(Bytes, Reservation),
     Subscription(SubscriptionStream),
     /// Closes the socket. The close frame is the last thing sent.
     Close(Option<CloseReason>),
@@ -80,6 +83,8 @@ pub struct MessageEncoder {
     streams: SubscriptionStreams,
     batch: Option<Batch>,
     frame_encoder: Option<FrameEncoder>,
+    /// The unsent part of an [`Outgoing::LargeMessage`].
+    large_message: Option<(Bytes, Reservation)>,
     is_fragmented: bool,
     text: Vec<u8>,
     buffer: BytesMut,
@@ -120,6 +125,7 @@ impl MessageEncoder {
             streams: SubscriptionStreams::default(),
             batch: None,
             frame_encoder: None,
+            large_message: None,
             is_fragmented: false,
             text: Vec::new(),
             buffer: BytesMut::new(),
@@ -135,6 +141,12 @@ impl MessageEncoder {
         self.control_frames.waker.register(context.waker());
         while self.buffer.len() < CHUNK_BYTES && self.shared_chunk.is_none() {
             self.write_control_frames();
+            if let Some((mut text, memory)) = self.large_message.take() {
+                self.text = text.split_to(text.len().min(CHUNK_BYTES)).to_vec();
+                self.write_fragment(text.is_empty());
+                self.large_message = self.is_fragmented.then_some((text, memory));
+                continue;
+            }
             let written = catch_unwind(AssertUnwindSafe(|| self.write_frame()));
             if written.unwrap_or_else(|_| self.drop_subscription()) {
                 continue;
@@ -187,6 +199,7 @@ impl MessageEncoder {
             Outgoing::Message(text) => {
                 Parser::write_message(&mut self.buffer, text, OpCode::Text, true, false);
             }
+            Outgoing::LargeMessage(text, memory) => self.large_message = Some((text, memory)),
             Outgoing::Subscription(stream) => self.streams.push(stream),
             Outgoing::Close(reason) => self.close(reason),
         }
@@ -260,13 +273,18 @@ impl MessageEncoder {
         let Some(frame_encoder) = &mut self.frame_encoder else { return false };
         self.text.clear();
         let is_last = frame_encoder.append(&mut self.text, CHUNK_BYTES);
-        let opcode = if self.is_fragmented { OpCode::Continue } else { OpCode::Text };
-        Parser::write_message(&mut self.buffer, &self.text, opcode, is_last, false);
-        self.is_fragmented = !is_last;
+        self.write_fragment(is_last);
         if is_last {
             self.frame_encoder = None;
         }
         true
+    }
+
+    /// Writes `text` as the next fragment of a message.
+    fn write_fragment(&mut self, is_last: bool) {
+        let opcode = if self.is_fragmented { OpCode::Continue } else { OpCode::Text };
+        Parser::write_message(&mut self.buffer, &self.text, opcode, is_last, false);
+        self.is_fragmented = !is_last;
     }
 
     /// Ends the current batch's subscription after a panic in encoding, and reports it to the

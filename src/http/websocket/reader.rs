@@ -39,9 +39,10 @@ use crate::http::websocket::subscriptions::Subscriptions;
 use crate::ids::{SessionId, SessionName};
 use crate::node::OpenedSession;
 use crate::policy::access::Permission;
+use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::costs::CostOutcome;
 use crate::protocol::costs::{read_line, write_acknowledgement};
-use crate::protocol::json::to_vec;
+use crate::protocol::json::to_reserved_vec;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::socket::{
     MessageKind, PartialJson, Reply, RequestEnvelope, SessionRequest, append_envelope,
@@ -128,6 +129,8 @@ pub struct SocketReader {
     payload: Payload,
     inbound: MessageDecoder,
     costs: PendingUpdates,
+    /// Covers `costs` until their replies are queued.
+    cost_memory: Reservation,
     /// The WebSocket message fields, such as the request ID, that are needed to reply to each
     /// update queued in `costs`, in the same order.
     cost_envelopes: Vec<RequestEnvelope>,
@@ -149,6 +152,7 @@ impl SocketReader {
         Self {
             inbound: MessageDecoder::new(ctx.access().decoder),
             costs: PendingUpdates::default(),
+            cost_memory: ctx.access().node.reservation(Purpose::Input),
             cost_envelopes: vec![],
             partial_json: PartialJson::default(),
             partial_json_timer: None,
@@ -472,7 +476,7 @@ impl SocketReader {
         }
         self.costs.push(None, parsed);
         self.cost_envelopes.push(envelope);
-        match self.costs.has_capacity() {
+        match self.costs.reserve(&mut self.cost_memory) {
             true => Ok(()),
             false => self.apply_costs().await,
         }
@@ -498,6 +502,7 @@ impl SocketReader {
             append_envelope(&mut text, &envelope);
             self.ctx.send(Outgoing::Message(text)).await?;
         }
+        self.cost_memory.shrink_to(0);
         Ok(())
     }
 }
@@ -573,12 +578,14 @@ impl SocketContext {
             };
             request.warnings = drop_envelope_warnings(request.warnings);
             let access = self.access().at_least(envelope.at_least);
-            verify::run_verification(&access, request).await.map(|response| to_vec(&response))
+            let response = verify::run_verification(&access, request).await?;
+            let mut memory = access.node.reservation(Purpose::Response);
+            Ok((to_reserved_vec(&response, &mut memory)?, memory))
         };
         match result.await {
-            Ok(mut document) => {
+            Ok((mut document, memory)) => {
                 append_envelope(&mut document, &envelope);
-                self.send(Outgoing::Message(document)).await
+                self.send(Outgoing::LargeMessage(document.into(), memory)).await
             }
             Err(problem) => self.reject(&envelope, problem).await,
         }

@@ -243,7 +243,12 @@ impl Node {
         };
         let record =
             environment.clock.timeout(COPY_TIMEOUT, copy).await.ok_or(QueryError::InSetup)??;
-        environment.spawn_blocking(move || record.to_bytes()).await.map_err(|_| NodeError::Stopped)
+        let memory = self.reserve_for_export(record.checkpoint.encoding_bytes())?;
+        let encode = move || {
+            let _memory = memory;
+            record.to_bytes()
+        };
+        environment.spawn_blocking(encode).await.map_err(|_| NodeError::Stopped)
     }
 
     async fn picture_local(&self, session: SessionId) -> Result<SessionPicture, NodeError> {

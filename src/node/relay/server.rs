@@ -11,6 +11,7 @@ use crate::node::relay::Relay;
 use crate::node::relay::streams::FrameSource;
 use crate::node::{Node, OpenedSession};
 use crate::policy::access::Permission;
+use crate::policy::request_memory::Reservation;
 use crate::runtime::event::Event;
 use crate::runtime::links::ByteStream;
 use crate::runtime::measurement::Measurement;
@@ -86,7 +87,8 @@ impl Node {
         let mut stream = None;
         let serve = async {
             let (name, started) = (operation.client_request_name(), relay.clock().now());
-            let reply = self.execute(relay, operation, &mut stream).await;
+            let mut memory = None;
+            let reply = self.execute(relay, operation, &mut stream, &mut memory).await;
             if let Some(operation) = name {
                 let elapsed = relay.clock().now().since(started);
                 self.record(
@@ -105,18 +107,22 @@ impl Node {
     }
 
     /// Carries out another node's request, such as querying, subscribing to or opening a session,
-    /// and returns the first reply. If frames follow, stores their receiver in `stream`.
+    /// and returns the first reply. If frames follow, stores their receiver in `stream`. Hold
+    /// `memory` as long as the reply.
     async fn execute(
         &self,
         relay: &Relay,
         operation: Operation,
         stream: &mut Option<FrameReceiver>,
+        memory: &mut Option<Reservation>,
     ) -> Reply {
         if relay.is_draining() {
             return Err(OpenError::Draining.into());
         }
         match operation {
-            Operation::Query(session, query) => self.serve_query(relay, session, query).await,
+            Operation::Query(session, query) => {
+                self.serve_query(relay, session, query, memory).await
+            }
             Operation::Subscribe(subscription) => {
                 let session = subscription.session;
                 let handle = self.find_at_version(session).await?;
@@ -161,14 +167,24 @@ impl Node {
         }
     }
 
-    async fn serve_query(&self, relay: &Relay, session: SessionId, query: Query) -> Reply {
+    async fn serve_query(
+        &self,
+        relay: &Relay,
+        session: SessionId,
+        query: Query,
+        memory: &mut Option<Reservation>,
+    ) -> Reply {
         let environment = &self.inner.environment;
         environment.recorder.record(Event::Relayed { session, hops: self.hops });
         if environment.has_seeded_bug(SeededBug::RelaysTwice) {
             return Box::pin(self.query(session, query)).await;
         }
         let is_read_only = query.required_permission() == Permission::Read;
-        let reply = self.query_local(session, query).await;
+        let reply = async {
+            *memory = Some(self.reserve_for_peer(session, &query).await?);
+            self.query_local(session, query).await
+        };
+        let reply = reply.await;
         // During a drain the session may report that it has ended, although it continues on another
         // node.
         if is_read_only && relay.is_draining() { Err(OpenError::Draining.into()) } else { reply }

@@ -15,8 +15,10 @@ use crate::protocol::stream_options::MAX_TIME_BUDGET;
 
 /// The media type of an exported session.
 pub const EXPORT_MEDIA_TYPE: &str = "application/x-weir-session";
-/// Memory to reserve for each byte of an imported record.
+/// Maximum memory for importing one byte of a record, apart from the record itself.
 pub const MAX_IMPORT_EXPANSION: u64 = 16;
+/// The same for usual systems. Sparse matrices and grids, with or without names, took 2.8 to 4.0.
+pub const USUAL_IMPORT_EXPANSION: u64 = 4;
 /// Minimum size of a record for each of its strings and floats. Without it, a list of empty strings
 /// would expand 24 times before it is validated.
 const MIN_BYTES_PER_VALUE: usize = 6;

@@ -286,7 +286,7 @@ fn no_edited_byte_of_a_record_causes_a_panic() {
 }
 
 #[test]
-fn record_of_empty_labels_stays_within_its_memory_reservation() {
+fn record_of_empty_labels_stays_within_the_maximum_expansion() {
     const LABELS: usize = 8 << 20;
     let server = Process::start(&[]);
     create(server.address, "", GRID);
@@ -299,4 +299,21 @@ fn record_of_empty_labels_stays_within_its_memory_reservation() {
     assert_eq!(import(server.address, "", &record).status, 400);
     let growth = peak_bytes(server.id()) - before;
     assert!(growth < 16 * LABELS as u64, "{growth}");
+}
+
+#[test]
+fn session_that_exceeds_the_body_limit_is_restored_under_the_same_limits() {
+    const NODES: usize = 80_000;
+    let [source, target] =
+        [(); 2].map(|()| Process::start(&["--store", "none", "--memory-limit", "200MiB"]));
+    let to = Vec::from_iter((0..NODES).map(|node| node.checked_sub(1)));
+    let edges = json!({"from": Vec::from_iter(0..NODES), "to": to, "weight": vec![1; NODES]});
+    let chain = json!({"edges": edges, "vector": vec![0; NODES]});
+    create(source.address, "?live=true", &chain.to_string());
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("backup");
+    run("backup", &file, source.address, 0);
+    assert!(fs::metadata(&file).unwrap().len() > (200 << 20) / 32);
+    run("restore", &file, target.address, 0);
+    assert_eq!(session_count(target.address), 1);
 }

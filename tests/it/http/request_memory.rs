@@ -1,6 +1,7 @@
 //! No request takes a server beyond its budget for request memory.
 
 mod cases;
+mod charges;
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -78,7 +79,7 @@ impl Server {
     fn stall(&self, case: &Case) -> (TcpStream, String) {
         let mut socket = TcpStream::connect(self.process.address).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        let Case { line, body, expected, .. } = case;
+        let Case { line, body, content_type, expected, .. } = case;
         let is_socket = line.starts_with("GET") && !body.is_empty();
         let (headers, body) = match is_socket {
             true => (
@@ -89,7 +90,7 @@ impl Server {
             ),
             false => (
                 format!(
-                    "connection: close\r\ncontent-type: application/json\r\ncontent-length: {}",
+                    "connection: close\r\ncontent-type: {content_type}\r\ncontent-length: {}",
                     body.len()
                 ),
                 body.clone().into_bytes(),

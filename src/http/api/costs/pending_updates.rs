@@ -18,11 +18,12 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
 use crate::http::access::Access;
-use crate::http::api::costs::feeds;
+use crate::http::api::costs::{BYTES_PER_ITEM, feeds, max_outcome_bytes};
 use crate::ids::SessionName;
 use crate::node::{FeedReceipt, NodeError};
 use crate::policy::access::Permission;
 use crate::policy::durability::Persistence;
+use crate::policy::request_memory::{Reservation, UNCHARGED_BYTES};
 use crate::protocol::costs::{
     CostOutcome, CostUpdate, CurrentValues, InvalidUpdate, ParsedUpdate, Receipt, Target,
 };
@@ -68,6 +69,8 @@ pub struct PendingUpdates {
     /// updates removed from the queue so far.
     first_number: u64,
     weight: usize,
+    /// Memory for the updates and their outcomes.
+    bytes: u64,
     queues: BTreeMap<Target, TargetQueue>,
     /// The sessions and feeds whose queued updates can be sent now, because no earlier batch to
     /// them awaits a reply. Longest waiting first.
@@ -85,6 +88,7 @@ struct Slot {
     line: Option<u64>,
     receipt: Receipt,
     weight: usize,
+    bytes: u64,
     outcome: Option<CostOutcome>,
 }
 
@@ -119,10 +123,18 @@ impl PendingUpdates {
         self.slots.len() < MAX_PENDING_UPDATES && self.weight < MAX_PENDING_WEIGHT
     }
 
+    /// Resizes `memory` to cover these updates, and returns whether a stream may read another one.
+    /// A lack of memory thus slows a stream down, but does not end it.
+    pub fn reserve(&self, memory: &mut Reservation) -> bool {
+        // With rounding, few updates need the budget's lock.
+        memory.resize(self.bytes.next_multiple_of(UNCHARGED_BYTES)).is_ok() && self.has_capacity()
+    }
+
     /// Queues a client's update for the next batch to its session or feed. An update that failed to
     /// parse is recorded as a rejection at the same position.
     pub fn push(&mut self, line: Option<u64>, parsed: ParsedUpdate) {
         let number = self.first_number + self.slots.len() as u64;
+        let outcome_bytes = max_outcome_bytes(&parsed);
         let (receipt, weight, outcome) = match parsed {
             Ok(CostUpdate { target, delta, report, source, propagation, receipt }) => {
                 let update =
@@ -144,8 +156,10 @@ impl PendingUpdates {
                 (receipt, weight, Some(CostOutcome::Rejected(Box::new(problem))))
             }
         };
+        let bytes = outcome_bytes + BYTES_PER_ITEM * weight as u64;
         self.weight += weight;
-        self.slots.push_back(Slot { line, receipt, weight, outcome });
+        self.bytes += bytes;
+        self.slots.push_back(Slot { line, receipt, weight, bytes, outcome });
     }
 
     /// Calls `deliver` with the queued updates of each session or feed that is not still processing
@@ -265,11 +279,12 @@ impl PendingUpdates {
     /// Removes and returns the completed updates, up to the first one that is still pending.
     pub fn take_completed(&mut self) -> Vec<CompletedUpdate> {
         let mut completed = vec![];
-        while let Some(Slot { line, receipt, weight, outcome }) =
+        while let Some(Slot { line, receipt, weight, bytes, outcome }) =
             self.slots.pop_front_if(|slot| slot.outcome.is_some())
         {
             self.first_number += 1;
             self.weight -= weight;
+            self.bytes -= bytes;
             completed.extend(outcome.map(|outcome| (line, receipt, outcome)));
         }
         completed

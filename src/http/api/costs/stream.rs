@@ -24,7 +24,9 @@ use crate::http::middleware::unread_body::{LINGER, discard_body};
 use crate::http::request::body::BodyMeter;
 use crate::http::request::decoder::MAX_INLINE_DECODE_BYTES;
 use crate::http::transport::abortable_body::AbortOnDrop;
+use crate::http::transport::chunk_source::CHUNK_BYTES;
 use crate::http::transport::connection::{Connection, StreamGuard};
+use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::costs::{
     CostOutcome, InvalidUpdate, Line, LineBuffer, MAX_LINE_BYTES, OutcomeCounts, ParsedUpdate,
     Receipt, read_line, write_acknowledgement, write_stream_end,
@@ -56,6 +58,8 @@ pub fn handle_ndjson(
     let cost_stream = CostStream {
         access_revoked: access.clone().revoked().boxed_local(),
         _permit: permit,
+        memory: access.node.reservation(Purpose::Input),
+        unread: Bytes::new(),
         access,
         params,
         payload,
@@ -91,6 +95,8 @@ struct CostStream {
     _permit: Option<StreamPermit>,
     params: CostParams,
     payload: Payload,
+    /// The rest of a chunk, for whose lines there was no capacity.
+    unread: Bytes,
     is_body_finished: bool,
     buffer: LineBuffer,
     /// Enforces the memory budget and minimum data rate while a line longer than `READ_BATCH_BYTES`
@@ -99,6 +105,8 @@ struct CostStream {
     /// Time spent waiting for input since the last data rate check.
     waited: Duration,
     pending: PendingUpdates,
+    /// Covers the pending updates until their acknowledgements are sent.
+    memory: Reservation,
     /// JSON pointers of the warnings that were already sent.
     warned: BTreeSet<String>,
     counts: OutcomeCounts,
@@ -222,8 +230,8 @@ impl CostStream {
         Ok(self.pending.take_fatal_error())
     }
 
-    fn can_read(&self) -> bool {
-        !self.is_body_finished && self.pending.has_capacity()
+    fn can_read(&mut self) -> bool {
+        self.pending.reserve(&mut self.memory) && !self.is_body_finished
     }
 
     /// Waits until a batch of updates completes, more of the request body arrives, the stream times
@@ -233,6 +241,7 @@ impl CostStream {
         let is_idle = self.pending.is_empty();
         let mut idle = pin!(self.access.clock.sleep(IDLE_TIMEOUT));
         let mut completed = pin!(self.pending.wait_for_batch(&self.access.clock));
+        let unread = &mut self.unread;
         let (payload, access_revoked) = (&mut self.payload, &mut self.access_revoked);
         poll_fn(|context| {
             if let Poll::Ready(problem) = access_revoked.poll_unpin(context) {
@@ -240,6 +249,9 @@ impl CostStream {
             }
             if completed.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Event::BatchCompleted);
+            }
+            if can_read && !unread.is_empty() {
+                return Poll::Ready(Event::Chunk(Some(Ok(std::mem::take(unread)))));
             }
             if can_read && let Poll::Ready(chunk) = payload.poll_next_unpin(context) {
                 return Poll::Ready(Event::Chunk(chunk));
@@ -262,14 +274,19 @@ impl CostStream {
         while let Some(chunk) = next {
             let Some(chunk) = chunk else {
                 self.is_body_finished = true;
-                return self.split_lines(None).await;
+                return self.read_line_part(None).await;
             };
-            let chunk = chunk.map_err(|error| {
+            let mut chunk = chunk.map_err(|error| {
                 Problem::new(ProblemKind::MalformedBody, format!("the request body was interrupted: {error}; resend the unacknowledged updates"))
             })?;
             bytes_read += chunk.len();
-            self.split_lines(Some(&chunk)).await?;
-            if bytes_read >= READ_BATCH_BYTES || !self.pending.has_capacity() {
+            // One line at a time, because the error for a line can be 500 times as large.
+            while !chunk.is_empty() && self.can_read() {
+                let end = memchr::memchr(b'\n', &chunk).map_or(chunk.len(), |it| it + 1);
+                self.read_line_part(Some(&chunk.split_to(end))).await?;
+            }
+            self.unread = chunk;
+            if bytes_read >= READ_BATCH_BYTES || !self.unread.is_empty() || !self.can_read() {
                 tokio::task::yield_now().await;
                 break;
             }
@@ -278,11 +295,11 @@ impl CostStream {
         Ok(())
     }
 
-    /// Parses and queues the lines that `chunk` completes. `None` flushes the last, unterminated
-    /// line.
-    async fn split_lines(&mut self, chunk: Option<&[u8]>) -> Result<(), Problem> {
+    /// Parses and queues the line that `chunk` completes, if any. `chunk` has at most one newline.
+    /// `None` flushes the last, unterminated line.
+    async fn read_line_part(&mut self, chunk: Option<&[u8]>) -> Result<(), Problem> {
         let session = self.params.session;
-        let mut lines = vec![];
+        let mut completed = None;
         let on_line = |line: Line<'_>| {
             let parsed = match line.text {
                 Some(text) if text.len() > MAX_INLINE_DECODE_BYTES => {
@@ -294,13 +311,13 @@ impl CostStream {
                     line_too_long(),
                 ))),
             };
-            lines.push((line.number, parsed));
+            completed = Some((line.number, parsed));
         };
         match chunk {
             Some(chunk) => self.buffer.feed(chunk, on_line),
             None => self.buffer.finish(on_line),
         }
-        for (number, parsed) in lines {
+        if let Some((number, parsed)) = completed {
             let parsed = match parsed {
                 SplitLine::Parsed(parsed) => parsed,
                 SplitLine::Large(text) => {
@@ -329,7 +346,7 @@ impl CostStream {
     }
 
     async fn acknowledge(&mut self, completed: Vec<CompletedUpdate>) -> Result<(), Disconnected> {
-        let mut text = Vec::with_capacity(96 * completed.len());
+        let mut text = Vec::with_capacity(CHUNK_BYTES.min(96 * completed.len()));
         for (line, mut receipt, outcome) in completed {
             self.counts.record(&outcome);
             let is_rejected = matches!(outcome, CostOutcome::Rejected(_));
@@ -343,6 +360,10 @@ impl CostStream {
             }
             write_acknowledgement(&mut text, line, &receipt, &outcome);
             text.push(b'\n');
+            // actix buffers all that it is given, beyond the lifetime of the reservation.
+            if text.len() >= CHUNK_BYTES {
+                self.send(std::mem::take(&mut text)).await?;
+            }
         }
         self.send(text).await
     }

@@ -49,7 +49,7 @@ struct Arguments {
 }
 
 async fn run(mut call: Call) -> Outcome {
-    let memory = call.access.node.reserve(Purpose::Input, 0)?;
+    let memory = call.access.node.reservation(Purpose::Input);
     let analysis = match call.parse()? {
         Arguments { matrix: Some(matrix), matrix_file: None, session_id: None } => {
             // Like any other request that brings its own system.

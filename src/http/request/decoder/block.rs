@@ -43,8 +43,8 @@ impl RequestDecoder {
             true => RightHandSides::declared_values(body),
             false => max_json_items(body),
         };
-        let unpack = move || {
-            let body = decompress(bytes, encoding, max_bytes)?;
+        let unpack = move |memory: &mut Reservation| {
+            let body = decompress(bytes, encoding, max_bytes, memory)?;
             check_inflated_size(&body, max_bytes)?;
             Ok(body)
         };

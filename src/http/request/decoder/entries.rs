@@ -56,7 +56,8 @@ impl RequestDecoder {
                     return self.decode_entries_inline(&bytes);
                 }
                 let queue_permit = self.query_queue_permit()?;
-                let unpack = move || decompress(bytes, encoding, max_bytes);
+                let unpack =
+                    move |memory: &mut Reservation| decompress(bytes, encoding, max_bytes, memory);
                 let estimate_bytes = |text: &Vec<u8>| estimate_json_bytes(text);
                 let prepare = |text: Vec<u8>| prepare_request(EntriesRequest::from_json(&text)?);
                 match self.decode_with(meter, unpack, estimate_bytes, prepare).await? {
@@ -82,7 +83,7 @@ impl RequestDecoder {
                     )?
                     .prepare()
                 };
-                let unpack = move || form.inflate(max_bytes);
+                let unpack = move |memory: &mut Reservation| form.inflate(max_bytes, memory);
                 (self.decode_with(meter, unpack, estimate_bytes, prepare).await?, queue_permit)
             }
         };
@@ -114,7 +115,7 @@ impl RequestDecoder {
     ) -> Result<Vec<u8>, Problem> {
         let SystemEntriesJob { prepared, reservation, queue_permit } = job;
         self.run_query(async {
-            let mut memory = self.node.reserve(Purpose::Response, 0)?;
+            let mut memory = self.node.reservation(Purpose::Response);
             let method_budget_bytes = self.reserve_solver(&mut memory, prepared.system.matrix())?;
             Ok(move || {
                 let _guards = (reservation, memory, queue_permit);

@@ -1,4 +1,4 @@
-//! The memory that `weir mcp` uses for files.
+//! The memory that `weir mcp` uses for files and messages.
 
 use std::io::Write;
 
@@ -40,4 +40,15 @@ fn compressed_file_that_exceeds_the_budget_is_rejected_before_it_is_loaded() {
     }
     let growth = peak_bytes(wire.lines.process.id()) - before;
     assert!(growth < 64 << 20, "the peak grew by {growth} bytes");
+}
+
+#[test]
+fn message_that_exceeds_the_budget_is_rejected_before_it_is_parsed() {
+    let mut wire = Wire::start_with(|it| it.env("WEIR_MAX_REQUEST_MEMORY", "16MiB"));
+    let before = peak_bytes(wire.lines.process.id());
+    let response = wire.request(call(1, SOLVE, json!({ "matrix": vec![[[1]]; 100_000] })));
+    let growth = peak_bytes(wire.lines.process.id()) - before;
+    assert!(growth < 16 << 20, "the peak grew by {growth} bytes");
+    assert_eq!(response["error"]["code"], -32700);
+    assert_eq!(wire.request(call(2, "list_sessions", json!({})))["result"]["isError"], false);
 }

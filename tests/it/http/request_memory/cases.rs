@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
+use weir::protocol::record::EXPORT_MEDIA_TYPE;
 
 const OK: &str = "HTTP/1.1 200";
 const TOOL_OK: &str = r#""isError":false"#;
@@ -35,6 +36,7 @@ const WITHOUT_AMPLIFICATION: &[&str] = &[
     "GET /problems/{code}",
     "GET /.well-known/oauth-protected-resource",
     "GET /.well-known/oauth-protected-resource/mcp",
+    "GET /api/v1/backup-manifest",
     "GET /api/v1/sessions",
     "GET /api/v1/status",
     "GET /api/v1/status/{id}",
@@ -50,6 +52,7 @@ pub struct Case {
     pub line: String,
     /// With `GET`, a WebSocket message.
     pub body: String,
+    pub content_type: &'static str,
     /// The text in the response that shows that the server has done the work, or refused it.
     pub expected: &'static str,
     pub clients: usize,
@@ -65,7 +68,14 @@ impl Case {
             .replace(['{', '}'], "");
         let operation = template.split('?').next().unwrap().to_owned();
         let clients = if expected == TOO_LARGE { 1 } else { super::CLIENTS };
-        Self { operation, line, body: body.to_string(), expected, clients }
+        Self {
+            operation,
+            line,
+            body: body.to_string(),
+            content_type: "application/json",
+            expected,
+            clients,
+        }
     }
 
     fn for_star(self) -> Self {
@@ -141,6 +151,7 @@ fn reads() -> Vec<Case> {
         // A node draws one picture at a time, and sends a tenant four downloads.
         Case { clients: 1, ..Case::new("GET /api/v1/sessions/{id}/picture", "", OK) },
         Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/outputs", "", OK).for_star() },
+        Case { clients: 4, ..Case::new("GET /api/v1/sessions/{id}/export", "", OK) },
         // This server has no validators. With them, `x` is sent like a solution.
         Case::new("GET /api/v1/sessions/{id}/certificate?include_solution=1", "", "not-certified"),
         Case::new("GET /api/v1/sessions/{id}/stream?outputs=limits", "", OUTPUTS_FRAME).for_star(),
@@ -180,6 +191,14 @@ fn uploads() -> Vec<Case> {
         Case::new("PUT /api/v1/sessions/{id}/system", &system, TOO_LARGE),
         Case::new("PUT /api/v1/sessions/{id}/outputs", outputs, TOO_LARGE),
         Case::new("POST /api/v1/sessions/{id}/costs", array(&rejected, 1_200), OK),
+        Case {
+            content_type: "application/x-ndjson",
+            ..Case::new("POST /api/v1/sessions/{id}/costs", "1\n".repeat(50_000), "rejected")
+        },
+        Case {
+            content_type: EXPORT_MEDIA_TYPE,
+            ..Case::new("POST /api/v1/import", "0".repeat(4 << 20), TOO_LARGE)
+        },
         Case::new("POST /api/v1/swarm/costs", array(&rejected, 3_000), TOO_LARGE),
         Case::new("POST /api/v1/sessions/{id}/solve", vectors(100), OK),
         Case::new("POST /api/v1/sessions/{id}/solve", vectors(500), TOO_LARGE),

@@ -109,7 +109,7 @@ impl Arguments {
         };
         let (options, selection) =
             (self.request_options(call.access.defaults.options.clone())?, selection.clone());
-        let mut memory = call.access.node.reserve(Purpose::Input, 0)?;
+        let mut memory = call.access.node.reservation(Purpose::Input);
         let prepare = move || {
             let request = read(options, &mut memory)?;
             selection.check(request.system.order())?;
