@@ -79,6 +79,10 @@ impl ApiClient {
         let problem: Value = self.parse(status, &body)?;
         let field = |name: &str| problem[name].as_str().unwrap_or_default();
         let (code, detail) = (field("type").replace("/problems/", ""), field("detail").to_owned());
+        let detail = match field("hint") {
+            hint if hint.is_empty() || matches!(status.as_u16(), 401 | 403 | 404) => detail,
+            hint => format!("{detail}; {hint}"),
+        };
         Err(match status.as_u16() {
             401 | 403 => ApiError::Denied(detail),
             _ => ApiError::Problem { base: self.base.clone(), status, code, detail, can_retry },

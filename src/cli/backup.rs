@@ -32,7 +32,7 @@ const MAX_RETRIES: usize = 30;
 /// `admin`. The backup is written to FILE.partial, and replaces FILE only if it is complete.
 ///
 /// Exits with code 0 if the backup is complete, 1 if FILE.partial lacks some sessions, and 2 if no
-/// backup was written.
+/// backup was written. An empty backup never replaces one that has sessions.
 #[derive(Debug, Args)]
 pub struct BackupArguments {
     #[command(flatten)]
@@ -50,6 +50,10 @@ pub struct BackupArguments {
 pub struct RestoreArguments {
     #[command(flatten)]
     target: Target,
+    /// Restore only this session. One without a name has its former internal ID as NAME. Repeat the
+    /// flag for several
+    #[arg(long, value_name = "TENANT/NAME")]
+    only: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -80,7 +84,7 @@ pub fn run_backup(arguments: &BackupArguments) -> ExitCode {
 }
 
 pub fn run_restore(arguments: &RestoreArguments) -> ExitCode {
-    run(&arguments.target, restore)
+    run(&arguments.target, async |client, path| restore(client, path, &arguments.only).await)
 }
 
 fn run(
@@ -103,6 +107,11 @@ async fn backup(client: &ApiClient, path: &Path) -> Result<ExitCode, Error> {
         return Err(io::Error::other("not a regular file").into());
     }
     let sessions = manifest(client).await?.sessions;
+    if sessions.is_empty()
+        && BackupReader::open(path).is_ok_and(|mut it| matches!(it.next_record(), Ok(Some(_))))
+    {
+        return Err(FileError::WouldBeEmptied.into());
+    }
     let mut partial = path.as_os_str().to_owned();
     partial.push(".partial");
     let (mut writer, mut failures) = (BackupWriter::create(partial.as_ref())?, vec![]);
@@ -121,6 +130,11 @@ async fn backup(client: &ApiClient, path: &Path) -> Result<ExitCode, Error> {
     }
     for (session, error) in &failures {
         errln!("error: {} lacks session {session}: {error}", partial.display());
+        if matches!(error, Error::Api(ApiError::Problem { status, .. }) if status.as_u16() == 404) {
+            errln!(
+                "hint: it is stored, but corrupt; see `restore_failed` in the server's log and the runbook"
+            );
+        }
     }
     if !failures.is_empty() {
         return Ok(ExitCode::FAILURE);
@@ -138,15 +152,20 @@ async fn export(client: &ApiClient, session: SessionId) -> Result<Bytes, Error> 
     Ok(record)
 }
 
-async fn restore(client: &ApiClient, path: &Path) -> Result<ExitCode, Error> {
+async fn restore(client: &ApiClient, path: &Path, only: &[String]) -> Result<ExitCode, Error> {
     let (mut reader, mut code) = (BackupReader::open(path)?, ExitCode::SUCCESS);
     // Checks the URL, the permission and the store before anything changes.
     manifest(client).await?;
+    let mut missing = only.to_vec();
     while let Some(record) = reader.next_record()?.map(Bytes::from) {
         let SessionRecord { session, tenant, stream, .. } =
             SessionRecord::from_export(&record).map_err(FileError::from)?;
         let name =
             format!("{}/{}", tenant.as_str().escape_debug(), stream.name.unwrap_or(session.into()));
+        if !only.is_empty() && !only.contains(&name) {
+            continue;
+        }
+        missing.retain(|it| *it != name);
         let import =
             async || client.post("/api/v1/import", EXPORT_MEDIA_TYPE, record.clone()).await;
         match retry_while_busy(import).await {
@@ -158,6 +177,12 @@ async fn restore(client: &ApiClient, path: &Path) -> Result<ExitCode, Error> {
             }
         }
     }
+    for name in missing {
+        errln!(
+            "error: the backup has no session `{name}`; expected TENANT/NAME, such as `default/grid`"
+        );
+        code = ExitCode::FAILURE;
+    }
     Ok(code)
 }
 
@@ -166,9 +191,6 @@ fn explain_import_error(error: ApiError) -> String {
         // The server closes the connection before the client has read its error.
         ApiError::Unreachable { error, .. } => {
             format!("{error}; check that the server is running and has enough request memory")
-        }
-        ApiError::Problem { code, .. } if code == ProblemKind::SessionExists.code() => {
-            "a session of that name exists; delete it first to replace it".to_owned()
         }
         error => error.to_string(),
     }

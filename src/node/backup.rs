@@ -19,6 +19,7 @@ impl Node {
     pub async fn backup_manifest(&self) -> Result<BackupManifest, NodeError> {
         const PAGE_SIZE: usize = 1_000;
         self.require(Permission::Admin)?;
+        self.await_complete_store().await?;
         let (mut sessions, mut after) = (BTreeSet::new(), None);
         if let Some(store) = &self.inner.store {
             sessions.extend(store.address.send(ListAllStored).await??);

@@ -5,7 +5,7 @@
 //! only when its session is gone, so a cached binding is current while that session is resident,
 //! unless the store has lost data or this node's lease since the names were last verified.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -17,6 +17,9 @@ use crate::node::messages::SyncName;
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
 use crate::protocol::stream_options::StreamOptions;
+
+/// Number of released names to remember, in case the store loses their release.
+const MAX_RELEASED: usize = 1_000;
 
 /// Node → SessionStore: has the names of this node's sessions bound again whenever the shared store
 /// may have lost them, and at least once per `interval`.
@@ -34,6 +37,7 @@ pub struct Names {
     pub(super) table: Mutex<NameTable>,
     /// The names of the sessions that this node owns, including evicted ones.
     pub(super) owned: Mutex<BTreeMap<SessionId, (NameKey, Binding)>>,
+    released: Mutex<VecDeque<(NameKey, SessionId)>>,
     pub(super) shared: Option<Recipient<SyncName>>,
     /// The number of resets of the store before the owned names were last verified.
     pub(super) verified_resets: AtomicU64,
@@ -44,6 +48,7 @@ impl Names {
         Self {
             table: Mutex::default(),
             owned: Mutex::default(),
+            released: Mutex::default(),
             shared,
             verified_resets: AtomicU64::default(),
         }
@@ -65,12 +70,18 @@ impl Names {
         Some(entry)
     }
 
-    /// Returns the changes that bind the names of this node's sessions, regardless of the limit.
-    pub fn owned_bindings(&self) -> Vec<(NameKey, Option<NameChange>)> {
+    /// Returns the changes that release the names of recently deleted sessions, and bind those of this
+    /// node's sessions, regardless of the limit.
+    pub fn to_changes(
+        &self,
+        is_deleted: impl Fn(SessionId) -> bool,
+    ) -> Vec<(NameKey, Option<NameChange>)> {
+        let released = lock(&self.released).clone().into_iter().filter(|it| is_deleted(it.1));
+        let releases = released.map(|(key, session)| (key, Some(NameChange::Release(session))));
         let bind = |(key, binding): &(NameKey, Binding)| {
             (key.clone(), Some(NameChange::Bind { binding: *binding, max_persistent: usize::MAX }))
         };
-        lock(&self.owned).values().map(bind).collect()
+        releases.chain(lock(&self.owned).values().map(bind)).collect()
     }
 
     /// Caches the bindings that the store has for these names. Another session may have taken one.
@@ -101,6 +112,9 @@ impl Names {
         let change = Some(NameChange::Release(session));
         lock(&self.table).apply(&key, change);
         if let Some(store) = &self.shared {
+            let mut released = lock(&self.released);
+            released.push_front((key.clone(), session));
+            released.truncate(MAX_RELEASED);
             store.do_send(SyncName { key, change });
         }
     }

@@ -185,6 +185,18 @@ impl Node {
         deleted
     }
 
+    /// Waits until all owners have had time to rewrite what a shared store may have lost.
+    pub(super) async fn await_complete_store(&self) -> Result<(), NodeError> {
+        let Some(store) = self.shared_store() else { return Ok(()) };
+        let complete = async {
+            while !store.send(CanReportMissing).await? {
+                self.inner.environment.clock.sleep(POLL_INTERVAL).await;
+            }
+            Ok(())
+        };
+        self.within(TAKEOVER_TIMEOUT, complete).await
+    }
+
     fn shared_store(&self) -> Option<&Addr<SessionStore>> {
         self.inner.store.as_ref().filter(|store| store.is_shared).map(|store| &store.address)
     }

@@ -21,7 +21,7 @@ use crate::node::messages::{
 use crate::node::name_registry::{MaintainNames, Names};
 use crate::node::store_health::StoreHealth;
 use crate::policy::durability::{self, Durability, StoreActivity};
-use crate::policy::names::Binding;
+use crate::policy::names::{Binding, NameChange};
 use crate::policy::ownership::{LeaseState, Ownership};
 use crate::policy::roster::Roster;
 use crate::protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
@@ -84,6 +84,8 @@ pub struct SessionStore {
     /// Sessions that their owners have recently released for this node.
     offered: VecDeque<SessionId>,
     names: Weak<Names>,
+    /// Whether the next lease renewal must bind the names again.
+    are_names_due: bool,
     /// Longest time between two verifications, which also postpone the expiry of stored names.
     verification_interval: Duration,
     verified_at: Duration,
@@ -129,6 +131,7 @@ impl SessionStore {
             fenced: VecDeque::new(),
             offered: VecDeque::new(),
             names: Weak::new(),
+            are_names_due: false,
             verification_interval: Duration::MAX,
             verified_at: Duration::ZERO,
             is_commit_due: false,
@@ -342,10 +345,11 @@ impl SessionStore {
             true => Ownership::Confirmed,
             false => Ownership::InDoubt,
         };
-        // Names go first, so that no session is stored without its name if this node fails now.
-        let found = self.rebind_names().and_then(|()| self.storage.verify_owned(ownership));
+        let found = self.storage.verify_owned(ownership);
         let mut found = found.map_err(|error| self.classify_error(error))?;
         (self.is_verify_due, self.verified_at) = (false, self.now());
+        // This precedes the rewrites, so that no session is stored without its name.
+        self.rebind_names();
 
         found.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
         for (session, error) in found {
@@ -368,12 +372,17 @@ impl SessionStore {
 
     /// Binds the names of this node's sessions again. The store actor reads them itself, so that none
     /// is bound after its release.
-    fn rebind_names(&mut self) -> Result<(), StorageError> {
-        let Some(names) = self.names.upgrade() else { return Ok(()) };
-        let (resets, changes) = (self.health.resets(), names.owned_bindings());
-        let bindings = self.storage.names(&changes)?;
+    fn rebind_names(&mut self) {
+        let Some(names) = self.names.upgrade() else { return };
+        let (resets, changes) = (self.health.resets(), names.to_changes(|it| self.is_deleted(it)));
+        let Ok(bindings) = self.storage.names(&changes) else { return self.are_names_due = true };
+        let has_conflict = changes.iter().zip(&bindings).any(|((_, change), found)| {
+            matches!(change, Some(NameChange::Bind { binding, .. }) if Some(binding) != found.as_ref())
+        });
+        // Other nodes have one lease period to release the names of the sessions that they deleted.
+        self.are_names_due =
+            has_conflict && self.health.with_lease(|it| it.can_take_over(self.now())) != Some(true);
         names.refresh(changes.into_iter().map(|(key, _)| key).zip(bindings), resets);
-        Ok(())
     }
 
     /// Reclassifies a storage failure as a partition if another node could take over the session.
@@ -440,6 +449,8 @@ impl SessionStore {
         self.is_verify_due |= self.now() - self.verified_at > self.verification_interval;
         if self.check_verification_due() {
             self.commit(ctx);
+        } else if self.are_names_due {
+            self.rebind_names();
         }
         self.retry_unwritten(ctx);
     }

@@ -797,6 +797,7 @@ fn redis_data_loss_is_detected() {
             (expected.clone(), expected),
             "{command:?}"
         );
+        assert_eq!(redis.command(&["EXISTS", "weir:format"]), "1\n");
     }
 }
 

@@ -18,6 +18,10 @@ pub enum FileError {
     NotBackup,
     #[error("the backup is damaged or truncated; use another copy")]
     Damaged,
+    #[error(
+        "this backup has sessions, but the server has none; check the URL, or use another file"
+    )]
+    WouldBeEmptied,
     #[error(transparent)]
     Record(#[from] RecordError),
 }

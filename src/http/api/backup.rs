@@ -101,7 +101,8 @@ async fn import(
     let ((exported_tenant, prepared, imported), _memory) =
         access.decoder.read_export(&request, payload, prepare).await?;
     access.revalidate().await?;
-    let session = access.node.import(tenant.unwrap_or(exported_tenant), prepared, imported).await?;
+    let session = access.node.import(tenant.unwrap_or(exported_tenant), prepared, imported).await;
+    let session = session.map_err(|error| explain_import_error(*HttpProblem::from(error).0))?;
     let status = access.node.status(session).await?;
     // The name would be looked up in the caller's tenant, which may be another one.
     Ok(HttpResponse::Created()
@@ -109,10 +110,19 @@ async fn import(
         .json(status))
 }
 
+fn explain_import_error(problem: Problem) -> Problem {
+    match problem.kind {
+        kind @ ProblemKind::SessionExists => Problem::new(kind, "a session of that name exists")
+            .with_hint("delete it first to replace it"),
+        kind if kind.status() == 403 => problem.with_hint("pass your own tenant as `?tenant=NAME`"),
+        _ => problem,
+    }
+}
+
 fn prepare(bytes: &[u8]) -> Result<(Tenant, PreparedSession, Box<ImportedState>), Problem> {
     let record = SessionRecord::from_export(bytes).map_err(|error| {
         Problem::new(ProblemKind::MalformedBody, error.to_string())
-            .with_hint("send an exported session unchanged, for example with `curl --data-binary`")
+            .with_hint("send an exported session unchanged, as with `curl --data-binary`, or load a backup with `weir restore`")
     })?;
     let tenant = record.tenant.clone();
     let (prepared, imported) = restore::import(record)

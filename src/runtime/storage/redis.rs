@@ -94,9 +94,7 @@ impl RedisStorage {
         identity: NodeIdentity,
     ) -> Result<Self, StorageError> {
         let (mut connection, warnings) = RedisConnection::open(RedisUrl::parse(url)?)?;
-        let format =
-            connection.query(script(FORMAT, &["weir:format".to_owned()]).arg(FORMAT_VERSION))?;
-        check_format(&parse_reply::<String>(format)?)?;
+        check_store_format(&mut connection)?;
         check_address_unused(&mut connection, identity.address)?;
         let published = Arc::<Published>::default();
         let mut leases =
@@ -442,6 +440,7 @@ impl Storage for RedisStorage {
     }
 
     fn verify_owned(&mut self, ownership: Ownership) -> Result<WriteFailures, StorageError> {
+        check_store_format(&mut self.connection)?;
         let now_ms = Nodes::parse(self.connection.query(&Nodes::read_command()))?.now_ms;
         let token = |claim: &Claim| match ownership {
             Ownership::InDoubt => claim.token,
@@ -515,6 +514,12 @@ fn unregister(address: impl Into<Option<SocketAddr>>, session: SessionId) -> Cmd
 
 fn parse_sessions(reply: ::redis::Value) -> Result<Vec<SessionId>, StorageError> {
     Ok(parse_reply::<Vec<String>>(reply)?.iter().filter_map(|id| id.parse().ok()).collect())
+}
+
+fn check_store_format(connection: &mut RedisConnection) -> Result<(), StorageError> {
+    let format =
+        connection.query(script(FORMAT, &["weir:format".to_owned()]).arg(FORMAT_VERSION))?;
+    check_format(&parse_reply::<String>(format)?)
 }
 
 /// Fails if a running node already holds a lease for this node's address. A stale lease left by a

@@ -31,6 +31,9 @@ use crate::session::solve::{QuantumReport, Solve};
 /// Each slice has its own budget for pushes, so a limit in time would make results irreproducible.
 const MAX_SLICE_ENTRIES: u64 = 1 << 22;
 
+/// The workspace of a small factorization is larger than its session.
+const MIN_FACTOR_BYTES: u64 = 8 << 20;
+
 /// The progress of a quantum's queries. The system does not change until all have run.
 pub(super) struct QueryBatch {
     remaining: VecDeque<Query>,
@@ -148,7 +151,9 @@ impl Solve {
         selection: &OutputSelection,
         stopwatch: &mut Stopwatch,
     ) -> Result<OutputsResult, NetworkQueryError> {
-        let values = self.solver.outputs(selection);
+        // A factor for islands is charged only once it exists, so it may at most double the session.
+        let max_bytes = self.solver.memory_bytes().max(MIN_FACTOR_BYTES);
+        let values = self.solver.outputs_within(selection, max_bytes);
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 2 * self.copy_work() });
         let values = values.map_err(|error| match error.diagnosis() {
             Diagnosis::Network(error) => NetworkQueryError::Selection(Box::new(error.clone())),

@@ -8,6 +8,7 @@ use crate::analysis::Analysis;
 use crate::driver::{Activity, Mode, NextStep, SetupResult, TrackedBounds};
 use crate::entries::{Deadline, EntryOptions, LiveEntrySolver};
 use crate::error::Error;
+use crate::network::outputs::{OutputSelection, OutputValue};
 use crate::solver::Solver;
 use crate::sparse::system::{CsrMatrix, LinearSystem};
 use crate::types::correction::{Correction, CorrectionReport};
@@ -131,6 +132,16 @@ pub trait SolverExt: Sized {
         deadline: Deadline<'a>,
     ) -> Result<LiveEntrySolver<'a>, Error>;
 
+    /// Works like [`Solver::outputs`], but iterates if a new factor would take more than `max_bytes`.
+    ///
+    /// # Errors
+    /// Same as [`Solver::outputs`].
+    fn outputs_within(
+        &mut self,
+        selection: &OutputSelection,
+        max_bytes: u64,
+    ) -> Result<Vec<OutputValue>, Error>;
+
     /// Returns what the solver asserts about its `x`, and a function that recomputes the residual
     /// of one row from the stored system, independently of any cached value. The function panics
     /// for a row that is out of range.
@@ -242,6 +253,14 @@ impl SolverExt for Solver {
             Some(rows) => tracker.take_among(rows, |row| x[row]),
             None => tracker.take_all(x.iter().copied()),
         }
+    }
+
+    fn outputs_within(
+        &mut self,
+        selection: &OutputSelection,
+        max_bytes: u64,
+    ) -> Result<Vec<OutputValue>, Error> {
+        self.read_outputs(selection, max_bytes)
     }
 
     fn tracked_bounds(&mut self) -> Option<TrackedBounds> {

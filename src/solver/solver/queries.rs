@@ -82,6 +82,14 @@ impl Solver {
     /// # Errors
     /// Fails if a listed output does not exist, or if that factorization is cancelled.
     pub fn outputs(&mut self, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
+        self.read_outputs(selection, u64::MAX)
+    }
+
+    pub(crate) fn read_outputs(
+        &mut self,
+        selection: &OutputSelection,
+        max_bytes: u64,
+    ) -> Result<Vec<OutputValue>, Error> {
         let (empty, changes) = (Network::empty(self.order()), &Changes::default());
         let indices = self.network().unwrap_or(&empty).select(selection)?;
         let edges = self.network().and_then(|network| network.edges.as_ref());
@@ -92,7 +100,7 @@ impl Solver {
         let is_vague = !is_provable && self.is_settled() && !bound.is_tight();
         if has_edges && (!islands.groups.is_empty() || is_vague || self.driver.failure().is_some())
         {
-            match self.what_if() {
+            match self.what_if_within(max_bytes) {
                 Ok(what_if) => return what_if.base(selection),
                 Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
                 // The bounds below hold for any `x`.
@@ -134,17 +142,26 @@ impl Solver {
     /// # Errors
     /// Same as [`WhatIf::new`].
     pub fn what_if(&mut self) -> Result<WhatIf, Error> {
+        self.what_if_within(u64::MAX)
+    }
+
+    /// Returns a snapshot for which no new factor larger than `max_bytes` is built.
+    fn what_if_within(&mut self, max_bytes: u64) -> Result<WhatIf, Error> {
         let network = self.network.clone().unwrap_or_else(|| Network::empty(self.order()));
         let own = || self.driver.to_system().into_parts();
         let system = network.edges.as_ref().map_or_else(own, |edges| edges.system());
-        let (options, cancel) = (self.options().clone(), self.driver.cancel_token().clone());
+        let (mut options, cancel) = (self.options().clone(), self.driver.cancel_token().clone());
+        let may_share =
+            max_bytes >= options.max_memory_bytes || self.driver.last_factor().is_some();
+        options.max_memory_bytes = options.max_memory_bytes.min(max_bytes);
         // The snapshot has another matrix if it grounds islands.
         let shared = |a: &CsrMatrix| {
             let is_own = |(value, (row, col)): (&f64, (u32, u32))| {
                 self.driver.entry(row as usize, col as usize).unwrap_or(0.0) == *value
             };
-            let is_shared =
-                a.iter().all(is_own) && self.driver.singularity().undetermined.is_empty();
+            let is_shared = may_share
+                && a.iter().all(is_own)
+                && self.driver.singularity().undetermined.is_empty();
             Ok(if is_shared { self.driver.share_factor(f64::INFINITY)? } else { None })
         };
         let what_if =

@@ -195,6 +195,34 @@ fn incomplete_backup_does_not_replace_the_previous_one() {
 }
 
 #[test]
+fn single_sessions_are_restored_and_an_empty_server_replaces_no_backup() {
+    let (source, target, dir) =
+        (TestServer::start(), TestServer::start(), tempfile::tempdir().unwrap());
+    let file = dir.path().join("backup");
+    create(source.address, "", GRID);
+    create(source.address, "", IDENTITY);
+    run("backup", &file, source.address, 0);
+    run("backup", &file, target.address, 2);
+    for (name, code, count) in [("default/grit", 1, 0), ("default/grid", 0, 1)] {
+        let output = command("restore", &file, target.address).args(["--only", name]).output();
+        assert_eq!(
+            (output.unwrap().status.code(), session_count(target.address)),
+            (Some(code), count)
+        );
+    }
+}
+
+#[test]
+fn manifest_waits_for_the_sessions_that_redis_has_just_lost() {
+    let redis = Redis::start();
+    let owner = Node::start(&redis, "--durability sync --lease 3s");
+    let session = create(owner.address, "", IDENTITY);
+    redis.command(&["FLUSHALL"]);
+    let other = Node::start(&redis, "--lease 3s");
+    assert_eq!(get(other.address, "/api/v1/backup-manifest").json()["sessions"], json!([session]));
+}
+
+#[test]
 fn export_is_not_activity() {
     let server = TestServer::start();
     create(server.address, "?wait_ms=5000&verification_enabled=false", GRID);

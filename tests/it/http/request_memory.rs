@@ -235,3 +235,25 @@ fn entries_of_an_uploaded_system_count_toward_the_quota() {
     assert_eq!(problem_code(&rejected.json()), "insufficient-memory");
     assert_eq!(send("polite").status, 200);
 }
+
+#[test]
+fn outputs_of_a_network_with_an_island_build_no_large_factor() {
+    const NODES: u64 = 6_000;
+    let neighbor = |edge: u64| (edge + 1 + edge.pow(3) % 1_000_003 % (NODES - 1)) % NODES;
+    let from = (0..3 * NODES).map(|edge| edge % NODES).chain([0, NODES]);
+    let to = (0..3 * NODES).map(|edge| Some(neighbor(edge))).chain([None, Some(NODES + 1)]);
+    let (from, to) = (Vec::from_iter(from), Vec::from_iter(to));
+    let edges = json!({ "weight": vec![1; from.len()], "from": from, "to": to });
+    let server = Server::start(&cases::star(1, 2.0));
+    server.open(
+        "polite",
+        "grid",
+        &json!({ "edges": edges, "vector": vec![1; NODES as usize + 2] }),
+    );
+    let (before, ground) = (server.reset_peak(), 3 * NODES);
+    let read = server
+        .send("polite", &format!("GET /api/v1/sessions/grid/outputs?names={ground}"), "")
+        .json();
+    assert!((read["outputs"][0]["value"].as_f64().unwrap() - NODES as f64).abs() < 1e-3, "{read}");
+    server.assert_within_budget(before, "outputs");
+}

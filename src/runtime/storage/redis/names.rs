@@ -19,6 +19,7 @@ use crate::runtime::storage::redis::connection::parse_reply;
 use crate::runtime::storage::redis::{RedisStorage, hash_tag};
 
 /// The equivalent of `NameTable::apply`. Returns the binding and whether it is persistent, or nil.
+/// Its first deletion lets it write although Redis is full, so that running sessions regain their names.
 const APPLY: &str = "
 local persistent, expiring = KEYS[1], KEYS[2]
 local name, action, value, limit = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
@@ -29,6 +30,7 @@ local function read()
   return bound and {bound, 0}
 end
 local bound = read()
+if action ~= 'read' and not bound then redis.call('DEL', expiring) end
 if action == 'bind' and not bound then
   redis.call('SET', expiring, value, 'PX', limit)
 elseif action == 'bind' and bound[1] == value then

@@ -147,3 +147,25 @@ fn name_is_freed_when_a_failed_deletion_is_retried() {
     let is_free = || redis.command(&["KEYS", "weir:names:*:grid"]).trim().is_empty();
     eventually("the name is free", || is_free().then_some(()));
 }
+
+#[test]
+fn recreated_name_survives_a_failover_to_a_lagging_and_full_replica() {
+    let mut primary = Redis::start();
+    let replica = primary.start_replica();
+    let store = format!("redis://{},{}", primary.socket(), replica.socket());
+    let [first, second] =
+        [(); 2].map(|()| Node::with_store(&store, "--durability sync --lease 2s"));
+    assert_eq!(create(first.address, "grid", 5, persistent()).status, 201);
+    let has_key = |pattern| !replica.command(&["KEYS", pattern]).trim().is_empty();
+    eventually("the replica has the name", || has_key("weir:names:*").then_some(()));
+    replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
+    assert_eq!(delete(first.address, "grid"), 204);
+    let created = create(second.address, "grid", 7, persistent()).json();
+    primary.kill();
+    replica.command(&["CONFIG", "SET", "maxmemory", "1"]);
+    replica.command(&["REPLICAOF", "NO", "ONE"]);
+    eventually("the name stands for the new session", || {
+        let status = crate::http::client::get(first.address, "/api/v1/sessions/grid").json();
+        (status["internal_id"] == created["internal_id"]).then_some(())
+    });
+}
