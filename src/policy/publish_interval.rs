@@ -58,7 +58,18 @@ impl MeasurementBudget {
     }
 }
 
+/// An iteration of a live solve that reads fewer entries, about 50 ms, publishes only its result. An
+/// intermediate state changes all of `x`, and sending that would delay the result.
+const MIN_ENTRIES_PER_PREVIEW: u64 = 1 << 25;
+
 impl UpdateEvery {
+    /// Returns whether to publish the unfinished iteration of a live system with this many `entries`
+    /// in `A` and `x`. That takes about three passes over them.
+    pub fn is_preview_due(self, since: SincePublished, entries: u64) -> bool {
+        let is_long = self != Self::Auto || since.work.nonzeros >= MIN_ENTRIES_PER_PREVIEW;
+        is_long && self.is_due(since, Work { nonzeros: 3 * entries, flops: 0 })
+    }
+
     /// Returns whether enough iterations or solver work have passed to send subscribers the current
     /// iterate. `publish_work` is the cost of computing the current residual.
     pub fn is_due(self, since: SincePublished, publish_work: Work) -> bool {

@@ -425,6 +425,11 @@ impl Solve {
         self.has_unpublished_state |= has_run_ended;
         self.record_step(step, stopwatch, reports);
         if !(has_moved || has_run_ended && self.has_unpublished_state) {
+            if self.update_every.is_preview_due(self.since_publish, self.copy_work())
+                && self.solver.show_progress()
+            {
+                self.publish(None, stopwatch, reports);
+            }
             return StepOutcome::Continue;
         }
         let publish_work = self.publish_work(None);
@@ -666,6 +671,48 @@ mod tests {
             }
         }
         (elapsed / changes, measured)
+    }
+
+    #[test]
+    fn long_iteration_publishes_true_intermediate_states_during_a_storm() {
+        let (matrix, _) = gallery::heat_step(200, 200.0, 1).unwrap().into_parts();
+        let (rows, n) = (weir_solver::advanced::Rows::from_matrix(&matrix), matrix.rows());
+        let (mut exact, mut x, mut b) = (vec![1.0; n], vec![1.0; n], vec![0.0; n]);
+        rows.product(&exact, &mut b);
+        let system = LinearSystem::new(matrix.clone(), b).unwrap();
+        let options = Options { method: MethodName::Jacobi, ..Options::default() };
+        let solver = Solver::open(system, None, Some(x.clone()), options, Mode::Live).unwrap();
+        let mut solve = Solve::new(solver, PartialXLimit::All, UpdateEvery::Auto);
+        let clock = Clock::simulated(&Timeline::default(), Timestamp { unix_microseconds: 0 });
+        let mut states = 0;
+        for round in 0..200 {
+            // `A` is symmetric, so adding a row to `b` adds 1 to one entry of the solution.
+            let (row, mut update) = (round * 7_919 % n, Update::default());
+            rows.entries(row)
+                .for_each(|(col, it)| update.edit_rhs(col as usize, Change::Add(it), None));
+            exact[row] += 1.0;
+            let input = QuantumInput {
+                updates: vec![SourcedUpdate::new(update, None)],
+                ..Default::default()
+            };
+            for report in run_quantum(&clock, &mut solve, input, Lane::Short).reports {
+                let Report::State(StateReport { changes, live: Some(live), .. }) = report else {
+                    continue;
+                };
+                changes
+                    .indices
+                    .iter()
+                    .zip(changes.values)
+                    .for_each(|(&row, it)| x[row as usize] = it);
+                let error = x.iter().zip(&exact).map(|(x, it)| (x - it).abs()).fold(0.0, f64::max);
+                assert!(
+                    error <= live.error_bound.absolute && live.error_bound.absolute.is_finite()
+                );
+                // The first update is being solved, and the others wait for that.
+                states += u32::from(live.settlement.is_none() && (x[0] - 2.0).abs() < 0.1);
+            }
+        }
+        assert!(states >= 3, "{states} intermediate states");
     }
 
     #[test]

@@ -112,6 +112,11 @@ pub trait SolverExt: Sized {
     /// cost follows the number of its steps. Otherwise it is O(n).
     fn take_changes(&mut self, tracker: &mut ChangeTracker) -> ChangedEntries;
 
+    /// Makes the progress of a live iteration visible in `x`, with its own residual and bound, until
+    /// the next step or update. Otherwise `x` changes only when the iteration ends. Returns whether one
+    /// is running. O(nnz).
+    fn show_progress(&mut self) -> bool;
+
     /// Returns bounds on the residual and the error of a settled live `x`, without measuring the
     /// residual. Returns `None` if no tight bound is proven, or if the last measurement is still
     /// current; use [`Solver::residual_norm`] and [`Solver::error_bound`] then.
@@ -261,6 +266,10 @@ impl SolverExt for Solver {
         max_bytes: u64,
     ) -> Result<Vec<OutputValue>, Error> {
         self.read_outputs(selection, max_bytes)
+    }
+
+    fn show_progress(&mut self) -> bool {
+        self.driver.show_progress()
     }
 
     fn tracked_bounds(&mut self) -> Option<TrackedBounds> {

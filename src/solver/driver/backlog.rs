@@ -97,6 +97,25 @@ impl Driver {
             edits.reverse();
             (self.view.undo, self.backlog.new_entries) = (Some(edits), 0);
         }
+        if !self.is_live {
+            self.show_preview();
+        }
+        &mut self.system
+    }
+
+    /// Shows the progress of a live iteration in `x` until the next step or update. Returns whether
+    /// one is running.
+    pub fn show_progress(&mut self) -> bool {
+        let is_running = self.run.is_some() && self.attempt.end.is_none();
+        if is_running {
+            self.settlement = None;
+            self.current();
+            self.show_preview();
+        }
+        is_running
+    }
+
+    fn show_preview(&mut self) {
         if self.view.x.is_none()
             && let Some(preview) = self.preview().filter(|x| kernel::max_abs(x).is_finite())
         {
@@ -106,12 +125,10 @@ impl Driver {
                 *self.system.x_mut() = iterate;
             }
         }
-        &mut self.system
     }
 
     fn preview(&mut self) -> Option<Vec<f64>> {
         match (&self.state, &self.run, &mut self.method, &mut self.surrogate) {
-            _ if self.is_live => None,
             (_, Some(run), Some(method), _) => Some(run.preview(method, self.system.x())),
             (State::Solving(Engine::Surrogate), _, _, Some(surrogate)) => Some(surrogate.x()),
             _ => None,
