@@ -91,8 +91,9 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
     let warnings = warnings(what_if.network(), &base, &request.report);
     let is_counted = request.report == Report::Limits && base.iter().any(has_limit);
     let name = SessionName::new("local").expect("this name is valid");
-    let mut screening = Screening::new(what_if, request, name, SystemVersion::default(), u64::MAX)
-        .map_err(describe)?;
+    let mut screening =
+        Screening::new(what_if.into(), request, name, SystemVersion::default(), u64::MAX)
+            .map_err(describe)?;
     let started = screening.started().clone();
     // The bar hides itself unless standard error is a terminal.
     let bar = ProgressBar::new(started.cases as u64).with_style(progress::style());

@@ -16,6 +16,7 @@ use crate::protocol::cluster::{
 use crate::protocol::status::{Health, NodeStatus, StoreStatus};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
+use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Scope;
 use crate::runtime::storage::StorageError;
@@ -170,5 +171,9 @@ impl Node {
     /// Adds an event to the node's event stream.
     pub fn record(&self, scope: &Scope, event: Event) {
         self.inner.environment.recorder.record_in(scope, event);
+    }
+
+    pub fn measure(&self, measurement: Measurement) {
+        self.inner.environment.recorder.measure(measurement);
     }
 }

@@ -3,13 +3,18 @@
 //!
 //! A request reserves memory before it allocates it, and holds the [`Reservation`] as long as the
 //! data. A reservation never waits, so requests that grow in steps cannot deadlock.
+//!
+//! The unused part of the budget caches factorizations. A reservation displaces them, so the cache
+//! never makes a request fail.
 
-use std::collections::BTreeMap;
+use std::any::Any;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::ByteSize;
 
+use crate::ids::SessionId;
 use crate::policy::access::{Caller, Tenant};
 use crate::policy::tenant_quota::SharedQuotas;
 
@@ -23,6 +28,18 @@ pub struct RequestMemory {
     limit_bytes: u64,
     quotas: SharedQuotas,
     used: Mutex<Usage>,
+    /// Most recently used first.
+    cache: Mutex<VecDeque<Cached>>,
+}
+
+/// Bounds the time of a lookup in the cache.
+const MAX_CACHED: usize = 64;
+
+#[derive(Debug)]
+struct Cached {
+    session: SessionId,
+    value: Arc<dyn Any + Send + Sync>,
+    bytes: u64,
 }
 
 type Usage = BTreeMap<Account, u64>;
@@ -75,12 +92,26 @@ impl MemoryError {
 
 impl RequestMemory {
     pub fn new(limit_bytes: u64, quotas: SharedQuotas) -> Arc<Self> {
-        Arc::new(Self { limit_bytes, quotas, used: Mutex::default() })
+        Arc::new(Self { limit_bytes, quotas, used: Mutex::default(), cache: Mutex::default() })
     }
 
     /// Returns an empty reservation.
     pub fn reservation(self: &Arc<Self>, caller: Arc<Caller>, purpose: Purpose) -> Reservation {
         Reservation { budget: Arc::clone(self), caller, purpose, bytes: 0 }
+    }
+
+    fn cache(&self) -> MutexGuard<'_, VecDeque<Cached>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Drops the cached values that no longer fit, and frees them outside the locks.
+    fn trim_cache(&self) {
+        let used = self.used().get(&Account::Node).copied().unwrap_or(0);
+        let (mut free, mut cache) = (self.limit_bytes.saturating_sub(used), self.cache());
+        let fits = |it: &&Cached| free.checked_sub(it.bytes).map(|rest| free = rest).is_some();
+        let count = cache.iter().take(MAX_CACHED).take_while(fits).count();
+        let _displaced = cache.split_off(count);
+        drop(cache);
     }
 
     fn used(&self) -> MutexGuard<'_, Usage> {
@@ -120,6 +151,9 @@ impl Reservation {
                 used.extend((total > 0).then_some((account, total)));
             }
         }
+        if new > old {
+            self.budget.trim_cache();
+        }
         self.bytes = bytes;
         Ok(())
     }
@@ -146,6 +180,22 @@ impl Reservation {
     /// Returns all but `bytes` to the budget.
     pub fn shrink_to(&mut self, bytes: u64) {
         self.resize(bytes.min(self.bytes)).expect("only growth can fail");
+    }
+
+    /// Returns the value of this type that an earlier request for `session` has cached.
+    pub fn cached<T: Any + Send + Sync>(&self, session: SessionId) -> Option<Arc<T>> {
+        let cache = self.budget.cache();
+        let mut own = cache.iter().filter(|it| it.session == session);
+        own.find_map(|it| Arc::clone(&it.value).downcast().ok())
+    }
+
+    /// Caches `value`, which takes `bytes`, in place of the one of its type for `session`.
+    pub fn cache<T: Any + Send + Sync>(&self, session: SessionId, value: Arc<T>, bytes: u64) {
+        let mut cache = self.budget.cache();
+        cache.retain(|it| it.session != session || !it.value.is::<T>());
+        cache.push_front(Cached { session, value, bytes });
+        drop(cache);
+        self.budget.trim_cache();
     }
 
     fn free_bytes(&self, used: &Usage) -> u64 {
@@ -181,4 +231,25 @@ impl Drop for Reservation {
 
 fn charge(bytes: u64) -> u64 {
     if bytes > UNCHARGED_BYTES { bytes } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reservations_displace_the_oldest_cached_values() {
+        const MIB: u64 = 1 << 20;
+        let budget = RequestMemory::new(4 * MIB, SharedQuotas::default());
+        let mut memory = budget.reservation(Caller::anonymous(), Purpose::Input);
+        let sessions = [1, 2].map(SessionId::from_bits);
+        for (session, value) in [(0, 1_u8), (1, 2), (0, 3)] {
+            memory.cache(sessions[session], Arc::new(value), MIB);
+        }
+        assert_eq!(memory.cached::<u16>(sessions[0]), None);
+        for (size, expected) in [(2, [Some(3), Some(2)]), (3, [Some(3), None]), (4, [None; 2])] {
+            memory.resize(size * MIB).unwrap();
+            assert_eq!(sessions.map(|it| memory.cached::<u8>(it).as_deref().copied()), expected);
+        }
+    }
 }

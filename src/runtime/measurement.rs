@@ -56,6 +56,8 @@ pub enum Measurement {
     },
     /// A tenant's quota has rejected a request, an update or a restore, or has stopped a session.
     QuotaExceeded(QuotaKind),
+    /// A query has found no cached factorization of its matrix, and has built one.
+    QueryFactorized,
     Verification {
         outcome: VerificationOutcome,
         elapsed: Duration,

@@ -147,6 +147,7 @@ impl Metrics {
             Measurement::Certificate { .. } => metrics.certificates.inc(),
             Measurement::SessionRejected { reason } => count(&metrics.sessions_rejected, reason),
             Measurement::QuotaExceeded(kind) => count(&metrics.quota_exceeded, kind.as_str()),
+            Measurement::QueryFactorized => metrics.query_factorizations.inc(),
             Measurement::BallotFailed => metrics.quorums_missed.inc(),
             Measurement::StoreCall { operation, elapsed, has_failed } => {
                 time(&metrics.store_duration.with_label_values(&[operation.as_str()]), elapsed);

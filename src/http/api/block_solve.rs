@@ -3,11 +3,13 @@
 //! The node that receives the request factorizes a snapshot of `A` on its blocking pool. The
 //! session only makes the copy, and the result does not depend on its history.
 
+use std::sync::Arc;
+
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
-use weir_solver::{BlockSolution, CancelToken, CsrMatrix, Factorization, Options, Orientation};
+use weir_solver::{Factorization, Options, Orientation};
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::cancel::CancelOnDrop;
@@ -25,6 +27,7 @@ use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::BlockSolveRequest;
 use crate::protocol::system::SystemSnapshot;
+use crate::runtime::measurement::Measurement;
 
 /// Memory per entry of a solution, with its JSON text.
 const BYTES_PER_VALUE: usize = 48;
@@ -50,8 +53,8 @@ pub const SOLVE_BLOCK: Endpoint = Endpoint {
             .named("solveBlock", Tag::Sessions, "Solve for other right-hand sides")
             .description(
                 "Solves `A X = B` for the matrix of the current version, and returns each solution \
-                 with its residual and error bound. The session is unchanged. Every request \
-                 factorizes `A`, so send all right-hand sides together.",
+                 with its residual and error bound. The session is unchanged. The node caches the \
+                 factorization of `A` for the next request.",
             )
             .flag("transposed", "Solve `Aᵀ X = B` instead.")
             .reads_your_writes()
@@ -96,11 +99,23 @@ async fn solve_block(
         rhs.check_length(unknowns)?;
         memory
             .grow((BYTES_PER_VALUE * values + BYTES_PER_SOLUTION * (values / unknowns)) as u64)?;
+        let (cached, node) = (memory.cached::<Factorization>(session), access.node.clone());
         let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
         Ok(move || {
             let _reservation = reservation;
-            let solution = solve(matrix, &rhs.values, orientation, max_memory_bytes, &cancel)
-                .map_err(|error| solver_problem(&error))?;
+            let factorization = match cached.filter(|it| *it.matrix() == matrix) {
+                Some(cached) => cached,
+                None => {
+                    node.measure(Measurement::QueryFactorized);
+                    let options = Options { max_memory_bytes, ..Options::default() };
+                    Arc::new(Factorization::new(matrix, &options, &cancel).map_err(solver_problem)?)
+                }
+            };
+            let solution =
+                factorization.solve(&rhs.values, orientation, &cancel).map_err(solver_problem)?;
+            if !factorization.is_iterative() {
+                memory.cache(session, Arc::clone(&factorization), factorization.memory_bytes());
+            }
             let warnings = rhs.warnings;
             let solved =
                 SolvedBlock { session: name, system_version, unknowns, solution, warnings };
@@ -117,20 +132,9 @@ async fn solve_block(
     Ok(reserved_response(&access, head, body, memory, queue_permit))
 }
 
-fn solve(
-    matrix: CsrMatrix,
-    rhs: &[f64],
-    orientation: Orientation,
-    max_memory_bytes: u64,
-    cancel: &CancelToken,
-) -> Result<BlockSolution, weir_solver::Error> {
-    let options = Options { max_memory_bytes, ..Options::default() };
-    Factorization::new(matrix, &options, cancel)?.solve(rhs, orientation, cancel)
-}
-
-fn solver_problem(error: &weir_solver::Error) -> Problem {
+fn solver_problem(error: weir_solver::Error) -> Problem {
     let hint = error.hint().map(str::to_owned);
-    Problem { hint, ..Problem::new(ProblemKind::from_solver_error(error), error.to_string()) }
+    Problem { hint, ..Problem::new(ProblemKind::from_solver_error(&error), error.to_string()) }
 }
 
 fn parse_query(request: &HttpRequest) -> Result<(Orientation, Option<SystemVersion>), Problem> {

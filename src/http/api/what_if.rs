@@ -4,6 +4,8 @@
 //! makes the copy. A compute slot is held for one chunk of cases at a time, and never while the
 //! response waits for its client.
 
+use std::sync::Arc;
+
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
@@ -26,6 +28,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request;
 use crate::protocol::system::SystemSnapshot;
 use crate::protocol::what_if::{Screening, WhatIfLine, WhatIfRequest, query_problem};
+use crate::runtime::measurement::Measurement;
 use crate::runtime::tasks::race;
 
 const NDJSON: &str = "application/x-ndjson";
@@ -152,12 +155,12 @@ impl WhatIfRun {
     }
 }
 
-/// Factorizes a snapshot of `session` and passes it to `query` with its reservation, on the blocking
-/// pool. Dropping the future cancels both.
+/// Factorizes a snapshot of `session`, unless its factorization is cached, and passes it to `query`
+/// with its reservation, on the blocking pool. Dropping the future cancels both.
 pub(super) async fn query_snapshot<T: Send + 'static>(
     access: &Access,
     session: SessionId,
-    query: impl FnOnce(WhatIf, SystemVersion, Reservation, &CancelToken) -> Result<T, Problem>
+    query: impl FnOnce(Arc<WhatIf>, SystemVersion, Reservation, &CancelToken) -> Result<T, Problem>
     + Send
     + 'static,
 ) -> Result<T, Problem> {
@@ -170,12 +173,21 @@ pub(super) async fn query_snapshot<T: Send + 'static>(
             .reserved_system(session)
             .await
             .map_err(|error| *HttpProblem::from(error).0)?;
+        let (cached, node) = (memory.cached::<WhatIf>(session), access.node.clone());
         let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
         Ok(move || {
             let options = Options { max_memory_bytes, ..Options::default() };
-            let what_if = WhatIf::new(matrix, rhs, network, &options, &cancel)
-                .map_err(|error| query_problem(&error, ""))?;
+            let what_if =
+                WhatIf::with_previous(cached.as_deref(), (matrix, rhs), network, &options, &cancel);
+            let what_if = Arc::new(what_if.map_err(|error| query_problem(&error, ""))?);
+            if !cached.is_some_and(|it| it.shares_factorization(&what_if)) {
+                node.measure(Measurement::QueryFactorized);
+            }
             memory.resize(what_if.memory_bytes())?;
+            // Without a factor there is nothing to reuse, and the next request may have room for one.
+            if !what_if.is_iterative() {
+                memory.cache(session, Arc::clone(&what_if), what_if.memory_bytes());
+            }
             query(what_if, system_version, memory, &cancel)
         })
     };

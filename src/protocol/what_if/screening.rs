@@ -1,5 +1,7 @@
 //! The evaluation of a what-if request, one bounded chunk of cases at a time.
 
+use std::sync::Arc;
+
 use weir_solver::advanced::Diagnosis;
 use weir_solver::{CancelToken, Error, LimitState, OutputSelection, Report, WhatIf};
 
@@ -29,7 +31,7 @@ const MAX_ISLAND_UNKNOWNS: usize = 2_000;
 
 /// A what-if request in progress.
 pub struct Screening {
-    what_if: WhatIf,
+    what_if: Arc<WhatIf>,
     report: Report,
     cases: std::vec::IntoIter<Case>,
     chunk_cases: usize,
@@ -47,7 +49,7 @@ impl Screening {
     /// # Errors
     /// Fails if the report is invalid, or the response would be too large.
     pub fn new(
-        what_if: WhatIf,
+        what_if: Arc<WhatIf>,
         request: WhatIfRequest,
         session_id: SessionName,
         system_version: SystemVersion,

@@ -139,7 +139,8 @@ impl Factorization {
         Self { inverse, max_memory_bytes, refactorized: None, requires_stability: false }
     }
 
-    pub(crate) fn matrix(&self) -> &CsrMatrix {
+    /// Returns the matrix that was factorized.
+    pub fn matrix(&self) -> &CsrMatrix {
         match &self.inverse {
             Inverse::Direct { normal, .. } => &normal.matrix,
             Inverse::Iterative(matrix) => matrix,

@@ -92,12 +92,29 @@ impl WhatIf {
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
+        Self::with_previous(None, (a, b), network, options, cancel)
+    }
+
+    /// Works like [`new`](Self::new), but shares the factorization of `previous` if `A` is the same,
+    /// and reuses its ordering if the pattern is.
+    ///
+    /// # Errors
+    /// Same as [`new`](Self::new).
+    pub fn with_previous(
+        previous: Option<&Self>,
+        (a, b): (CsrMatrix, Vec<f64>),
+        network: Option<Network>,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Self, Error> {
         let system = LinearSystem::new(a, b).map_err(Diagnosis::System)?;
         let network = network.unwrap_or_else(|| Network::empty(system.order()));
         check_length(NetworkField::Labels, network.order(), system.order())?;
         let system =
             network.edges.as_ref().map_or_else(|| system.into_parts(), |edges| edges.system());
-        Self::reusing(system, network, None, |_| Ok(None), options, cancel)
+        // The norms of residuals are weighted differently with edges.
+        let previous = previous.filter(|it| it.network().has_edges() == network.has_edges());
+        Self::reusing(system, network, previous.map(Self::inverse), |_| Ok(None), options, cancel)
     }
 
     /// Creates a snapshot with as much of the `previous` factorization as is still valid.
@@ -112,6 +129,11 @@ impl WhatIf {
         let base = Base::new(system, network.clone(), previous, shared, options, cancel);
         let base = base.map_err(|error| error.with_labels(Some(&network)))?;
         Ok(Self { screen: Screen::new(&base), base, options: options.clone() })
+    }
+
+    /// Returns whether both snapshots use one factorization.
+    pub fn shares_factorization(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.base.inverse, &other.base.inverse)
     }
 
     pub(crate) fn inverse(&self) -> Arc<Inverse> {

@@ -100,6 +100,8 @@ catalog! {
         "Mean time per iteration, sampled when a state is published.");
     slow_iterations: IntCounter = counter("weir_slow_iterations_total",
         "Iterations that took over 10 ms and ten times their session's usual time.");
+    query_factorizations: IntCounter = counter("weir_query_factorizations_total",
+        "What-if queries, sensitivities and block solves that found no cached factorization.");
     quanta: IntCounter = counter("weir_worker_quanta_total",
         "Time slices that solver workers have run.");
     busy_seconds: Counter = seconds_counter("weir_worker_busy_seconds_total",

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::http::client::{Response, get, post_json, request};
+use crate::http::monitoring::await_metric;
 use crate::http::replacements::run_python;
 use crate::http::server::TestServer;
 use crate::http::swarm::node::eventually;
@@ -178,4 +179,29 @@ fn full_queue_rejects_solves_and_entries_but_not_updates_until_clients_disconnec
     assert_eq!(post_json(server.address, &format!("{session}/costs"), update).status, 200);
     drop(unread);
     eventually("the queue has room again", || (statuses() == [200; 2]).then_some(()));
+}
+
+#[test]
+fn queries_factorize_again_only_after_the_matrix_has_changed() {
+    let server = TestServer::start();
+    let (session, mut matrix) = (open_live(&server, MATRIX), MATRIX);
+    let post = |path: &str, body: Value| {
+        let response = post_json(server.address, &format!("{session}/{path}"), &body.to_string());
+        assert!(response.status == 200, "{}", response.text());
+        response
+    };
+    let check = |matrix: [[i32; 3]; 3], first: f64, factorizations: f64| {
+        assert_solves(&server, &session, "", |i, j| matrix[i][j]);
+        assert_solves(&server, &session, "?transposed=1", |i, j| matrix[j][i]);
+        let query = json!({ "cases": [{}], "report": { "entries": [0] } });
+        let case = post("what-if", query).unchecked().frames().nth(1).unwrap();
+        assert!((case["values"][0]["value"].as_f64().unwrap() - first).abs() < 1e-9, "{case}");
+        await_metric(server.address, "weir_query_factorizations_total", factorizations);
+    };
+    check(matrix, 1.0, 2.0);
+    post("costs", json!({ "delta_costs": { "indices": [1, 2], "values": [3, 1] } }));
+    check(matrix, 2.0, 2.0);
+    (matrix[1][0], matrix[2][0]) = (12, 4);
+    post("costs", json!({ "delta_matrix": { "rows": [1, 2], "cols": [0, 0], "values": [9, 3] } }));
+    check(matrix, 0.5, 4.0);
 }

@@ -452,7 +452,7 @@ class Live(NetworkMethods):
         Notes
         -----
         In this process, it shares the factorization that solves the system, or iterates if a factor would be large.
-        A server factorizes ``A`` for every call, and accepts up to 4,096 right-hand sides that fit in its body size
+        A server caches the factorization, and accepts up to 4,096 right-hand sides that fit in its body size
         limit.
 
         Examples
