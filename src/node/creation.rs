@@ -12,6 +12,7 @@ use crate::policy::access::Permission;
 use crate::policy::names::{Binding, NameChange, NameError, NameKey};
 use crate::protocol::frame::EndReason;
 use crate::protocol::record::request_digest;
+use crate::runtime::storage::StorageError;
 use crate::session::messages::{ImportedState, OpenError};
 
 /// Number of named sessions that a node can create concurrently.
@@ -93,35 +94,39 @@ impl Node {
         let (stream, socket) = (request.stream.clone(), request.subscriber.clone());
         let (request_digest, is_persistent) = (stream.request_digest, stream.persistent);
         let key_for = |name: SessionName| NameKey { tenant: self.caller.tenant.clone(), name };
-        let (mut existing, mut _guard) = (None, None);
+        let join = async |session| {
+            let frames = match &socket {
+                Some(socket) => Some(self.subscribe(session, stream.follow(), None, socket).await?),
+                None => None,
+            };
+            Ok((OpenedSession { session, frames }, Creation::Existing))
+        };
+        let mut _guard = None;
         if let Some(key) = stream.name.map(key_for) {
             _guard = Some(self.inner.creation_locks.for_key(&key).lock().await);
-            if let Some(bound) = self.find_binding(&key).await? {
-                existing = self.reuse_or_release(&key, bound, request_digest).await?;
+            if let Some(bound) = self.find_binding(&key).await?
+                && let Some(session) = self.reuse_or_release(&key, bound, request_digest).await?
+            {
+                match Box::pin(join(session)).await {
+                    // An evicted session has a status even if it can no longer be restored.
+                    Err(error) if is_gone(&error) => {}
+                    joined => return joined,
+                }
             }
         }
-        let session = match existing {
-            Some(session) => session,
-            None => {
-                let opened = self.open_new(request, imported).await?;
-                let session = opened.session;
-                let key = key_for(stream.name.unwrap_or_else(|| session.into()));
-                let bound =
-                    self.bind(&key, Binding { session, request_digest, is_persistent }).await;
-                if bound == Ok(session) {
-                    return Ok((opened, Creation::New));
-                }
-                drop(opened);
-                // If the store is unavailable, its actor retries the deletion.
-                let _ = self.delete(session).await;
-                bound?
-            }
-        };
-        let frames = match socket {
-            Some(socket) => Some(self.subscribe(session, stream.follow(), None, &socket).await?),
-            None => None,
-        };
-        Ok((OpenedSession { session, frames }, Creation::Existing))
+        let opened = self.open_new(request, imported).await?;
+        let session = opened.session;
+        let key = key_for(stream.name.unwrap_or_else(|| session.into()));
+        let bound = self.bind(&key, Binding { session, request_digest, is_persistent }).await;
+        if bound == Ok(session) {
+            return Ok((opened, Creation::New));
+        }
+        drop(opened);
+        // If the store is unavailable, its actor retries the deletion.
+        let _ = self.delete(session).await;
+        // The request is used up, so the client must repeat it if the other session is gone too.
+        let retry = || StorageError::new("the session of that name was lost meanwhile").into();
+        Box::pin(join(bound?)).await.map_err(|error| if is_gone(&error) { retry() } else { error })
     }
 
     /// Binds a name. Returns the session that then has it, which is another one if an equal request
@@ -168,9 +173,6 @@ impl Node {
         bound: Binding,
         request_digest: u128,
     ) -> Result<Option<SessionId>, NodeError> {
-        let is_gone = |error: &NodeError| {
-            matches!(error, NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })
-        };
         let removed = match self.status(bound.session).await.map(|status| status.end_reason) {
             Ok(None | Some(EndReason::Converged)) if bound.request_digest == request_digest => {
                 return Ok(Some(bound.session));
@@ -184,4 +186,8 @@ impl Node {
         self.inner.names.apply(key, Some(NameChange::Release(bound.session))).await?;
         Ok(None)
     }
+}
+
+fn is_gone(error: &NodeError) -> bool {
+    matches!(error, NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })
 }

@@ -575,7 +575,7 @@ impl Node {
     ) -> Result<OpenedSession, NodeError> {
         self.require(Permission::Solve)?;
         let NewSession { solver, mut stream, warnings, subscriber } = request;
-        if stream.live {
+        if stream.live || stream.name.is_some() {
             self.check_writable(None)?;
         }
         let channel = subscriber.map(|socket| self.subscriber_channel(&socket)).transpose()?;

@@ -70,13 +70,10 @@ impl Names {
         Some(entry)
     }
 
-    /// Returns the changes that release the names of recently deleted sessions, and bind those of this
+    /// Returns the changes that repeat the recent releases, and bind the names of this
     /// node's sessions, regardless of the limit.
-    pub fn to_changes(
-        &self,
-        is_deleted: impl Fn(SessionId) -> bool,
-    ) -> Vec<(NameKey, Option<NameChange>)> {
-        let released = lock(&self.released).clone().into_iter().filter(|it| is_deleted(it.1));
+    pub fn to_changes(&self) -> Vec<(NameKey, Option<NameChange>)> {
+        let released = lock(&self.released).clone().into_iter();
         let releases = released.map(|(key, session)| (key, Some(NameChange::Release(session))));
         let bind = |(key, binding): &(NameKey, Binding)| {
             (key.clone(), Some(NameChange::Bind { binding: *binding, max_persistent: usize::MAX }))
@@ -105,6 +102,19 @@ impl Names {
         lock(&self.owned).remove(&session);
     }
 
+    /// Frees the name of a session that the store lacks, but only once, because an owner that is cut
+    /// off may return with it.
+    pub fn release_lost(&self, session: SessionId) {
+        self.release(session);
+        lock(&self.released).retain(|it| it.1 != session);
+    }
+
+    pub(super) fn remember_release(&self, key: &NameKey, session: SessionId) {
+        let mut released = lock(&self.released);
+        released.push_front((key.clone(), session));
+        released.truncate(MAX_RELEASED);
+    }
+
     /// Frees the name of a session that this node has removed. A shared store is updated in the
     /// background. If that fails, the next client that creates or deletes the name frees it.
     pub fn release(&self, session: SessionId) {
@@ -112,9 +122,7 @@ impl Names {
         let change = Some(NameChange::Release(session));
         lock(&self.table).apply(&key, change);
         if let Some(store) = &self.shared {
-            let mut released = lock(&self.released);
-            released.push_front((key.clone(), session));
-            released.truncate(MAX_RELEASED);
+            self.remember_release(&key, session);
             store.do_send(SyncName { key, change });
         }
     }

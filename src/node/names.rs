@@ -10,12 +10,13 @@ use crate::ids::{SessionId, SessionName};
 use crate::node::messages::{CanReportMissing, GetEvictedStatus, ListPersistent, SyncName};
 use crate::node::name_registry::{MaintainNames, Names, lock};
 use crate::node::session_store::SessionStore;
-use crate::node::{Node, NodeError, POLL_INTERVAL, TAKEOVER_TIMEOUT};
+use crate::node::{Node, NodeError, POLL_INTERVAL, StoreHandle, TAKEOVER_TIMEOUT};
 use crate::policy::access::Permission;
 use crate::policy::names::{Binding, NameChange, NameError, NameKey};
 use crate::protocol::status::{SessionState, StoredSessionStatus};
-
+use crate::runtime::moment::Moment;
 use crate::runtime::storage::StorageError;
+use crate::session::messages::SessionError;
 
 /// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
 const MAX_CACHED_NAMES: usize = 1 << 16;
@@ -30,6 +31,9 @@ impl Names {
         change: Option<NameChange>,
     ) -> Result<Option<Binding>, NodeError> {
         let Some(store) = &self.shared else { return Ok(lock(&self.table).apply(key, change)) };
+        if let Some(NameChange::Release(session)) = change {
+            self.remember_release(key, session);
+        }
         let binding = store.send(SyncName { key: key.clone(), change }).await??;
         let cache = &mut lock(&self.table).0;
         if let Some(binding) = binding {
@@ -113,35 +117,48 @@ impl Node {
                 lock(&names.table).0.remove(key);
                 Ok(None)
             }
-            Err(_) if is_resident => Ok(cached),
-            Err(error) => {
-                // If the cached session is gone, another one may have its name by now.
-                let Some(binding) = cached else { return Err(error) };
-                match Box::pin(self.status(binding.session)).await {
-                    Ok(_) | Err(NodeError::Forbidden(_)) => Ok(cached),
-                    Err(_) => Err(error),
-                }
+            // Other nodes may have given up on this node's session, and created the name again.
+            Err(_) if is_resident && self.outdated_ms().is_some() => {
+                Err(SessionError::LeaseExpired.into())
             }
+            Err(_) if is_resident => Ok(cached),
+            // If the cached session is gone, another one may have its name by now.
+            Err(error) => match cached {
+                Some(binding) if self.exists(binding).await => Ok(cached),
+                Some(_) | None => Err(error),
+            },
             found => found,
         }
     }
 
-    /// Reads a binding from the shared store. If the store has just lost its data, waits until the
-    /// owners have had time to bind their names again.
+    /// Reads a binding from the shared store. If the store may just have lost data, waits until the
+    /// name stands for an existing session, or the owners have had time to bind their names again.
     async fn read_binding(
         &self,
         store: &Addr<SessionStore>,
         key: &NameKey,
     ) -> Result<Option<Binding>, NodeError> {
+        let clock = &self.inner.environment.clock;
+        let is_complete = |store: &StoreHandle| {
+            store.health.with_lease(|it| it.can_take_over(clock.now().since(Moment::default())))
+                == Some(true)
+        };
         loop {
-            if let Some(binding) = self.inner.names.apply(key, None).await? {
-                return Ok(Some(binding));
+            match self.inner.names.apply(key, None).await? {
+                Some(binding)
+                    if self.inner.store.iter().all(is_complete) || self.exists(binding).await =>
+                {
+                    return Ok(Some(binding));
+                }
+                None if store.send(CanReportMissing).await? => return Ok(None),
+                Some(_) | None => clock.sleep(POLL_INTERVAL).await,
             }
-            if store.send(CanReportMissing).await? {
-                return Ok(None);
-            }
-            self.inner.environment.clock.sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns whether the session responds, or the caller may not ask it.
+    async fn exists(&self, binding: Binding) -> bool {
+        matches!(Box::pin(self.status(binding.session)).await, Ok(_) | Err(NodeError::Forbidden(_)))
     }
 
     /// Returns the caller's sessions that exist according to their names, whether or not a node has

@@ -374,14 +374,18 @@ impl SessionStore {
     /// is bound after its release.
     fn rebind_names(&mut self) {
         let Some(names) = self.names.upgrade() else { return };
-        let (resets, changes) = (self.health.resets(), names.to_changes(|it| self.is_deleted(it)));
+        let (resets, changes) = (self.health.resets(), names.to_changes());
         let Ok(bindings) = self.storage.names(&changes) else { return self.are_names_due = true };
-        let has_conflict = changes.iter().zip(&bindings).any(|((_, change), found)| {
-            matches!(change, Some(NameChange::Bind { binding, .. }) if Some(binding) != found.as_ref())
+        let taken = changes.iter().zip(&bindings).filter_map(|((_, change), found)| match change {
+            Some(NameChange::Bind { binding, .. }) if Some(*binding) != *found => {
+                Some(binding.session)
+            }
+            _ => None,
         });
         // Other nodes have one lease period to release the names of the sessions that they deleted.
-        self.are_names_due =
-            has_conflict && self.health.with_lease(|it| it.can_take_over(self.now())) != Some(true);
+        let is_final = self.health.with_lease(|it| it.can_take_over(self.now())) == Some(true);
+        self.are_names_due = !is_final && taken.clone().count() > 0;
+        taken.filter(|_| is_final).for_each(|session| names.disown(session));
         names.refresh(changes.into_iter().map(|(key, _)| key).zip(bindings), resets);
     }
 
@@ -608,12 +612,17 @@ impl Handler<SyncName> for SessionStore {
     fn handle(
         &mut self,
         SyncName { key, change }: SyncName,
-        _: &mut Self::Context,
+        ctx: &mut Self::Context,
     ) -> Self::Result {
         self.store_activity.begin(self.now());
         let bindings = self.storage.names(&[(key, change)]);
         self.store_activity.end();
-        Ok(bindings?.pop().flatten())
+        let binding = bindings?.pop().flatten();
+        // The renewal tells the caller whether the binding may be an outdated one.
+        if self.storage.has_reconnected() && self.lease.as_ref().is_some_and(Lease::renew) {
+            self.on_lease_renewed(ctx);
+        }
+        Ok(binding)
     }
 }
 

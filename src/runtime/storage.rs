@@ -331,6 +331,11 @@ pub trait Storage: Send {
         None
     }
 
+    /// Returns whether the connection was replaced since the last call, as it is in a failover.
+    fn has_reconnected(&mut self) -> bool {
+        false
+    }
+
     /// Returns the token with which this process owns `session` in a shared store.
     fn fencing_token(&self, _session: SessionId) -> Option<u64> {
         None

@@ -738,6 +738,11 @@ impl Storage for MountedStore {
         Some(Box::new(MountedLeases { store, writer, losses_seen }))
     }
 
+    fn has_reconnected(&mut self) -> bool {
+        std::mem::replace(&mut self.losses_seen, self.store.contents().loss_count)
+            != self.losses_seen
+    }
+
     fn fencing_token(&self, session: SessionId) -> Option<u64> {
         self.owned.get(&session).map(|claim| claim.token)
     }

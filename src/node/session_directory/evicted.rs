@@ -348,7 +348,10 @@ impl Handler<RestoreFailed> for SessionDirectory {
             // Leave the stored records untouched.
             RestoreError::Unreadable(_) => {
                 self.evicted.remove(&session);
-                self.unreadable.extend(self.release_all.as_ref().map(|_| session));
+                if self.release_all.is_some() {
+                    self.unreadable.insert(session);
+                    self.names.disown(session);
+                }
             }
             RestoreError::Missing => {
                 let entry = self.evicted.remove(&session);
@@ -358,7 +361,7 @@ impl Handler<RestoreFailed> for SessionDirectory {
                         .recorder
                         .record_in(&entry.scope(), Event::SessionLost { session });
                 }
-                self.names.release(session);
+                self.names.release_lost(session);
             }
             RestoreError::OwnedElsewhere(_) => {
                 self.evicted.remove(&session);

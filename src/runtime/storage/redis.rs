@@ -73,6 +73,8 @@ pub struct RedisStorage {
     owned: BTreeMap<SessionId, (Claim, u64)>,
     /// The sequence number of the last write of any session.
     sequence: u64,
+    /// The number of connects that `has_reconnected` has seen.
+    connects: u64,
     published: Arc<Published>,
     leases: Option<RedisLeases>,
     warnings: Vec<String>,
@@ -102,6 +104,7 @@ impl RedisStorage {
         leases.renew()?;
         let (owned, leases) = (BTreeMap::new(), Some(leases));
         Ok(Self {
+            connects: connection.connects,
             connection,
             identity,
             time_to_live,
@@ -433,6 +436,10 @@ impl Storage for RedisStorage {
 
     fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
         self.leases.take().map(|leases| Box::new(leases) as _)
+    }
+
+    fn has_reconnected(&mut self) -> bool {
+        std::mem::replace(&mut self.connects, self.connection.connects) != self.connects
     }
 
     fn fencing_token(&self, session: SessionId) -> Option<u64> {

@@ -141,6 +141,10 @@ fn regression_scenarios_pass() {
         (5343, include_str!("../cases/simulations/store-loses-takeover-and-deletion-5343.yaml")),
         (373, include_str!("../cases/simulations/takeover-during-startup-373.yaml")),
         (7781, include_str!("../cases/simulations/eviction-while-store-is-full-7781.yaml")),
+        (5987, include_str!("../cases/simulations/name-rolled-back-5987.yaml")),
+        (9594, include_str!("../cases/simulations/creation-finds-corrupt-session-9594.yaml")),
+        (17138, include_str!("../cases/simulations/name-at-node-without-lease-17138.yaml")),
+        (5570, include_str!("../cases/simulations/name-of-corrupt-session-5570.yaml")),
         (2304, include_str!("../cases/simulations/evicted-session-lost-twice-2304.yaml")),
         (591, include_str!("../cases/simulations/stale-name-during-outage-591.yaml")),
     ] {
