@@ -366,6 +366,7 @@ impl SessionStore {
         }
         // Repeat recent deletions, because the storage may have rolled them back.
         let repeat = |&(session, token)| StorageWrite::DeleteAgain { session, token };
+        self.pending.retain(|write| !matches!(write, StorageWrite::DeleteAgain { .. }));
         self.pending.extend(self.deleted.iter().map(repeat));
         Ok(())
     }

@@ -55,6 +55,9 @@ pub use url::RedisUrl;
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Number of commands that are built before they are sent. Each holds its script, of about 2 kB.
+const MAX_COMMANDS: usize = 128;
+
 /// Returns the store's format version, which is set first if there is none, even if Redis is full.
 const FORMAT: &str = "
 if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) end
@@ -288,7 +291,7 @@ impl Storage for RedisStorage {
                 Err(error) => drop(failures.insert(session, error)),
             }
             // Staged parts would expire behind the large records of other sessions.
-            if has_staged {
+            if has_staged || commands.len() >= MAX_COMMANDS {
                 replies.extend(
                     self.connection.write_all(&std::mem::take(&mut commands)).map_err(fail)?,
                 );
@@ -408,7 +411,8 @@ impl Storage for RedisStorage {
         &mut self,
         changes: &[(NameKey, Option<NameChange>)],
     ) -> Result<Vec<Option<Binding>>, StorageError> {
-        self.apply_name_changes(changes)
+        let batches = changes.chunks(MAX_COMMANDS).map(|batch| self.apply_name_changes(batch));
+        Ok(batches.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
     fn persistent_names(
