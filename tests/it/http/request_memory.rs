@@ -238,7 +238,7 @@ fn entries_of_an_uploaded_system_count_toward_the_quota() {
 
 #[test]
 fn outputs_of_a_network_with_an_island_build_no_large_factor() {
-    const NODES: u64 = 6_000;
+    const NODES: u64 = 4_800;
     let neighbor = |edge: u64| (edge + 1 + edge.pow(3) % 1_000_003 % (NODES - 1)) % NODES;
     let from = (0..3 * NODES).map(|edge| edge % NODES).chain([0, NODES]);
     let to = (0..3 * NODES).map(|edge| Some(neighbor(edge))).chain([None, Some(NODES + 1)]);

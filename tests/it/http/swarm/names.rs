@@ -144,7 +144,7 @@ fn name_is_freed_when_a_failed_deletion_is_retried() {
     redis.command(&["ACL", "SETUSER", "default", "-unlink"]);
     assert_eq!(delete(node.address, "grid"), 503);
     redis.command(&["ACL", "SETUSER", "default", "+unlink"]);
-    let is_free = || redis.command(&["KEYS", "weir:names:*:grid"]).trim().is_empty();
+    let is_free = || redis.command(&["KEYS", "weir:names:*"]).trim().is_empty();
     eventually("the name is free", || is_free().then_some(()));
 }
 
