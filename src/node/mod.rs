@@ -309,6 +309,8 @@ impl Node {
         // first, so that a simulation with one tenant does not depend on it.
         let spare_id = WorkerId((workers.len() + executors.len()) as u16);
         workers.insert(0, ((Lane::Heavy, queue.length(Lane::Heavy)), spare_id));
+        let brief = |id| ((Lane::Brief, queue.length(Lane::Brief)), WorkerId(spare_id.0 + id));
+        workers.splice(..0, (1..=config.workers).map(brief));
         let queue = thread.start(|_| queue);
         for (lane, worker_id) in workers {
             let ready = queue.clone().recipient();

@@ -1,6 +1,6 @@
 //! The queue that dispatches quanta and setups to workers.
 //!
-//! Short jobs are FIFO, and heavy jobs are scheduled fairly between tenants. Each goes to the most
+//! Heavy jobs are scheduled fairly between tenants, and the others are FIFO. Each goes to the most
 //! recently idle worker, so that a lone session stays on one worker and its data stays in that
 //! core's cache. The queue holds at most one quantum and one setup per session, because a session
 //! submits the next only after the previous one returns. Inline runs bypass the queue and go to a
@@ -21,15 +21,16 @@ use crate::policy::scheduling::{Lane, QueueLength};
 use crate::session::messages::{RunQuantum, RunSetup};
 
 /// The actor that queues sessions' time slices and background setups, and hands each to an idle
-/// worker thread. Short and heavy jobs have separate queues.
+/// worker thread. Each lane has its own queue and workers.
 #[derive(Default)]
 pub struct WorkQueue {
-    short: ShortLane,
+    brief: FifoLane,
+    short: FifoLane,
     heavy: HeavyLane,
 }
 
 #[derive(Default)]
-struct ShortLane {
+struct FifoLane {
     waiting: VecDeque<RunQuantum>,
     /// Number of waiting jobs, as a counter that the workers can read from their own threads.
     length: QueueLength,
@@ -53,7 +54,17 @@ enum HeavyJob {
     Setup(RunSetup),
 }
 
-impl ShortLane {
+impl FifoLane {
+    fn push(&mut self, quantum: RunQuantum) {
+        self.waiting.push_back(quantum);
+        self.dispatch();
+    }
+
+    fn add_worker(&mut self, worker: WorkerReady) {
+        self.ready.push(worker);
+        self.dispatch();
+    }
+
     fn dispatch(&mut self) {
         while let Some(worker) = self.ready.pop_if(|_| !self.waiting.is_empty()) {
             worker.run.do_send(self.waiting.pop_front().expect("a job is waiting"));
@@ -88,7 +99,8 @@ impl WorkQueue {
     /// Returns a shared counter of the jobs waiting in `lane`.
     pub fn length(&self, lane: Lane) -> QueueLength {
         match lane {
-            Lane::Inline | Lane::Short => self.short.length.clone(),
+            Lane::Inline | Lane::Brief => self.brief.length.clone(),
+            Lane::Short => self.short.length.clone(),
             Lane::Heavy => self.heavy.length.clone(),
         }
     }
@@ -104,10 +116,8 @@ impl Handler<RunQuantum> for WorkQueue {
     fn handle(&mut self, quantum: RunQuantum, _: &mut Self::Context) {
         match quantum.quantum.lane {
             // An inline run is queued here only if its own thread was busy.
-            Lane::Inline | Lane::Short => {
-                self.short.waiting.push_back(quantum);
-                self.short.dispatch();
-            }
+            Lane::Inline | Lane::Brief => self.brief.push(quantum),
+            Lane::Short => self.short.push(quantum),
             Lane::Heavy => self.heavy.push(HeavyJob::Quantum(quantum)),
         }
     }
@@ -126,10 +136,8 @@ impl Handler<WorkerReady> for WorkQueue {
 
     fn handle(&mut self, ready: WorkerReady, _: &mut Self::Context) {
         match ready.lane {
-            Lane::Inline | Lane::Short => {
-                self.short.ready.push(ready);
-                self.short.dispatch();
-            }
+            Lane::Inline | Lane::Brief => self.brief.add_worker(ready),
+            Lane::Short => self.short.add_worker(ready),
             Lane::Heavy => {
                 if let Some(tenant) = self.heavy.busy.remove(&ready.worker) {
                     self.heavy.jobs.finish(&tenant);

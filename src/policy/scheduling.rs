@@ -12,8 +12,11 @@ use weir_solver::advanced::Work;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// Runs that take less time than waking another thread. They execute one at a time on the
-    /// session's thread, and overflow to the short lane if many are queued.
+    /// session's thread, and overflow to the brief lane if many are queued.
     Inline,
+    /// Probes and cheap updates of a solved system that is too large for the session's thread. They have
+    /// their own workers, so that they never wait behind a solve.
+    Brief,
     /// The worker lane for solver time slices (quanta) of about 0.5 ms, served in FIFO order.
     Short,
     /// Setups and long single steps. The operating system shares the cores between the lanes, so
@@ -57,19 +60,23 @@ pub const INLINE_QUANTUM: Duration = Duration::from_micros(200);
 /// thread may touch between two clock checks: about 130 µs of work.
 const MAX_INLINE_ENTRIES: u64 = 1 << 16;
 
+/// Maximum predicted entries for the requests of a quantum in the brief lane: about 0.5 ms.
+const MAX_BRIEF_ENTRIES: u64 = 1 << 18;
+
 /// Estimated cost of applying one edit to `A` or `b`, as an equivalent number of matrix entries
 /// touched.
 const ENTRIES_PER_EDIT: u64 = 1_000;
 
-/// Whether a session's next turn on a worker (a quantum) only applies updates to a solved system,
-/// and so may be cheap enough for the session's own thread.
+/// Whether a session's next turn on a worker (a quantum) only serves requests for a solved system,
+/// and so may be cheap enough to bypass the solves of other sessions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
-    /// Only applying `edits` edits to a live system that is already solved. `entries` is its size:
-    /// rows plus nonzeros.
-    Updates {
+    /// Only `edits` edits, and probes that read `probed` matrix entries. `entries` is the size of the
+    /// system: rows plus nonzeros.
+    Requests {
         entries: u64,
         edits: u64,
+        probed: u64,
     },
     Other,
 }
@@ -85,22 +92,24 @@ pub struct RunCostEstimator {
 }
 
 impl RunCostEstimator {
-    /// Returns the lane for the next quantum: [`Lane::Inline`] if `lane` is [`Lane::Short`] and the
-    /// quantum only applies updates that are predicted to be cheap, and otherwise `lane`, which is
-    /// the lane for its first step.
+    /// Returns the lane for the next quantum: [`Lane::Inline`] or [`Lane::Brief`] if it only serves
+    /// requests that are predicted to be cheap, and otherwise `lane`, the lane for its first step.
     pub fn lane(&mut self, lane: Lane, workload: Workload) -> Lane {
-        let Workload::Updates { entries, edits } = workload else {
+        let Workload::Requests { entries, edits, probed } = workload else {
             self.in_flight = false;
             return lane;
         };
-        self.in_flight = true;
-        let predicted = entries.saturating_add(edits.saturating_mul(ENTRIES_PER_EDIT));
-        let is_inline = predicted <= MAX_INLINE_ENTRIES
-            && self.mean_flops.is_some_and(|mean_flops| mean_flops <= MAX_INLINE_FLOPS);
-        if lane == Lane::Short && is_inline { Lane::Inline } else { lane }
+        self.in_flight = edits > 0;
+        let requested = probed.saturating_add(edits.saturating_mul(ENTRIES_PER_EDIT));
+        let is_cheap = edits == 0 || self.mean_flops.is_some_and(|mean| mean <= MAX_INLINE_FLOPS);
+        match () {
+            () if lane != Lane::Short || !is_cheap || requested > MAX_BRIEF_ENTRIES => lane,
+            () if requested + entries <= MAX_INLINE_ENTRIES => Lane::Inline,
+            () => Lane::Brief,
+        }
     }
 
-    /// Records the flops of a completed quantum, if its workload was [`Workload::Updates`]. An
+    /// Records the flops of a completed quantum, if it only served requests with edits. An
     /// unfinished run is counted as too expensive to run inline.
     pub fn record(&mut self, flops: u64, is_finished: bool) {
         let flops = if is_finished { flops } else { flops.max(4 * MAX_INLINE_FLOPS) };
@@ -134,7 +143,7 @@ pub struct QuantumBudget {
 impl QuantumBudget {
     /// Returns whether this worker may start a setup or step with the predicted work `next`.
     pub fn allows(&self, next: Work, is_setup: bool) -> bool {
-        self.lane != Lane::Inline || !is_setup && next.nonzeros <= MAX_INLINE_ENTRIES
+        self.lane > Lane::Brief || !is_setup && next.nonzeros <= MAX_INLINE_ENTRIES
     }
 
     /// Returns whether the quantum must end after `elapsed`.
@@ -200,16 +209,16 @@ mod tests {
 
     #[test]
     fn runs_inline_only_when_recent_and_predicted_work_is_small() {
-        let small = Workload::Updates { entries: 5_000, edits: 1 };
+        let small = Workload::Requests { entries: 5_000, edits: 1, probed: 0 };
         let mut estimator = RunCostEstimator::default();
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "no run has been recorded yet");
         estimator.record(40_000, true);
         assert_eq!(estimator.lane(Lane::Heavy, small), Lane::Heavy);
-        let large = Workload::Updates { entries: 5_000_000, edits: 1 };
-        let many = Workload::Updates { entries: 5_000, edits: 60_000 };
+        let large = Workload::Requests { entries: 5_000_000, edits: 1, probed: 0 };
+        let many = Workload::Requests { entries: 5_000, edits: 60_000, probed: 0 };
         assert_eq!(
             [large, many].map(|workload| estimator.lane(Lane::Short, workload)),
-            [Lane::Short; 2]
+            [Lane::Brief, Lane::Short]
         );
         assert_eq!(estimator.lane(Lane::Short, Workload::Other), Lane::Short);
         estimator.record(9_000_000, true);

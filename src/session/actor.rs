@@ -176,7 +176,7 @@ impl Session {
                 let run = RunQuantum { quantum, scope, reply_to: ctx.address().recipient() };
                 match lane {
                     Lane::Inline => self.links.inline.send(run),
-                    Lane::Short | Lane::Heavy => self.links.queue.do_send(run),
+                    Lane::Brief | Lane::Short | Lane::Heavy => self.links.queue.do_send(run),
                 }
             }
             Effect::RunSetup(job, cancel) => self.links.setups.do_send(RunSetup {

@@ -46,6 +46,7 @@ use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
 use crate::session::effect::{Effect, Input, Timer};
 use crate::session::messages::{RestoredState, SessionSeed, Subscribe, ToCoordinator};
+use crate::session::query::Query;
 use crate::session::solve::{
     Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, WorkerFailure,
 };
@@ -500,19 +501,18 @@ impl State {
             ),
         };
         let correction = self.corrections.take(&solve, self.uptime());
-        let lane = lane.max(solve.query_lane(&queries));
+        let lane = lane.max(scheduling::lane_for_step(solve.query_work(&queries)));
         let (setup, mut recording) = (self.setup.take_finished(), self.log.recording());
         recording.updates |= self.certification.is_some();
-        let has_other_work =
-            !queries.is_empty() || setup.is_some() || correction.is_some() || recording.checkpoint;
+        let has_other_work = setup.is_some() || correction.is_some() || recording.checkpoint;
         let workload = match self.stream.live && !has_other_work && !has_replacement {
-            true => update_workload(&solve, &updates),
+            true => request_workload(&solve, &updates, &queries),
             false => Workload::Other,
         };
         let lane = self.run_costs.lane(lane, workload);
         self.lifecycle.mark_on_worker(match (lane, solve.stage()) {
             (Lane::Heavy, Stage::Setup) => WorkerTask::Setup,
-            (Lane::Heavy, Stage::Iterating) | (Lane::Inline | Lane::Short, _) => {
+            (Lane::Heavy, Stage::Iterating) | (Lane::Inline | Lane::Brief | Lane::Short, _) => {
                 WorkerTask::Iterations
             }
         });
@@ -531,7 +531,7 @@ impl State {
             lane,
             budget: match lane {
                 Lane::Inline => self.limits.quantum.min(INLINE_QUANTUM),
-                Lane::Short | Lane::Heavy => self.limits.quantum,
+                Lane::Brief | Lane::Short | Lane::Heavy => self.limits.quantum,
             },
             pending_edits: self.log.pending_edits_gauge(),
             requested_at: self.now,
@@ -632,18 +632,18 @@ impl State {
     }
 }
 
-/// Classifies a time slice whose only input is `updates`, to decide whether it can run inline:
-/// `Updates` with its size if the solver has no other work and no agent withdraws values, otherwise
-/// `Other`.
-fn update_workload(solve: &Solve, updates: &[SourcedUpdate]) -> Workload {
+/// Classifies a time slice whose only inputs are `updates` and `queries`.
+fn request_workload(solve: &Solve, updates: &[SourcedUpdate], queries: &[Query]) -> Workload {
     // The number of entries that a withdrawal changes is not known in advance.
     let withdraws = |update: &SourcedUpdate| update.report.as_ref().is_some_and(|it| it.withdraws);
-    if solve.has_work() || updates.iter().any(withdraws) {
+    let has_only_probes = queries.iter().all(|query| matches!(query, Query::Probes(_)));
+    if solve.has_work() || !has_only_probes || updates.iter().any(withdraws) {
         return Workload::Other;
     }
     let (order, nonzeros) = (solve.solver().order(), solve.solver().nonzeros());
-    let edits: usize = updates.iter().map(SourcedUpdate::edits).sum();
-    Workload::Updates { entries: (order + nonzeros) as u64, edits: edits as u64 }
+    let edits: usize = updates.iter().map(|update| update.edits().max(1)).sum();
+    let probed = solve.query_work(queries).nonzeros;
+    Workload::Requests { entries: (order + nonzeros) as u64, edits: edits as u64, probed }
 }
 
 #[cfg(test)]

@@ -388,6 +388,41 @@ fn one_huge_system_does_not_starve_small_ones() {
 }
 
 #[test]
+fn probes_of_solved_systems_do_not_wait_behind_solves() {
+    let text = "
+name: probes during solves
+time_limit: 100 s
+node: { workers: 1, picoseconds_per_nonzero: 10000 }
+sessions:
+  - name: small
+    system: { kind: diagonally_dominant, unknowns: 100, nonzeros: 500 }
+    script: [{ at: 0 ms, action: open }, { at: 1020 ms, action: verify }]
+  - name: large
+    system: { kind: diagonally_dominant, unknowns: 20000, nonzeros: 100000 }
+    script: [{ at: 0 ms, action: open }, { at: 1030 ms, action: verify }]
+  - name: long
+    users: 8
+    system: { kind: poisson_2d, side: 60 }
+    method: jacobi
+    max_iterations: 100
+    client: { opens_at: 1 s }
+";
+    let trace = run(text, 1).trace;
+    let longest_wait = |name| {
+        let own = trace.entries().iter().filter(|entry| trace.session(entry) == Some(name));
+        let waits = own.filter_map(|entry| match entry {
+            TraceEntry::Event(Record {
+                at, event: Event::QuantumStarted { waited, .. }, ..
+            }) => (at.since(Default::default()) > Duration::from_secs(1)).then_some(*waited),
+            _ => None,
+        });
+        waits.max().unwrap()
+    };
+    assert!(longest_wait("long-1") > Duration::from_millis(3));
+    assert_eq!(["small", "large"].map(longest_wait), [Duration::ZERO; 2]);
+}
+
+#[test]
 fn run_reports_unserved_clients_at_time_limit() {
     let short_limit = CLIENT_DISCONNECT.replace("time_limit: 2 s", "time_limit: 3 ms");
     let outcome = run(&short_limit, 1);

@@ -14,7 +14,7 @@ use weir_solver::advanced::entries::Deadline;
 use weir_solver::advanced::{Claim, Diagnosis, RowProbe, SolverExt, Work};
 use weir_solver::{CancelToken, Network, OutputSelection};
 
-use crate::policy::scheduling::{self, Lane, QuantumBudget};
+use crate::policy::scheduling::{Lane, QuantumBudget};
 use crate::policy::verification::{PROBE_ROWS, Verdict};
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::system::SystemSnapshot;
@@ -51,9 +51,8 @@ impl QueryBatch {
 }
 
 impl Solve {
-    /// Returns which workers, short or heavy, should run `queries`, from the number of matrix
-    /// entries that they are predicted to read.
-    pub fn query_lane(&self, queries: &[Query]) -> Lane {
+    /// Predicts the work of `queries`.
+    pub fn query_work(&self, queries: &[Query]) -> Work {
         let entries = queries.iter().map(|query| match query {
             Query::Entries(request) => request.entries.len(),
             Query::Probes(_) | Query::Outputs(_) | Query::Export | Query::System => 0,
@@ -72,7 +71,7 @@ impl Solve {
         });
         let nonzeros = reads.sum();
         let entries_work = self.solver.state().entry_query_work * entries as u64;
-        scheduling::lane_for_step(entries_work + Work { nonzeros, flops: 2 * nonzeros })
+        entries_work + Work { nonzeros, flops: 2 * nonzeros }
     }
 
     /// Runs queries in order, and returns `false` if the slice ends before they do. Each call completes
