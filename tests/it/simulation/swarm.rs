@@ -175,6 +175,15 @@ fn takeover_that_a_full_store_has_lost_stays_with_its_owner() {
     assert_eq!((findings.violations, findings.losses), (vec![], BTreeSet::new()));
 }
 
+#[test]
+fn excuse_names_only_the_destroyed_versions() {
+    let outcome = run(include_str!("../cases/simulations/loss-of-two-versions.yaml"), 1);
+    assert_eq!(outcome.findings.violations, []);
+    let count = |text| outcome.trace.matches(text).count();
+    // The client resends only excused updates, so the final check would find any other loss.
+    assert_eq!((count("missed versions 9 to 10"), count("duplicate of")), (2, 0));
+}
+
 /// The store loses all data just after the renewals at 400 ms, and the second update is sent to node
 /// 2 before the next ones.
 #[test]
