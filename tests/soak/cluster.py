@@ -111,6 +111,9 @@ class Cluster:
         for process in primary, *nodes:
             process.stop(SIGKILL)
         eventually("Sentinel promotes a replica", lambda: self.primary() is not primary)
+        # A node exits if it starts while Redis has no primary.
+        promoted = f"status=ok,address=127.0.0.1:{self.primary().port},"
+        eventually("the failover ends", lambda: all(promoted in each.redis("INFO") for each in self.sentinels))
         for process in primary, *nodes:
             process.start()
 
