@@ -455,6 +455,7 @@ impl Node {
         node.supervise_failover(lease);
         node.watch_lease(lease);
         node.maintain_names();
+        node.expire_caches(lease);
         node
     }
 

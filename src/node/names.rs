@@ -20,6 +20,8 @@ use crate::session::messages::SessionError;
 
 /// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
 const MAX_CACHED_NAMES: usize = 1 << 16;
+/// Minimum number of lease periods for which an unused route or name stays cached.
+const CACHE_LEASES: u32 = 20;
 /// Time after which a request stops waiting for the store, and uses a cached name if it has one.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -95,6 +97,24 @@ impl Node {
             let names = Arc::downgrade(&self.inner.names);
             store.do_send(MaintainNames { names, interval: self.inner.max_session_duration / 2 });
         }
+    }
+
+    /// Periodically forgets unused routes and their names, because a node does not learn that
+    /// another one has deleted a session. Both are retained while the store is unavailable.
+    pub(super) fn expire_caches(&self, lease: Option<Duration>) {
+        let Some((relay, lease)) = self.inner.relay.clone().zip(lease) else { return };
+        let node = self.clone();
+        Arc::clone(&relay).spawn_until_drain(move || async move {
+            loop {
+                node.inner.environment.clock.sleep(CACHE_LEASES * lease).await;
+                if node.outdated_ms().is_none() {
+                    relay.expire_routes();
+                    let names = &node.inner.names;
+                    let is_used = |session| names.is_owned(session) || relay.has_route(session);
+                    lock(&names.table).0.retain(|_, binding| is_used(binding.session));
+                }
+            }
+        });
     }
 
     /// Returns the binding of a name. Falls back to the cache while a shared store is unavailable.

@@ -46,7 +46,7 @@ use crate::swarm::message::{Operation, Query, Reply, Request, Response};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::peers::{Call, Peers};
 use crate::telemetry::LatencyCounts;
-use owner_lookup::{Owner, OwnerLookup};
+use owner_lookup::{Owner, OwnerLookup, Route};
 use spillover::TransitBudget;
 
 /// A cluster node's connections, route cache and other state for reaching its peers.
@@ -61,7 +61,7 @@ pub struct Relay {
     validator_registry: Option<validators::ValidatorRegistry>,
     /// A cache of which other node last owned each session, so that requests can be forwarded
     /// without asking the store.
-    routes: Mutex<BTreeMap<SessionId, Contact>>,
+    routes: Mutex<BTreeMap<SessionId, Route>>,
     /// Signals client streams to end at shutdown and waits until they have. Each stream holds a
     /// guard.
     draining: ShutdownPhase,

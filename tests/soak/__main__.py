@@ -86,7 +86,8 @@ def soak(cluster, seconds):
     writers, subscribers, churners = clients[:6], clients[6:9], clients[9:]
     for writer, kind in zip(writers, KINDS * 2):
         writer.create(kind)
-    steps = [writer.update for writer in writers] + [churner.churn for churner in churners]
+    steps = [writer.assign for writer in writers[:3]] + [writer.add for writer in writers[3:]]
+    steps += [churner.churn for churner in churners]
     steps += [partial(subscriber.subscribe, writer.path, 100) for subscriber, writer in zip(subscribers, writers)]
     started = time.monotonic()
     faults, samples = run_under_faults(cluster, steps, seconds)

@@ -12,6 +12,8 @@ from tests.deploy.conftest import eventually
 SIZE = 32
 IDENTITY = [[int(row == column) for column in range(SIZE)] for row in range(SIZE)]
 KINDS = ["unnamed", "named", "persistent"]
+# A session remembers 65,536 sequence numbers, so one with keyed updates would grow for hours.
+KEYED_UPDATES_PER_SESSION = 500
 
 
 class Client:
@@ -48,17 +50,29 @@ class Client:
         return json.loads(text)
 
     def create(self, kind):
-        self.b = [0] * SIZE
+        self.kind, self.b = kind, [0] * SIZE
         body = {"matrix": IDENTITY, "vector": self.b, "persistent": kind == "persistent"}
         name = {} if kind == "unnamed" else {"session_id": f"{kind}-{self.rng.getrandbits(64):x}"}
         status = self.call("POST", "?live=true", body | name, (200, 201))
         self.path, self.internal_id = f"/{status['session_id']}", status["internal_id"]
         self.work["sessions"] += 1
 
-    def update(self):
-        """Applies one update. It is never resent once acknowledged, because that would repair a loss."""
+    def add(self):
+        """Increments an entry of `b` with an idempotency key."""
+        if sum(self.b) == KEYED_UPDATES_PER_SESSION:
+            self.verify()
+            self.delete()
+            self.create(self.kind)
+        index, key = sum(self.b) % SIZE, {"source_node": "soak", "sequence": sum(self.b) + 1}
+        self.update(index, key | {"delta_costs": {"indices": [index], "values": [1]}})
+
+    def assign(self):
+        """Increments an entry of `b` by an assignment, which needs no key. Its session lasts for the whole test."""
         index = sum(self.b) % SIZE
-        body = {"source_node": "soak", "sequence": sum(self.b) + 1, "delta_costs": {"indices": [index], "values": [1]}}
+        self.update(index, {"rhs_updates": [{"index": index, "new_value": self.b[index] + 1}]})
+
+    def update(self, index, body):
+        """Applies one update. It is never resent once acknowledged, because that would repair a loss."""
         reply = self.call("POST", f"{self.path}/costs", body)
         assert reply.get("durability") == "durable", f"{self.path}: {reply}"
         self.b[index] += 1
@@ -89,6 +103,6 @@ class Client:
 
     def churn(self):
         self.create(self.rng.choice(KINDS))
-        self.update()
+        self.add()
         self.subscribe(self.path, 1)
         self.delete()

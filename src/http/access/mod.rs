@@ -233,7 +233,7 @@ impl Access {
     }
 
     pub fn measure(&self, measurement: Measurement) {
-        self.node.record(&Scope::default(), Event::Measured(measurement));
+        self.node.measure(measurement);
     }
 
     /// Authenticates a request to an endpoint that allows anonymous callers. Returns `None`, and

@@ -38,6 +38,12 @@ pub(super) enum Owner {
     Peer(Contact),
 }
 
+/// The cached owner of a session on another node.
+pub(super) struct Route {
+    owner: Contact,
+    was_used: bool,
+}
+
 /// Finds the node that owns a session for one client request, and tracks the backoff and deadline
 /// for retrying after failed attempts.
 pub(super) struct OwnerLookup<'a> {
@@ -55,7 +61,7 @@ pub(super) struct OwnerLookup<'a> {
 }
 
 impl Relay {
-    fn routes(&self) -> MutexGuard<'_, BTreeMap<SessionId, Contact>> {
+    fn routes(&self) -> MutexGuard<'_, BTreeMap<SessionId, Route>> {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -70,7 +76,12 @@ impl Relay {
             let next = routes.range(session..).chain(&*routes).map(|(next, _)| *next).next();
             routes.remove(&next.expect("a full route cache is not empty"));
         }
-        routes.insert(session, owner);
+        routes.insert(session, Route { owner, was_used: true });
+    }
+
+    /// Forgets the routes that have not been used since the previous call.
+    pub(in crate::node) fn expire_routes(&self) {
+        self.routes().retain(|_, route| std::mem::take(&mut route.was_used));
     }
 
     pub(super) fn invalidate_route(&self, session: SessionId) {
@@ -111,8 +122,9 @@ impl<'a> OwnerLookup<'a> {
         if node.inner.index.get(session).is_some() {
             return Ok(Owner::ThisNode);
         }
-        if let Some(owner) = relay.routes().get(&session) {
-            return Ok(Owner::Peer(*owner));
+        if let Some(route) = relay.routes().get_mut(&session) {
+            route.was_used = true;
+            return Ok(Owner::Peer(route.owner));
         }
         let owner = Box::pin(race(self.find_in_store(), self.delayed_broadcast_find())).await?;
         if let Owner::Peer(owner) = owner {

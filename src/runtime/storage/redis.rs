@@ -244,6 +244,24 @@ impl RedisStorage {
         self.published.sessions.store(self.owned.len(), Ordering::Relaxed);
     }
 
+    /// Returns the stored sessions in a node's set, or with `None` the released ones. Removes
+    /// expired sessions from the latter set, which no node maintains.
+    fn complete_sessions(
+        &mut self,
+        owner: Option<SocketAddr>,
+    ) -> Result<Vec<SessionId>, StorageError> {
+        let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(owner)))?;
+        let (listed, mut complete) = (parse_sessions(listed)?, vec![]);
+        for (state, session) in self.states(&listed)?.into_iter().zip(listed) {
+            if state.is_some_and(|it| it.is_complete) {
+                complete.push(session);
+            } else if owner.is_none() {
+                self.connection.query(&unregister(None, session))?;
+            }
+        }
+        Ok(complete)
+    }
+
     /// Adds to `orphans` from the set of the node at `address`, which has no lease.
     fn find_orphans(
         &mut self,
@@ -314,6 +332,8 @@ impl Storage for RedisStorage {
     }
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        // Shutdowns fill the set of released sessions, so each startup prunes it.
+        self.complete_sessions(None)?;
         let own = self.connection.query(cmd("SMEMBERS").arg(sessions_key(self.identity.address)));
         let mut own = parse_sessions(own?)?;
         own.sort_unstable();
@@ -326,15 +346,7 @@ impl Storage for RedisStorage {
         // A session joins its new set before it leaves the old one, so one pass could miss it.
         let owners = Vec::from_iter(nodes.leases.into_keys().map(Some).chain([None]));
         for owner in owners.repeat(2) {
-            let listed =
-                parse_sessions(self.connection.query(cmd("SMEMBERS").arg(sessions_key(owner)))?)?;
-            for (state, session) in self.states(&listed)?.into_iter().zip(listed) {
-                if state.is_some_and(|it| it.is_complete) {
-                    all.push(session);
-                } else if owner.is_none() {
-                    self.connection.query(&unregister(None, session))?;
-                }
-            }
+            all.extend(self.complete_sessions(owner)?);
         }
         all.sort_unstable();
         all.dedup();
