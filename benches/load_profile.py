@@ -1,4 +1,4 @@
-"""Runs `cargo bench --bench server -- load` for report.py, and condenses its output into tables."""
+"""Runs `cargo bench --bench server -- load` and `storm` for report.py, and condenses their output into tables."""
 
 import re
 import shlex
@@ -8,7 +8,8 @@ from common import ORIGINAL_ENVIRONMENT, table
 
 COMMAND = "cargo bench --bench server --"
 DURATION = "--ramp-up 20 --seconds 30"
-SCALES = {"full load": 1, "a tenth": 0.1}
+SCALES = {"full load": 1, "half": 0.5, "a quarter": 0.25, "a tenth": 0.1}
+STORMS = {"all of `x`": "", "100 entries": "--follow 100"}
 LATENCY_COLUMNS = "count", "median", "p99", "slowest", "target", "maximum", "within", "sla"
 
 
@@ -28,17 +29,26 @@ def parse(output: str) -> dict:
             for name, target, offered, achieved, met in throughput
         },
         "failed": sum(int(rejected) + int(unfinished) for _, rejected, unfinished in requests),
+        "cores": float(re.search(r"([\d.]+) cores", totals)[1]),
+        "cpu": {name: int(time) for name, time in re.findall(r"  (.+): (\d+) µs each", totals)},
         "servers": parse_latencies(servers),
         "client": parse_latencies(client),
     }
 
 
 def run(command: str) -> dict:
-    def output(scale: float) -> str:
-        arguments = shlex.split(f"{command} load {DURATION} --scale {scale}")
-        return subprocess.check_output(arguments, env=ORIGINAL_ENVIRONMENT, text=True)
+    def output(arguments: str) -> str:
+        return subprocess.check_output(shlex.split(f"{command} {arguments}"), env=ORIGINAL_ENVIRONMENT, text=True)
 
-    return {name: parse(output(scale)) for name, scale in SCALES.items()}
+    def storm(flags: str) -> dict:
+        text = output(f"storm dominant-1m {flags}").replace("system dominant-1m", "  accepted")
+        return dict(re.findall(r"^  (.+?): (.+)", text, re.MULTILINE))
+
+    return {
+        "loads": {name: parse(output(f"load {DURATION} --scale {scale}")) for name, scale in SCALES.items()},
+        "storms": {name: storm(flags) for name, flags in STORMS.items()},
+        "overhead": re.findall(r"(.+): (\d+) µs each", output("overhead")),
+    }
 
 
 def throughput_cell(row: dict) -> str:
@@ -55,7 +65,8 @@ def latency_cell(row: dict | None) -> str:
     return f"{marked('median', 'target')} / {row['p99']}, {marked('within', 'sla')}".replace(" %", "%") if row else "–"
 
 
-def markdown(results: dict) -> str:
+def markdown(server: dict) -> str:
+    results, storms = server["loads"], server["storms"]
     runs, full = results.values(), results["full load"]
     throughput = [
         [name, f"{row['target']:,}", *(throughput_cell(run["throughput"][name]) for run in runs)]
@@ -63,20 +74,25 @@ def markdown(results: dict) -> str:
     ]
     failed = (f"**{run['failed']:,}**" if run["failed"] else "0" for run in runs)
     throughput.append(["rejected or unfinished requests", "0", *failed])
+    throughput.append(["cores used by the nodes and Redis", "", *(f"{run['cores']:.2f}" for run in runs)])
     parts = [table(["throughput", "target", *results], throughput)]
     for load, run in results.items():
         rows = []
         for name, row in full["servers"].items():
             target = re.sub(r" (met|MISSED)| (?=%)", "", f"{row['target']} / {row['maximum']}, {row['sla']}")
-            rows.append([name.lower(), target, *(latency_cell(run[side].get(name)) for side in ("servers", "client"))])
-        parts.append(table([f"latency at {load}", "target / maximum, SLA", "servers", "client"], rows))
+            cells = (latency_cell(run[side].get(name)) for side in ("servers", "client"))
+            rows.append([name.lower(), target, *cells, f"{run['cpu'][name]:,}" if name in run["cpu"] else "–"])
+        parts.append(table([f"latency at {load}", "target / maximum, SLA", "servers", "client", "CPU (µs)"], rows))
+    rows = [[name, *(storm.get(name, "–") for storm in storms.values())] for name in storms["100 entries"]]
+    parts.append(table(["cost storm, with a subscriber of", *storms], rows))
+    parts.append(table(["updates of a diagonal system", "CPU (µs)"], server["overhead"]))
     return "\n\n".join(parts)
 
 
 def changes(stored: dict, results: dict) -> str:
     def rows_of(results: dict) -> dict[str, str]:
         rows = {}
-        for load, run in results.items():
+        for load, run in results.get("loads", {}).items():
             rows |= {f"{name} at {load}": f"{row['achieved']:,}" for name, row in run["throughput"].items()}
             for side in ("servers", "client"):
                 for name, row in run[side].items():

@@ -1,7 +1,7 @@
 //! A minimal blocking HTTP/1.1 client, which leaves most of the CPU to the server.
 #![allow(dead_code, reason = "each benchmark target uses only some of these items")]
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -97,7 +97,17 @@ impl Client {
 
     /// Returns the frames of an NDJSON response, up to and including its `end` frame.
     pub fn frames(&mut self) -> impl Iterator<Item = String> {
-        let mut frames = self.lines().filter(|line| line.starts_with('{'));
+        self.lines().take_while(|header| !header.is_empty()).for_each(drop);
+        let mut chunk = Cursor::new(vec![]);
+        let mut frames = std::iter::from_fn(move || {
+            let mut line = vec![];
+            // A large frame spans many chunks.
+            while chunk.read_until(b'\n', &mut line).is_ok() && !line.ends_with(b"\n") {
+                chunk = Cursor::default();
+                (self.read_chunk(chunk.get_mut()) > 0).then_some(())?;
+            }
+            String::from_utf8(line).ok()
+        });
         let mut has_ended = false;
         std::iter::from_fn(move || {
             let frame = if has_ended { None } else { frames.next() }?;
@@ -219,8 +229,16 @@ pub struct SolvedTimes(pub Vec<Instant>);
 
 impl SolvedTimes {
     pub fn record(&mut self, frame: &str) {
-        let version = number_after(frame, r#""settled_version":"#).unwrap_or(0) as usize;
-        if is_frame(frame, "iteration_update") && version > self.0.len() {
+        // The field follows the entries of `x`, which can be many.
+        let tail = &frame[frame.floor_char_boundary(frame.len().saturating_sub(2_000))..];
+        self.record_field(is_frame(frame, "iteration_update").then_some(tail), "settled_version");
+    }
+
+    /// Records the version in a `field` of `text`.
+    pub fn record_field(&mut self, text: Option<&str>, field: &str) {
+        let version = text.and_then(|text| number_after(text, &format!(r#""{field}":"#)));
+        let version = version.unwrap_or(0) as usize;
+        if version > self.0.len() {
             self.0.resize(version, Instant::now());
         }
     }

@@ -1,8 +1,8 @@
-//! The load profile: heavy, light and idle users arrive at one of four validators during a ramp-up.
+//! The load profile: heavy, light and idle users arrive at four validators during a ramp-up.
 //! The steady state then offers the target throughput open-loop, and `weir report` compares the
 //! latencies with their targets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::net::{Shutdown, SocketAddr};
 use std::path::Path;
@@ -18,7 +18,7 @@ use weir::runtime::measurement::LatencySample;
 use weir::telemetry::LatencyHistograms;
 use weir_solver::gallery;
 
-use crate::http::{Client, Session, SolvedTimes, due_time, live_request, number_after};
+use crate::http::{Client, Session, SolvedTimes, due_time, live_request, number_after, slow_solve};
 use crate::open_loop::{
     Failure, Outcome, Response, TIMEOUT, fetch, offer, read_line, sleep_until, start_runtime,
     subscribe, with_timeout,
@@ -31,7 +31,13 @@ const LIGHT: usize = 1_000;
 /// Targets, per second.
 const MATRIX_UPDATES: f64 = 50_000.0;
 const PROBES: f64 = 1_000.0;
+const ITERATIONS: f64 = 10_000.0;
 
+const ITERATIONS_PER_SOLVE: usize = 500;
+/// Time for which each kind of request is offered alone, to measure its CPU time.
+const ALONE_SECONDS: u64 = 2;
+/// Requests per second during that time, so that they stand out from the idle load.
+const ALONE_RATE: usize = 200;
 const PROBES_PER_REQUEST: usize = 10;
 const SUBSCRIPTIONS_PER_SECOND: usize = 10;
 const DOWNLOAD_TIME: Duration = Duration::from_secs(3);
@@ -45,7 +51,7 @@ pub struct Arguments {
     /// Duration of the steady state in seconds
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Fraction of the target rates of matrix updates and probes to offer
+    /// Fraction of the target rates of iterations, matrix updates and probes to offer
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
     /// Fraction of the 1,000 sessions to open
@@ -56,7 +62,12 @@ pub struct Arguments {
     entries: u64,
 }
 
+type Period = (Instant, Instant);
+/// Offers one kind of request at a rate per second.
+type Requests<'a> = dyn Fn(Period, usize) -> Vec<Outcome> + Sync + 'a;
+
 struct User {
+    address: SocketAddr,
     session: Session,
     order: usize,
 }
@@ -64,6 +75,7 @@ struct User {
 struct Cluster {
     runtime: Handle,
     nodes: [Process; 4],
+    redis: Process,
 }
 
 pub fn run(arguments: &Arguments) {
@@ -74,7 +86,7 @@ pub fn run(arguments: &Arguments) {
     let (redis, origin) = (Process::redis(), Instant::now());
     let limits = "--max-sessions 4000 --max-streams 4000 --drain-timeout 5s --log-level error";
     let nodes = Process::validators(&redis, |node| format!("{limits} --record node-{node}.ndjson"));
-    let cluster = Cluster { runtime: start_runtime(), nodes };
+    let cluster = Cluster { runtime: start_runtime(), nodes, redis };
 
     let (users, streams) = cluster.ramp_up(arguments);
     assert!(!users.is_empty(), "no user could open a session");
@@ -95,8 +107,16 @@ pub fn run(arguments: &Arguments) {
 }
 
 impl Cluster {
-    fn address(&self) -> SocketAddr {
-        self.nodes[0].address
+    fn address(&self, index: usize) -> SocketAddr {
+        self.nodes[index % self.nodes.len()].address
+    }
+
+    /// Returns the CPU time of the nodes and Redis during `work`, and its result.
+    fn cpu_time_during<T>(&self, work: impl FnOnce() -> T) -> (Duration, T) {
+        let total =
+            || self.nodes.iter().chain([&self.redis]).map(Process::cpu_time).sum::<Duration>();
+        let (before, result) = (total(), work());
+        (total().saturating_sub(before), result)
     }
 
     /// Opens the sessions, and returns the users that are not idle, with their streams.
@@ -106,7 +126,7 @@ impl Cluster {
             (order, Arc::new(live_request(&system, &json!({"swarm_enabled": is_certified}))))
         };
         let (heavy, light) = (request(HEAVY, false), request(LIGHT, false));
-        let (certified, address) = (request(LIGHT, true), self.address());
+        let certified = request(LIGHT, true);
         let start = Instant::now();
         let end = start + Duration::from_secs(arguments.ramp_up);
         // Of 100 arrivals, 10 are heavy, 50 are light (one of them certified) and 40 are idle.
@@ -116,13 +136,14 @@ impl Cluster {
                 _ if k.is_multiple_of(10) => heavy.clone(),
                 _ => light.clone(),
             };
+            let address = self.address(k % 10 + k / 10 + k / 100);
             async move {
                 let session = open_session(address, &body).await?;
                 if k % 10 >= 6 {
                     return Ok(None);
                 }
                 let stream = subscribe(address, session.target("GET", STREAM)).await?;
-                Ok(Some((User { session, order }, stream)))
+                Ok(Some((User { address, session, order }, stream)))
             }
         });
         sleep_until(end);
@@ -137,35 +158,48 @@ impl Cluster {
         &Arguments { seconds, scale, users: fraction, entries, .. }: &Arguments,
         users: &[User],
         streams: Vec<Response>,
-    ) -> (Instant, Instant) {
+    ) -> Period {
         let rate = |target: f64, each| ((scale * target / each as f64).round() as usize).max(1);
-        let (entries, address) = (entries as usize, self.address());
+        let entries = entries as usize;
         let (update_rate, verify_rate) =
             (rate(MATRIX_UPDATES, entries), rate(PROBES, PROBES_PER_REQUEST));
-        let session = |index: usize| &users[index % users.len()].session;
-        let verify = |index| {
-            let body = json!({"session_id": session(index).id, "probe_count": PROBES_PER_REQUEST});
+        let solve_rate = rate(ITERATIONS, ITERATIONS_PER_SOLVE);
+        let verify = |index: usize| {
+            let &User { address, ref session, .. } = &users[index % users.len()];
+            let body = json!({"session_id": session.id, "probe_count": PROBES_PER_REQUEST});
             let body = body.to_string().into_bytes();
             async move { fetch(address, "POST /api/v1/verify", "", &body).await.map(drop) }
         };
-        let connect = |index| {
-            let target = session(index).target("GET", STREAM);
+        let connect = |index: usize| {
+            let &User { address, ref session, .. } = &users[index % users.len()];
+            let target = session.target("GET", STREAM);
             async move { subscribe(address, target).await.map(drop) }
         };
+        let request = slow_solve(ITERATIONS_PER_SOLVE as u32);
+        let solve = |index| iterate(self.address(index), request.clone());
+        let runtime = &self.runtime;
+        let count = |rate, (start, end): Period| rate * (end - start).as_secs() as usize;
+        let requests: [(usize, &Requests<'_>); 3] = [
+            (verify_rate, &|period, rate| offer(runtime, period, count(rate, period), verify)),
+            (SUBSCRIPTIONS_PER_SECOND, &|period, rate| {
+                offer(runtime, period, count(rate, period), connect)
+            }),
+            (solve_rate, &|period, rate| offer(runtime, period, count(rate, period), solve)),
+        ];
 
-        let (before, start) = (self.scrape(), Instant::now());
-        let (end, count) = (start + Duration::from_secs(seconds), |rate| rate * seconds as usize);
-        let (runtime, period) = (&self.runtime, (start, end));
-        let (after, [updates, verifications, subscriptions]) = std::thread::scope(|scope| {
-            let threads = [
-                scope.spawn(|| self.update(users, streams, period, update_rate as u64, entries)),
-                scope.spawn(|| offer(runtime, period, count(verify_rate), verify)),
-                scope.spawn(|| offer(runtime, period, count(SUBSCRIPTIONS_PER_SECOND), connect)),
-            ];
-            sleep_until(end);
-            (self.scrape(), threads.map(|it| it.join().expect("no sender panics")))
+        let (before, period @ (start, end)) = (self.sessions(), from_now(seconds));
+        let (cpu, (updates, [verifications, subscriptions, solves])) = self.cpu_time_during(|| {
+            std::thread::scope(|scope| {
+                let threads =
+                    requests.map(|(rate, offer)| scope.spawn(move || offer(period, rate)));
+                let updates = self.update_all(users, streams, period, update_rate, entries);
+                (updates, threads.map(|it| it.join().expect("no sender panics")))
+            })
         });
+        let sessions =
+            before.ok().zip(self.sessions().ok()).map(|(before, after)| before.min(after));
 
+        print_outcomes("solves", &solves);
         let mut histograms = LatencyHistograms::default();
         for (name, operation, outcomes) in [
             ("subscriptions", TimedOperation::StreamOpen, &subscriptions),
@@ -184,75 +218,76 @@ impl Cluster {
             let completed = outcomes.iter().filter(|it| it.result.is_ok() && it.ended <= end);
             Some((completed.count() * each) as f64 / seconds as f64)
         };
-        let scrapes = before.ok().zip(after.ok());
-        let sessions = scrapes.map(|(before, after)| before.sessions.min(after.sessions));
-        let iterations = scrapes.map(|(before, after)| {
-            (after.iterations - before.iterations) / (after.time - before.time).as_secs_f64()
-        });
+        let iterations = achieved(&solves, ITERATIONS_PER_SOLVE);
         let (matrix_updates, probes) = (update_rate * entries, verify_rate * PROBES_PER_REQUEST);
         let (updated, probed) =
             (achieved(&updates, entries), achieved(&verifications, PROBES_PER_REQUEST));
         println!("\n| throughput | target | offered | achieved | met |\n|---|---|---|---|---|");
         print_row("concurrent sessions", 1e3, Some((1e3 * fraction) as usize), sessions);
-        print_row("iterations per second", 1e4, None, iterations);
+        print_row(
+            "iterations per second",
+            ITERATIONS,
+            Some(solve_rate * ITERATIONS_PER_SOLVE),
+            iterations,
+        );
         print_row("matrix updates per second", MATRIX_UPDATES, Some(matrix_updates), updated);
         print_row("verification probes per second", PROBES, Some(probes), probed);
         print_row("bandwidth in Mbit/s", 1e3, None, Some(self.bandwidth(users)));
+
+        let alone = |offer: &Requests<'_>| {
+            let period = from_now(ALONE_SECONDS);
+            self.cpu_time_during(|| (offer(period, ALONE_RATE), sleep_until(period.1))).0
+                / ALONE_SECONDS as u32
+        };
+        let (total, idle) = (cpu / seconds as u32, alone(&|_, _| vec![]));
+        let others = requests.map(|(rate, offer)| {
+            alone(offer).saturating_sub(idle) * rate as u32 / ALONE_RATE as u32
+        });
+        println!("\nCPU time of the nodes and Redis: {:.2} cores", total.as_secs_f64());
+        for (name, per_second, rate) in [
+            ("Verification probe", others[0], verify_rate),
+            ("Initial connection", others[1], SUBSCRIPTIONS_PER_SECOND),
+            ("Iteration update", others[2], solve_rate * ITERATIONS_PER_SOLVE),
+            // Updates are charged the rest, which includes their certificates.
+            (
+                "Cost propagation",
+                total.saturating_sub(idle + others.iter().sum::<Duration>()),
+                update_rate,
+            ),
+        ] {
+            println!("  {name}: {} µs each", (per_second / rate as u32).as_micros());
+        }
         period
     }
 
-    /// Sends `rate` updates per second round-robin to the users, through one request. An update is
-    /// complete when the user's subscriber reads a solution that includes it.
-    fn update(
+    /// Sends `rate` updates per second, each to the node of its user.
+    fn update_all(
         &self,
         users: &[User],
         streams: Vec<Response>,
-        (start, end): (Instant, Instant),
-        rate: u64,
+        period: Period,
+        rate: usize,
         entries: usize,
     ) -> Vec<Outcome> {
-        let (count, deadline) = ((rate * (end - start).as_secs()) as usize, end + TIMEOUT);
-        let indices = |user| (user..count).step_by(users.len());
-        let readers = Vec::from_iter(streams.into_iter().enumerate().map(|(user, stream)| {
-            self.runtime.spawn(read_stream(stream, indices(user).len(), deadline))
-        }));
-        let mut client = Client::connect(self.address());
-        let target = "POST /api/v1/swarm/costs?acknowledge=rejected";
-        let socket = client.start_upload(target).into_socket();
-        let line = |k| update_line(&users[k % users.len()], k / users.len(), entries);
-        let (solved, rejected) = std::thread::scope(|scope| {
-            scope.spawn(|| client.try_upload((start, Some(rate)), count, line));
-            let rejected = scope.spawn(|| {
-                let lines = BufReader::new(&socket).lines().map_while(Result::ok);
-                BTreeSet::from_iter(lines.filter_map(|line| number_after(&line, r#""line":"#)))
-            });
-            let solved = self.runtime.block_on(join_all(readers));
-            // Unblocks both threads if the server has stopped reading.
-            let _ = socket.shutdown(Shutdown::Both);
-            (solved, rejected.join().expect("the reader does not panic"))
-        });
-
-        let mut outcomes = Vec::with_capacity(count);
-        for (user, solved) in solved.into_iter().enumerate() {
-            let mut times = solved.expect("no reader panics").0.into_iter();
-            outcomes.extend(indices(user).map(|index| {
-                let due = due_time(start, rate, index);
-                let (ended, result) = if rejected.contains(&(index as u64 + 1)) {
-                    (due, Err(Failure::Rejected))
-                } else {
-                    times.next().map_or((deadline, Err(Failure::Unfinished)), |it| (it, Ok(())))
-                };
-                Outcome { due, ended, result }
-            }));
+        let mut groups = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+        for (user, stream) in users.iter().zip(streams) {
+            groups.entry(user.address).or_default().extend([(user, stream)]);
         }
-        outcomes
+        let rate = rate.div_ceil(groups.len()) as u64;
+        std::thread::scope(|scope| {
+            let threads = Vec::from_iter(groups.into_values().map(|(users, streams)| {
+                scope.spawn(move || update(&self.runtime, &users, streams, period, rate, entries))
+            }));
+            threads.into_iter().flat_map(|it| it.join().expect("no sender panics")).collect()
+        })
     }
 
     /// Returns the rate in Mbit/s at which up to four heavy users download their solutions.
     fn bandwidth(&self, users: &[User]) -> f64 {
-        let (address, end) = (self.address(), Instant::now() + DOWNLOAD_TIME);
+        let end = Instant::now() + DOWNLOAD_TIME;
         let downloads = users.iter().filter(|user| user.order == HEAVY).take(4).map(|user| {
-            let (target, mut bytes) = (user.session.target("GET", "/solution"), 0);
+            let (address, target, mut bytes) =
+                (user.address, user.session.target("GET", "/solution"), 0);
             self.runtime.spawn(async move {
                 let download =
                     || fetch(address, &target, "accept: application/octet-stream\r\n", b"");
@@ -267,25 +302,110 @@ impl Cluster {
         8e-6 * bytes as f64 / DOWNLOAD_TIME.as_secs_f64()
     }
 
-    /// Returns the metrics of the node that serves the users.
-    fn scrape(&self) -> Result<Metrics, Failure> {
-        let body = with_timeout(fetch(self.address(), "GET /metrics", "", b""));
-        let text = String::from_utf8(self.runtime.block_on(body)?).expect("metrics are text");
-        let sum = |prefix: &str| -> f64 {
-            let lines = text.lines().filter(|line| line.starts_with(prefix));
-            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+    /// Returns the number of running sessions on all nodes.
+    fn sessions(&self) -> Result<f64, Failure> {
+        let of_node = |node: &Process| {
+            let body = with_timeout(fetch(node.address, "GET /metrics", "", b""));
+            let text = String::from_utf8(self.runtime.block_on(body)?).expect("metrics are text");
+            let prefixes = ["active", "idle"].map(|it| format!(r#"weir_sessions{{state="{it}""#));
+            let lines = text.lines().filter(|line| prefixes.iter().any(|it| line.starts_with(it)));
+            Ok(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>())
         };
-        let sessions = |state| sum(&format!(r#"weir_sessions{{state="{state}""#));
-        let (time, iterations) = (Instant::now(), sum("weir_iterations_total"));
-        Ok(Metrics { time, sessions: sessions("active") + sessions("idle"), iterations })
+        self.nodes.iter().map(of_node).sum()
     }
 }
 
-#[derive(Clone, Copy)]
-struct Metrics {
-    time: Instant,
-    sessions: f64,
-    iterations: f64,
+/// Sends `rate` updates per second round-robin to the users of one node, through one request. An update is
+/// complete when the user's subscriber reads a solution that includes it.
+fn update(
+    runtime: &Handle,
+    users: &[&User],
+    streams: Vec<Response>,
+    (start, end): Period,
+    rate: u64,
+    entries: usize,
+) -> Vec<Outcome> {
+    let (count, deadline) = ((rate * (end - start).as_secs()) as usize, end + TIMEOUT);
+    let indices = |user| (user..count).step_by(users.len());
+    let readers =
+        Vec::from_iter(streams.into_iter().enumerate().map(|(user, stream)| {
+            runtime.spawn(read_stream(stream, indices(user).len(), deadline))
+        }));
+    let mut client = Client::connect(users[0].address);
+    let target = "POST /api/v1/swarm/costs?acknowledge=rejected";
+    let socket = client.start_upload(target).into_socket();
+    let line = |k| update_line(users[k % users.len()], k / users.len(), entries);
+    let (solved, rejected) = std::thread::scope(|scope| {
+        scope.spawn(|| client.try_upload((start, Some(rate)), count, line));
+        let rejected = scope.spawn(|| {
+            let lines = BufReader::new(&socket).lines().map_while(Result::ok);
+            BTreeSet::from_iter(lines.filter_map(|line| number_after(&line, r#""line":"#)))
+        });
+        let solved = runtime.block_on(join_all(readers));
+        // Unblocks both threads if the server has stopped reading.
+        let _ = socket.shutdown(Shutdown::Both);
+        (solved, rejected.join().expect("the reader does not panic"))
+    });
+
+    let mut outcomes = Vec::with_capacity(count);
+    for (user, solved) in solved.into_iter().enumerate() {
+        let mut times = solved.expect("no reader panics").0.into_iter();
+        outcomes.extend(indices(user).map(|index| {
+            let due = due_time(start, rate, index);
+            let (ended, result) = if rejected.contains(&(index as u64 + 1)) {
+                (due, Err(Failure::Rejected))
+            } else {
+                times.next().map_or((deadline, Err(Failure::Unfinished)), |it| (it, Ok(())))
+            };
+            Outcome { due, ended, result }
+        }));
+    }
+    outcomes
+}
+
+/// Streams a [`slow_solve`] to its end.
+async fn iterate(address: SocketAddr, request: Vec<u8>) -> Result<(), Failure> {
+    let body = fetch(address, "POST /api/v1/solve-stream", "", &request).await?;
+    let end = String::from_utf8_lossy(&body[body.len().saturating_sub(1_000)..]);
+    end.contains(r#""reason":"max_iterations""#).then_some(()).ok_or(Failure::Unfinished)
+}
+
+fn from_now(seconds: u64) -> Period {
+    let start = Instant::now();
+    (start, start + Duration::from_secs(seconds))
+}
+
+/// Prints the CPU time per update of one server without a store. Each of 200 sessions has a diagonal
+/// system and a subscriber.
+pub fn overhead(rate: u64) {
+    let (server, runtime) = (crate::start_server(), start_runtime());
+    let system = gallery::diagonally_dominant(LIGHT, LIGHT, 1).expect("sizes in range");
+    let address = server.address;
+    let open = |_| {
+        let session = Client::connect(address).open_session(&system, json!({}));
+        let stream = runtime.block_on(subscribe(address, session.target("GET", STREAM)));
+        (User { address, session, order: LIGHT }, stream.expect("the session exists"))
+    };
+    let (users, streams): (Vec<_>, _) = (0..200).map(open).unzip();
+    let users = Vec::from_iter(&users);
+    let (cpu, outcomes) =
+        server.cpu_time_during(|| update(&runtime, &users, streams, from_now(10), rate, 10));
+    print_outcomes("updates", &outcomes);
+    println!("in a stream: {} µs each", (cpu / outcomes.len() as u32).as_micros());
+
+    // The sockets of the subscribers can buffer all of these frames.
+    let (users, _streams): (Vec<_>, Vec<_>) = (0..200).map(open).unzip();
+    let (mut client, start, count) = (Client::connect(address), Instant::now(), 8_000);
+    let send = |k: usize| {
+        let user = &users[k % users.len()];
+        sleep_until(due_time(start, rate, k));
+        client.request(
+            &user.session.target("POST", "/costs"),
+            update_line(user, k / users.len(), 10),
+        );
+    };
+    let (cpu, ()) = server.cpu_time_during(|| (0..count).for_each(send));
+    println!("as requests: {} µs each", (cpu / count as u32).as_micros());
 }
 
 async fn open_session(address: SocketAddr, request: &[u8]) -> Result<Session, Failure> {
@@ -296,7 +416,7 @@ async fn open_session(address: SocketAddr, request: &[u8]) -> Result<Session, Fa
 }
 
 /// Returns update `round` of a user. It increases diagonal entries, which preserves dominance.
-fn update_line(User { session, order }: &User, round: usize, entries: usize) -> String {
+fn update_line(User { session, order, .. }: &User, round: usize, entries: usize) -> String {
     let rows = Vec::from_iter((0..entries).map(|entry| (round * entries + entry) * 37 % order));
     let values = vec!["1e-4"; entries].join(",");
     let delta = format!(r#"{{"rows":{rows:?},"cols":{rows:?},"values":[{values}]}}"#);

@@ -44,6 +44,15 @@ enum Benchmark {
         rate: u64,
         #[arg(long, default_value_t = 10)]
         seconds: u64,
+        /// Number of entries that the subscriber follows [default: all]
+        #[arg(long)]
+        follow: Option<usize>,
+    },
+    /// CPU time per update of a diagonal system, which is almost all overhead
+    Overhead {
+        /// Updates per second
+        #[arg(long, default_value_t = 1_000)]
+        rate: u64,
     },
     /// Latency and memory with many sessions and subscribers
     Fanout(fanout::Arguments),
@@ -75,7 +84,16 @@ enum Benchmark {
 
 /// Starts a server without a store, with body limits that fit the largest standard system.
 fn start_server() -> Process {
-    Process::weir(&["--store", "none", "--max-body", "1GiB", "--max-body-memory", "2GiB"])
+    Process::weir(&[
+        "--store",
+        "none",
+        "--log-level",
+        "error",
+        "--max-body",
+        "1GiB",
+        "--max-body-memory",
+        "2GiB",
+    ])
 }
 
 fn main() {
@@ -83,9 +101,10 @@ fn main() {
         Benchmark::Parse => parse::run(),
         Benchmark::FirstFrame => streams::first_frame(),
         Benchmark::Frames { streams, iterations } => streams::throughput(streams, iterations),
-        Benchmark::Storm { systems, rate, seconds } => {
-            systems.into_iter().for_each(|system| storm::run(system, rate, seconds));
+        Benchmark::Storm { systems, rate, seconds, follow } => {
+            systems.into_iter().for_each(|system| storm::run(system, rate, seconds, follow));
         }
+        Benchmark::Overhead { rate } => load::overhead(rate),
         Benchmark::Fanout(arguments) => fanout::run(&arguments),
         Benchmark::Load(arguments) => load::run(&arguments),
         Benchmark::Verification { systems, seconds } => {

@@ -1,14 +1,14 @@
 //! One session in a cost storm. Staleness is the time from when an update is due until a subscriber
 //! reads a solution that includes it.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::harness::percentiles;
 use crate::harness::systems::System;
-use crate::http::{Client, SolvedTimes, Storm, rhs_max};
+use crate::http::{Client, SolvedTimes, Storm, is_frame, rhs_max};
 use crate::start_server;
 
-pub fn run(name: System, rate: u64, seconds: u64) {
+pub fn run(name: System, rate: u64, seconds: u64, follow: Option<usize>) {
     let (server, system) = (start_server(), name.build());
     let count = (rate * seconds) as usize;
     // Limit each residual entry to 1e-8 ‖b‖∞. The tolerance is relative to ‖b‖₂, so convert it.
@@ -17,17 +17,29 @@ pub fn run(name: System, rate: u64, seconds: u64) {
     let mut client = Client::connect(server.address);
     let session = client.open_session(&system, options);
 
-    client.send(&session.target("GET", "/stream"), "");
+    let list = |count| Vec::from_iter((0..count).map(|k| (k * system.order() / count).to_string()));
+    let followed = follow.map_or("all".to_owned(), |count| list(count).join(","));
+    client.send(&session.target("GET", &format!("/stream?follow={followed}")), "");
     let subscriber = std::thread::spawn(move || {
-        let (mut solved, mut frames) = (SolvedTimes::default(), client.frames());
+        let (mut solved, mut estimated) = (SolvedTimes::default(), SolvedTimes::default());
+        let (mut bounds, mut frames) = (vec![], client.frames());
         while solved.0.len() < count {
-            solved.record(&frames.next().expect("the stream stays open"));
+            let frame = frames.next().expect("the stream stays open");
+            solved.record(&frame);
+            estimated.record(&frame);
+            if is_frame(&frame, "estimates") {
+                estimated.record_field(Some(&frame), "system_version");
+                let frame: Value = serde_json::from_str(&frame).expect("a frame is JSON");
+                bounds.extend(
+                    frame["error_bounds"].as_array().into_iter().flatten().flat_map(Value::as_f64),
+                );
+            }
         }
-        solved
+        (solved, estimated, bounds)
     });
     let storm = |rate| Storm::run(server.address, &session, &system, rate, count);
     let (cpu, paced) = server.cpu_time_during(|| storm(Some(rate)));
-    let solved = subscriber.join().expect("the subscriber does not panic");
+    let (solved, estimated, mut bounds) = subscriber.join().expect("the subscriber does not panic");
     let per_second = |storm: &Storm| count as f64 / storm.duration.as_secs_f64();
 
     println!("system {name}: {:.0} updates per second", per_second(&paced));
@@ -35,5 +47,11 @@ pub fn run(name: System, rate: u64, seconds: u64) {
     println!("  acknowledgement: {}", percentiles(&paced.latencies(&paced.acknowledged)));
     // Skip the first quarter, during which the solver builds its setups.
     println!("  staleness: {}", percentiles(&paced.latencies(&solved.0)[count / 4..]));
+    if !bounds.is_empty() {
+        bounds.sort_by(f64::total_cmp);
+        let staleness = percentiles(&paced.latencies(&estimated.0)[count / 4..]);
+        println!("  staleness of estimates: {staleness}");
+        println!("  median bound of estimates: {:.1e}", bounds[bounds.len() / 2]);
+    }
     println!("  without pacing: {:.0} updates per second", per_second(&storm(None)));
 }
