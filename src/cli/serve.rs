@@ -81,7 +81,8 @@ pub struct ServeArguments {
     /// own server
     #[arg(long, value_name = "PID")]
     parent: Option<u32>,
-    /// Number of HTTP threads [default: one per core of the machine or the container, at most 8]
+    /// Number of threads that serve connections and apply small updates [default: one per two cores
+    /// of the machine or the container, at most 8]
     #[arg(long, value_name = "COUNT", env = "WEIR_HTTP_THREADS", value_parser = clap::value_parser!(u16).range(1..=256))]
     http_threads: Option<u16>,
     /// Number of solver workers [default: one per core of the machine or the container]
@@ -223,6 +224,7 @@ impl ServeArguments {
         let node = NodeConfig {
             workers: workers.unwrap_or(defaults.workers),
             heavy_workers: workers.unwrap_or(defaults.heavy_workers),
+            event_loops: http_threads.unwrap_or(defaults.event_loops),
             max_running_sessions: limits.max_sessions,
             max_streams: limits.max_streams.unwrap_or(memory.streams()),
             max_persistent_sessions: limits.max_persistent_sessions,
@@ -249,7 +251,6 @@ impl ServeArguments {
             usize::try_from(limits.max_body_memory.unwrap_or(memory.buffers()))
                 .unwrap_or(usize::MAX);
         let http = HttpConfig {
-            threads: http_threads.map_or(defaults.threads, usize::from),
             max_body_bytes,
             max_total_body_bytes: max_total_body_bytes.max(max_body_bytes),
             keep_alive: limits.keep_alive,

@@ -109,7 +109,10 @@ impl PathAlias {
 /// path.
 pub(super) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
     let mut paths = vec![];
-    for Endpoint { path, .. } in ENDPOINTS {
+    // Routes are tried in order, and one with parameters costs a search with a regular expression.
+    let mut endpoints = Vec::from_iter(ENDPOINTS);
+    endpoints.sort_by_key(|endpoint| endpoint.path.contains('{'));
+    for Endpoint { path, .. } in endpoints {
         if !paths.contains(path) {
             paths.push(path);
             config.service(resource(path, path));

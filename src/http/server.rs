@@ -9,17 +9,15 @@ use std::time::Duration;
 
 use actix_http::error::DispatchError;
 use actix_http::{ConnectionType, HttpService};
-use actix_server::Server;
 use actix_service::{IntoServiceFactory, ServiceFactoryExt, fn_service, map_config};
 use actix_web::body::{BodySize, MessageBody};
-use actix_web::dev::{AppConfig, ServerHandle, ServiceRequest, ServiceResponse};
+use actix_web::dev::{AppConfig, ServiceRequest, ServiceResponse};
 use actix_web::http::{Method, Version};
 use actix_web::middleware::Next;
-use actix_web::rt::task::JoinHandle;
 use actix_web::web::Data;
 use actix_web::{App, Error, middleware};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::http::access::{self, AccessControl, Authenticator, TrustedProxy};
 use crate::http::api::system::MAX_DOWNLOADS;
@@ -36,6 +34,7 @@ pub use crate::http::state::RequestDefaults;
 use crate::http::transport::acceptor::PortAcceptor;
 use crate::http::transport::connection::{Connection, CountedBody};
 use crate::http::transport::connection_limits::ConnectionLimits;
+use crate::http::transport::listener;
 use crate::http::transport::request_timer::Timeouts;
 use crate::http::transport::tls::{TlsAcceptor, Transport};
 use crate::http::websocket::in_memory;
@@ -56,19 +55,17 @@ const ACCESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Length of the listen backlog.
 const BACKLOG: i32 = 1_024;
 
-/// Maximum number of concurrent connections per thread, if the file descriptor limit allows it.
-const MAX_CONNECTIONS_PER_THREAD: u64 = 25_600;
+/// Maximum number of concurrent connections per event loop, if the file descriptor limit allows it.
+const MAX_CONNECTIONS_PER_THREAD: u64 = 51_200;
 /// Number of file descriptors reserved for the store and other uses.
 const RESERVED_FILE_DESCRIPTORS: u64 = 128;
 
-/// The HTTP server's settings: listen address, threads, request body limits, timeouts, allowed
+/// The HTTP server's settings: listen address, request body limits, timeouts, allowed
 /// origins and hosts, authentication and TLS.
 #[derive(Clone)]
 pub struct HttpConfig {
     /// Address to listen on. Port 0 selects a free port.
     pub bind: SocketAddr,
-    /// Number of threads that serve connections.
-    pub threads: usize,
     /// Maximum size of one request body, both as received and after decompression.
     pub max_body_bytes: usize,
     /// Memory budget for all bodies being read. It is also the limit for the factorization of one
@@ -115,7 +112,6 @@ impl HttpConfig {
     pub fn new(bind: SocketAddr, cores: usize) -> Self {
         Self {
             bind,
-            threads: cores.clamp(1, 8),
             max_body_bytes: 50 << 20,
             max_total_body_bytes: 512 << 20,
             max_concurrent_decodes: cores.clamp(1, 4),
@@ -145,8 +141,7 @@ pub struct RunningServer {
     pub address: SocketAddr,
     node: Node,
     draining: watch::Sender<bool>,
-    handle: ServerHandle,
-    task: JoinHandle<io::Result<()>>,
+    task: oneshot::Receiver<io::Result<()>>,
 }
 
 /// Starts serving `node`, and returns as soon as the socket is listening. Must be called inside a
@@ -199,18 +194,23 @@ pub fn serve_on_socket(
     listen(&socket)?;
     let listener = TcpListener::from(socket);
     let address = listener.local_addr()?;
-    let connections_per_thread = max_connections_per_thread(config.threads);
-    let server = Server::build()
-        .workers(config.threads)
-        .max_concurrent_connections(connections_per_thread)
-        .disable_signals()
-        .shutdown_timeout(1);
-    let (shutdown_signal, keep_alive) = (server.graceful_shutdown_signal(), config.keep_alive);
+    let (capacity, keep_alive) = (max_connections(node.event_loops().len()), config.keep_alive);
+    let stopping = draining.subscribe();
+    let shutdown = move || {
+        let mut stopping = stopping.clone();
+        async move {
+            // Dropping the `RunningServer` leaves the server running.
+            if stopping.wait_for(|is_draining| *is_draining).await.is_err() {
+                std::future::pending().await
+            }
+        }
+    };
+    let stopped = shutdown();
     let acceptor = Arc::new(PortAcceptor {
         tls: config.tls.clone(),
         links: config.links.clone(),
         node: node.clone(),
-        limits: connection_limits(config, config.threads * connections_per_thread),
+        limits: connection_limits(config, capacity as usize),
         timeouts: Timeouts { idle: keep_alive, header: config.header_timeout },
         clock: state.clock.clone(),
     });
@@ -236,7 +236,6 @@ pub fn serve_on_socket(
             .wrap(middleware::from_fn(observe::observe_request))
             .configure(|config| router::register(config, &aliases));
         let app = app.into_factory().map_err(|error| error.error_response());
-        let shutdown_signal = shutdown_signal.clone();
         let http = HttpService::build()
             .keep_alive(keep_alive)
             // Disabled in favor of `RequestTimer`, which covers every request.
@@ -244,10 +243,7 @@ pub fn serve_on_socket(
             // With half-close allowed (the default), a disconnect is noticed only at the next
             // write.
             .h1_allow_half_closed(false)
-            .graceful_shutdown_signal(move || {
-                let shutdown_signal = shutdown_signal.clone();
-                async move { shutdown_signal.notified().await }
-            })
+            .graceful_shutdown_signal(shutdown.clone())
             .on_connect_ext(|transport: &Transport, extensions| {
                 let io = match transport {
                     Transport::Left(io) => io,
@@ -263,9 +259,8 @@ pub fn serve_on_socket(
         };
         fn_service(accept).and_then(http)
     };
-    let server = server.listen("weir", listener, service)?.run();
-    let handle = server.handle();
-    Ok(RunningServer { address, node, draining, handle, task: actix_web::rt::spawn(server) })
+    let task = listener::spawn(listener, node.event_loops(), capacity, service, stopped);
+    Ok(RunningServer { address, node, draining, task })
 }
 
 /// Serves MCP on standard input and output until the input ends, with the limits of `config`. Tools
@@ -355,14 +350,14 @@ fn connection_limits(config: &HttpConfig, capacity: usize) -> Arc<ConnectionLimi
     })
 }
 
-/// Raises the soft limit on open files to the hard limit, and returns the connection limit per
-/// thread that fits within it.
-fn max_connections_per_thread(threads: usize) -> usize {
+/// Raises the soft limit on open files to the hard limit, and returns the connection limit that
+/// fits within it.
+fn max_connections(threads: usize) -> u32 {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let connections = files.saturating_sub(RESERVED_FILE_DESCRIPTORS) / threads.max(1) as u64;
-    connections.clamp(1, MAX_CONNECTIONS_PER_THREAD) as usize
+    let connections = files.saturating_sub(RESERVED_FILE_DESCRIPTORS);
+    connections.clamp(1, MAX_CONNECTIONS_PER_THREAD * threads as u64) as u32
 }
 
 /// Middleware that counts open requests, drains unread HTTP/2 bodies, and closes HTTP/1
@@ -423,7 +418,6 @@ impl RunningServer {
         let not_durable = self.node.drain().await;
         // Sending fails only if no receiver is left.
         let _ = self.draining.send(true);
-        self.handle.stop(true).await;
         self.task.await.unwrap_or_else(|error| Err(io::Error::other(error)))?;
         Ok(not_durable)
     }

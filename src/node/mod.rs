@@ -33,10 +33,12 @@ mod verifier;
 mod watch;
 mod work_queue;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::ThreadId;
 use std::time::Duration;
 
+use actix::dev::channel::channel;
 use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context};
 use futures_util::future::{LocalBoxFuture, OptionFuture, join};
 use tokio::sync::Semaphore;
@@ -77,7 +79,7 @@ use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::durability::{Durability, StoreActivity};
 use crate::policy::request_memory::{Purpose, RequestMemory};
-use crate::policy::scheduling::{Lane, QueueLength};
+use crate::policy::scheduling::{Lane, place_session};
 use crate::policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
 use crate::protocol::record::Checkpoint;
 
@@ -95,15 +97,16 @@ use crate::runtime::origin::{Origin, Scope};
 use crate::runtime::recorder::Recorder;
 use crate::runtime::stopwatch::WorkCost;
 use crate::runtime::storage::{AcquireOutcome, Storage, StorageError};
+use crate::runtime::tasks::{Spawner, TaskHost};
 use crate::runtime::watched::Watched;
 use crate::session::actor::{Session, SessionLinks, StoreLink};
-use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::messages::{
     DeleteStored, ImportedState, OpenError, SessionError, SessionHandle, SessionSeed, StaleSince,
 };
 use crate::session::prepared::PreparedSession;
 use crate::session::restore::{self, RestoredSession};
 use crate::session::session_index::SessionIndex;
+use crate::session::write_queue::WriteQueue;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
 use crate::swarm::consensus_coordinator::{ConsensusCoordinator, CoordinatorContext};
 use crate::swarm::message::Subscription;
@@ -181,6 +184,9 @@ pub struct NodeParts {
     pub fault_injector: Option<Arc<dyn FaultInjector>>,
 }
 
+/// The default capacity of an actor's mailbox, which actix does not export.
+const MAILBOX_CAPACITY: usize = 16;
+
 /// Polling interval while waiting for another node's lease to expire.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -207,6 +213,7 @@ pub struct Node {
 
 #[derive(Debug)]
 struct NodeInner {
+    event_loops: Vec<Spawner>,
     directory: Addr<SessionDirectory>,
     index: SessionIndex,
     names: Arc<Names>,
@@ -240,6 +247,7 @@ struct NodeInner {
 /// The address, settings and shared state of the node's session store.
 #[derive(Debug, Clone)]
 struct StoreHandle {
+    writes: WriteQueue,
     address: Addr<SessionStore>,
     /// Present if the store is shared.
     renewer: Option<Addr<LeaseRenewer>>,
@@ -292,40 +300,39 @@ impl Node {
         placement: Placement,
         storage: Option<Box<dyn Storage>>,
     ) -> Self {
-        let executors: Vec<Executor> =
-            (0..config.session_threads.max(1)).map(|_| placement.executor()).collect();
-        // With one or two session threads, the work queue shares the first, so that sessions on it
-        // can enqueue work without waking another thread.
+        let executors =
+            Vec::from_iter((0..config.event_loops.max(1)).map(|_| placement.executor()));
+        let event_loops = executors.iter().map(|it| Spawner(it.start(|_| TaskHost))).collect();
+        // With one or two event loops, the shared actors run on the first, so that its sessions reach
+        // them without waking another thread.
         let thread = match executors.as_slice() {
             [first] | [first, _] => first.clone(),
             _ => placement.executor(),
         };
         let queue = WorkQueue::default();
-        let short = (0..config.workers).map(|_| (Lane::Short, queue.length(Lane::Short)));
-        let heavy = (0..config.heavy_workers).map(|_| (Lane::Heavy, queue.length(Lane::Heavy)));
+        let lanes = [
+            (Lane::Short, config.workers),
+            (Lane::Heavy, config.heavy_workers + 1),
+            (Lane::Setup, config.heavy_workers + 1),
+            (Lane::Brief, config.workers),
+        ];
+        let lanes = lanes.map(|(lane, count)| vec![(lane, queue.length(lane)); count.into()]);
         let mut worker_ids = (0..).map(WorkerId);
-        let mut workers: Vec<_> = short.chain(heavy).zip(&mut worker_ids).collect();
-        // The worker that the heavy lane reserves for other tenants has the last ID and starts
-        // first, so that a simulation with one tenant does not depend on it.
-        let spare_id = WorkerId((workers.len() + executors.len()) as u16);
-        workers.insert(0, ((Lane::Heavy, queue.length(Lane::Heavy)), spare_id));
-        let brief = |id| ((Lane::Brief, queue.length(Lane::Brief)), WorkerId(spare_id.0 + id));
-        workers.splice(..0, (1..=config.workers).map(brief));
+        let workers = Vec::from_iter(lanes.concat().into_iter().zip(&mut worker_ids));
         let queue = thread.start(|_| queue);
         for (lane, worker_id) in workers {
             let ready = queue.clone().recipient();
-            let worker = SolverWorker::new(worker_id, lane, environment.clone(), Some(ready));
+            let worker = SolverWorker::new(worker_id, lane, environment.clone(), ready);
             placement.executor().start(|_| worker);
         }
-        let threads = executors.into_iter().zip(worker_ids).map(|(executor, worker_id)| {
-            let waiting = QueueLength::default();
-            let lane = (Lane::Inline, waiting.clone());
-            let worker = SolverWorker::new(worker_id, lane, environment.clone(), None);
-            let worker = executor.start(|_| worker).recipient();
-            let queue = queue.clone().recipient();
-            let inline = InlineDispatcher::new(worker, waiting, config.workers, queue);
-            let detector = executor.start(|_| DriftDetector::default());
-            SessionThread { executor, inline, detector }
+        let threads = executors.into_iter().zip(worker_ids).map(|(executor, inline)| {
+            let id = Arc::new(OnceLock::new());
+            let own_id = Arc::clone(&id);
+            let detector = executor.start(move |_| {
+                own_id.get_or_init(|| std::thread::current().id());
+                DriftDetector::default()
+            });
+            SessionThread { executor, id, inline, detector }
         });
         let threads: Vec<SessionThread> = threads.collect();
         let verifier = Verifier::new(&environment);
@@ -342,86 +349,89 @@ impl Node {
             storage.as_deref(),
             max_session_duration,
         ));
-        let (mut store, lease) = (None, storage.as_ref().and_then(|storage| storage.lease()));
-        let (mut relay, mut names) = (None, None);
-        let directory = SessionDirectory::create(|ctx| {
-            let directory = actix::AsyncContext::address(ctx);
-            store = storage.map(|mut storage| {
-                let (is_shared, warnings) = (storage.lease().is_some(), storage.warnings());
-                let (durability, changed) = (config.durability, directory.clone().recipient());
-                let (store_activity, environment) = (StoreActivity::default(), environment.clone());
-                let health = Arc::<StoreHealth>::default();
-                let lease = storage.take_leases().zip(lease).map(|(leases, duration)| {
-                    Lease::acquire(leases, duration, environment.clone(), Arc::clone(&health))
-                });
-                let store = SessionStore::new(
-                    storage,
-                    durability,
-                    environment,
-                    changed,
-                    store_activity.clone(),
-                    Arc::clone(&health),
-                    lease.clone(),
-                );
-                let address = placement.executor().start(|_| store);
-                let renewer = lease.map(|lease| {
-                    let renewer = LeaseRenewer::new(lease, address.downgrade().recipient());
-                    placement.executor().start(|_| renewer)
-                });
-                let (restored, unreadable) = Default::default();
-                let warnings = Arc::new(warnings);
-                StoreHandle {
-                    address,
-                    renewer,
-                    durability,
-                    store_activity,
-                    health,
-                    restored,
-                    unreadable,
-                    is_shared,
-                    warnings,
-                }
+        let lease = storage.as_ref().and_then(|storage| storage.lease());
+        let (sender, mailbox) = channel(MAILBOX_CAPACITY);
+        let directory = Addr::<SessionDirectory>::new(sender);
+        let store = storage.map(|mut storage| {
+            let (is_shared, warnings) = (storage.lease().is_some(), storage.warnings());
+            let (durability, changed) = (config.durability, directory.clone().recipient());
+            let (store_activity, environment) = (StoreActivity::default(), environment.clone());
+            let health = Arc::<StoreHealth>::default();
+            let lease = storage.take_leases().zip(lease).map(|(leases, duration)| {
+                Lease::acquire(leases, duration, environment.clone(), Arc::clone(&health))
             });
-            relay = store.clone().zip(lease).and_then(|(store, lease)| {
-                Relay::start(&config, &node_environment, placement, store, lease)
-            });
-            let coordinators = relay
-                .as_ref()
-                .and_then(Relay::coordinator_context)
-                .map(|it| (placement.executor(), it));
-            let session_store = store.clone();
-            let shared = store.as_ref().filter(|store| store.is_shared);
-            let release_all = shared.map(|store| store.address.clone().recipient());
-            let shared = shared.map(|store| store.address.clone().recipient());
-            let names = Arc::clone(names.insert(Arc::new(Names::new(shared))));
-            let delete_stored = store.as_ref().map(|store| store.address.clone().recipient());
-            let dependencies = SessionDependencies {
-                threads,
-                feeds: Arc::clone(&feeds),
-                queue,
-                directory,
-                verifier: session_verifier,
-                store: session_store,
-                coordinators,
-            };
-            let start_session = session_factory(config.clone(), environment.clone(), dependencies);
-            let start_session = Box::new(start_session);
-            SessionDirectory::new(
+            let store = SessionStore::new(
+                storage,
+                durability,
                 environment,
-                &config,
-                start_session,
-                delete_stored,
-                release_all,
-                directory_index,
-                names,
-            )
+                changed,
+                store_activity.clone(),
+                Arc::clone(&health),
+                lease.clone(),
+            );
+            let writes = store.writes.clone();
+            let address = placement.executor().start(|_| store);
+            let renewer = lease.map(|lease| {
+                let renewer = LeaseRenewer::new(lease, address.downgrade().recipient());
+                placement.executor().start(|_| renewer)
+            });
+            let (restored, unreadable) = Default::default();
+            let warnings = Arc::new(warnings);
+            StoreHandle {
+                writes,
+                address,
+                renewer,
+                durability,
+                store_activity,
+                health,
+                restored,
+                unreadable,
+                is_shared,
+                warnings,
+            }
         });
+        let relay = store.clone().zip(lease).and_then(|(store, lease)| {
+            Relay::start(&config, &node_environment, placement, store, lease)
+        });
+        let coordinators = relay
+            .as_ref()
+            .and_then(Relay::coordinator_context)
+            .map(|it| (placement.executor(), it));
+        let session_store = store.clone();
+        let shared = store.as_ref().filter(|store| store.is_shared);
+        let release_all = shared.map(|store| store.address.clone().recipient());
+        let shared = shared.map(|store| store.address.clone().recipient());
+        let names = Arc::new(Names::new(shared));
+        let delete_stored = store.as_ref().map(|store| store.address.clone().recipient());
+        let dependencies = SessionDependencies {
+            threads,
+            feeds: Arc::clone(&feeds),
+            queue,
+            directory: directory.clone(),
+            verifier: session_verifier,
+            store: session_store,
+            coordinators,
+        };
+        let start_session = session_factory(config.clone(), environment.clone(), dependencies);
+        let start_session = Box::new(start_session);
+        let actor = SessionDirectory::new(
+            environment,
+            &config,
+            start_session,
+            delete_stored,
+            release_all,
+            directory_index,
+            Arc::clone(&names),
+        );
+        let host = Spawner(thread.start(|_| TaskHost));
+        host.spawn(|| Context::with_receiver(mailbox).into_future(actor));
 
         let inner = NodeInner {
+            event_loops,
             relay,
             directory,
             index,
-            names: names.expect("the directory has been created"),
+            names,
             creation_locks: CreationLocks::default(),
             max_persistent_sessions,
             feeds,
@@ -508,6 +518,11 @@ impl Node {
         let started = Self::start(config, environment, Placement::Threads, storage);
         started.watch_store();
         Self { telemetry: Some(telemetry), ..started }
+    }
+
+    /// Returns the threads that run the sessions, and should serve their clients' connections.
+    pub fn event_loops(&self) -> &[Spawner] {
+        &self.inner.event_loops
     }
 
     /// Returns a handle scoped to `caller`. Other tenants' sessions are invisible through it.
@@ -934,7 +949,7 @@ impl Node {
                 // Do not restore a session for a caller that is known to have no access to it.
                 let evicted = self.inner.directory.send(GetEvictedStatus(session)).await?;
                 evicted.map_or(Ok(()), |status| self.check_visible(session, &status.tenant))?;
-                self.find_or_restore(session).await?
+                Box::pin(self.find_or_restore(session)).await?
             }
         };
         self.check_visible(session, &handle.tenant)?;
@@ -985,8 +1000,9 @@ impl Node {
 /// A thread that hosts sessions. The actors that sessions call most often run on it too, to avoid
 /// cross-thread wakeups.
 struct SessionThread {
+    id: Arc<OnceLock<ThreadId>>,
     executor: Executor,
-    inline: InlineDispatcher,
+    inline: WorkerId,
     detector: Addr<DriftDetector>,
 }
 
@@ -1011,12 +1027,14 @@ fn session_factory(
 ) -> impl Fn(SessionSeed) -> SessionHandle + Send {
     let SessionDependencies { threads, feeds, queue, directory, verifier, store, coordinators } =
         dependencies;
-    let opened = std::cell::Cell::new(0usize);
+    let opened = std::cell::RefCell::new(vec![0; threads.len()]);
     move |seed| {
         let name = seed.stream.name.unwrap_or_else(|| seed.session.into());
         let (tenant, epochs) = (seed.tenant.clone(), seed.epochs());
-        let SessionThread { executor, inline, detector } = &threads[opened.get() % threads.len()];
-        opened.set(opened.get().wrapping_add(1));
+        let client = seed.origin.as_ref().and_then(|origin| origin.thread);
+        let client = client.and_then(|id| threads.iter().position(|it| it.id.get() == Some(&id)));
+        let SessionThread { executor, inline, detector, .. } =
+            &threads[place_session(&mut opened.borrow_mut(), client)];
         let is_persisted = seed.checkpoint.is_some();
         let (session, has_departed) = (seed.session, Arc::<AtomicBool>::default());
         let stale_since = StaleSince::default();
@@ -1029,8 +1047,9 @@ fn session_factory(
             stale_since: stale_since.clone(),
             coordinator: None,
             has_departed: Arc::clone(&has_departed),
-            inline: inline.clone(),
+            inline: *inline,
             queue: queue.clone().recipient(),
+            expedite: queue.clone().recipient(),
             setups: queue.clone().recipient(),
             ended: directory.clone().recipient(),
             memory_changed: directory.clone().recipient(),
@@ -1039,7 +1058,8 @@ fn session_factory(
             verify: verifier.clone().recipient(),
             observe: detector.clone().recipient(),
             store: store.as_ref().map(|store| StoreLink {
-                persist: store.address.clone().recipient(),
+                writes: store.writes.clone(),
+                queued: store.address.clone().recipient(),
                 delete: store.address.clone().recipient(),
                 durability: store.durability,
                 store_activity: store.store_activity.clone(),

@@ -34,8 +34,9 @@ use crate::runtime::storage::{
     AcquireOutcome, Orphans, Storage, StorageError, StorageWrite, WriteFailures,
 };
 use crate::runtime::traced_message::{Label, Role};
-use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite};
+use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite, WritesQueued};
 use crate::session::timer::run_later;
+use crate::session::write_queue::WriteQueue;
 use unwritten::UnwrittenCheckpoints;
 
 /// Number of deleted sessions, and of sessions taken over by other nodes, that are remembered so
@@ -64,7 +65,8 @@ pub struct SessionStore {
     /// Tracks the storage call in progress, so that sessions do not promise durability while the
     /// storage is unresponsive.
     store_activity: StoreActivity,
-
+    /// Must be collected before anything that depends on the earlier writes of a session.
+    pub writes: WriteQueue,
     pending: Vec<StorageWrite>,
     /// For each session, the sequence number of its latest unacknowledged write and the recipient
     /// of the acknowledgment.
@@ -121,7 +123,7 @@ impl SessionStore {
             in_doubt: BTreeSet::new(),
             is_quarantine_timer_set: false,
             store_activity,
-
+            writes: WriteQueue::default(),
             pending: Vec::new(),
             pending_acks: BTreeMap::new(),
             owned: BTreeMap::new(),
@@ -172,6 +174,7 @@ impl SessionStore {
     /// Commits the pending writes and acknowledges them, except for the updates of `in_doubt`
     /// sessions, which are deferred. Returns the sessions whose writes or deletions failed.
     fn commit(&mut self, ctx: &mut Context<Self>) -> WriteFailures {
+        self.collect_writes();
         self.is_commit_due = false;
         self.check_verification_due();
         let quarantine = self.quarantine_remaining();
@@ -447,6 +450,7 @@ impl SessionStore {
 
     /// Has the sessions that could not reach the store write again, and verifies all if that is due.
     fn on_lease_renewed(&mut self, ctx: &mut Context<Self>) {
+        self.collect_writes();
         let partitioned = self.failed.iter().filter(|(_, error)| error.is_partitioned());
         for (&session, _) in partitioned {
             self.notify_session(session, &StorageError::DataLost);
@@ -462,6 +466,7 @@ impl SessionStore {
 
     /// Writes the rejected checkpoints of sessions that have left memory.
     fn retry_unwritten(&mut self, ctx: &mut Context<Self>) {
+        self.collect_writes();
         let writes = self.unwritten.take_retries();
         if !writes.is_empty() {
             writes.iter().for_each(|write| _ = self.failed.remove(&write.session()));
@@ -488,10 +493,20 @@ impl Handler<LeaseRenewed> for SessionStore {
     }
 }
 
-impl Handler<Persist> for SessionStore {
+impl Handler<WritesQueued> for SessionStore {
     type Result = ();
 
-    fn handle(&mut self, message: Persist, ctx: &mut Self::Context) {
+    fn handle(&mut self, _: WritesQueued, ctx: &mut Self::Context) {
+        self.commit_soon(ctx);
+    }
+}
+
+impl SessionStore {
+    fn collect_writes(&mut self) {
+        self.writes.take().into_iter().for_each(|write| self.stage(write));
+    }
+
+    fn stage(&mut self, message: Persist) {
         let Persist { session, record: contents, ticket, reply_to } = message;
         let write = match contents {
             _ if self.is_deleted(session) => {
@@ -534,7 +549,6 @@ impl Handler<Persist> for SessionStore {
         self.pending.push(write);
         self.owned.insert(session, (ticket, reply_to.downgrade()));
         self.pending_acks.insert(session, (ticket, reply_to));
-        self.commit_soon(ctx);
     }
 }
 
@@ -542,6 +556,7 @@ impl Handler<DeleteStored> for SessionStore {
     type Result = ();
 
     fn handle(&mut self, message: DeleteStored, ctx: &mut Self::Context) {
+        self.collect_writes();
         self.failed.remove(&message.0);
         self.unwritten.forget(message.0);
         self.owned.remove(&message.0);
@@ -750,6 +765,7 @@ impl SessionStore {
         session: SessionId,
         ctx: &mut Context<Self>,
     ) -> Result<(), StorageError> {
+        self.collect_writes();
         if self.pending_acks.contains_key(&session) {
             self.commit(ctx);
         }

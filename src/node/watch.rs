@@ -125,7 +125,7 @@ impl Watcher {
         self.sender.drained().await;
         let Some(batch) = frames.next().await else { return false };
         batch.frames().for_each(|frame| self.observe(frame));
-        batch.0.iter().for_each(|it| self.sender.send(it, self.node.inner.environment.node));
+        batch.0.iter().for_each(|it| self.sender.send(it));
         !batch.is_last()
     }
 
@@ -232,6 +232,6 @@ impl Watcher {
             system_version,
             body,
         };
-        self.sender.send(&Arc::new(PublishedFrames::new(vec![Arc::new(frame)])), environment.node);
+        self.sender.send(&Arc::new(PublishedFrames::new(vec![Arc::new(frame)])));
     }
 }

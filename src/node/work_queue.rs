@@ -3,13 +3,11 @@
 //! Heavy jobs are scheduled fairly between tenants, and the others are FIFO. Each goes to the most
 //! recently idle worker, so that a lone session stays on one worker and its data stays in that
 //! core's cache. The queue holds at most one quantum and one setup per session, because a session
-//! submits the next only after the previous one returns. Inline runs bypass the queue and go to a
-//! worker on the session's own thread, as long as that worker's backlog is short.
+//! submits the next only after the previous one returns. Inline runs bypass the queue.
 //!
-//! A heavy step waits for a free heavy worker, so a tenant's background setups can block its own
-//! heavy steps.
+//! A quantum for which a client is waiting moves ahead of the others in its lane.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use actix::{Actor, Context, Handler};
 
@@ -18,7 +16,8 @@ use crate::node::messages::WorkerReady;
 use crate::policy::access::Tenant;
 use crate::policy::fair_queue::FairQueue;
 use crate::policy::scheduling::{Lane, QueueLength};
-use crate::session::messages::{RunQuantum, RunSetup};
+use crate::policy::turn_queue::TurnQueue;
+use crate::session::messages::{Expedite, RunQuantum, RunSetup};
 
 /// The actor that queues sessions' time slices and background setups, and hands each to an idle
 /// worker thread. Each lane has its own queue and workers.
@@ -27,11 +26,12 @@ pub struct WorkQueue {
     brief: FifoLane,
     short: FifoLane,
     heavy: HeavyLane,
+    setups: HeavyLane,
 }
 
 #[derive(Default)]
 struct FifoLane {
-    waiting: VecDeque<RunQuantum>,
+    waiting: TurnQueue<RunQuantum>,
     /// Number of waiting jobs, as a counter that the workers can read from their own threads.
     length: QueueLength,
     /// Idle workers, most recently idle last. Their mailboxes are empty, because a worker is sent
@@ -56,7 +56,7 @@ enum HeavyJob {
 
 impl FifoLane {
     fn push(&mut self, quantum: RunQuantum) {
-        self.waiting.push_back(quantum);
+        self.waiting.push(quantum);
         self.dispatch();
     }
 
@@ -67,13 +67,21 @@ impl FifoLane {
 
     fn dispatch(&mut self) {
         while let Some(worker) = self.ready.pop_if(|_| !self.waiting.is_empty()) {
-            worker.run.do_send(self.waiting.pop_front().expect("a job is waiting"));
+            worker.run.do_send(self.waiting.pop().expect("a job is waiting"));
         }
         self.length.set(self.waiting.len());
     }
 }
 
 impl HeavyLane {
+    fn add_worker(&mut self, worker: WorkerReady) {
+        if let Some(tenant) = self.busy.remove(&worker.worker) {
+            self.jobs.finish(&tenant);
+        }
+        self.ready.push(worker);
+        self.dispatch();
+    }
+
     fn push(&mut self, job: HeavyJob) {
         let (HeavyJob::Quantum(RunQuantum { scope, .. }) | HeavyJob::Setup(RunSetup { scope, .. })) =
             &job;
@@ -102,6 +110,7 @@ impl WorkQueue {
             Lane::Inline | Lane::Brief => self.brief.length.clone(),
             Lane::Short => self.short.length.clone(),
             Lane::Heavy => self.heavy.length.clone(),
+            Lane::Setup => self.setups.length.clone(),
         }
     }
 }
@@ -115,10 +124,10 @@ impl Handler<RunQuantum> for WorkQueue {
 
     fn handle(&mut self, quantum: RunQuantum, _: &mut Self::Context) {
         match quantum.quantum.lane {
-            // An inline run is queued here only if its own thread was busy.
             Lane::Inline | Lane::Brief => self.brief.push(quantum),
             Lane::Short => self.short.push(quantum),
             Lane::Heavy => self.heavy.push(HeavyJob::Quantum(quantum)),
+            Lane::Setup => self.setups.push(HeavyJob::Quantum(quantum)),
         }
     }
 }
@@ -127,7 +136,7 @@ impl Handler<RunSetup> for WorkQueue {
     type Result = ();
 
     fn handle(&mut self, setup: RunSetup, _: &mut Self::Context) {
-        self.heavy.push(HeavyJob::Setup(setup));
+        self.setups.push(HeavyJob::Setup(setup));
     }
 }
 
@@ -138,13 +147,18 @@ impl Handler<WorkerReady> for WorkQueue {
         match ready.lane {
             Lane::Inline | Lane::Brief => self.brief.add_worker(ready),
             Lane::Short => self.short.add_worker(ready),
-            Lane::Heavy => {
-                if let Some(tenant) = self.heavy.busy.remove(&ready.worker) {
-                    self.heavy.jobs.finish(&tenant);
-                }
-                self.heavy.ready.push(ready);
-                self.heavy.dispatch();
-            }
+            Lane::Heavy => self.heavy.add_worker(ready),
+            Lane::Setup => self.setups.add_worker(ready),
         }
+    }
+}
+
+impl Handler<Expedite> for WorkQueue {
+    type Result = ();
+
+    fn handle(&mut self, Expedite(session): Expedite, _: &mut Self::Context) {
+        let is_match = |run: &RunQuantum| run.quantum.session == session;
+        self.short.waiting.expedite(is_match);
+        self.heavy.jobs.expedite(|job| matches!(job, HeavyJob::Quantum(run) if is_match(run)));
     }
 }

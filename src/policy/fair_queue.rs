@@ -7,9 +7,10 @@
 use std::collections::VecDeque;
 
 use crate::policy::access::Tenant;
+use crate::policy::turn_queue::TurnQueue;
 
 /// Jobs that wait for a worker. The tenant with the fewest running jobs goes first, tenants with
-/// equally many take turns, and each tenant's jobs start in the order of their arrival.
+/// equally many take turns, and each tenant's jobs wait in a [`TurnQueue`].
 #[derive(Debug)]
 pub struct FairQueue<Job> {
     /// The tenants with waiting or running jobs, in the order of their turns.
@@ -19,7 +20,7 @@ pub struct FairQueue<Job> {
 #[derive(Debug)]
 struct TenantJobs<Job> {
     tenant: Tenant,
-    waiting: VecDeque<Job>,
+    waiting: TurnQueue<Job>,
     running: usize,
 }
 
@@ -36,12 +37,21 @@ impl<Job> FairQueue<Job> {
     }
 
     pub fn push(&mut self, tenant: Tenant, job: Job) {
-        match self.tenants.iter_mut().find(|jobs| jobs.tenant == tenant) {
-            Some(jobs) => jobs.waiting.push_back(job),
-            None => {
-                self.tenants.push_back(TenantJobs { tenant, waiting: [job].into(), running: 0 })
-            }
-        }
+        let index =
+            self.tenants.iter().position(|jobs| jobs.tenant == tenant).unwrap_or_else(|| {
+                self.tenants.push_back(TenantJobs {
+                    tenant,
+                    waiting: TurnQueue::default(),
+                    running: 0,
+                });
+                self.tenants.len() - 1
+            });
+        self.tenants[index].waiting.push(job);
+    }
+
+    /// Moves a job ahead of the others of its tenant.
+    pub fn expedite(&mut self, is_match: impl Fn(&Job) -> bool) {
+        self.tenants.iter_mut().for_each(|jobs| jobs.waiting.expedite(&is_match));
     }
 
     /// Takes the next job that may start on one of `idle_workers`. It counts as running until
@@ -54,7 +64,7 @@ impl<Job> FairQueue<Job> {
             return None;
         }
         jobs.running += 1;
-        Some((jobs.tenant.clone(), jobs.waiting.pop_front()?))
+        Some((jobs.tenant.clone(), jobs.waiting.pop()?))
     }
 
     /// Records that a job of `tenant` has finished, which ends the tenant's turn.

@@ -23,4 +23,5 @@ pub mod scheduling;
 pub mod slow_iteration;
 pub mod stored_bytes;
 pub mod tenant_quota;
+pub mod turn_queue;
 pub mod verification;

@@ -11,18 +11,34 @@ use weir_solver::advanced::Work;
 /// worker for short time slices, or on a worker for heavy jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// Runs that take less time than waking another thread. They execute one at a time on the
-    /// session's thread, and overflow to the brief lane if many are queued.
+    /// Runs that take less time than waking another thread. They execute at once, on the session's
+    /// thread.
     Inline,
     /// Probes and cheap updates of a solved system that is too large for the session's thread. They have
     /// their own workers, so that they never wait behind a solve.
     Brief,
     /// The worker lane for solver time slices (quanta) of about 0.5 ms, served in FIFO order.
     Short,
-    /// Setups and long single steps. The operating system shares the cores between the lanes, so
+    /// Long single steps. The operating system shares the cores between the lanes, so
     /// heavy work slows short quanta down but does not block them. A heavy step needs a free heavy
     /// worker, which tenants share as `fair_queue` describes.
     Heavy,
+    /// Long setups, which can take minutes, and are shared in the same way. No iteration or query
+    /// waits for them.
+    Setup,
+}
+
+/// Number of sessions by which an event loop may be ahead of the others.
+const MAX_IMBALANCE: u64 = 16;
+
+/// Chooses the event loop of a new session, and counts it in `opened`. Prefers the one that serves
+/// its `client`, whose later requests on that connection then need no change of thread.
+pub fn place_session(opened: &mut [u64], client: Option<usize>) -> usize {
+    let least =
+        (0..opened.len()).min_by_key(|index| opened[*index]).expect("there is an event loop");
+    let chosen = client.filter(|it| opened[*it] < opened[least] + MAX_IMBALANCE).unwrap_or(least);
+    opened[chosen] += 1;
+    chosen
 }
 
 /// Maximum number of nonzeros that a step in the short lane may touch: about 5 ms on one core.
@@ -40,17 +56,6 @@ pub fn lane_for_step(next_step: Work) -> Lane {
 /// The limit is in flops rather than time, because every run is slow when all cores are busy, and
 /// more threads would make it slower. With a time limit, a node that fell behind never caught up.
 const MAX_INLINE_FLOPS: u64 = 100_000;
-
-/// Maximum number of queued inline runs on a single core. With 1,000 sessions updated ten times per
-/// second on two cores, waking threads for the overflow took 20% of all CPU time.
-const MAX_INLINE_WAITING: usize = 512;
-
-/// Returns the maximum number of queued inline runs on a node with `workers` workers. The limit
-/// shrinks with more cores, because another core is then more likely to be idle, and using it
-/// delays other work less.
-pub fn max_inline_waiting(workers: u16) -> usize {
-    MAX_INLINE_WAITING / usize::from(workers.max(1)).pow(2)
-}
 
 /// Time limit for solver work that runs on the session's own thread (inline), in case it takes
 /// longer than predicted.
@@ -143,7 +148,11 @@ pub struct QuantumBudget {
 impl QuantumBudget {
     /// Returns whether this worker may start a setup or step with the predicted work `next`.
     pub fn allows(&self, next: Work, is_setup: bool) -> bool {
-        self.lane > Lane::Brief || !is_setup && next.nonzeros <= MAX_INLINE_ENTRIES
+        match self.lane {
+            Lane::Inline | Lane::Brief => !is_setup && next.nonzeros <= MAX_INLINE_ENTRIES,
+            Lane::Heavy => !is_setup || lane_for_step(next) == Lane::Short,
+            Lane::Short | Lane::Setup => true,
+        }
     }
 
     /// Returns whether the quantum must end after `elapsed`.
@@ -159,22 +168,13 @@ impl QuantumBudget {
     }
 }
 
-/// The length of a queue or mailbox, shared with running workers. It is set by the queue's owner,
-/// or counted as messages are sent and received.
+/// The length of a queue, which its owner shares with running workers.
 #[derive(Debug, Clone, Default)]
 pub struct QueueLength(Arc<AtomicUsize>);
 
 impl QueueLength {
     pub fn set(&self, count: usize) {
         self.0.store(count, Ordering::Relaxed);
-    }
-
-    pub fn increment(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub fn decrement(&self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 
     pub fn count(&self) -> usize {
@@ -185,6 +185,14 @@ impl QueueLength {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sessions_stay_with_their_client_until_its_event_loop_is_too_far_ahead() {
+        let mut opened = [0; 3];
+        assert!((0..16).all(|_| place_session(&mut opened, Some(1)) == 1));
+        (0..300).for_each(|_| _ = place_session(&mut opened, Some(1)));
+        assert_eq!(opened, [100, 116, 100]);
+    }
 
     #[test]
     fn uncontended_quantum_is_extended() {
@@ -235,11 +243,6 @@ mod tests {
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Inline);
         estimator.record(50_000, false);
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "the last run did not finish");
-    }
-
-    #[test]
-    fn inline_queue_limit_shrinks_with_more_workers() {
-        assert_eq!([0, 1, 2, 4, 16, 32].map(max_inline_waiting), [512, 512, 128, 32, 2, 0]);
     }
 
     #[test]

@@ -92,6 +92,7 @@ pub enum FrameBody {
     /// `sequence` that precedes the latest `iteration_update`, which follows it.
     Snapshot(Solution),
     Outputs(WatchedOutputs),
+    Estimates(Box<Estimates>),
     /// A reconnecting subscriber missed frames that are no longer buffered. Those that the session
     /// retains, such as setups, method changes and errors, are sent before this frame, which has
     /// the `sequence` of the last missed frame.
@@ -138,6 +139,7 @@ impl FrameBody {
             Self::Solution(_) => "solution",
             Self::Snapshot(_) => "snapshot",
             Self::Outputs(_) => "outputs",
+            Self::Estimates(_) => "estimates",
             Self::Gap(_) => "gap",
             Self::Restored(_) => "restored",
             Self::Durability(_) => "durability",
@@ -145,6 +147,27 @@ impl FrameBody {
             Self::Error { .. } => "error",
             Self::End(_) => "end",
         }
+    }
+}
+
+/// Estimates of the entries that a subscriber lists in `follow`, for the frame's `system_version`,
+/// while a long solve has not reached that version. They are not part of `x`, so do not apply them
+/// to a copy of it. The frame repeats the previous `sequence`, and is neither replayed nor sent to a
+/// subscriber that is behind.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Estimates {
+    /// The indices of the entries, in ascending order.
+    pub indices: Vec<u32>,
+    /// The estimate of each entry of the exact solution.
+    pub values: Vec<f64>,
+    /// A proven upper bound on the absolute error of each value.
+    pub error_bounds: Vec<f64>,
+}
+
+impl FromIterator<(u32, f64, f64)> for Estimates {
+    fn from_iter<T: IntoIterator<Item = (u32, f64, f64)>>(entries: T) -> Self {
+        let (indices, values, error_bounds) = entries.into_iter().collect();
+        Self { indices, values, error_bounds }
     }
 }
 

@@ -100,6 +100,7 @@ impl FrameEncoder {
             | FrameBody::ConvergenceSignal(_)
             | FrameBody::VerificationResult(_)
             | FrameBody::Gap(_)
+            | FrameBody::Estimates(_)
             | FrameBody::Restored(_)
             | FrameBody::Durability(_)
             | FrameBody::Heartbeat(_)

@@ -38,6 +38,7 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
             object.array("x", solution.x.iter(), |out, &value| write_f64(out, value))
         }
         FrameBody::Outputs(watched) => object.fields(watched),
+        FrameBody::Estimates(estimates) => object.fields(estimates),
         FrameBody::Gap(gap) => object.fields(gap),
         FrameBody::SystemReplaced(replaced) => object.fields(replaced),
         FrameBody::Restored(restored) => object.fields(restored),

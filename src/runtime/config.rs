@@ -12,14 +12,12 @@ use crate::policy::tenant_quota::SharedQuotas;
 pub struct NodeConfig {
     /// Number of worker threads for ordinary time slices of a solve (see `quantum`).
     pub workers: u16,
-    /// Number of worker threads for one tenant's long jobs: setups such as factorizations, and
-    /// single solver steps that take longer than a time slice (`quantum`). A node has one more,
-    /// which is reserved for other tenants.
+    /// Number of worker threads for one tenant's long setups, such as factorizations, and again for
+    /// its steps that take longer than a time slice (`quantum`). Each kind has one more, which is
+    /// reserved for other tenants.
     pub heavy_workers: u16,
-    /// Number of threads that run session actors. With 1,000 sessions updated ten times per second
-    /// on two cores, a single thread was saturated while the other core was idle a third of the
-    /// time.
-    pub session_threads: u16,
+    /// Number of threads that serve connections and run sessions.
+    pub event_loops: u16,
     /// Maximum number of concurrently running sessions.
     pub max_running_sessions: usize,
     /// Maximum number of persistent sessions per tenant, in the whole cluster.
@@ -80,7 +78,7 @@ impl NodeConfig {
         Self {
             workers: cores,
             heavy_workers: cores,
-            session_threads: (cores / 4).max(2).min(cores),
+            event_loops: cores.div_ceil(2).min(8),
             max_running_sessions: 1_000,
             max_persistent_sessions: 100,
             max_streams: 1_000,

@@ -1,6 +1,7 @@
 //! The context that connects an event to its cause: the client's request, its trace and its tenant.
 
 use std::sync::Arc;
+use std::thread::ThreadId;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,9 @@ pub struct Origin {
     /// The enclosing span, if the request is traced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub span: Option<SpanIds>,
+    /// The thread that serves the client's connection, if that is on this node.
+    #[serde(skip)]
+    pub thread: Option<ThreadId>,
 }
 
 /// The position of a span in a distributed trace (W3C Trace Context).

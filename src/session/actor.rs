@@ -12,42 +12,45 @@ use actix::{
 };
 use tokio::sync::oneshot;
 
-use crate::ids::SessionId;
+use crate::ids::{SessionId, WorkerId};
 use crate::policy::durability::{Durability, StoreActivity};
-use crate::policy::scheduling::Lane;
+use crate::policy::scheduling::{Lane, QueueLength};
 use crate::protocol::record::SessionRecord;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
+use crate::runtime::stopwatch::WorkCost;
 use crate::session::effect::{Effect, Input, QueryReply, ReadReply, ResidualSamples, Timer};
-use crate::session::inline_dispatcher::InlineDispatcher;
 use crate::session::labels;
 use crate::session::messages::{
-    ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested, Export,
-    FromCoordinator, GetLabels, GetSessionStatus, Observe, Outdated, OverQuota, Persist,
+    ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested, Expedite,
+    Export, FromCoordinator, GetLabels, GetSessionStatus, Observe, Outdated, OverQuota, Persist,
     PersistDone, ProbeRows, QuantumDone, QueryEntries, QueryError, QueryOutputs, QuerySystem,
     ReadSolution, RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionError,
     SessionIdleChanged, SessionMemoryChanged, SessionSeed, SetupDone, SolutionError, StaleSince,
-    StopSession, Subscribe, SubscriberGone, ToCoordinator, Verify,
+    StopSession, Subscribe, SubscriberGone, ToCoordinator, Verify, WritesQueued,
 };
+use crate::session::quantum_run::QuantumRun;
 use crate::session::query::{
     EntriesResult, NetworkQueryError, OutputsResult, ProbeResult, Query, QueryResult,
 };
 use crate::session::seeded_bugs::SeededBugs;
+use crate::session::solve::Quantum;
 use crate::session::state::{SessionContext, State};
 use crate::session::timer::run_later;
 use crate::session::unknown_labels::UnknownLabels;
 use crate::session::update_log::MAX_PENDING_EDITS;
 use crate::session::watchdog::SubscriberWatchdog;
+use crate::session::write_queue::WriteQueue;
 use crate::stream::publisher::Publisher;
 
 /// A session's connections to the other actors of its node.
 pub struct SessionLinks {
-    /// Runs solver time slices that are too short to be worth a thread switch on the session's own
-    /// thread.
-    pub inline: InlineDispatcher,
+    /// The ID under which quanta on the session's own thread are recorded.
+    pub inline: WorkerId,
     pub queue: Recipient<RunQuantum>,
+    pub expedite: Recipient<Expedite>,
     pub setups: Recipient<RunSetup>,
     pub ended: Recipient<SessionEnded>,
     pub memory_changed: Recipient<SessionMemoryChanged>,
@@ -70,7 +73,8 @@ pub struct SessionLinks {
 /// The mailboxes through which a session persists and deletes its records, with the durability
 /// setting and a way to detect a stalled store.
 pub struct StoreLink {
-    pub persist: Recipient<Persist>,
+    pub writes: WriteQueue,
+    pub queued: Recipient<WritesQueued>,
     pub delete: Recipient<DeleteStored>,
     pub durability: Durability,
     pub store_activity: StoreActivity,
@@ -144,9 +148,10 @@ impl Session {
             if cfg!(feature = "seeded-bugs") {
                 effects = self.seeded_bugs.filter_effects(effects);
             }
-            for effect in effects {
+            for effect in effects.drain(..) {
                 inputs.extend(self.perform(effect, ctx));
             }
+            self.state.reuse(effects);
             inputs.extend(self.seeded_bugs.pop_premature());
         }
         self.links.stale_since.set(self.state.stale_since());
@@ -170,15 +175,16 @@ impl Session {
                 self.publisher.subscribe(subscription, subscriber, follow, from);
             }
             Effect::Unsubscribe(subscription) => self.publisher.unsubscribe(subscription),
-            Effect::RunQuantum(quantum) => {
-                let lane = quantum.lane;
+            Effect::RunQuantum(mut quantum) => {
+                quantum.solve.follow(self.publisher.followed_entries());
+                if quantum.lane == Lane::Inline {
+                    return self.run_inline(*quantum, ctx);
+                }
                 let scope = Arc::clone(self.environment.recorder.scope());
                 let run = RunQuantum { quantum, scope, reply_to: ctx.address().recipient() };
-                match lane {
-                    Lane::Inline => self.links.inline.send(run),
-                    Lane::Brief | Lane::Short | Lane::Heavy => self.links.queue.do_send(run),
-                }
+                self.links.queue.do_send(run);
             }
+            Effect::Expedite => self.links.expedite.do_send(Expedite(session)),
             Effect::RunSetup(job, cancel) => self.links.setups.do_send(RunSetup {
                 session,
                 job,
@@ -190,7 +196,9 @@ impl Session {
             Effect::Persist { ticket, record } => {
                 if let Some(store) = &self.links.store {
                     let reply_to = ctx.address().recipient();
-                    store.persist.do_send(Persist { session, record, ticket, reply_to });
+                    if store.writes.push(Persist { session, record, ticket, reply_to }) {
+                        store.queued.do_send(WritesQueued);
+                    }
                 }
             }
             Effect::DeleteStored => {
@@ -262,6 +270,23 @@ impl Session {
             Effect::ReplyToStop(reply_to) => drop(reply_to.send(())),
             Effect::Enqueue(input) => return Some(*input),
         }
+        None
+    }
+
+    /// Runs a quantum at once. In a simulation, its result arrives after the charged time instead.
+    fn run_inline(&self, quantum: Quantum, ctx: &mut Context<Self>) -> Option<Input> {
+        let environment = &self.environment;
+        let (run, stopwatch) =
+            QuantumRun::new(quantum, self.links.inline, QueueLength::default(), environment);
+        let finish = |Environment { recorder, .. }: &Environment| {
+            Input::QuantumDone(run.finish(recorder, recorder.scope()).result)
+        };
+        if let WorkCost::Measured = environment.work_cost {
+            return Some(finish(environment));
+        }
+        run_later(ctx, &environment.clock, stopwatch.charged_time(), |session, ctx| {
+            session.dispatch(finish(&session.environment), ctx)
+        });
         None
     }
 

@@ -108,6 +108,8 @@ pub enum Effect {
     /// Sends the session's solver to a worker for one time slice. It comes back in
     /// [`Input::QuantumDone`].
     RunQuantum(Box<Quantum>),
+    /// Moves the quantum ahead in its queue, because a client is waiting for it.
+    Expedite,
     /// Runs a solver setup, such as a factorization, on a background worker. [`Input::SetupDone`]
     /// follows.
     RunSetup(Box<SetupJob>, CancelToken),

@@ -162,6 +162,7 @@ pub(super) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
             let work = Vec::from_iter(work.into_iter().flatten());
             (Role::Worker, new("RunQuantum").detail(work.join(", ")))
         }
+        Effect::Expedite => return None,
         Effect::RunSetup(..) => (Role::Worker, new("RunSetup")),
         Effect::Persist { ticket, record } => {
             let contents = match record {

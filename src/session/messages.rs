@@ -594,10 +594,12 @@ pub struct SessionMemoryChanged {
 
 // ---- persistence ------------------------------------------------------------------------------
 
-/// Session → SessionStore: appends a record or replaces the checkpoint. The reply is
-/// [`PersistDone`].
+/// Session → SessionStore: the queue of writes is no longer empty.
 #[derive(Message)]
 #[rtype(result = "()")]
+pub struct WritesQueued;
+
+/// A queued write that appends a record or replaces the checkpoint. The reply is [`PersistDone`].
 pub struct Persist {
     pub session: SessionId,
     pub record: StoreWrite,
@@ -747,6 +749,11 @@ pub struct RunQuantum {
     pub scope: Arc<Scope>,
     pub reply_to: Recipient<QuantumDone>,
 }
+
+/// Session → WorkQueue: a client is waiting for the session's quantum, which may still be queued.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Expedite(pub SessionId);
 
 /// SolverWorker → Session: hands the solver back after a time slice, with that slice's results,
 /// unless the worker panicked.

@@ -6,10 +6,10 @@
 
 pub(crate) mod actor;
 mod effect;
-pub(crate) mod inline_dispatcher;
 pub mod labels;
 pub mod messages;
 pub mod prepared;
+pub(crate) mod quantum_run;
 pub mod query;
 pub(crate) mod restore;
 mod seeded_bugs;
@@ -20,3 +20,4 @@ pub(crate) mod timer;
 pub mod unknown_labels;
 mod update_log;
 pub(crate) mod watchdog;
+pub(crate) mod write_queue;

@@ -4,6 +4,7 @@
 //! Because the value moves, numeric state needs no lock, and a quantum needs no copy of `x`.
 
 mod correction;
+mod estimates;
 mod publish;
 mod quantum;
 mod queries;
@@ -32,6 +33,7 @@ use crate::protocol::record::Checkpoint;
 use crate::runtime::environment::FaultInjector;
 use crate::runtime::stopwatch::Stopwatch;
 
+use estimates::Estimator;
 pub use quantum::{
     FinishedSetup, Quantum, QuantumInput, RecordOptions, SourcedUpdate, UpdateVerdict,
     WorkerFailure,
@@ -58,13 +60,13 @@ pub struct Solve {
     is_persistent: bool,
     unfinished: Option<Unfinished>,
     changes: ChangeTracker,
+    estimator: Estimator,
     update_every: UpdateEvery,
     since_publish: SincePublished,
     time_since_publish: Duration,
     measurement_budget: MeasurementBudget,
     flops: u64,
     last_published: Option<LastPublished>,
-    stage: Stage,
     /// Whether a live session's state has changed since it was last published.
     has_unpublished_state: bool,
     /// A background setup that the session has yet to send to a worker.
@@ -120,6 +122,7 @@ impl Solve {
             verifies_result: false,
             is_persistent: false,
             unfinished: None,
+            estimator: Estimator::default(),
             changes: ChangeTracker::new(initial_x, x_partial),
             update_every,
             since_publish: SincePublished::default(),
@@ -127,7 +130,6 @@ impl Solve {
             measurement_budget: MeasurementBudget::default(),
             flops: 0,
             last_published: None,
-            stage: Stage::Setup,
             has_unpublished_state: false,
             setup_job: None,
             error: None,
@@ -151,6 +153,7 @@ impl Solve {
     /// Frees everything that only further steps need. Afterward the solve only serves queries.
     pub fn retire(&mut self) {
         self.solver.release_workspace();
+        self.estimator = Estimator::default();
         self.changes = ChangeTracker::new(vec![], PartialXLimit::AtMost(0));
         (self.setup_job, self.has_unpublished_state, self.is_retired) = (None, false, true);
     }
@@ -213,6 +216,7 @@ impl Solve {
             + keys
             + self.reports.memory_bytes()
             + self.changes.memory_bytes()
+            + self.estimator.workspace.memory_bytes()
     }
 
     /// Copies the current system, `x`, the idempotency keys and the agents' reports. O(nnz + keys +
@@ -224,11 +228,9 @@ impl Solve {
 
     /// Returns whether the next step is a setup or an iteration.
     pub fn stage(&self) -> Stage {
-        let state = self.solver.state();
-        match state.is_live {
-            true if self.solver.next().is_some_and(|next| next.is_setup) => Stage::Setup,
-            false if !state.is_detaching => self.stage,
-            true | false => Stage::Iterating,
+        match self.solver.next().is_some_and(|next| next.is_setup) {
+            true => Stage::Setup,
+            false => Stage::Iterating,
         }
     }
 
@@ -392,8 +394,7 @@ impl Solve {
         }
     }
 
-    /// Returns whether the current worker may run the solver's next step. An inline worker runs no
-    /// setups or large steps.
+    /// Returns whether the current worker may run the solver's next step.
     fn fits_budget(&self, budget: &QuantumBudget) -> bool {
         self.solver.next().is_none_or(|next| budget.allows(next.work, next.is_setup))
     }
@@ -404,7 +405,9 @@ impl Solve {
 
     fn step(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) -> StepOutcome {
         if self.solver.state().is_live {
-            return self.step_live(stopwatch, reports);
+            let outcome = self.step_live(stopwatch, reports);
+            self.estimate_if_due(stopwatch, reports);
+            return outcome;
         }
         let step = self.solver.advance(stopwatch);
         self.record_step(step, stopwatch, reports).map_or(StepOutcome::Continue, StepOutcome::Ended)
@@ -466,7 +469,6 @@ impl Solve {
     ) -> Option<Outcome> {
         match step {
             StepReport::Prepared { preparation, elapsed } => {
-                self.stage = Stage::Setup;
                 self.record_setup(preparation, elapsed, reports);
             }
             StepReport::Detached(setup_job) => self.setup_job = Some(setup_job),
@@ -475,7 +477,6 @@ impl Solve {
             }
             StepReport::Idle => {}
             StepReport::Iterated { progress, elapsed } => {
-                self.stage = Stage::Iterating;
                 self.time_since_publish += elapsed;
                 self.record_work(progress.work);
                 if self.update_every.is_due(self.since_publish, self.publish_work(Some(progress))) {
@@ -483,7 +484,6 @@ impl Solve {
                 }
             }
             StepReport::Switched { switch, .. } => {
-                self.stage = Stage::Setup;
                 let preconditioner = self.solver.selection().preconditioner;
                 let iteration = self.solver.iterations();
                 reports.push(Report::Switched { switch, preconditioner, iteration });

@@ -105,6 +105,7 @@ pub struct State {
     /// from the worker.
     must_evict: bool,
     run_costs: RunCostEstimator,
+    can_expedite: bool,
     setup: PendingSetup,
     log: UpdateLog,
     feed: PendingFeed,
@@ -275,6 +276,7 @@ impl State {
             has_solved: false,
             must_evict: false,
             run_costs: RunCostEstimator::default(),
+            can_expedite: false,
             setup: PendingSetup::None,
             log,
             feed: PendingFeed::default(),
@@ -334,6 +336,12 @@ impl State {
             Input::TimerFired(Timer::StoreRetry) => self.retry_store(),
         }
         std::mem::take(&mut self.effects)
+    }
+
+    /// Takes back the emptied result of [`handle`](Self::handle), for the next call.
+    pub fn reuse(&mut self, effects: Vec<Effect>) {
+        self.effects = effects;
+        self.effects.shrink_to(16);
     }
 
     fn start(&mut self) {
@@ -509,20 +517,30 @@ impl State {
             true => request_workload(&solve, &updates, &queries),
             false => Workload::Other,
         };
-        let lane = self.run_costs.lane(lane, workload);
-        self.lifecycle.mark_on_worker(match (lane, solve.stage()) {
-            (Lane::Heavy, Stage::Setup) => WorkerTask::Setup,
-            (Lane::Heavy, Stage::Iterating) | (Lane::Inline | Lane::Brief | Lane::Short, _) => {
-                WorkerTask::Iterations
-            }
-        });
+        let (lane, task) = match (self.run_costs.lane(lane, workload), solve.stage()) {
+            (Lane::Heavy, Stage::Setup) => (Lane::Setup, WorkerTask::Setup),
+            (lane, _) => (lane, WorkerTask::Iterations),
+        };
+        self.lifecycle.mark_on_worker(task);
+        let is_awaited = workload != Workload::Other || !queries.is_empty();
         let (now, aggregation) = (self.now, self.stream.cost_aggregation);
         let input =
             QuantumInput { now, updates, aggregation, queries, setup, correction, recording };
         self.run_quantum(solve, input, lane);
+        if is_awaited {
+            self.expedite();
+        }
+    }
+
+    /// Moves the current quantum ahead in its queue, at most once.
+    fn expedite(&mut self) {
+        if std::mem::take(&mut self.can_expedite) && self.lifecycle.is_on_worker() {
+            self.effects.push(Effect::Expedite);
+        }
     }
 
     fn run_quantum(&mut self, solve: Box<Solve>, input: QuantumInput, lane: Lane) {
+        self.can_expedite = matches!(lane, Lane::Short | Lane::Heavy);
         // The queue stays bounded: each session has at most one quantum in flight.
         self.effects.push(Effect::RunQuantum(Box::new(Quantum {
             session: self.id,
@@ -531,7 +549,7 @@ impl State {
             lane,
             budget: match lane {
                 Lane::Inline => self.limits.quantum.min(INLINE_QUANTUM),
-                Lane::Brief | Lane::Short | Lane::Heavy => self.limits.quantum,
+                Lane::Brief | Lane::Short | Lane::Heavy | Lane::Setup => self.limits.quantum,
             },
             pending_edits: self.log.pending_edits_gauge(),
             requested_at: self.now,
@@ -621,8 +639,10 @@ impl State {
         if bodies.is_empty() {
             return;
         }
-        self.published.sequence = FrameSequence(self.published.sequence.0 + bodies.len() as u64);
-        self.published.published_at = self.now;
+        for _ in bodies.iter().filter(|body| !matches!(body, FrameBody::Estimates(_))) {
+            self.published.sequence = self.published.sequence.next();
+            self.published.published_at = self.now;
+        }
         let system_version = self.published.system_version;
         self.effects.push(Effect::Publish { system_version, bodies });
     }

@@ -53,6 +53,7 @@ pub fn describe(frame: &Frame) -> String {
             Some(detail) => detail.clone(),
             None => "durable".to_owned(),
         },
+        FrameBody::Estimates(estimates) => format!("{} entries", estimates.indices.len()),
         FrameBody::Outputs(watched) => {
             let outputs = watched.outputs.iter();
             let states = outputs.map(|it| format!(" {} {}", it.name, it.state.as_str()));

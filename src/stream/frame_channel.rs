@@ -12,13 +12,11 @@ use std::task::{Context, Poll, Waker, ready};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-use crate::ids::NodeId;
 use crate::policy::request_memory::Reservation;
 use crate::protocol::frame::{EndReason, Frame};
 use crate::protocol::published_frames::PublishedFrames;
 use crate::stream::outbound_queue::{FrameBatch, OutboundQueue};
 use crate::stream::position::StreamPosition;
-use crate::stream::wake_batch::wake_soon;
 
 /// Shared state of a client's socket: its write progress and whether it has been aborted.
 ///
@@ -187,9 +185,9 @@ impl FrameSender {
     }
 
     /// Sends an `end` frame and prevents the stream from resuming, whatever the end reason.
-    pub fn end_with(self, end: Frame, node: NodeId) {
+    pub fn end_with(self, end: Frame) {
         self.channel.state().is_final = true;
-        self.send(&Arc::new(PublishedFrames::new(vec![Arc::new(end)])), node);
+        self.send(&Arc::new(PublishedFrames::new(vec![Arc::new(end)])));
     }
 
     /// Resolves when the socket has taken every queued frame.
@@ -204,15 +202,15 @@ impl FrameSender {
 
     /// Queues the frames that the subscriber missed, exempt from conflation. The queue must be
     /// empty.
-    pub fn replay(&self, missed: Vec<Arc<PublishedFrames>>, node: NodeId) {
-        self.modify(node, |state| state.queue.replay(missed));
+    pub fn replay(&self, missed: Vec<Arc<PublishedFrames>>) {
+        self.modify(|state| state.queue.replay(missed));
     }
 
     /// Queues frames for the subscriber without blocking, conflating them if the queue is full. For
     /// the cost, see `OutboundQueue::push`. If the queue overflows or memory is short, the
     /// subscriber is disconnected and has to resume.
-    pub fn send(&self, published: &Arc<PublishedFrames>, node: NodeId) {
-        self.modify(node, |state| {
+    pub fn send(&self, published: &Arc<PublishedFrames>) {
+        self.modify(|state| {
             if state.is_receiver_dropped || state.is_closed {
                 return;
             }
@@ -226,8 +224,8 @@ impl FrameSender {
         });
     }
 
-    fn modify(&self, node: NodeId, modify: impl FnOnce(&mut State)) {
-        self.channel.modify(modify).into_iter().for_each(|waker| wake_soon(node, waker));
+    fn modify(&self, modify: impl FnOnce(&mut State)) {
+        self.channel.modify(modify).into_iter().for_each(Waker::wake);
     }
 
     /// Returns whether any frames are queued for the subscriber.

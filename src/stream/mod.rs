@@ -9,4 +9,3 @@ pub(crate) mod outbound_queue;
 pub mod position;
 pub(crate) mod publisher;
 mod selection;
-pub(crate) mod wake_batch;

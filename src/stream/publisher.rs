@@ -9,7 +9,7 @@
 //! follows `gap` in the catch-up.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::ids::{FrameSequence, SessionId, SessionName, SubscriptionId, SystemVersion};
@@ -27,6 +27,9 @@ use crate::stream::selection::select_frame;
 /// Maximum number of frames retained for late subscribers. A single solve has few setups and method
 /// changes, but a live session can have any number, so the oldest are dropped.
 const MAX_RETAINED_FRAMES: usize = 256;
+
+/// Maximum number of entries that are estimated for all subscribers of a session together.
+const MAX_ESTIMATED_ENTRIES: usize = 1_000;
 
 /// Numbers one session's frames, sends them to all of its subscribers, and stores those needed by
 /// subscribers that join late or reconnect.
@@ -48,6 +51,8 @@ pub struct Publisher {
     /// at an earlier retained frame may have been interrupted before it received `x`.
     skipped_through: FrameSequence,
     subscribers: BTreeMap<SubscriptionId, Subscriber>,
+    /// The result of `followed_entries`, until the subscribers change.
+    followed: Option<Arc<[u32]>>,
 }
 
 struct Subscriber {
@@ -78,6 +83,7 @@ impl Publisher {
             last_live_update: FrameSequence::default(),
             skipped_through: FrameSequence::default(),
             subscribers: BTreeMap::new(),
+            followed: None,
         }
     }
 
@@ -113,9 +119,10 @@ impl Publisher {
             };
             PublishedFrames::batches(&backlog).collect()
         });
-        frames.replay(select(&missed, &follow), self.environment.node);
+        frames.replay(select(&missed, &follow));
         let subscriber = Subscriber { frames, follow, is_starved: Cell::new(false) };
         self.subscribers.insert(subscription, subscriber);
+        self.followed = None;
     }
 
     /// Returns every frame from `from` onward, or `None` if some are no longer available or the
@@ -176,6 +183,23 @@ impl Publisher {
 
     pub fn unsubscribe(&mut self, subscription: SubscriptionId) {
         self.subscribers.remove(&subscription);
+        self.followed = None;
+    }
+
+    /// Returns the entries to estimate during a long solve: the lists of the subscribers, oldest
+    /// first, as far as they fit.
+    pub fn followed_entries(&mut self) -> Arc<[u32]> {
+        Arc::clone(self.followed.get_or_insert_with(|| {
+            let mut all = BTreeSet::new();
+            for subscriber in self.subscribers.values() {
+                if let Follow::Entries(own) = &subscriber.follow
+                    && all.len() + own.len() <= MAX_ESTIMATED_ENTRIES
+                {
+                    all.extend(own.iter().copied());
+                }
+            }
+            all.into_iter().collect()
+        }))
     }
 
     /// Turns `bodies` into numbered frames for `system_version` and sends them to every subscriber.
@@ -186,7 +210,12 @@ impl Publisher {
         self.system_version = system_version;
         let timestamp = self.environment.clock.wall();
         let mut frames = Vec::with_capacity(bodies.len());
+        let mut estimates = None;
         for body in bodies {
+            if let FrameBody::Estimates(_) = body {
+                estimates = Some(body);
+                continue;
+            }
             self.sequence = self.sequence.next();
             let frame = Arc::new(self.frame(body, timestamp));
             if is_retained(&frame.body) {
@@ -202,10 +231,15 @@ impl Publisher {
         full.iter().for_each(|published| self.history.push(Arc::clone(published)));
         // Subscribers that follow the same entries share their frames, which are rendered only once.
         let mut selections = BTreeMap::new();
+        let estimates = estimates.map(|body| Arc::new(self.frame(body, timestamp)));
         for subscriber in self.subscribers.values() {
             let follow = &subscriber.follow;
             let batch = selections.entry(follow).or_insert_with(|| select(&full, follow));
+            let estimates = estimates.as_ref().filter(|_| !subscriber.frames.is_lagging());
             subscriber.send(batch, &self.environment);
+            if let Some(own) = estimates.and_then(|all| select_frame(all, follow)) {
+                subscriber.frames.send(&Arc::new(PublishedFrames::new(vec![own])));
+            }
         }
     }
 }
@@ -222,9 +256,9 @@ impl Subscriber {
             if environment.has_seeded_bug(SeededBug::DropsFrames) && self.frames.is_lagging() {
                 let mut frames = published.frames().to_vec();
                 frames.retain(|frame| !frame.body.is_conflatable());
-                self.frames.send(&Arc::new(PublishedFrames::new(frames)), environment.node);
+                self.frames.send(&Arc::new(PublishedFrames::new(frames)));
             } else {
-                self.frames.send(published, environment.node);
+                self.frames.send(published);
             }
         }
     }
@@ -290,6 +324,7 @@ fn is_retained(body: &FrameBody) -> bool {
         FrameBody::Solution(_)
         | FrameBody::Snapshot(_)
         | FrameBody::Outputs(_)
+        | FrameBody::Estimates(_)
         | FrameBody::Gap(_)
         | FrameBody::IterationUpdate(_)
         | FrameBody::CostsAccepted(_)

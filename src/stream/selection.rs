@@ -19,6 +19,14 @@ pub fn select_frame(frame: &Arc<Frame>, follow: &Follow) -> Option<Arc<Frame>> {
         (FrameBody::Snapshot(solution), Follow::Entries(indices)) => {
             Some(FrameBody::Snapshot(select_entries(solution, indices)))
         }
+        (FrameBody::Estimates(all), Follow::Entries(followed)) => {
+            let entries = (0..all.indices.len())
+                .map(|k| (all.indices[k], all.values[k], all.error_bounds[k]));
+            let mut own = entries.filter(|it| followed.binary_search(&it.0).is_ok()).peekable();
+            own.peek()?;
+            Some(FrameBody::Estimates(Box::new(own.collect())))
+        }
+        (FrameBody::Estimates(_), _) => return None,
         _ => None,
     };
     Some(body.map_or_else(|| Arc::clone(frame), |body| Arc::new(Frame { body, ..**frame })))

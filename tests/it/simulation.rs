@@ -7,6 +7,7 @@ pub mod latencies;
 mod protocols;
 mod real_links;
 mod reports;
+mod scheduling;
 mod seeded_bugs;
 mod swarm;
 

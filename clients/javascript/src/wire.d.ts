@@ -1250,7 +1250,7 @@ export interface components {
          */
         Freedom: "constant" | "arbitrary" | "vector";
         /** @description One numbered message that a solver session streams to its subscribers, such as a progress update, the solution or an error. */
-        Frame: components["schemas"]["SessionOpenedFrame"] | components["schemas"]["PreparedFrame"] | components["schemas"]["IterationUpdateFrame"] | components["schemas"]["CostsAcceptedFrame"] | components["schemas"]["SystemReplacedFrame"] | components["schemas"]["MethodChangedFrame"] | components["schemas"]["CorrectionFrame"] | components["schemas"]["ConvergenceSignalFrame"] | components["schemas"]["VerificationResultFrame"] | components["schemas"]["SolutionFrame"] | components["schemas"]["SnapshotFrame"] | components["schemas"]["OutputsFrame"] | components["schemas"]["GapFrame"] | components["schemas"]["RestoredFrame"] | components["schemas"]["DurabilityFrame"] | components["schemas"]["HeartbeatFrame"] | components["schemas"]["ErrorFrame"] | components["schemas"]["EndFrame"];
+        Frame: components["schemas"]["SessionOpenedFrame"] | components["schemas"]["PreparedFrame"] | components["schemas"]["IterationUpdateFrame"] | components["schemas"]["CostsAcceptedFrame"] | components["schemas"]["SystemReplacedFrame"] | components["schemas"]["MethodChangedFrame"] | components["schemas"]["CorrectionFrame"] | components["schemas"]["ConvergenceSignalFrame"] | components["schemas"]["VerificationResultFrame"] | components["schemas"]["SolutionFrame"] | components["schemas"]["SnapshotFrame"] | components["schemas"]["OutputsFrame"] | components["schemas"]["EstimatesFrame"] | components["schemas"]["GapFrame"] | components["schemas"]["RestoredFrame"] | components["schemas"]["DurabilityFrame"] | components["schemas"]["HeartbeatFrame"] | components["schemas"]["ErrorFrame"] | components["schemas"]["EndFrame"];
         /**
          * Format: int64
          * @description Sequence number of a frame in its session's stream. It starts at 1, and jumps to a new epoch's range when the session is restored.
@@ -3315,6 +3315,28 @@ export interface components {
             /** @description With `outputs=limits`, those whose state has changed, or in a subscription's first such frame those that are not `within`. Otherwise, all that the subscriber has listed. */
             outputs: components["schemas"]["OutputValue"][];
         };
+        /** @description Estimates of the entries that a subscriber lists in `follow`, for the frame's `system_version`, while a long solve has not reached that version. They are not part of `x`, so do not apply them to a copy of it. The frame repeats the previous `sequence`, and is neither replayed nor sent to a subscriber that is behind. */
+        EstimatesFrame: {
+            /** @description The session that published the frame: its name, or its internal ID if it has none. */
+            session_id: components["schemas"]["SessionName"];
+            /** @description Sequence number of the frame. It increases by one per frame that the session publishes, and jumps ahead when the session is restored. A slow subscriber misses the numbers of conflated frames, and frames sent to only one subscriber repeat the previous number. */
+            sequence: components["schemas"]["FrameSequence"];
+            /** @description Time at which the frame was created. */
+            timestamp: components["schemas"]["Timestamp"];
+            /** @description Version of the system that the frame describes. Each accepted update increments it. */
+            system_version: components["schemas"]["SystemVersion"];
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "estimates";
+            /** @description The indices of the entries, in ascending order. */
+            indices: number[];
+            /** @description The estimate of each entry of the exact solution. */
+            values: number[];
+            /** @description A proven upper bound on the absolute error of each value. */
+            error_bounds: number[];
+        };
         /** @description A reconnecting subscriber missed frames that are no longer buffered. Those that the session retains, such as setups, method changes and errors, are sent before this frame, which has the `sequence` of the last missed frame. */
         GapFrame: {
             /** @description The session that published the frame: its name, or its internal ID if it has none. */
@@ -3935,6 +3957,7 @@ export type VerificationResultFrame = components['schemas']['VerificationResultF
 export type SolutionFrame = components['schemas']['SolutionFrame'];
 export type SnapshotFrame = components['schemas']['SnapshotFrame'];
 export type OutputsFrame = components['schemas']['OutputsFrame'];
+export type EstimatesFrame = components['schemas']['EstimatesFrame'];
 export type GapFrame = components['schemas']['GapFrame'];
 export type RestoredFrame = components['schemas']['RestoredFrame'];
 export type DurabilityFrame = components['schemas']['DurabilityFrame'];

@@ -13,6 +13,7 @@ use super::quantity::{parse_cores, parse_memory};
 use crate::cli::memory::MemoryLimit;
 use crate::policy::quorum::quorum_size;
 use crate::protocol::validators::MAX_VALIDATORS;
+use crate::runtime::config::NodeConfig;
 
 const MAX_FILE_BYTES: u64 = 64 << 10;
 /// Kubernetes appends a hash to the name of a StatefulSet, and the result must fit in a label.
@@ -241,7 +242,7 @@ impl Reader {
         agent.replicas = replicas.unwrap_or(1);
         self.read(&path("resources.cpu"), |text| {
             let cores = parse_cores(text)?;
-            let threads = cores.min(8);
+            let threads = NodeConfig::for_cores(cores.into()).event_loops;
             agent
                 .flags
                 .extend([("workers", cores.to_string()), ("http-threads", threads.to_string())]);

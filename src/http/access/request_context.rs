@@ -53,7 +53,11 @@ impl RoutedRequest {
         let sampling = || AccessRule::find(request).map_or(Sampling::Never, sampling);
         let span = telemetry.and_then(|it| it.request_span(|| (header(TRACEPARENT), sampling())));
         Self {
-            origin: Arc::new(Origin { request_id, span }),
+            origin: Arc::new(Origin {
+                request_id,
+                span,
+                thread: Some(std::thread::current().id()),
+            }),
             route: request.app_data::<AccessRules>().map_or("unmatched", |rules| rules.path),
             session: request.match_info().get("id").and_then(SessionName::new),
             client,
@@ -99,7 +103,7 @@ impl RequestContext {
         let number =
             self.update_batches.replace((self.update_batches.get() + 1) % SAMPLING_INTERVAL);
         let origin = &self.routed()?.origin;
-        let untraced = || Arc::new(Origin { span: None, request_id: origin.request_id.clone() });
+        let untraced = || Arc::new(Origin { span: None, ..Origin::clone(origin) });
         (origin.span.is_some() && number > 0).then(untraced)
     }
 }

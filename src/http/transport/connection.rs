@@ -15,7 +15,7 @@ use actix_web::rt::task::JoinHandle;
 use actix_web::web::Bytes;
 use futures_util::future::select;
 use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::sync::oneshot;
 
 use crate::http::transport::connection_limits::ConnectionSlot;
@@ -259,7 +259,15 @@ impl AsyncRead for ConnectionIo {
     ) -> Poll<io::Result<()>> {
         loop {
             ready!(self.0.socket.poll_read_ready(context))?;
-            match self.0.socket.try_read_buf(buffer) {
+            let mut read = Err(io::ErrorKind::WouldBlock.into());
+            // A short read has drained the socket. Clearing the readiness, as `TcpStream::poll_read`
+            // does, saves the system call that would find that out.
+            let _ = self.0.socket.try_io(Interest::READABLE, || {
+                read = self.0.socket.try_read_buf(buffer);
+                let is_short = matches!(read, Ok(1..)) && buffer.remaining() > 0;
+                if is_short { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+            });
+            match read {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 read => {
                     self.0.with_timer(RequestTimer::record_read);

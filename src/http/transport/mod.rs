@@ -6,6 +6,7 @@ pub(super) mod chunk_source;
 pub(super) mod connection;
 pub(super) mod connection_limits;
 pub(super) mod flush;
+pub(crate) mod listener;
 pub(super) mod request_timer;
 pub(super) mod socket_writer;
 pub(super) mod text_body;

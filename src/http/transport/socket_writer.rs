@@ -1,6 +1,7 @@
 //! Writes a stream's chunks directly to its socket. The HTTP dispatcher would copy each chunk into
 //! the connection's buffer and wake the whole connection task for it.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
 use std::pin::Pin;
@@ -19,6 +20,11 @@ const MAX_COALESCED_BYTES: usize = 4 << 10;
 const MAX_WRITE_BYTES: usize = SHARED_CHUNK_DISCOUNT * YIELD_AFTER_BYTES;
 /// Maximum number of buffers per vectored write.
 const MAX_IO_SLICES: usize = 64;
+
+thread_local! {
+    /// The buffer for small writes, which all streams of a thread reuse.
+    static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
 
 /// How a response body is framed on the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,13 +78,13 @@ impl<P: ChunkSource> SocketWriter<P> {
 
     /// Writes `chunks` together, as one HTTP chunk if the framing is chunked, and queues whatever
     /// is not written immediately.
-    fn write(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
+    fn write(&mut self, chunks: Vec<Bytes>, buffer: &mut Vec<u8>) -> io::Result<()> {
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
         // An empty chunk would terminate the body.
         if bytes == 0 {
             return Ok(());
         }
-        let mut buffer = Vec::with_capacity(bytes.min(MAX_COALESCED_BYTES) + 16);
+        buffer.clear();
         if let Framing::Chunked = self.framing {
             write!(buffer, "{bytes:x}\r\n")?;
         }
@@ -87,19 +93,19 @@ impl<P: ChunkSource> SocketWriter<P> {
             Framing::Raw => b"",
         };
         if bytes > MAX_COALESCED_BYTES {
-            self.unsent.push_back(buffer.into());
+            self.unsent.push_back(Bytes::copy_from_slice(buffer));
             self.unsent.extend(chunks);
             self.unsent.push_back(Bytes::from_static(end));
             return Ok(());
         }
         chunks.iter().for_each(|chunk| buffer.extend_from_slice(chunk));
         buffer.extend_from_slice(end);
-        let written = match self.connection.socket().try_write(&buffer) {
+        let written = match self.connection.socket().try_write(buffer) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
             written => written?,
         };
         if written < buffer.len() {
-            self.unsent.push_back(Bytes::from(buffer).split_off(written));
+            self.unsent.push_back(Bytes::copy_from_slice(&buffer[written..]));
         }
         Ok(())
     }
@@ -151,7 +157,7 @@ impl<P: ChunkSource + Unpin> Future for SocketWriter<P> {
                 return Poll::Pending;
             }
             let (chunks, wakes) = self.collect_chunks(context)?;
-            if self.write(chunks).is_err() {
+            if BUFFER.with_borrow_mut(|buffer| self.write(chunks, buffer)).is_err() {
                 break;
             }
             will_wake = wakes;

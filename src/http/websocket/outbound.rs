@@ -380,7 +380,7 @@ mod tests {
 
     use super::*;
     use crate::http::websocket::subscriptions::Subscriptions;
-    use crate::ids::{FrameSequence, NodeId, SessionId, SystemVersion};
+    use crate::ids::{FrameSequence, SessionId, SystemVersion};
     use crate::protocol::frame::{FrameBody, Heartbeat};
     use crate::protocol::published_frames::PublishedFrames;
     use crate::protocol::timestamp::Timestamp;
@@ -419,8 +419,7 @@ mod tests {
                     outdated_ms: None,
                 }),
             };
-            let node = NodeId(1);
-            sender.send(&Arc::new(PublishedFrames::new(vec![Arc::new(frame)])), node);
+            sender.send(&Arc::new(PublishedFrames::new(vec![Arc::new(frame)])));
             senders.push(sender);
             outgoing
                 .send(Outgoing::Subscription(subscriptions.add(session, frames, None, None)))

@@ -169,7 +169,7 @@ impl Node {
                 }
             };
             let end = position.end_frame(session, reason, environment.clock.wall());
-            subscriber.end_with(end, environment.node);
+            subscriber.end_with(end);
         };
         race(resumed, async { _ = watch.closed().await }).await;
     }
@@ -219,7 +219,7 @@ impl Relay {
             if !environment.has_seeded_bug(SeededBug::PropagatesDrain) {
                 batch.drop_end(EndReason::Draining);
             }
-            subscriber.replay(batch.0, environment.node);
+            subscriber.replay(batch.0);
             if is_last {
                 return;
             }

@@ -67,6 +67,7 @@ impl<'a> JsonObject<'a> {
     }
 
     /// Writes a field name and returns the buffer for its value. `name` must not need escaping.
+    #[inline]
     pub fn key(&mut self, name: &str) -> &mut Vec<u8> {
         self.out.extend_from_slice(if self.empty { b"\"" } else { b",\"" });
         self.empty = false;

@@ -55,6 +55,7 @@ impl Solve {
         self.flops += work.flops;
         self.since_publish.iterations += 1;
         self.since_publish.work += work;
+        self.estimator.work += work.nonzeros;
     }
 
     /// Returns the version and residual norm of the last state in a quantum's `report`, or `None`

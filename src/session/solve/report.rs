@@ -8,7 +8,7 @@ use weir_solver::advanced::{
 };
 use weir_solver::{Error, ErrorBound, MethodName, PreconditionerName};
 
-use crate::protocol::frame::SystemReplaced;
+use crate::protocol::frame::{Estimates, SystemReplaced};
 use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::session::query::{ProbeResult, QueryResult};
 use crate::session::solve::UpdateVerdict;
@@ -31,6 +31,7 @@ pub enum Report {
         elapsed: Duration,
     },
     State(StateReport),
+    Estimates(Estimates),
     /// The system was replaced. Later states have the new size.
     Replaced(SystemReplaced),
     Switched {

@@ -81,7 +81,8 @@ impl State {
                 | Report::Switched { .. }
                 | Report::Verified(_)
                 | Report::Corrected { .. }
-                | Report::Stuck(_) => None,
+                | Report::Stuck(_)
+                | Report::Estimates(_) => None,
             })
             .collect();
         if states.is_empty() && report.residual_gap == 0.0 {

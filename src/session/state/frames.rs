@@ -114,6 +114,7 @@ impl State {
                     residual_norm: self.convergence.residual_norm(),
                 })
             }
+            Report::Estimates(estimates) => FrameBody::Estimates(Box::new(estimates)),
             Report::Replaced(replaced) => FrameBody::SystemReplaced(replaced),
             Report::Verified(state) => self.verification_frame(state),
             Report::Corrected { correction, corrected, iteration } => {

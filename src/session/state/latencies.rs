@@ -88,7 +88,10 @@ impl State {
                 Report::Switched { .. } | Report::Corrected { .. } => {
                     self.latencies.iteration_times.clear()
                 }
-                Report::Prepared { .. } | Report::Verified(_) | Report::Stuck(_) => {}
+                Report::Prepared { .. }
+                | Report::Estimates(_)
+                | Report::Verified(_)
+                | Report::Stuck(_) => {}
             }
         }
         let method = self.summary.method;

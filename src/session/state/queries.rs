@@ -154,6 +154,7 @@ impl State {
         let after_batch = self.log.batches_received();
         self.queries.waiting.push_back(PendingQuery { query, after_batch, reply_to });
         self.request_quantum();
+        self.expedite();
     }
 
     fn query_rejection(&self, query: &Query) -> Option<QueryError> {

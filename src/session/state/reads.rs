@@ -204,6 +204,7 @@ impl State {
             return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(full)));
         }
         self.readers.push(PendingRead { request, reply_to });
+        self.expedite();
     }
 
     /// Returns the labels of the unknowns.

@@ -54,11 +54,11 @@ pub mod analysis {
 
 /// Computes single entries of `x`, with error bounds, by local push and random walks.
 pub mod entries {
-    pub use crate::entries::LiveEntrySolver;
     pub use crate::entries::{
         AccuracyTarget, BoundKind, Deadline, EntryMethod, EntryOptions, EntryOutcome,
         EntryQueryError, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
     };
+    pub use crate::entries::{Estimates, LiveEntrySolver, PushWorkspace};
 }
 
 /// The random number helpers that [`gallery`](crate::gallery) uses. A given seed produces the same

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{ChangeTracker, ChangedEntries, Claim, SolverState, StepReport};
 use crate::analysis::Analysis;
 use crate::driver::{Activity, Mode, NextStep, SetupResult, TrackedBounds};
-use crate::entries::{Deadline, EntryOptions, LiveEntrySolver};
+use crate::entries::{Deadline, EntryOptions, Estimates, LiveEntrySolver, PushWorkspace, estimate};
 use crate::error::Error;
 use crate::network::outputs::{OutputSelection, OutputValue};
 use crate::solver::Solver;
@@ -137,6 +137,16 @@ pub trait SolverExt: Sized {
         deadline: Deadline<'a>,
     ) -> Result<LiveEntrySolver<'a>, Error>;
 
+    /// Estimates the entries `rows` of the current version's solution from their neighborhoods in
+    /// `A`, reading at most `max_entries` of it. Returns `None` unless the solver is live and has
+    /// proven that `A` is an H-matrix. `x` does not change.
+    fn estimate(
+        &mut self,
+        rows: &[u32],
+        max_entries: u64,
+        workspace: &mut PushWorkspace,
+    ) -> Option<Estimates>;
+
     /// Works like [`Solver::outputs`], but iterates if a new factor would take more than `max_bytes`.
     ///
     /// # Errors
@@ -234,7 +244,6 @@ impl SolverExt for Solver {
         SolverState {
             mode: driver.mode(),
             is_live,
-            is_detaching: !is_live && driver.is_detaching(),
             settlement: driver.settlement().filter(|_| is_live),
             rhs_norm: driver.rhs_norm(),
             residual_threshold: driver.residual_threshold(),
@@ -286,6 +295,15 @@ impl SolverExt for Solver {
         deadline: Deadline<'a>,
     ) -> Result<LiveEntrySolver<'a>, Error> {
         Ok(LiveEntrySolver::new(self.live_driver()?, options, deadline))
+    }
+
+    fn estimate(
+        &mut self,
+        rows: &[u32],
+        max_entries: u64,
+        workspace: &mut PushWorkspace,
+    ) -> Option<Estimates> {
+        estimate(&mut self.driver, rows, max_entries, workspace)
     }
 
     fn probe(&mut self) -> (Claim, Box<dyn Fn(usize) -> RowProbe + '_>) {

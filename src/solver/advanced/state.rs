@@ -14,9 +14,6 @@ pub struct SolverState {
     pub mode: Mode,
     /// Whether the solver has left its cold solve and keeps `x` solved as updates arrive.
     pub is_live: bool,
-    /// Whether a cold solve is about to hand a setup to the caller as a background job, or is
-    /// waiting for the result of one.
-    pub is_detaching: bool,
     /// The latest version of the system that `x` is known to solve. `None` before the solver is
     /// live.
     pub settlement: Option<Settlement>,

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Driver, Engine, State};
+use crate::accuracy::rounding::{add_up, mul_up};
 use crate::analysis::Analysis;
 use crate::sparse::kernel;
 use crate::sparse::system::LinearSystem;
@@ -101,6 +102,21 @@ impl Driver {
             self.show_preview();
         }
         &mut self.system
+    }
+
+    /// Returns a system with the current `A`, the current `b`, their [`System::quotient`], and the
+    /// entries that its measurement has read. A backlog of edits of `b` alone is not written, because
+    /// that would require a new measurement.
+    pub fn current_with_rhs(&mut self) -> Option<(&System, &[f64], f64, u64)> {
+        self.system.scaling().filter(|_| self.is_live)?;
+        if self.backlog.has_entries() {
+            self.current();
+        }
+        let (cost, quotient) = (self.system.measure_cost(), self.system.quotient()?);
+        let (old, new, w) = (self.system.storage().rhs(), self.rhs(), self.system.scaling()?.w());
+        let changes = self.backlog.rows.iter().map(|&row| (new[row] - old[row]).abs() / w[row]);
+        let change = mul_up(changes.fold(0.0, f64::max).next_up(), 1.0 + 4.0 * f64::EPSILON);
+        Some((&self.system, new, add_up(quotient, change), cost))
     }
 
     /// Shows the progress of a live iteration in `x` until the next step or update. Returns whether

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::search::{self, SearchLimits};
 use super::selection::graph_shape::{Diameter, MAX_BFS_DEPTH};
 use super::selection::hybrid;
-use super::{Driver, Engine, Mode, NextStep, Role, State, Step, Strategy, Task, Validity};
+use super::{Driver, Engine, Mode, NextStep, Role, State, Step, Strategy, Validity};
 use crate::factor::{Factor, FactorError, FactorOptions};
 use crate::iterative::{Method, MethodSpec};
 use crate::sparse::iterate::{Halt, Problem};
@@ -256,12 +256,6 @@ impl Driver {
             && self.mode != Mode::Once
             && !self.has_lost_job
             && bytes <= self.options.max_memory_bytes
-    }
-
-    /// Returns whether the next step detaches a setup, or the solve is waiting for one.
-    pub fn is_detaching(&self) -> bool {
-        self.job.is_some()
-            || matches!(self.task(), Some(Task::Setup(kind)) if self.can_detach(kind))
     }
 
     /// Takes what the setup builds on out of the driver. Changes of `A` are tracked from now on.

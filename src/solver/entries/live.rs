@@ -6,9 +6,10 @@
 use crate::accuracy::Residual;
 use crate::accuracy::rounding::mul_up;
 use crate::driver::Driver;
+use crate::entries::estimates::LiveSource;
 use crate::entries::{
     BoundKind, Deadline, EntryEstimate, EntryMethod, EntryOptions, EntryOutcome, EntryQuery,
-    EntryResult, EntrySource, PushWorkspace, bidirectional, correct_entry, push,
+    EntryResult, PushWorkspace, bidirectional, correct_entry, push,
 };
 use crate::system::System;
 use crate::types::orientation::Orientation;
@@ -155,7 +156,7 @@ impl LiveEntrySolver<'_> {
             share.min(self.remaining_budget()).min(solve.unwrap_or(u64::MAX) / PUSH_BUDGET_DIVISOR);
         let system = &*self.driver.current();
         let query = EntryQuery {
-            source: system,
+            source: LiveSource::new(system),
             scaling: system.scaling()?,
             quotient,
             entry,
@@ -202,7 +203,7 @@ impl LiveEntrySolver<'_> {
             None => system.x()[row].abs(),
         };
         let found = correct_entry(
-            system,
+            LiveSource::new(system),
             entry,
             &z,
             |row| adjoint_residual(system, entry, &z, row),
@@ -240,35 +241,4 @@ fn keep_tighter(result: &mut EntryResult, found: &EntryEstimate) {
         false => (BoundKind::Proven, EntryMethod::BackwardPush),
     };
     result.reasons.push(format!("pushes on the current residual: {}", found.pushes));
-}
-
-impl EntrySource for &System {
-    fn order(self) -> usize {
-        System::order(self)
-    }
-
-    fn row_len(self, row: usize) -> usize {
-        self.storage().compressed().rows().cols(row).len()
-            + self.storage().overlay().rows(row..row + 1).count()
-    }
-
-    fn diagonal(self, row: usize) -> Option<f64> {
-        self.storage().get(row, row).filter(|diagonal| *diagonal != 0.0)
-    }
-
-    fn row(self, row: usize) -> impl Iterator<Item = (u32, f64)> {
-        self.storage().row(row)
-    }
-
-    fn rhs(self, row: usize) -> Residual {
-        self.storage().residual(row, self.x())
-    }
-
-    fn base(self, entry: usize) -> f64 {
-        self.x()[entry]
-    }
-
-    fn lengths(self) -> Vec<(&'static str, usize)> {
-        vec![]
-    }
 }

@@ -9,6 +9,7 @@
 
 mod accuracy;
 mod dual;
+mod estimates;
 mod estimator;
 mod full_solve;
 mod live;
@@ -19,6 +20,8 @@ mod walk;
 
 pub use accuracy::{AccuracyTarget, Deadline};
 pub(crate) use dual::correct_entry;
+pub use estimates::Estimates;
+pub(crate) use estimates::estimate;
 pub use live::LiveEntrySolver;
 pub use push::PushWorkspace;
 pub use solver::{

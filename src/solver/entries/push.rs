@@ -37,6 +37,10 @@ impl PushWorkspace {
         Self { nodes: vec![Node::default(); order], touched: vec![], queue: vec![] }
     }
 
+    pub fn memory_bytes(&self) -> u64 {
+        (size_of_val(&*self.nodes) + 4 * (self.touched.capacity() + self.queue.capacity())) as u64
+    }
+
     /// Clears the workspace for a system with `order` rows. The cost is proportional to the rows
     /// that the last query reached.
     fn reset(&mut self, order: usize) {

@@ -72,7 +72,7 @@ fn send_large(socket: &mut TcpStream) -> usize {
 /// the server and the client out of the measurement.
 fn measured_server() -> TestServer {
     let _ = disable_transparent_huge_pages(true);
-    let server = TestServer::with_config(|http, _| http.threads = 1);
+    let server = TestServer::with_config(|_, node| node.event_loops = 1);
     assert!(post_json(server.address, "/api/v1/solve-stream", &dense_ones(2)).frames().count() > 0);
     server
 }

@@ -49,7 +49,7 @@ impl TestServer {
     pub fn with_config(configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
         install_panic_hook();
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);
-        let mut node = NodeConfig::for_cores(2);
+        let mut node = NodeConfig { event_loops: 2, ..NodeConfig::for_cores(2) };
         configure(&mut http, &mut node);
         let socket = bind(http.bind).unwrap();
         let address = socket.local_addr().unwrap().as_socket().unwrap();

@@ -359,8 +359,8 @@ fn plain_http_gets_https_required() {
 #[test]
 fn stalled_handshakes_time_out_without_blocking_others() {
     let certificate = Certificate::generate();
-    let server = start(&certificate, |http, _| {
-        (http.threads, http.header_timeout) = (1, Duration::from_secs(3));
+    let server = start(&certificate, |http, node| {
+        (node.event_loops, http.header_timeout) = (1, Duration::from_secs(3));
     });
     let address = server.url("").replace("https://", "");
     let silent: Vec<TcpStream> = (0..100)

@@ -14,6 +14,7 @@ use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::TraceEntry;
 
 use super::{SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS, run};
+use crate::live_sessions::live_session;
 use crate::sweep::sample_or_full;
 
 fn check_sweep(text: &str, seeds: u64) {
@@ -297,4 +298,27 @@ fn relayed_update_p99_latency_is_within_2_ms() {
         "each update needs a round trip between nodes: {latencies:?}"
     );
     assert!(latencies[296] <= Duration::from_millis(2), "{latencies:?}");
+}
+
+#[test]
+fn unused_routes_expire_and_are_found_again() {
+    let mut scenario = Scenario { faults: vec![], ..Scenario::from_yaml(SWARM_DAY).unwrap() };
+    scenario.node.heartbeat_interval.0 = Duration::from_secs(1);
+    runner::with_nodes(&scenario, 1, async |nodes| {
+        let open = async || {
+            let system = weir_solver::gallery::poisson_2d(2, 1).unwrap();
+            nodes[0].open(live_session(system, weir_solver::MethodName::Cg)).await.unwrap()
+        };
+        let (unused, used) = (open().await, open().await);
+        let (mut heartbeats, mut unread) = (used.frames.unwrap(), unused.frames.unwrap());
+        actix_rt::spawn(async move { while unread.next().await.is_some() {} });
+        nodes[1].status(unused.session).await.unwrap();
+        assert!(nodes[1].can_locate(unused.session.into()).await);
+        while nodes[1].can_locate(unused.session.into()).await {
+            assert!(nodes[1].status(used.session).await.unwrap().elapsed_ms < 15e3);
+            heartbeats.next().await.unwrap();
+        }
+        assert!(nodes[1].can_locate(used.session.into()).await);
+        nodes[1].status(unused.session).await.unwrap();
+    });
 }

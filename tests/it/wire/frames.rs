@@ -245,6 +245,7 @@ fn bodies() -> Vec<FrameBody> {
         FrameBody::Restored(Restored { durable_version: SystemVersion(41), epoch: 1 }),
         FrameBody::Durability(DurabilityChanged { durable: true, detail: None }),
         FrameBody::SystemReplaced(SystemReplaced { unknowns: 4, nonzeros: 10 }),
+        FrameBody::Estimates(Box::new([(3, 0.25, 1e-6)].into_iter().collect())),
         FrameBody::Outputs(WatchedOutputs {
             memory: None,
             outputs: vec![OutputJson {

@@ -10,12 +10,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::http::access::Access;
 use crate::http::api::costs::{BYTES_PER_ITEM, feeds, max_outcome_bytes};
@@ -28,13 +28,13 @@ use crate::protocol::costs::{
     CostOutcome, CostUpdate, CurrentValues, InvalidUpdate, ParsedUpdate, Receipt, Target,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::runtime::clock::Clock;
 use crate::runtime::measurement::Measurement;
 use crate::session::messages::{OpenError, SessionError, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 
-/// Maximum number of unacknowledged updates before backpressure applies.
-const MAX_PENDING_UPDATES: usize = 4_096;
+/// Maximum number of unacknowledged updates before backpressure applies. It must cover the updates
+/// of a storm during a few steps of a large solve.
+const MAX_PENDING_UPDATES: usize = 32_768;
 /// Approximate limit on the total weight of unacknowledged updates. Each edit of an entry of `A` or
 /// `b` has weight 1.
 const MAX_PENDING_WEIGHT: usize = 1 << 16;
@@ -45,9 +45,6 @@ const ERROR_WEIGHT: usize = 8;
 const MAX_BATCHES_IN_FLIGHT: usize = 64;
 /// Delay before a batch is resent to a session whose queue is full: a few solver time slices.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
-/// Time after which `wait_for_batch` lets every batch in flight wake its task. Until then, only the
-/// last batch and those with more updates queued behind them do.
-const POLL_ALL_DELAY: Duration = Duration::from_millis(5);
 
 /// A session's reply to a batch of updates: whether each was accepted, a duplicate or rejected, or
 /// an error for the whole batch.
@@ -75,12 +72,8 @@ pub struct PendingUpdates {
     /// The sessions and feeds whose queued updates can be sent now, because no earlier batch to
     /// them awaits a reply. Longest waiting first.
     ready: VecDeque<Target>,
-    /// Number of sessions and feeds whose queued updates must wait for the reply to an earlier
-    /// batch.
-    backlogged_targets: usize,
-    /// The batches of updates that were sent to sessions or feeds and await a reply, in the order
-    /// in which they were sent.
-    in_flight: Vec<InFlightBatch>,
+    /// The batches that await a reply, each with its target and the arrival indices of its updates.
+    in_flight: FuturesUnordered<LocalBoxFuture<'static, (Target, Vec<u64>, BatchResult)>>,
     fatal_error: Option<Problem>,
 }
 
@@ -101,14 +94,6 @@ struct TargetQueue {
     /// with its outcome in `PendingUpdates`.
     numbers: Vec<u64>,
     is_in_flight: bool,
-}
-
-/// A batch of updates that was sent to one session or feed: their arrival indices and the future
-/// that yields the reply.
-struct InFlightBatch {
-    target: Target,
-    numbers: Vec<u64>,
-    verdicts: LocalBoxFuture<'static, BatchResult>,
 }
 
 /// The line number (in an NDJSON stream), receipt and outcome of an update.
@@ -141,10 +126,8 @@ impl PendingUpdates {
                     SourcedUpdate { update: delta, report, replacement: None, source, propagation };
                 let weight = update.edits();
                 let queue = self.queues.entry(target.clone()).or_default();
-                match (queue.updates.is_empty(), queue.is_in_flight) {
-                    (true, true) => self.backlogged_targets += 1,
-                    (true, false) => self.ready.push_back(target),
-                    (false, _) => {}
+                if queue.updates.is_empty() && !queue.is_in_flight {
+                    self.ready.push_back(target);
                 }
                 queue.updates.push(update);
                 queue.numbers.push(number);
@@ -176,49 +159,24 @@ impl PendingUpdates {
             let updates = std::mem::take(&mut queue.updates);
             let numbers = std::mem::take(&mut queue.numbers);
             let verdicts = deliver(target.clone(), updates);
-            self.in_flight.push(InFlightBatch { target, numbers, verdicts });
+            self.in_flight.push(verdicts.map(|result| (target, numbers, result)).boxed_local());
         }
     }
 
     /// Waits until a session or feed has replied to at least one batch of updates. Never resolves
     /// if no batch is in flight. Cancel safe.
-    pub async fn wait_for_batch(&mut self, clock: &Clock) {
-        let mut poll_all_timer = pin!(clock.sleep(POLL_ALL_DELAY));
-        let mut watch_all = false;
+    pub async fn wait_for_batch(&mut self) {
         poll_fn(|context| {
-            let mut has_result = self.poll(context, watch_all);
-            if !(has_result || watch_all || self.in_flight.is_empty()) {
-                watch_all = poll_all_timer.poll_unpin(context).is_ready();
-                has_result = watch_all && self.poll(context, true);
+            let mut progress = Poll::Pending;
+            while let Poll::Ready(Some((target, numbers, result))) =
+                self.in_flight.poll_next_unpin(context)
+            {
+                self.complete_batch(target, &numbers, result);
+                progress = Poll::Ready(());
             }
-            if has_result { Poll::Ready(()) } else { Poll::Pending }
+            progress
         })
         .await;
-    }
-
-    /// Polls the batches in flight and returns whether any completed.
-    ///
-    /// Unless `watch_all` is set, only the last batch and those whose targets have more updates
-    /// queued register the waker. The others have usually completed by then, so the task is woken
-    /// once instead of once per batch.
-    fn poll(&mut self, context: &mut Context<'_>, watch_all: bool) -> bool {
-        let mut noop_context = Context::from_waker(Waker::noop());
-        let (mut index, mut has_result) = (0, false);
-        while index < self.in_flight.len() {
-            let is_last = index + 1 == self.in_flight.len();
-            let InFlightBatch { target, verdicts, .. } = &mut self.in_flight[index];
-            let has_more = || self.queues.get(target).is_some_and(|it| !it.updates.is_empty());
-            let is_watched = watch_all || is_last || self.backlogged_targets > 0 && has_more();
-            match verdicts.poll_unpin(if is_watched { context } else { &mut noop_context }) {
-                Poll::Pending => index += 1,
-                Poll::Ready(verdicts) => {
-                    let InFlightBatch { target, numbers, .. } = self.in_flight.remove(index);
-                    self.complete_batch(target, &numbers, verdicts);
-                    has_result = true;
-                }
-            }
-        }
-        has_result
     }
 
     fn complete_batch(&mut self, target: Target, numbers: &[u64], result: BatchResult) {
@@ -226,10 +184,7 @@ impl PendingUpdates {
             queue.is_in_flight = false;
             match queue.updates.is_empty() {
                 true => drop(self.queues.remove(&target)),
-                false => {
-                    self.backlogged_targets -= 1;
-                    self.ready.push_back(target);
-                }
+                false => self.ready.push_back(target),
             }
         }
         match result {
@@ -305,7 +260,7 @@ impl PendingUpdates {
                 count_outcomes(access, completed.iter().map(|it| &it.2));
                 return completed;
             }
-            self.wait_for_batch(&access.clock).await;
+            self.wait_for_batch().await;
         }
     }
 }
@@ -413,9 +368,6 @@ pub fn session_outcome(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::task::Wake;
 
     use tokio::sync::oneshot;
 
@@ -480,77 +432,40 @@ mod tests {
     #[tokio::test]
     async fn wait_for_batch_is_cancel_safe() {
         let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
-        let clock = Clock::system();
         push(&mut pending, 1, 7);
         push(&mut pending, 2, 8);
         pending.send(|session, updates| sessions.deliver(session, &updates));
-        pending.wait_for_batch(&clock).now_or_never();
+        pending.wait_for_batch().now_or_never();
         sessions.respond(7);
-        let started = clock.now();
-        let mut completed = vec![];
-        while completed.is_empty() {
-            assert!(
-                clock.now().since(started) < Duration::from_secs(10),
-                "the reply of session 7 was never polled"
-            );
-            pending.wait_for_batch(&clock).now_or_never();
-            completed = pending.take_completed();
-        }
+        pending.wait_for_batch().await;
+        let completed = pending.take_completed();
         assert_eq!(lines(&completed), [1]);
     }
 
     #[tokio::test]
     async fn slow_session_does_not_block_others() {
         let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
-        let clock = Clock::system();
         for (line, session) in [(1, 7), (2, 8), (3, 7), (4, 7)] {
             push(&mut pending, line, session);
             pending.send(|session, updates| sessions.deliver(session, &updates));
         }
         assert_eq!(sessions.requests(), [(7, 1), (8, 1)]);
         sessions.respond(8);
-        pending.wait_for_batch(&clock).await;
+        pending.wait_for_batch().await;
         assert!(pending.take_completed().is_empty(), "outcomes must stay in order");
         push(&mut pending, 5, 8);
         pending.send(|session, updates| sessions.deliver(session, &updates));
         assert_eq!(sessions.requests(), [(7, 1), (8, 1)]);
         sessions.respond(7);
-        pending.wait_for_batch(&clock).await;
+        pending.wait_for_batch().await;
         assert_eq!(lines(&pending.take_completed()), [1, 2]);
         pending.send(|session, updates| sessions.deliver(session, &updates));
         assert_eq!(sessions.requests(), [(8, 1), (7, 2)], "queued updates must form one batch");
         sessions.respond(7);
         sessions.respond(8);
-        pending.wait_for_batch(&clock).await;
+        pending.wait_for_batch().await;
         assert_eq!(lines(&pending.take_completed()), [3, 4, 5]);
         assert!(pending.is_empty());
-    }
-
-    #[derive(Default)]
-    struct WakeCounter(AtomicUsize);
-
-    impl Wake for WakeCounter {
-        fn wake(self: Arc<Self>) {
-            self.0.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    #[tokio::test]
-    async fn in_order_replies_wake_the_task_once() {
-        let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
-        (1..=3).for_each(|line| push(&mut pending, line, line.into()));
-        pending.send(|session, updates| sessions.deliver(session, &updates));
-        let (wakeups, clock) = (Arc::new(WakeCounter::default()), Clock::system());
-        let waker = Waker::from(Arc::clone(&wakeups));
-        let mut context = Context::from_waker(&waker);
-        {
-            let mut wait = pin!(pending.wait_for_batch(&clock));
-            assert!(wait.as_mut().poll(&mut context).is_pending());
-            (1..=3).for_each(|session| sessions.respond(session));
-            assert_eq!(wakeups.0.load(Ordering::Relaxed), 1);
-            assert!(wait.as_mut().poll(&mut context).is_ready());
-        }
-        assert_eq!(lines(&pending.take_completed()), [1, 2, 3]);
     }
 
     #[tokio::test]
@@ -558,12 +473,11 @@ mod tests {
         let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
         (1..=2).for_each(|line| push(&mut pending, line, line.into()));
         pending.send(|session, updates| sessions.deliver(session, &updates));
-        let clock = Clock::system();
         let responder = async {
             tokio::task::yield_now().await;
             sessions.respond(1);
         };
-        futures_util::future::join(pending.wait_for_batch(&clock), responder).await;
+        futures_util::future::join(pending.wait_for_batch(), responder).await;
         assert_eq!(lines(&pending.take_completed()), [1]);
     }
 }

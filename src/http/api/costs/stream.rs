@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -32,6 +32,8 @@ use crate::protocol::costs::{
     Receipt, read_line, write_acknowledgement, write_stream_end,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::runtime::clock::Sleep;
+use crate::runtime::moment::Moment;
 
 /// Approximate number of bytes of an NDJSON update stream to read before yielding to other tasks.
 const READ_BATCH_BYTES: usize = 32 << 10;
@@ -60,6 +62,7 @@ pub fn handle_ndjson(
         _permit: permit,
         memory: access.node.reservation(Purpose::Input),
         unread: Bytes::new(),
+        idle: Box::pin(access.clock.sleep(IDLE_TIMEOUT)),
         access,
         params,
         payload,
@@ -104,6 +107,8 @@ struct CostStream {
     meter: Option<BodyMeter>,
     /// Time spent waiting for input since the last data rate check.
     waited: Duration,
+    /// Expires no later than the idle timeout. It is extended only then, not for each update.
+    idle: Pin<Box<Sleep>>,
     pending: PendingUpdates,
     /// Covers the pending updates until their acknowledgements are sent.
     memory: Reservation,
@@ -184,7 +189,7 @@ impl CostStream {
                 return Ok(None);
             }
             let (started, can_read) = (self.access.clock.now(), self.can_read());
-            let event = self.next_event().await;
+            let event = self.next_event(started, can_read).await;
             if can_read {
                 self.waited += self.access.clock.now().since(started);
             }
@@ -214,7 +219,7 @@ impl CostStream {
             if self.pending.is_empty() {
                 return Ok(Some(problem));
             }
-            self.pending.wait_for_batch(&self.access.clock).await;
+            self.pending.wait_for_batch().await;
         }
     }
 
@@ -236,11 +241,10 @@ impl CostStream {
 
     /// Waits until a batch of updates completes, more of the request body arrives, the stream times
     /// out or the caller loses access. Reads from the body only if more updates can be queued.
-    async fn next_event(&mut self) -> Event {
-        let can_read = self.can_read();
+    async fn next_event(&mut self, started: Moment, can_read: bool) -> Event {
         let is_idle = self.pending.is_empty();
-        let mut idle = pin!(self.access.clock.sleep(IDLE_TIMEOUT));
-        let mut completed = pin!(self.pending.wait_for_batch(&self.access.clock));
+        let (clock, idle) = (&self.access.clock, &mut self.idle);
+        let mut completed = pin!(self.pending.wait_for_batch());
         let unread = &mut self.unread;
         let (payload, access_revoked) = (&mut self.payload, &mut self.access_revoked);
         poll_fn(|context| {
@@ -256,8 +260,11 @@ impl CostStream {
             if can_read && let Poll::Ready(chunk) = payload.poll_next_unpin(context) {
                 return Poll::Ready(Event::Chunk(chunk));
             }
-            if is_idle && idle.as_mut().poll(context).is_ready() {
-                return Poll::Ready(Event::Idle);
+            while is_idle && idle.as_mut().poll(context).is_ready() {
+                match IDLE_TIMEOUT.saturating_sub(clock.now().since(started)) {
+                    Duration::ZERO => return Poll::Ready(Event::Idle),
+                    remaining => idle.set(clock.sleep(remaining)),
+                }
             }
             Poll::Pending
         })
@@ -381,7 +388,7 @@ impl CostStream {
         let sent = loop {
             // Keep polling the batches in flight: other requests may be waiting for a session that
             // one of them is restoring.
-            match select(&mut sending, pin!(pending.wait_for_batch(&access.clock))).await {
+            match select(&mut sending, pin!(pending.wait_for_batch())).await {
                 Either::Left((Either::Left((sent, _)), _)) => break Some(sent),
                 Either::Left((Either::Right(_), _)) => break None,
                 Either::Right(_) => {}
