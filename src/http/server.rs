@@ -371,6 +371,8 @@ async fn manage_connection<B: MessageBody + 'static>(
     let request_guard = request.conn_data::<Connection>().map(|it| it.track_request(version));
     let may_stream_body = request.method() == Method::POST;
     let body = TrackedBody::wrap(&mut request);
+    // Pipelined requests must not occupy the event loop.
+    tokio::task::coop::consume_budget().await;
     let mut response = next.call(request).await?;
     let is_close_delimited =
         version < Version::HTTP_11 && response.response().body().size() == BodySize::Stream;

@@ -130,6 +130,12 @@ impl Reservation {
         self.accounts().iter().fold(u64::MAX, |least, (_, limit)| least.min(*limit))
     }
 
+    /// Returns whether at least half of the caller's limit is unreserved.
+    pub fn is_half_free(&self) -> bool {
+        let free_bytes = self.free_bytes(&self.budget.used());
+        free_bytes >= self.limit_bytes() / 2
+    }
+
     /// Sets the size to `bytes`.
     ///
     /// # Errors

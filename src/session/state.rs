@@ -518,7 +518,9 @@ impl State {
             false => Workload::Other,
         };
         let (lane, task) = match (self.run_costs.lane(lane, workload), solve.stage()) {
-            (Lane::Heavy, Stage::Setup) => (Lane::Setup, WorkerTask::Setup),
+            (Lane::Heavy, Stage::Setup) if solve.lane() == Lane::Heavy => {
+                (Lane::Setup, WorkerTask::Setup)
+            }
             (lane, _) => (lane, WorkerTask::Iterations),
         };
         self.lifecycle.mark_on_worker(task);

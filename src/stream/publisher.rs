@@ -193,7 +193,9 @@ impl Publisher {
             let mut all = BTreeSet::new();
             for subscriber in self.subscribers.values() {
                 if let Follow::Entries(own) = &subscriber.follow
-                    && all.len() + own.len() <= MAX_ESTIMATED_ENTRIES
+                    && own.len() <= MAX_ESTIMATED_ENTRIES
+                    && all.len() + own.iter().filter(|it| !all.contains(*it)).count()
+                        <= MAX_ESTIMATED_ENTRIES
                 {
                     all.extend(own.iter().copied());
                 }

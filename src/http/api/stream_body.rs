@@ -18,6 +18,7 @@ use crate::http::api::compression::GzipEncoder;
 use crate::http::transport::abortable_body::AbortableBody;
 use crate::http::transport::chunk_source::{
     CHUNK_BYTES, ChunkSource, MIN_SHARED_CHUNK_BYTES, SHARED_CHUNK_DISCOUNT, YIELD_AFTER_BYTES,
+    wake_after_io,
 };
 use crate::http::transport::connection::{Connection, StreamGuard};
 use crate::http::transport::flush::FlushTimer;
@@ -126,7 +127,7 @@ impl ChunkSource for FrameChunks {
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
         if self.bytes_since_yield >= YIELD_AFTER_BYTES {
             self.bytes_since_yield = 0;
-            context.waker().wake_by_ref();
+            wake_after_io(context);
             return Poll::Pending;
         }
         if let Some(revoked) = &mut self.access_revoked

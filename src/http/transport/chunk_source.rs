@@ -25,3 +25,9 @@ pub trait ChunkSource {
     /// An error ends the body: no chunks follow it.
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>>;
 }
+
+/// Wakes the task once the event loop has polled its sockets. After a plain wakeup, it would run
+/// dozens of times before that.
+pub fn wake_after_io(context: &mut Context<'_>) {
+    let _ = std::pin::pin!(tokio::task::yield_now()).poll(context);
+}

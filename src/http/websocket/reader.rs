@@ -302,6 +302,7 @@ impl SocketReader {
     /// Handles all complete messages in the input buffer.
     async fn handle_messages(&mut self) -> Result<(), Exit> {
         loop {
+            tokio::task::coop::consume_budget().await;
             match self.inbound.next_message().map_err(Exit::ServerClosed)? {
                 None => break,
                 Some(Incoming::Text(text)) => self.handle_text(text).await?,

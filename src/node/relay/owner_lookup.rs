@@ -79,6 +79,14 @@ impl Relay {
         routes.insert(session, Route { owner, was_used: true });
     }
 
+    /// Returns the cached owner of `session`, and postpones the expiry of that route.
+    pub(super) fn use_route(&self, session: SessionId) -> Option<Contact> {
+        let mut routes = self.routes();
+        let route = routes.get_mut(&session)?;
+        route.was_used = true;
+        Some(route.owner)
+    }
+
     /// Forgets the routes that have not been used since the previous call.
     pub(in crate::node) fn expire_routes(&self) {
         self.routes().retain(|_, route| std::mem::take(&mut route.was_used));
@@ -122,9 +130,8 @@ impl<'a> OwnerLookup<'a> {
         if node.inner.index.get(session).is_some() {
             return Ok(Owner::ThisNode);
         }
-        if let Some(route) = relay.routes().get_mut(&session) {
-            route.was_used = true;
-            return Ok(Owner::Peer(route.owner));
+        if let Some(owner) = relay.use_route(session) {
+            return Ok(Owner::Peer(owner));
         }
         let owner = Box::pin(race(self.find_in_store(), self.delayed_broadcast_find())).await?;
         if let Owner::Peer(owner) = owner {

@@ -215,6 +215,7 @@ impl Relay {
                 }
                 Err(_) => return self.invalidate_route(session),
             };
+            self.use_route(session);
             let is_last = batch.is_last();
             if !environment.has_seeded_bug(SeededBug::PropagatesDrain) {
                 batch.drop_end(EndReason::Draining);

@@ -40,11 +40,10 @@ impl Solve {
         if *work < INTERVAL_ENTRIES + *debt || *version == self.solver.version() {
             return;
         }
-        (*work, *version) = (0, self.solver.version());
         let Some(estimates) = self.solver.estimate(followed, PUSH_ENTRIES, workspace) else {
             return;
         };
-        *debt = 2 * estimates.measured_entries;
+        (*work, *debt, *version) = (0, 2 * estimates.measured_entries, self.solver.version());
         stopwatch.lap(Work { nonzeros: estimates.measured_entries + PUSH_ENTRIES, flops: 0 });
         reports.push(Report::Estimates(estimates.entries.into_iter().collect()));
     }

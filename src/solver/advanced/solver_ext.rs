@@ -138,8 +138,8 @@ pub trait SolverExt: Sized {
     ) -> Result<LiveEntrySolver<'a>, Error>;
 
     /// Estimates the entries `rows` of the current version's solution from their neighborhoods in
-    /// `A`, reading at most `max_entries` of it. Returns `None` unless the solver is live and has
-    /// proven that `A` is an H-matrix. `x` does not change.
+    /// `A`, reading at most `max_entries` of it. Returns `None` unless the solver is live, is
+    /// iterating, and has proven that `A` is an H-matrix. No later result changes.
     fn estimate(
         &mut self,
         rows: &[u32],

@@ -108,7 +108,8 @@ impl Driver {
     /// entries that its measurement has read. A backlog of edits of `b` alone is not written, because
     /// that would require a new measurement.
     pub fn current_with_rhs(&mut self) -> Option<(&System, &[f64], f64, u64)> {
-        self.system.scaling().filter(|_| self.is_live)?;
+        // A measurement rewrites `r`. Only a run is unaffected by that, because it has its own copy.
+        self.system.scaling().filter(|_| self.is_live && self.run.is_some())?;
         if self.backlog.has_entries() {
             self.current();
         }

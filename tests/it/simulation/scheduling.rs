@@ -136,3 +136,24 @@ fn followed_entries_are_estimated_within_their_bounds_before_x_is_settled() {
         }
     });
 }
+
+#[test]
+fn estimates_change_no_bit_of_the_solution() {
+    with_node(async |node| {
+        let solve = async |follow| {
+            let system = gallery::diagonally_dominant(80_000, 400_000, 1).unwrap();
+            let session = open(&node, system, MethodName::Hybrid).await;
+            let read = async |version| node.read(session, Some(SystemVersion(version)), None).await;
+            read(0).await.unwrap();
+            let _frames = node.subscribe(session, follow, None, &ClientSocket::default()).await;
+            for version in 1..=4 {
+                let rows = 0..6usize.pow(version);
+                let update = rows.fold(Update::new(), |it, k| it.set_rhs(37 * k, version.into()));
+                node.apply_updates(session, vec![SourcedUpdate::new(update, None)]).await.unwrap();
+                read(version.into()).await.unwrap();
+            }
+            node.solution(session).await.unwrap().x
+        };
+        assert!(solve(Follow::Progress).await == solve(Follow::Entries([1, 2].into())).await);
+    });
+}

@@ -32,9 +32,11 @@ use crate::runtime::measurement::Measurement;
 use crate::session::messages::{OpenError, SessionError, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 
-/// Maximum number of unacknowledged updates before backpressure applies. It must cover the updates
-/// of a storm during a few steps of a large solve.
-const MAX_PENDING_UPDATES: usize = 32_768;
+/// Maximum number of unacknowledged updates before backpressure applies.
+const MAX_PENDING_UPDATES: usize = 4_096;
+/// The same for a stream, while half of the memory for requests is free. It covers the updates of a
+/// storm during a few steps of a large solve.
+const MAX_STREAMED_UPDATES: usize = 32_768;
 /// Approximate limit on the total weight of unacknowledged updates. Each edit of an entry of `A` or
 /// `b` has weight 1.
 const MAX_PENDING_WEIGHT: usize = 1 << 16;
@@ -111,8 +113,11 @@ impl PendingUpdates {
     /// Resizes `memory` to cover these updates, and returns whether a stream may read another one.
     /// A lack of memory thus slows a stream down, but does not end it.
     pub fn reserve(&self, memory: &mut Reservation) -> bool {
+        let is_within_window =
+            self.slots.len() < MAX_STREAMED_UPDATES && self.weight < MAX_PENDING_WEIGHT;
         // With rounding, few updates need the budget's lock.
-        memory.resize(self.bytes.next_multiple_of(UNCHARGED_BYTES)).is_ok() && self.has_capacity()
+        memory.resize(self.bytes.next_multiple_of(UNCHARGED_BYTES)).is_ok()
+            && (self.has_capacity() || is_within_window && memory.is_half_free())
     }
 
     /// Queues a client's update for the next batch to its session or feed. An update that failed to
@@ -373,6 +378,8 @@ mod tests {
 
     use super::*;
     use crate::ids::SystemVersion;
+    use crate::policy::access::Caller;
+    use crate::policy::request_memory::{Purpose, RequestMemory};
     use crate::protocol::costs::read_line;
 
     /// Fake sessions that reply only when the test calls `respond`.
@@ -427,6 +434,22 @@ mod tests {
 
     fn lines(completed: &[CompletedUpdate]) -> Vec<u64> {
         completed.iter().filter_map(|(line, ..)| *line).collect()
+    }
+
+    #[test]
+    fn streams_widen_their_window_only_into_the_first_half_of_the_budget() {
+        let budget = RequestMemory::new(64 << 20, Default::default());
+        let fill = |_| {
+            let mut memory = budget.reservation(Caller::anonymous(), Purpose::Input);
+            let mut pending = PendingUpdates::default();
+            while pending.reserve(&mut memory) {
+                push(&mut pending, 1, 7);
+            }
+            (pending.slots.len(), memory)
+        };
+        let [first, second] = std::array::from_fn(fill);
+        assert!(first.0 > 16_000 && first.1.bytes() < 33 << 20);
+        assert_eq!(second.0, MAX_PENDING_UPDATES);
     }
 
     #[tokio::test]

@@ -291,6 +291,7 @@ impl CostStream {
             while !chunk.is_empty() && self.can_read() {
                 let end = memchr::memchr(b'\n', &chunk).map_or(chunk.len(), |it| it + 1);
                 self.read_line_part(Some(&chunk.split_to(end))).await?;
+                tokio::task::coop::consume_budget().await;
             }
             self.unread = chunk;
             if bytes_read >= READ_BATCH_BYTES || !self.unread.is_empty() || !self.can_read() {
