@@ -36,7 +36,7 @@ const ITERATIONS: f64 = 10_000.0;
 const ITERATIONS_PER_SOLVE: usize = 500;
 /// Time for which each kind of request is offered alone, to measure its CPU time.
 const ALONE_SECONDS: u64 = 2;
-/// Requests per second during that time, so that they stand out from the idle load.
+/// Requests per second during that time, so that the background work adds little to each.
 const ALONE_RATE: usize = 200;
 const PROBES_PER_REQUEST: usize = 10;
 const SUBSCRIPTIONS_PER_SECOND: usize = 10;
@@ -239,19 +239,17 @@ impl Cluster {
             self.cpu_time_during(|| (offer(period, ALONE_RATE), sleep_until(period.1))).0
                 / ALONE_SECONDS as u32
         };
-        let (total, idle) = (cpu / seconds as u32, alone(&|_, _| vec![]));
-        let others = requests.map(|(rate, offer)| {
-            alone(offer).saturating_sub(idle) * rate as u32 / ALONE_RATE as u32
-        });
+        let total = cpu / seconds as u32;
+        let others = requests.map(|(rate, offer)| alone(offer) * rate as u32 / ALONE_RATE as u32);
         println!("\nCPU time of the nodes and Redis: {:.2} cores", total.as_secs_f64());
         for (name, per_second, rate) in [
             ("Verification probe", others[0], verify_rate),
             ("Initial connection", others[1], SUBSCRIPTIONS_PER_SECOND),
             ("Iteration update", others[2], solve_rate * ITERATIONS_PER_SOLVE),
-            // Updates are charged the rest, which includes their certificates.
+            // Updates are charged the rest, which includes certificates and background work.
             (
                 "Cost propagation",
-                total.saturating_sub(idle + others.iter().sum::<Duration>()),
+                total.saturating_sub(others.iter().sum::<Duration>()),
                 update_rate,
             ),
         ] {
