@@ -17,14 +17,14 @@ pub enum Lane {
     /// Probes and cheap updates of a solved system that is too large for the session's thread. They have
     /// their own workers, so that they never wait behind a solve.
     Brief,
-    /// The worker lane for solver time slices (quanta) of about 0.5 ms, served in FIFO order.
+    /// The worker lane for solver time slices (quanta) of about 0.5 ms.
     Short,
     /// Long single steps. The operating system shares the cores between the lanes, so
     /// heavy work slows short quanta down but does not block them. A heavy step needs a free heavy
     /// worker, which tenants share as `fair_queue` describes.
     Heavy,
-    /// Long setups, which can take minutes, and are shared in the same way. No iteration or query
-    /// waits for them.
+    /// Long setups, which can take minutes, and are shared in the same way. Only other long setups
+    /// wait for their workers.
     Setup,
 }
 
@@ -141,7 +141,7 @@ pub struct QuantumBudget {
     /// Number of edits to `A` or `b` that are waiting at the session while a worker runs its
     /// solver.
     pub edits: QueueLength,
-    /// The class of worker (inline, short or heavy) that runs this time slice of the solver.
+    /// The class of worker that runs this time slice of the solver.
     pub lane: Lane,
 }
 

@@ -764,7 +764,7 @@ pub struct QuantumDone {
 }
 
 /// Session → WorkQueue → SolverWorker: runs a live session's setup in the background while its
-/// solve continues. Always uses the heavy lane.
+/// solve continues. Always uses the setup lane.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct RunSetup {

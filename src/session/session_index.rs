@@ -1,7 +1,7 @@
 //! A shared map from session IDs to handles. The directory writes it and other actors read it
 //! directly, because messaging the directory would wake its thread for every request.
 //!
-//! This index is the only state that actors share. Together with inline quanta, it cut the latency
+//! Together with inline quanta, this index cut the latency
 //! of a single HTTP update by a third. Sessions that are being evicted or restored are not in the
 //! index and must be looked up in the directory.
 

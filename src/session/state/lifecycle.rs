@@ -31,7 +31,7 @@ pub enum WorkerTask {
     /// The worker is running solver iterations, so it overruns its time slice by at most one
     /// iteration.
     Iterations,
-    /// The worker is running a setup, such as a factorization, in the heavy lane, which may take a
+    /// The worker is running a setup, such as a factorization, in the setup lane, which may take a
     /// long time.
     Setup,
 }
