@@ -60,7 +60,9 @@ impl Owner {
         let NodeConfig { stall_timeout, max_session_duration, max_history_bytes, .. } = *node;
         // Responses are charged to the node that sends them.
         let max_request_memory_bytes = node.max_request_memory_bytes;
-        let defaults = NodeConfig { max_request_memory_bytes, ..NodeConfig::for_cores(2) };
+        let event_loops = node.event_loops;
+        let defaults =
+            NodeConfig { event_loops, max_request_memory_bytes, ..NodeConfig::for_cores(2) };
         let forwarded =
             NodeConfig { stall_timeout, max_session_duration, max_history_bytes, ..defaults };
         assert_eq!(
@@ -70,6 +72,7 @@ impl Owner {
         );
         Self::start(&[
             &format!("--workers={}", node.workers),
+            &format!("--http-threads={event_loops}"),
             &format!("--stall-timeout={}ms", stall_timeout.as_millis()),
             &format!("--max-session-duration={}ms", max_session_duration.as_millis()),
             &format!("--history-size={max_history_bytes}B"),
