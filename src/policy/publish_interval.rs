@@ -39,8 +39,8 @@ impl SincePublished {
 const AUTO_WORK_RATIO: u64 = 4;
 
 /// The matrix entries that each published state may spend on measurements, whatever its own work.
-/// Reading them takes much less time than handling the request that caused the state.
-const ENTRIES_PER_STATE: u64 = 8_192;
+/// With many sessions, they are not in the cache, and take about 2% of the time of a small update.
+const ENTRIES_PER_STATE: u64 = 512;
 
 /// Amortizes the measurements of a live session's residual over its published states, so that their
 /// cost per state does not depend on the size of the system.
