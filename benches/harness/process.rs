@@ -69,21 +69,21 @@ impl Process {
         }
     }
 
-    /// Returns the total CPU time of the server's live threads.
+    /// Returns the total CPU time of the server, in steps of 10 ms.
     pub fn cpu_time(&self) -> Duration {
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
-        let task_time = |task: std::io::Result<std::fs::DirEntry>| {
-            let stat = std::fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
-            stat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
-        };
-        tasks.expect("the process is running").filter_map(task_time).sum()
+        // Unlike a sum over the threads, this includes those that have exited.
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()));
+        let stat = stat.expect("the process is running");
+        let (_, fields) = stat.rsplit_once(") ").expect("the command is in parentheses");
+        let ticks = fields.split(' ').skip(11).take(2).map(|it| it.parse::<u32>().expect("ticks"));
+        Duration::from_millis(10) * ticks.sum()
     }
 
     /// Returns the CPU time that this server uses during `work`, and the result of `work`.
     pub fn cpu_time_during<T>(&self, work: impl FnOnce() -> T) -> (Duration, T) {
         let before = self.cpu_time();
         let result = work();
-        (self.cpu_time().saturating_sub(before), result)
+        (self.cpu_time() - before, result)
     }
 
     pub fn resident_megabytes(&self) -> f64 {
