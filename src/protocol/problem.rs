@@ -229,6 +229,10 @@ impl From<&NetworkError> for Problem {
             | NetworkField::Entries
             | NetworkField::EdgeEdits
             | NetworkField::NewOutputs
+            | NetworkField::RemoveEdges
+            | NetworkField::RemoveNodes
+            | NetworkField::AddNodes
+            | NetworkField::AddEdges
             | NetworkField::LimitEdits
             | NetworkField::Selection => {
                 let problem =

@@ -83,9 +83,14 @@ impl Receipt {
             NetworkField::Rhs => format!("/rhs_updates/{}", index - self.additions),
             NetworkField::Entries if index < self.entry_additions => "/delta_matrix".to_owned(),
             NetworkField::Entries => format!("/matrix_updates/{}", index - self.entry_additions),
-            NetworkField::EdgeEdits => format!("/edge_updates/{index}"),
-            NetworkField::NewOutputs | NetworkField::Outputs => format!("/outputs/{index}"),
-            NetworkField::LimitEdits => format!("/limits/{index}"),
+            NetworkField::EdgeEdits
+            | NetworkField::NewOutputs
+            | NetworkField::Outputs
+            | NetworkField::LimitEdits
+            | NetworkField::RemoveEdges
+            | NetworkField::RemoveNodes
+            | NetworkField::AddNodes
+            | NetworkField::AddEdges => format!("/{}/{index}", error.field.as_str()),
             NetworkField::Labels
             | NetworkField::Edges
             | NetworkField::Injection
@@ -219,7 +224,7 @@ impl Receipt {
             ),
             EditError::TooManyEntries { max_entries } => (
                 pointer_to(""),
-                format!("at most {max_entries} stored matrix entries (set others to 0 first)"),
+                format!("at most {max_entries} stored matrix entries (the memory limit)"),
                 "more".to_owned(),
             ),
         };

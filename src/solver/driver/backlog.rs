@@ -189,6 +189,16 @@ impl Driver {
         edited.or_else(|| self.system.storage().get(row, col))
     }
 
+    /// Returns the stored entries in the rows and columns `nodes`, which ascend. Some may repeat.
+    pub fn incident_entries(&mut self, nodes: &[u32]) -> Vec<EntryIndex> {
+        self.system.build_columns();
+        let stored = nodes.iter().flat_map(|&it| self.system.storage().row_and_column(it as usize));
+        let is_listed = |index: usize| nodes.binary_search(&(index as u32)).is_ok();
+        let waiting =
+            self.backlog.entries.keys().filter(|it| is_listed(it.row) || is_listed(it.col));
+        stored.chain(waiting.copied()).collect()
+    }
+
     pub fn x(&mut self) -> &[f64] {
         if self.is_live { self.system.x() } else { self.current().x() }
     }

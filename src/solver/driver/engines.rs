@@ -151,7 +151,11 @@ impl Driver {
         // A guess that solves the system is only refined.
         let is_solved =
             |system: &mut System| system.measure().norm <= goal.tolerance * self.rhs_norm;
-        if !(is_first && kernel::max_abs(self.system.x()) > 0.0 && is_solved(&mut self.system)) {
+        let has_guess =
+            is_first && self.attempt.rounds == 0 && kernel::max_abs(self.system.x()) > 0.0;
+        let keeps_guess = has_guess && is_solved(&mut self.system);
+        self.attempt.is_from_zero = !keeps_guess && !is_sparse;
+        if !keeps_guess {
             let mut step = huge_pages::with_capacity(n);
             if is_sparse {
                 step.resize(n, 0.0);

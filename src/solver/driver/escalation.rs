@@ -34,9 +34,10 @@ impl Driver {
         let refinement = self.attempt.refinement;
         let has_stalled = refinement.is_some_and(|it| it.has_stalled());
         let factor = self.factor.as_ref().filter(|_| has_stalled);
+        let is_updated = self.factor.as_ref().is_some_and(|it| it.is_updated());
         match (engine, verdict, end) {
             // The corrections of a good factor shrink, whatever the residual says.
-            (Engine::Factor, ..) if factor.is_some_and(|it| it.is_updated()) => {
+            (Engine::Factor, ..) if has_stalled && is_updated => {
                 self.factor_log = None;
                 self.enter(engine);
             }
@@ -55,6 +56,11 @@ impl Driver {
                 self.enter(self.cheapest_engine().0);
             }
             (Engine::Factor, ..) if !self.choice.is_direct() => self.abandon_factor(),
+            // An earlier `x` or factor leaves rounding errors in rows of a much smaller scale.
+            (Engine::Factor, _, Ok(())) if is_updated || !self.attempt.is_from_zero => {
+                self.factor_log.take_if(|_| is_updated);
+                self.attempt.refinement = None;
+            }
             (Engine::Factor, _, Ok(())) => {
                 let reason = self.precision_limit();
                 return self.escalate(Halt::Failed(reason), work);

@@ -78,6 +78,8 @@ pub(crate) struct Driver {
     version: u64,
     rhs_norm: f64,
     max_entries: usize,
+    /// The number of stored entries when the explicit zeros among them were last counted.
+    counted_entries: usize,
 
     state: State,
     attempt: Attempt,
@@ -152,7 +154,7 @@ struct Attempt {
     work: u64,
     rounds: u32,
     end: Option<Result<(), Halt>>,
-    /// Whether the current run has started from `x = 0`.
+    /// Whether the current run or direct solve has started from `x = 0`.
     is_from_zero: bool,
     /// The verdict on the last round, the norm with which that started, and the number of rounds
     /// that have not halved it.
@@ -245,7 +247,7 @@ impl Driver {
             Scaling::for_system(&system).filter(|_| mode != Mode::Restored && role == Role::Main);
         let (has_guess, rhs_norm) = (guess.is_some(), kernel::norm2(system.rhs()));
         let x = guess.unwrap_or_else(|| huge_pages::zeros(system.order()));
-        let max_entries = update::growth_limit(&system, &options);
+        let max_entries = update::growth_limit(system.nonzeros(), &options);
         // In time stepping, the error of the first solution carries into every later state.
         let aim = Some(options.update_tolerance).filter(|it| *it > 0.0 && mode == Mode::Live);
         // The residual of a stationary method has one sign, so it does not cancel in a conserved sum.
@@ -253,6 +255,7 @@ impl Driver {
         let aim = aim.map(|aim| if is_stationary { aim / (x.len() as f64).sqrt() } else { aim });
         let goal = Goal::new(options.tolerance, role.aim().or(aim).unwrap_or(1.0));
         let mut driver = Self {
+            counted_entries: system.nonzeros(),
             system: System::new(system, x),
             backlog: Backlog::default(),
             view: View::default(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use super::{Attempt, Driver, Engine, Origin, State, Validity};
+use super::{Attempt, Driver, Engine, Origin, SetupKind, State, Validity};
 use crate::accuracy::Goal;
 use crate::analysis::SYMMETRY_ROUNDING;
 use crate::iterative::EntryEdit;
@@ -11,7 +11,7 @@ use crate::sparse::system::{LinearSystem, Rows};
 use crate::sparse::{floating, kernel};
 use crate::system::{Edits, MAX_ENTRIES, Scope, Verdict};
 use crate::types::options::Options;
-use crate::types::update::{EditError, EntryIndex, Update, UpdateError};
+use crate::types::update::{EditError, EntryIndex, Update, UpdateError, UpdateField};
 
 /// A residual in working precision resolves a limit of this many rounding errors of its row.
 const NOISE_MARGIN: f64 = 8.0;
@@ -27,13 +27,10 @@ pub enum LiveStartError {
     TooManyEntries(#[from] EditError),
 }
 
-/// Returns the number of entries that updates may grow the matrix to: 4 nnz + 64 n, if that fits in
-/// memory at 84 bytes each.
-pub(super) fn growth_limit(system: &LinearSystem, options: &Options) -> usize {
+/// Returns the number of entries that updates may grow the matrix to, at 84 bytes each.
+pub(super) fn growth_limit(nonzeros: usize, options: &Options) -> usize {
     let by_memory = usize::try_from(options.max_memory_bytes / 84).unwrap_or(MAX_ENTRIES);
-    let by_growth =
-        system.nonzeros().saturating_mul(4).saturating_add(system.order().saturating_mul(64));
-    by_growth.min(by_memory).max(system.nonzeros()).min(MAX_ENTRIES)
+    by_memory.max(nonzeros).min(MAX_ENTRIES)
 }
 
 impl Driver {
@@ -92,6 +89,52 @@ impl Driver {
         Ok(())
     }
 
+    /// Pads the system with the identity to `order` unknowns, if `update` is valid for the result. The
+    /// caller must apply it next. O(nnz + n).
+    ///
+    /// # Errors
+    /// Same as [`apply`](Self::apply).
+    pub fn grow_for(&mut self, update: &Update, order: usize) -> Result<(), Vec<UpdateError>> {
+        let (old, mut rhs) = (self.order(), self.rhs().to_vec());
+        let (nonzeros, max_entries) = (self.nonzeros() + order - old, self.max_entries);
+        if nonzeros > max_entries {
+            let error = EditError::TooManyEntries { max_entries };
+            return Err(vec![UpdateError { field: UpdateField::Entries, index: 0, error }]);
+        }
+        rhs.resize(order, 0.0);
+        let entry = |row: usize, col| match row.max(col) < old {
+            true => self.entry(row, col),
+            false => (row == col).then_some(1.0),
+        };
+        Edits::plan(update, &rhs, entry, (nonzeros, max_entries))?;
+        self.catch_up();
+        self.begin();
+        self.rebuild(order);
+        self.plan();
+        Ok(())
+    }
+
+    /// Rebuilds the storage with `order` unknowns, and discards all that refers to the old one.
+    fn rebuild(&mut self, order: usize) {
+        self.system.rebuild(order);
+        (self.method, self.factor, self.factor_log, self.surrogate) = (None, None, None, None);
+        (self.push, self.costs, self.analysis, self.settlement) = Default::default();
+        (self.origin, self.validity) = (Origin::Unsolved, Validity::Exhausted);
+        self.job = self.job.map(|_| SetupKind::Obsolete);
+        (self.counted_entries, self.attempt.is_first) = (self.system.nonzeros(), true);
+    }
+
+    /// Frees deleted entries once they are many. They are counted whenever `A` has grown by a quarter.
+    fn free_deleted_entries(&mut self) {
+        if self.system.nonzeros() > self.counted_entries + self.counted_entries / 4 + 64 {
+            let values = self.system.rows().values;
+            self.counted_entries = values.len();
+            if values.iter().filter(|value| **value == 0.0).count() > values.len() / 8 {
+                self.rebuild(self.order());
+            }
+        }
+    }
+
     fn count_update(&mut self, costs: usize, entries: usize) {
         self.version += 1;
         self.activity.updates.updates += 1;
@@ -132,6 +175,7 @@ impl Driver {
         if !edits.entries.is_empty() {
             self.record_entries(edits);
             self.system.compact();
+            self.free_deleted_entries();
         }
         self.plan();
         self.skip_negligible_edits();

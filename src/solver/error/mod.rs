@@ -169,6 +169,10 @@ impl Error {
                 | NetworkField::Entries
                 | NetworkField::EdgeEdits
                 | NetworkField::NewOutputs
+                | NetworkField::RemoveEdges
+                | NetworkField::RemoveNodes
+                | NetworkField::AddNodes
+                | NetworkField::AddEdges
                 | NetworkField::LimitEdits => ErrorKind::InvalidUpdate,
                 NetworkField::Selection => ErrorKind::InvalidOptions,
             },

@@ -3,6 +3,7 @@
 use std::array::from_fn;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::Changes;
@@ -36,37 +37,112 @@ impl EdgeValues {
     }
 }
 
-/// The part of the edges that updates do not change. Ground is node n.
-#[derive(Debug, PartialEq)]
+/// The part of the edges that only structural updates change. Ground is node n.
+#[derive(Debug, Clone)]
 pub(crate) struct Topology {
     pub(super) names: Names,
     pub ends: Vec<[u32; 2]>,
-    /// For each node, its neighbors with the edges that lead to them, in ascending order.
+    /// For each node, its neighbors with the edges that lead to them, in ascending order. A list that
+    /// grows moves to the end, and leaves a gap.
     adjacent: Vec<(u32, u32)>,
-    starts: Vec<u32>,
+    ranges: Vec<Range<u32>>,
+    /// For each position and ground, whether it has no node.
+    pub(super) is_vacant: Vec<bool>,
     max_degree: usize,
 }
 
+impl PartialEq for Topology {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.names, &self.ends, &self.is_vacant) == (&other.names, &other.ends, &other.is_vacant)
+    }
+}
+
 impl Topology {
-    pub(super) fn new(order: usize, names: Names, ends: Vec<[u32; 2]>) -> Self {
-        let mut starts = vec![0_u32; order + 2];
-        ends.iter().flatten().for_each(|&node| starts[node as usize + 1] += 1);
-        let max_degree = starts[..=order].iter().copied().max().unwrap_or(0) as usize;
-        (0..=order).for_each(|node| starts[node + 1] += starts[node]);
-        let (mut adjacent, mut next) = (vec![(0, 0); 2 * ends.len()], starts.clone());
-        for (edge, &[from, to]) in ends.iter().enumerate() {
-            for (node, neighbor) in [(from, to), (to, from)] {
-                adjacent[next[node as usize] as usize] = (neighbor, edge as u32);
-                next[node as usize] += 1;
-            }
+    /// `is_vacant` has an element for each position.
+    pub(super) fn new(mut is_vacant: Vec<bool>, names: Names, ends: Vec<[u32; 2]>) -> Self {
+        is_vacant.push(false);
+        let mut topology =
+            Self { names, ends, adjacent: vec![], ranges: vec![], is_vacant, max_degree: 0 };
+        topology.build_lists();
+        topology
+    }
+
+    /// Builds the lists of all nodes, without gaps.
+    fn build_lists(&mut self) {
+        let (mut degrees, mut end) = (vec![0; self.is_vacant.len()], 0);
+        self.ends.iter().flatten().for_each(|&node| degrees[node as usize] += 1);
+        let empty_range = |degree: u32| {
+            end += degree;
+            end - degree..end - degree
+        };
+        self.ranges = degrees.into_iter().map(empty_range).collect();
+        self.adjacent = vec![(0, 0); end as usize];
+        for (node, item) in (0..).zip(&self.ends).flat_map(|(edge, &ends)| list_items(edge, ends)) {
+            self.adjacent[self.ranges[node as usize].end as usize] = item;
+            self.ranges[node as usize].end += 1;
         }
-        starts.windows(2).for_each(|it| adjacent[it[0] as usize..it[1] as usize].sort_unstable());
-        Self { names, ends, adjacent, starts, max_degree }
+        for range in &self.ranges {
+            self.adjacent[range.start as usize..range.end as usize].sort_unstable();
+        }
+        self.max_degree = self.degrees().max().unwrap_or(0);
+    }
+
+    /// Iterates over the degrees of all nodes but ground.
+    fn degrees(&self) -> impl Iterator<Item = usize> {
+        self.ranges.iter().rev().skip(1).map(Range::len)
     }
 
     pub fn adjacent(&self, node: u32) -> &[(u32, u32)] {
-        &self.adjacent[self.starts[node as usize] as usize..self.starts[node as usize + 1] as usize]
+        let range = &self.ranges[node as usize];
+        &self.adjacent[range.start as usize..range.end as usize]
     }
+
+    /// Calls `edit` with the list of each end of `edges`, and the ascending items that they have in it.
+    fn edit_lists(&mut self, edges: &[u32], edit: impl Fn(&mut Vec<(u32, u32)>, Vec<(u32, u32)>)) {
+        let items = edges.iter().flat_map(|&edge| list_items(edge, self.ends[edge as usize]));
+        let (mut items, mut has_lost_max) = (Vec::from_iter(items), false);
+        items.sort_unstable();
+        for group in items.chunk_by(|a, b| a.0 == b.0) {
+            let (node, mut list) = (group[0].0 as usize, self.adjacent(group[0].0).to_vec());
+            edit(&mut list, group.iter().map(|it| it.1).collect());
+            let (mut start, degree) = (self.ranges[node].start as usize, self.ranges[node].len());
+            if list.len() > degree {
+                start = self.adjacent.len();
+                self.adjacent.resize(start + list.len(), (0, 0));
+            }
+            self.adjacent[start..][..list.len()].copy_from_slice(&list);
+            self.ranges[node] = start as u32..(start + list.len()) as u32;
+            if node + 1 < self.ranges.len() {
+                has_lost_max |= degree == self.max_degree && list.len() < degree;
+                self.max_degree = self.max_degree.max(list.len());
+            }
+        }
+        if has_lost_max && !self.degrees().any(|degree| degree == self.max_degree) {
+            self.max_degree = self.degrees().max().unwrap_or(0);
+        }
+    }
+
+    /// Enters `edges` in the lists of their ends. All other edges must be in them.
+    pub(super) fn link(&mut self, edges: &[u32]) {
+        self.edit_lists(edges, |list, items| {
+            list.extend(items);
+            // The stable sort merges the two runs in linear time.
+            list.sort();
+        });
+        if self.adjacent.len() > 4 * self.ends.len() + self.ranges.len() {
+            self.build_lists();
+        }
+    }
+
+    /// Deletes `edges` from the lists of their ends.
+    pub(super) fn unlink(&mut self, edges: &[u32]) {
+        self.edit_lists(edges, |list, items| list.retain(|it| items.binary_search(it).is_err()));
+    }
+}
+
+/// Returns each end of an edge, with the item that the edge has in its list.
+fn list_items(edge: u32, [from, to]: [u32; 2]) -> [(u32, (u32, u32)); 2] {
+    [(from, (to, edge)), (to, (from, edge))]
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -108,7 +184,8 @@ impl Edges {
     /// Returns the resistance `Σ 1/|weight|` of the best path to ground from the most remote node.
     /// Without negative weights, no entry of `A⁻¹` is larger. Dijkstra's algorithm.
     pub fn max_resistance(&self) -> f64 {
-        let mut resistances = vec![f64::INFINITY; self.injection.len() + 1];
+        let initial = |&is_vacant: &bool| if is_vacant { 0.0 } else { f64::INFINITY };
+        let mut resistances = Vec::from_iter(self.topology.is_vacant.iter().map(initial));
         resistances[self.injection.len()] = 0.0;
         // The bits of non-negative numbers have the same order as their values.
         let mut queue = BinaryHeap::from([Reverse((0, self.ground()))]);
@@ -134,8 +211,9 @@ impl Edges {
     /// would leave a remainder on the diagonal, which would hide islands.
     pub fn row(&self, changes: &Changes, node: u32, row: &mut Vec<(u32, f64)>) -> f64 {
         row.clear();
-        let (mut diagonal, mut rhs) = (0.0, self.injection_after(changes, node));
-        for &(neighbor, edge) in self.topology.adjacent(node) {
+        let mut diagonal = f64::from(self.topology.is_vacant[node as usize]);
+        let mut rhs = self.injection_after(changes, node);
+        for &(neighbor, edge) in self.topology.adjacent(node).iter().filter(|it| it.0 != node) {
             let values = self.values_after(changes, edge);
             let is_outgoing = self.topology.ends[edge as usize][0] == node;
             diagonal += values.weight;
@@ -216,7 +294,9 @@ impl Edges {
 
     pub fn memory_bytes(&self) -> u64 {
         self.topology.names.memory_bytes()
-            + (40 * self.values.len() + 12 * self.injection.len()) as u64
+            + (24 * self.values.len()
+                + 8 * self.topology.adjacent.len()
+                + 17 * self.injection.len()) as u64
     }
 }
 

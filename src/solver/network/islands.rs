@@ -36,7 +36,7 @@ impl Islands {
     /// Finds the islands after `changes`. O(n + edges).
     pub fn find(edges: &Edges, changes: &Changes) -> Self {
         let (ground, mut islands) = (edges.ground(), Self::default());
-        let (mut is_seen, mut queue) = (vec![false; ground as usize + 1], vec![]);
+        let (mut is_seen, mut queue) = (edges.topology.is_vacant.clone(), vec![]);
         for start in [ground].into_iter().chain(0..ground) {
             if std::mem::replace(&mut is_seen[start as usize], true) {
                 continue;
@@ -75,7 +75,8 @@ impl Islands {
     pub fn after(&self, edges: &Edges, changes: &Changes, search: &mut Search) -> Cow<'_, Self> {
         let ends = |edge: u32| edges.topology.ends[edge as usize];
         let switched = changes.edges.iter().filter(|(edge, values)| {
-            values.is_in_service() != edges.values[*edge as usize].is_in_service()
+            ends(*edge)[0] != ends(*edge)[1]
+                && values.is_in_service() != edges.values[*edge as usize].is_in_service()
         });
         let mut touched = (switched.clone().flat_map(|&(edge, _)| ends(edge)))
             .chain(changes.rhs.iter().map(|&(node, _)| node));

@@ -5,6 +5,8 @@ pub(crate) mod islands;
 pub(crate) mod names;
 pub(crate) mod outputs;
 mod plan;
+mod structure;
+mod target;
 
 use std::sync::Arc;
 
@@ -81,16 +83,26 @@ impl Network {
     /// Validates and indexes a definition, in O(m log m) for m unknowns, edges and terms.
     ///
     /// # Errors
-    /// Fails if a name is empty, too long or repeated, a label or index does not exist, an edge has
-    /// the same node at both ends, a length is wrong, a value is not finite or exceeds 1e100, or a
-    /// lower limit exceeds the upper one.
+    /// Fails if a name is empty, too long or repeated, a label or index does not exist, a length is
+    /// wrong, a value is not finite or exceeds 1e100, or a lower limit exceeds the upper one.
     pub fn new(definition: NetworkDefinition) -> Result<Self, Error> {
+        let labels = definition.labels.as_deref().unwrap_or_default();
+        names::check_names(labels).map_err(|error| in_field(error, NetworkField::Labels))?;
+        Self::restore(definition)
+    }
+
+    /// Rebuilds a network from its [`definition`](Self::definition), in which an empty label marks a
+    /// vacant position.
+    ///
+    /// # Errors
+    /// Fails like [`new`](Self::new), or if a vacant position has an edge or an injection.
+    pub fn restore(definition: NetworkDefinition) -> Result<Self, Error> {
         let NetworkDefinition { order, labels, edges, injection, outputs } = definition;
         let mut network = Self::empty(order);
         if let Some(labels) = labels {
             check_length(NetworkField::Labels, labels.len(), order)?;
-            let names =
-                Names::new(labels).map_err(|error| in_field(error, NetworkField::Labels))?;
+            let names = Names::with_vacancies(labels)
+                .map_err(|error| in_field(error, NetworkField::Labels))?;
             network.labels = Some(Arc::new(names));
         }
         check_length(
@@ -117,6 +129,7 @@ impl Network {
         for (index, &value) in injection.iter().enumerate() {
             check_value(value).map_err(|error| error.at(NetworkField::Injection, index))?;
         }
+        self.check_vacant_rhs(&injection).map_err(|it| in_field(it, NetworkField::Injection))?;
         let (mut names, mut ends, mut values) = (vec![], vec![], vec![]);
         for (index, edge) in edges.into_iter().enumerate() {
             ends.push(self.ends_of(&edge).map_err(|error| error.at(NetworkField::Edges, index))?);
@@ -125,7 +138,8 @@ impl Network {
             names.push(edge.name);
         }
         let names = Names::new(names).map_err(|error| in_field(error, NetworkField::Edges))?;
-        let topology = Arc::new(Topology::new(self.order, names, ends));
+        let is_vacant = (0..self.order).map(|node| self.is_vacant(node)).collect();
+        let topology = Arc::new(Topology::new(is_vacant, names, ends));
         self.edges = Some(Edges { topology, values, injection });
         Ok(())
     }
@@ -134,10 +148,6 @@ impl Network {
     fn ends_of(&self, edge: &Edge) -> Result<[u32; 2], NetworkError> {
         let node = |end: &Option<Id>| end.as_ref().map_or(Ok(self.order), |id| self.unknown(id));
         let (from, to) = (node(&edge.from)?, node(&edge.to)?);
-        if from == to {
-            let found = if from == self.order { "ground".to_owned() } else { self.label(from) };
-            return Err(NetworkError::new("two different ends", format!("`{found}` twice")));
-        }
         check_value(edge.weight).and(check_value(edge.offset)).and(check_limits(edge.limits))?;
         Ok([from as u32, to as u32])
     }
@@ -167,7 +177,7 @@ impl Network {
 
     /// Validates `output`, and returns its terms with indices.
     fn terms_of(&self, output: &Output) -> Result<Vec<(u32, f64)>, NetworkError> {
-        if self.edge_names().is_some_and(|names| names.find(&output.name).is_some()) {
+        if self.has_edge(&output.name) {
             return Err(names::repeated(&output.name, 0));
         }
         check_value(output.offset).and(check_limits(output.limits))?;
@@ -226,7 +236,7 @@ impl Network {
         self.limits.len()
     }
 
-    /// Returns the labels of the n unknowns, if they have any.
+    /// Returns the labels of the n unknowns, if they have any. That of a vacant position is empty.
     pub fn labels(&self) -> Option<&[String]> {
         self.labels.as_ref().map(|names| &names.list[..])
     }
@@ -240,9 +250,27 @@ impl Network {
     /// Returns the index of an unknown. O(log n).
     ///
     /// # Errors
-    /// Fails if the index is out of range or the label does not exist.
+    /// Fails if the index is out of range or vacant, or the label does not exist.
     pub fn unknown(&self, id: &Id) -> Result<usize, NetworkError> {
-        names::resolve(id, self.order, self.labels.as_deref().as_slice(), "a label")
+        let index = names::resolve(id, self.order, self.labels.as_deref().as_slice(), "a label")?;
+        self.check_occupied(index).map(|()| index)
+    }
+
+    /// Returns whether an edge has this name. O(log edges).
+    pub fn has_edge(&self, name: &str) -> bool {
+        self.edge_names().is_some_and(|names| names.find(name).is_some())
+    }
+
+    /// Returns the index of an edge.
+    fn edge(&self, id: &Id) -> Result<usize, NetworkError> {
+        let names = &self.require_edges()?.topology.names;
+        names::resolve(id, names.list.len(), &[names], "an edge's name")
+    }
+
+    fn require_edges(&self) -> Result<&Edges, NetworkError> {
+        self.edges.as_ref().ok_or_else(|| {
+            NetworkError::new("a system that is defined by edges", "one defined by a matrix")
+        })
     }
 
     /// Returns the index of an edge or another output.
@@ -288,7 +316,8 @@ impl Network {
             let is_unknown = matches!(word.trim_start_matches(['(', '`']), "x[" | "b[" | "row");
             let label = digits.parse().ok().and_then(|index: usize| labels.get(index));
             result += before;
-            result += label.filter(|_| is_unknown).map_or(digits, String::as_str);
+            result +=
+                label.filter(|it| is_unknown && !it.is_empty()).map_or(digits, String::as_str);
         }
         result + rest
     }
@@ -322,7 +351,7 @@ impl TryFrom<NetworkDefinition> for Network {
     type Error = Error;
 
     fn try_from(definition: NetworkDefinition) -> Result<Self, Error> {
-        Self::new(definition)
+        Self::restore(definition)
     }
 }
 

@@ -3,58 +3,132 @@
 use super::Network;
 use crate::types::network::{Id, NetworkError};
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 /// Bounds the search for a similar name, which a single misspelled edit triggers. Each comparison
 /// costs the product of the two lengths.
 const SEARCH_BUDGET: usize = 1 << 19;
 
-#[derive(Debug, Default, PartialEq)]
+const MAX_BLOCK_LEN: usize = 512;
+
+#[derive(Debug, Clone, Default)]
 pub(super) struct Names {
+    /// The name at each position, which is empty if that is `vacant`.
     pub list: Vec<String>,
-    /// The indices into `list`, in the order of the names.
-    sorted: Vec<u32>,
-    bytes: u64,
+    pub vacant: BTreeSet<u32>,
+    /// The other positions in the order of their names, in blocks that are not empty. A map would
+    /// store each name twice.
+    sorted: Vec<Vec<u32>>,
+    text_bytes: usize,
+}
+
+impl PartialEq for Names {
+    fn eq(&self, other: &Self) -> bool {
+        self.list == other.list
+    }
 }
 
 impl Names {
     /// Indexes `list`. An error has the index of an empty, oversized or repeated name.
     pub fn new(list: Vec<String>) -> Result<Self, NetworkError> {
-        let invalid = |name: &String| !(1..=Network::MAX_NAME_BYTES).contains(&name.len());
-        if let Some(index) = list.iter().position(invalid) {
-            let expected = format!("a name of 1 to {} bytes", Network::MAX_NAME_BYTES);
-            let found = format!("{} bytes", list[index].len());
-            return Err(NetworkError { index, ..NetworkError::new(expected, found) });
-        }
-        let mut sorted = Vec::from_iter(0..list.len() as u32);
-        sorted.sort_by_key(|&index| &list[index as usize]);
-        match sorted.windows(2).find(|pair| list[pair[0] as usize] == list[pair[1] as usize]) {
-            Some(pair) => Err(repeated(&list[pair[1] as usize], pair[1] as usize)),
-            None => {
-                Ok(Self { bytes: list.iter().map(|it| 44 + it.len() as u64).sum(), list, sorted })
-            }
-        }
+        check_names(&list)?;
+        Self::with_vacancies(list)
     }
 
-    fn search(&self, name: &str) -> Result<usize, usize> {
-        self.sorted.binary_search_by(|&index| self.list[index as usize].as_str().cmp(name))
+    /// Works like [`new`](Self::new), but an empty name is a vacant position.
+    pub fn with_vacancies(list: Vec<String>) -> Result<Self, NetworkError> {
+        let name = |position: u32| &list[position as usize];
+        let mut sorted = Vec::from_iter(0..list.len() as u32);
+        let vacant = sorted.extract_if(.., |it| name(*it).is_empty()).collect();
+        for index in sorted.iter().map(|&it| it as usize) {
+            check_names(&[&list[index]]).map_err(|error| NetworkError { index, ..error })?;
+        }
+        sorted.sort_by_key(|&it| name(it));
+        if let Some(pair) = sorted.windows(2).find(|pair| name(pair[0]) == name(pair[1])) {
+            return Err(repeated(name(pair[1]), pair[1] as usize));
+        }
+        let sorted = sorted.chunks(MAX_BLOCK_LEN).map(<[u32]>::to_vec).collect();
+        Ok(Self { text_bytes: list.iter().map(String::len).sum(), list, vacant, sorted })
+    }
+
+    /// Returns the block in which `name` is or belongs, and its place there.
+    fn search(&self, name: &str) -> (usize, Result<usize, usize>) {
+        let compare = |&position: &u32| self.list[position as usize].as_str().cmp(name);
+        let block = self.sorted.partition_point(|it| compare(&it[0]).is_le()).saturating_sub(1);
+        (block, self.sorted.get(block).map_or(Err(0), |it| it.binary_search_by(compare)))
+    }
+
+    /// Checks that `name` is valid and not in use.
+    pub fn check_new(&self, name: &str) -> Result<(), NetworkError> {
+        check_names(&[name])?;
+        self.find(name).map_or(Ok(()), |_| Err(repeated(name, 0)))
+    }
+
+    /// Gives `position` an unused or empty name, and returns its earlier one. O(log n).
+    pub fn replace(&mut self, position: u32, name: String) -> String {
+        if let (block, Ok(place)) = self.search(&self.list[position as usize]) {
+            let positions = &mut self.sorted[block];
+            positions.remove(place);
+            positions.shrink_to(2 * positions.len().next_power_of_two());
+            if positions.is_empty() {
+                self.sorted.remove(block);
+            }
+        }
+        if name.is_empty() {
+            self.vacant.insert(position);
+        } else {
+            self.vacant.remove(&position);
+            let (block, Ok(place) | Err(place)) = self.search(&name);
+            self.sorted.resize(self.sorted.len().max(1), vec![]);
+            self.sorted[block].insert(place, position);
+            if self.sorted[block].len() > MAX_BLOCK_LEN {
+                let upper = self.sorted[block].split_off(MAX_BLOCK_LEN / 2);
+                self.sorted.insert(block + 1, upper);
+            }
+        }
+        let old = &mut self.list[position as usize];
+        self.text_bytes = self.text_bytes + name.len() - old.len();
+        std::mem::replace(old, name)
+    }
+
+    /// Appends or drops vacant positions.
+    pub fn resize(&mut self, len: usize) {
+        self.vacant.extend(self.list.len() as u32..len as u32);
+        self.vacant.split_off(&(len as u32));
+        self.list.resize(len, String::new());
     }
 
     /// Returns the index of `name`. O(log n).
     pub fn find(&self, name: &str) -> Option<usize> {
-        self.search(name).ok().map(|rank| self.sorted[rank] as usize)
+        let (block, place) = self.search(name);
+        place.ok().map(|place| self.sorted[block][place] as usize)
     }
 
     /// Iterates over the names, beginning with the alphabetical neighbors of `name`.
     fn candidates(&self, name: &str) -> impl Iterator<Item = &String> + use<'_> {
-        let (Ok(rank) | Err(rank)) = self.search(name);
-        let ranks =
-            (0..self.sorted.len()).flat_map(move |it| [rank + it, rank.wrapping_sub(it + 1)]);
-        ranks.filter_map(|rank| self.sorted.get(rank)).map(|&index| &self.list[index as usize])
+        let (block, Ok(place) | Err(place)) = self.search(name);
+        let (earlier, later) = self.sorted.split_at(block);
+        let own = later.first().map_or(&[][..], |it| &it[..place]);
+        let mut before = earlier.iter().flatten().chain(own);
+        let mut after = later.iter().flatten().skip(place);
+        let pairs = (0..self.list.len()).flat_map(move |_| [after.next(), before.next_back()]);
+        pairs.flatten().map(|&position| &self.list[position as usize])
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        self.bytes
+        (44 * self.list.len() + self.text_bytes) as u64
     }
+}
+
+/// Fails at the first name that is empty or too long.
+pub(super) fn check_names(list: &[impl AsRef<str>]) -> Result<(), NetworkError> {
+    let mut lengths = list.iter().map(|name| name.as_ref().len()).enumerate();
+    let Some((index, length)) = lengths.find(|it| !(1..=Network::MAX_NAME_BYTES).contains(&it.1))
+    else {
+        return Ok(());
+    };
+    let expected = format!("a name of 1 to {} bytes", Network::MAX_NAME_BYTES);
+    Err(NetworkError { index, ..NetworkError::new(expected, format!("{length} bytes")) })
 }
 
 pub(super) fn repeated(name: &str, index: usize) -> NetworkError {
@@ -113,7 +187,8 @@ impl Drop for NoSuggestions {
     }
 }
 
-/// Returns the most similar name, if at most half of its characters differ.
+/// Returns the most similar name, if at most half of its characters differ. A name with another
+/// number is another item, not a misspelling.
 fn closest<'a>(name: &str, lists: &[&'a Names]) -> Option<String> {
     let lowercase = name.to_lowercase();
     let affordable = |names: &&'a Names| {
@@ -126,8 +201,14 @@ fn closest<'a>(name: &str, lists: &[&'a Names]) -> Option<String> {
     lists
         .iter()
         .flat_map(affordable)
+        .filter(|known| numbers(name).next().is_none() || numbers(name).eq(numbers(known)))
         .map(|known| (strsim::osa_distance(&lowercase, &known.to_lowercase()), known))
         .filter(|(distance, known)| 2 * distance <= known.len().max(2))
         .min()
         .map(|(_, known)| known.clone())
+}
+
+fn numbers(name: &str) -> impl Iterator<Item = &str> {
+    let runs = name.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty());
+    runs.map(|digits| digits.trim_start_matches('0'))
 }

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::edges::{EdgeValues, Edges, lookup};
-use super::{Network, PlainOutputs, check_limits, check_value, names};
+use super::structure::Journal;
+use super::target::Target;
+use super::{Network, PlainOutputs, check_limits, check_value};
 use crate::error::{Diagnosis, Error};
 use crate::sparse::system::LinearSystem;
-use crate::system::{Edits, MAX_ENTRIES, Storage};
+use crate::system::Storage;
 use crate::types::network::{Coordinate, Id, Limits, NetworkError, NetworkField, OutputEdit};
 use crate::types::update::{
     Change, Edit, EditError, EntryIndex, RhsIndex, Update, UpdateField, plan_edits,
@@ -25,26 +27,76 @@ pub(crate) struct Changes {
 
 /// What a validated update changes in the network itself.
 #[derive(Default)]
-pub(crate) struct Plan {
+struct Plan {
     changes: Changes,
     outputs: Option<Arc<PlainOutputs>>,
     limits: Vec<(usize, Limits)>,
 }
 
 impl Network {
-    /// Validates `update`. Returns the edits of `A` and `b` that it amounts to, and the plan to
-    /// [`commit`](Self::commit) once those have been applied.
-    pub(crate) fn plan<'u>(&self, update: &'u Update) -> Result<(Cow<'u, Update>, Plan), Error> {
+    /// Changes the structure, and validates the rest of `update`. Returns the edits of `A` and `b`
+    /// that it amounts to, and the plan to [`commit`](Self::commit) once those have been applied.
+    fn plan<'u>(
+        &mut self,
+        update: &'u Update,
+        target: &mut dyn Target,
+        journal: &mut Journal,
+    ) -> Result<(Cow<'u, Update>, Plan), Error> {
+        let mut field = None;
+        if let Some(edits) = update.network_edits() {
+            let keeps_outputs =
+                !edits.outputs.iter().any(|it| matches!(it, OutputEdit::Replace(_)));
+            self.restructure(&edits.structure, keeps_outputs, journal)?;
+            field = edits.structure.first_field();
+        }
         let mut plan = self.plan_outputs(update)?;
-        let Some(edges) = &self.edges else {
-            self.edge_changes(update)?;
-            return Ok((self.resolve_labels(update)?, plan));
+        let edits = match &self.edges {
+            Some(edges) => {
+                plan.changes = self.changes(update, |row| edges.injection[row], |_| 0.0)?;
+                let edits = translate(edges, &plan.changes, journal.pairs(&edges.topology));
+                Cow::Owned(
+                    edits.map_err(|it| NetworkError { field: field.unwrap_or(it.field), ..it })?,
+                )
+            }
+            None if field.is_some() => {
+                Cow::Owned(self.reset_nodes(update, &journal.nodes(), target)?)
+            }
+            None => self.edge_changes(update).and_then(|_| self.resolve_labels(update))?,
         };
-        plan.changes = self.changes(update, &edges.injection, |_| 0.0)?;
-        Ok((Cow::Owned(translate(edges, &plan.changes)?), plan))
+        Ok((edits, plan))
     }
 
-    pub(crate) fn commit(&mut self, plan: Plan) {
+    /// Returns the assignments that clear the rows and columns `nodes` of a system without edges,
+    /// followed by those of `update`.
+    fn reset_nodes(
+        &self,
+        update: &Update,
+        nodes: &[u32],
+        target: &mut dyn Target,
+    ) -> Result<Update, Error> {
+        let is_new = |node: usize| nodes.binary_search(&(node as u32)).is_ok();
+        let entry = |EntryIndex { row, col }| match is_new(row) || is_new(col) {
+            true => 0.0,
+            false => target.entry(row, col).unwrap_or(0.0),
+        };
+        let rhs = |row| if is_new(row) { 0.0 } else { target.rhs()[row] };
+        let (changes, mut edits) = (self.changes(update, rhs, entry)?, Update::new());
+        let removed =
+            Vec::from_iter(nodes.iter().copied().filter(|&it| self.is_vacant(it as usize)));
+        let cleared = if removed.is_empty() { vec![] } else { target.incident_entries(&removed) };
+        let diagonal = |&node: &u32| {
+            let row = node as usize;
+            (EntryIndex { row, col: row }, f64::from(self.is_vacant(row)))
+        };
+        let entries = cleared.into_iter().map(|it| (it, 0.0)).chain(nodes.iter().map(diagonal));
+        for (EntryIndex { row, col }, value) in entries.chain(changes.entries) {
+            edits.edit_entry(row, col, Change::Set(value), None);
+        }
+        let rhs = removed.into_iter().map(|node| (node, 0.0)).chain(changes.rhs);
+        Ok(rhs.fold(edits, |edits, (row, value)| edits.set_rhs(row as usize, value)))
+    }
+
+    fn commit(&mut self, plan: Plan) {
         self.assign(&plan.changes);
         if let Some(plain) = plan.outputs {
             self.limits.resize(self.edge_count() + plain.forms.len(), Limits::default());
@@ -65,7 +117,7 @@ impl Network {
     pub(crate) fn changes(
         &self,
         update: &Update,
-        rhs: &[f64],
+        rhs: impl Fn(usize) -> f64,
         entry: impl Fn(EntryIndex) -> f64,
     ) -> Result<Changes, Error> {
         if self.has_edges() && !update.entries().is_empty() {
@@ -79,7 +131,7 @@ impl Network {
             check_row(row)?;
             (col < order).then_some(()).ok_or(EditError::ColOutOfRange { col, order })
         };
-        let (check, find) = (|it: RhsIndex| check_row(it.row), |it: RhsIndex| ((), rhs[it.row]));
+        let (check, find) = (|it: RhsIndex| check_row(it.row), |it: RhsIndex| ((), rhs(it.row)));
         let rhs = plan_edits(UpdateField::Rhs, update.rhs(), check, find, &mut errors);
         let (field, find) = (UpdateField::Entries, |position| ((), entry(position)));
         let entries = plan_edits(field, update.entries(), check_entry, find, &mut errors);
@@ -92,12 +144,9 @@ impl Network {
     }
 
     fn edge_changes(&self, update: &Update) -> Result<Vec<(u32, EdgeValues)>, NetworkError> {
-        let (mut changed, lists) = (BTreeMap::new(), self.edge_names());
+        let mut changed = BTreeMap::new();
         let mut edit = |(id, weight, offset): &(Id, Option<f64>, Option<f64>)| {
-            let edges = self.edges.as_ref().ok_or_else(|| {
-                NetworkError::new("a system that is defined by edges", "one defined by a matrix")
-            })?;
-            let edge = names::resolve(id, edges.values.len(), lists.as_slice(), "an edge's name")?;
+            let (edges, edge) = (self.require_edges()?, self.edge(id)?);
             let values: &mut EdgeValues = changed.entry(edge as u32).or_insert(edges.values[edge]);
             values.weight = weight.map_or(Ok(values.weight), check_value)?;
             values.offset = offset.map_or(Ok(values.offset), check_value)?;
@@ -112,8 +161,21 @@ impl Network {
     /// Returns the edits of `A` and `b`, with indices in place of labels.
     ///
     /// # Errors
-    /// Fails if a label does not exist.
+    /// Fails if a label does not exist, or a position is vacant.
     pub fn resolve_labels<'u>(&self, update: &'u Update) -> Result<Cow<'u, Update>, NetworkError> {
+        if self.has_vacancies() {
+            let edits = update.rhs().iter().enumerate();
+            let nonzero =
+                edits.filter(|it| !matches!(it.1.change, Change::Set(0.0) | Change::Add(0.0)));
+            for (index, Edit { position, .. }) in nonzero {
+                self.check_occupied(position.row).map_err(|it| it.at(NetworkField::Rhs, index))?;
+            }
+            for (index, Edit { position, .. }) in update.entries().iter().enumerate() {
+                let checked =
+                    self.check_occupied(position.row).and(self.check_occupied(position.col));
+                checked.map_err(|error| error.at(NetworkField::Entries, index))?;
+            }
+        }
         let Some(edits) = update.network_edits() else { return Ok(Cow::Borrowed(update)) };
         let (mut rhs, mut entries) = (update.rhs().to_vec(), update.entries().to_vec());
         for (coordinate, index, label) in &edits.labels {
@@ -161,29 +223,37 @@ pub(crate) fn matrix_edit_error() -> NetworkError {
     NetworkError::new(expected, "an edit of the matrix").at(NetworkField::Entries, 0)
 }
 
-/// Returns the assignments to `A` and `b` that `changes` cause. O(degree) per affected node.
-fn translate(edges: &Edges, changes: &Changes) -> Result<Update, NetworkError> {
-    let (mut positions, mut nodes) = (vec![], Vec::from_iter(changes.rhs.iter().map(|it| it.0)));
+/// Returns the assignments to `A` and `b` that `changes` cause, and a change of the structure between
+/// the `pairs` of nodes. O(degree) per affected node.
+fn translate(
+    edges: &Edges,
+    changes: &Changes,
+    mut pairs: Vec<[u32; 2]>,
+) -> Result<Update, NetworkError> {
+    let is_structural = !pairs.is_empty();
+    let mut nodes = Vec::from_iter(changes.rhs.iter().map(|it| it.0).chain(pairs.concat()));
     for &(edge, values) in &changes.edges {
-        let ([from, to], old) = (edges.topology.ends[edge as usize], edges.values[edge as usize]);
-        nodes.extend([from, to]);
-        if values.weight != old.weight {
-            positions.extend([(from, from), (from, to), (to, from), (to, to)]);
-        }
+        let ends = edges.topology.ends[edge as usize];
+        nodes.extend(ends);
+        pairs.extend((values.weight != edges.values[edge as usize].weight).then_some(ends));
     }
     nodes.sort_unstable();
     nodes.dedup();
+    let positions = pairs.iter().flat_map(|&[i, j]| [(i, i), (i, j), (j, i), (j, j)]);
+    let mut positions = Vec::from_iter(positions.filter(|it| it.0.max(it.1) != edges.ground()));
     positions.sort_unstable();
+    positions.dedup();
+    let mut positions = positions.into_iter().peekable();
     let field = if changes.edges.is_empty() { NetworkField::Rhs } else { NetworkField::EdgeEdits };
     let assignment = |value| check_value(value).map(Change::Set).map_err(|it| it.at(field, 0));
     let (mut update, row, unchanged) = (Update::new(), &mut vec![], Changes::default());
     for node in nodes.into_iter().filter(|&node| node != edges.ground()) {
         let (old, new) = (edges.row(&unchanged, node, row), edges.row(changes, node, row));
-        if new != old || lookup(&changes.rhs, node).is_some() {
+        if new != old || is_structural || lookup(&changes.rhs, node).is_some() {
             update.edit_rhs(node as usize, assignment(new)?, None);
         }
-        for &(col, value) in row.iter().filter(|it| positions.binary_search(&(node, it.0)).is_ok())
-        {
+        while let Some((_, col)) = positions.next_if(|it| it.0 == node) {
+            let value = lookup(row, col).unwrap_or(0.0);
             update.edit_entry(node as usize, col as usize, assignment(value)?, None);
         }
     }
@@ -208,43 +278,38 @@ pub fn replay<'a>(
     network: &mut Option<Network>,
     updates: impl IntoIterator<Item = &'a Update>,
 ) -> Result<LinearSystem, ReplayError> {
-    let (order, mut storage) = (system.order(), Storage::new(system));
+    let mut storage = Storage::new(system);
     for (index, update) in updates.into_iter().enumerate() {
-        let apply = |edits: &Update| {
-            let (entry, capacity) =
-                (|row, col| storage.get(row, col), (storage.nonzeros(), MAX_ENTRIES));
-            let edits =
-                Edits::plan(edits, storage.rhs(), entry, capacity).map_err(Diagnosis::Update)?;
-            edits.rhs.iter().for_each(|it| storage.rhs_mut()[it.position.row] = it.value);
-            for edit in &edits.entries {
-                storage.set(edit.position.row, edit.position.col, edit.value);
-            }
-            Ok(())
-        };
-        Network::apply(network, order, update, apply)
+        Network::apply(network, update, &mut storage)
             .map_err(|error| ReplayError::Rejected { index, error })?;
     }
     Ok(storage.into_system())
 }
 
 impl Network {
-    /// Applies `update` atomically to `network`, which it creates if necessary, and through `apply`
-    /// to the system. Returns the edits that `apply` received.
-    pub(crate) fn apply<'u, T>(
+    /// Applies `update` atomically to `target` and to `network`, which it creates if necessary.
+    /// Returns the edits that `target` received.
+    pub(crate) fn apply<'u>(
         network: &mut Option<Self>,
-        order: usize,
         update: &'u Update,
-        apply: impl FnOnce(&Update) -> Result<T, Error>,
+        target: &mut dyn Target,
     ) -> Result<Cow<'u, Update>, Error> {
-        if update.network_edits().is_none() && !network.as_ref().is_some_and(Self::has_edges) {
-            return apply(update).map(|_| Cow::Borrowed(update));
+        let (order, is_new) = (target.rhs().len(), network.is_none());
+        if is_new && update.network_edits().is_none() {
+            target.apply(update, order).map_err(Diagnosis::Update)?;
+            return Ok(Cow::Borrowed(update));
         }
-        let (edits, plan) = match network {
-            Some(network) => network.plan(update)?,
-            None => Self::empty(order).plan(update)?,
-        };
-        apply(&edits)?;
-        network.get_or_insert_with(|| Self::empty(order)).commit(plan);
-        Ok(edits)
+        let (this, mut journal) =
+            (network.get_or_insert_with(|| Self::empty(order)), Journal::default());
+        let result = this.plan(update, target, &mut journal).and_then(|(edits, plan)| {
+            target.apply(&edits, this.order).map_err(Diagnosis::Update)?;
+            this.commit(plan);
+            Ok(edits)
+        });
+        if result.is_err() {
+            this.roll_back(journal);
+            network.take_if(|_| is_new);
+        }
+        result
     }
 }

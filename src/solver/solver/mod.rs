@@ -16,7 +16,7 @@ use crate::sparse::input::Matrix;
 use crate::sparse::system::{CsrMatrix, LinearSystem, rhs_errors};
 use crate::types::accuracy::{Accuracy, ErrorBound};
 use crate::types::cancel::CancelToken;
-use crate::types::network::NetworkField;
+use crate::types::network::{Id, NetworkField};
 use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
 use crate::types::timer::{Timer, WorkTimer};
@@ -204,8 +204,7 @@ impl Solver {
     /// # Errors
     /// Returns [`ErrorKind::InvalidUpdate`](crate::ErrorKind::InvalidUpdate) for an index out of
     /// range, a value that is not finite or exceeds 1e100, a failed compare-and-set, or too many
-    /// new entries (`A` may grow to 4 nnz + 64 n entries, within the memory limit). The system is
-    /// then unchanged.
+    /// new entries for the memory limit. The system is then unchanged.
     pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
         self.apply_and_translate(update).map(|(version, _)| version)
     }
@@ -249,6 +248,10 @@ impl Solver {
             if !errors.is_empty() {
                 return Err(Diagnosis::System(errors).into());
             }
+        }
+        if let Some(network) = self.network().filter(|it| it.has_vacancies()) {
+            b.iter().try_for_each(|b| network.check_vacant_rhs(b))?;
+            a.iter().try_for_each(|a| network.check_vacant_entries(a))?;
         }
         if let Some(injection) = self.network().and_then(Network::injection) {
             let changed =
@@ -416,10 +419,14 @@ impl Solver {
         self.driver.x().to_vec()
     }
 
-    /// Returns `x[index]` and a bound on its error, or `None` if `index ≥ n`. The first read after
-    /// an update may take O(nnz) to compute the bound. Further reads take O(1) if the system [is
-    /// settled](Self::is_settled) and the bound is proven.
-    pub fn entry(&mut self, index: usize) -> Option<(f64, ErrorBound)> {
+    /// Returns an entry of `x` and a bound on its error, or `None` if the index or label does not
+    /// exist. The first read after an update may take O(nnz) to compute the bound. Further reads take
+    /// O(1) if the system [is settled](Self::is_settled) and the bound is proven.
+    pub fn entry(&mut self, unknown: impl Into<Id>) -> Option<(f64, ErrorBound)> {
+        let index = match unknown.into() {
+            Id::Index(index) => index,
+            label @ Id::Name(_) => self.network()?.unknown(&label).ok()?,
+        };
         (index < self.order()).then(|| self.driver.read(index))
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::accuracy::rounding::mul_up;
-use crate::error::{Diagnosis, Error, ErrorKind};
+use crate::error::{Error, ErrorKind};
 use crate::network::islands::Islands;
 use crate::network::outputs::{Errors, OutputSelection, OutputValue, Reading};
 use crate::network::{Changes, Network, check_length};
@@ -43,6 +43,11 @@ impl Solver {
                 return Err(error.at(NetworkField::Edges, 0).into());
             }
         }
+        if network.has_vacancies() {
+            network
+                .check_vacant_rhs(self.rhs())
+                .and(network.check_vacant_entries(&self.matrix()))?;
+        }
         (self.network, self.inverse) = (Some(network), None);
         Ok(())
     }
@@ -53,7 +58,8 @@ impl Solver {
     }
 
     /// Works like [`apply`](Self::apply), and also returns the edits of `A` and `b` that `update`
-    /// amounts to, for a replica that does not know the network.
+    /// amounts to, for a replica that does not know the network. If n has grown, the replica must
+    /// first be padded with the identity.
     ///
     /// # Errors
     /// Same as [`apply`](Self::apply).
@@ -62,9 +68,7 @@ impl Solver {
         update: &'u Update,
     ) -> Result<(u64, Cow<'u, Update>), Error> {
         self.live_driver()?;
-        let order = self.order();
-        let apply = |edits: &Update| Ok(self.driver.apply(edits).map_err(Diagnosis::Update)?);
-        let edits = Network::apply(&mut self.network, order, update, apply)?;
+        let edits = Network::apply(&mut self.network, update, &mut self.driver)?;
         if !edits.entries().is_empty() {
             self.matrix_changed();
         }

@@ -160,6 +160,20 @@ impl System {
         }
     }
 
+    /// Drops the explicit zeros, and pads the system with the identity to `order` unknowns. O(nnz + n).
+    pub fn rebuild(&mut self, order: usize) {
+        let (mut x, mut digests) = (std::mem::take(&mut self.x), std::mem::take(&mut self.digests));
+        x.resize(order, 0.0);
+        // New checksums would conceal an earlier corruption.
+        if !digests.is_empty() {
+            let identity = |row| RowDigest::new([(row as u32, 1.0)].into_iter(), 0.0);
+            digests.extend((digests.len()..order).map(identity));
+        }
+        *self = Self { digests, ..Self::new(self.storage.rebuilt(order), x) };
+        self.restore_redundancy();
+        self.measure();
+    }
+
     /// Moves `A`, which every iteration reads in full, to huge pages.
     pub fn move_to_huge_pages(&self) {
         let Rows { pointers, indices, values, .. } = self.storage.compressed().rows();

@@ -9,6 +9,7 @@ use crate::sparse::assembly::CompressedArrays;
 use crate::sparse::iterate::EntryDifference;
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::{huge_pages, kernel};
+use crate::types::update::EntryIndex;
 
 /// The overlay is merged when it exceeds 1 / `OVERLAY_DIVISOR` of the compressed entries, plus a
 /// few. A merge then costs about two dozen memory accesses per new entry.
@@ -135,6 +136,12 @@ impl Storage {
             .chain(overlaid)
     }
 
+    /// Iterates over the stored entries of row and column `index`. The columns must have been built.
+    pub fn row_and_column(&self, index: usize) -> impl Iterator<Item = EntryIndex> {
+        let row = self.row(index).map(move |it| EntryIndex { row: index, col: it.0 as usize });
+        row.chain(self.column(index).map(move |it| EntryIndex { row: it.0 as usize, col: index }))
+    }
+
     pub fn columns(&self) -> Option<&Columns> {
         self.columns.as_ref()
     }
@@ -210,6 +217,26 @@ impl Storage {
         }
         let matrix = CompressedArrays { pointers, indices, values }.into_matrix(n, n);
         LinearSystem::new_unchecked(matrix, self.rhs().to_vec())
+    }
+
+    /// Returns the system without the zeros off its diagonal, and padded with the identity to `order`
+    /// unknowns. O(nnz + n).
+    pub fn rebuilt(&mut self, order: usize) -> LinearSystem {
+        self.merge();
+        let (mut pointers, mut entries) = (vec![0], (vec![], vec![]));
+        for row in 0..order {
+            match row < self.order() {
+                true => {
+                    entries.extend(self.row(row).filter(|it| it.1 != 0.0 || it.0 == row as u32))
+                }
+                false => entries.extend([(row as u32, 1.0)]),
+            }
+            pointers.push(entries.0.len() as u32);
+        }
+        let ((indices, values), mut rhs) = (entries, self.rhs().to_vec());
+        rhs.resize(order, 0.0);
+        let matrix = CompressedArrays { pointers, indices, values }.into_matrix(order, order);
+        LinearSystem::new_unchecked(matrix, rhs)
     }
 
     pub fn memory_bytes(&self) -> u64 {

@@ -64,7 +64,7 @@ impl Limits {
 /// A connection that carries the flow `weight · (x[from] − x[to]) + offset`.
 ///
 /// An end that is `None` is ground, where `x` is 0. A weight of 0 takes the edge out of service,
-/// offset included.
+/// offset included. An edge with the same node at both ends does not affect the system.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Edge {
@@ -86,6 +86,12 @@ impl Edge {
     pub fn to_ground(name: &str, from: impl Into<Id>, weight: f64) -> Self {
         let (name, from, limits) = (name.to_owned(), Some(from.into()), Limits::default());
         Self { name, from, to: None, weight, offset: 0.0, limits }
+    }
+
+    /// Sets the limits of the flow.
+    #[must_use]
+    pub fn with_limits(self, limits: Limits) -> Self {
+        Self { limits, ..self }
     }
 }
 
@@ -125,6 +131,42 @@ pub struct NetworkEdits {
     /// Edges with their new weights and offsets.
     pub(crate) edges: Vec<(Id, Option<f64>, Option<f64>)>,
     pub(crate) outputs: Vec<OutputEdit>,
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) structure: StructureEdits,
+}
+
+/// The nodes and edges that an update removes and adds, in the order of these fields.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub(crate) struct StructureEdits {
+    pub remove_edges: Vec<Id>,
+    pub remove_nodes: Vec<Id>,
+    pub add_nodes: Vec<String>,
+    pub add_edges: Vec<Edge>,
+}
+
+impl StructureEdits {
+    /// Returns the length of each list.
+    pub fn counts(&self) -> [(NetworkField, usize); 4] {
+        [
+            (NetworkField::RemoveEdges, self.remove_edges.len()),
+            (NetworkField::RemoveNodes, self.remove_nodes.len()),
+            (NetworkField::AddNodes, self.add_nodes.len()),
+            (NetworkField::AddEdges, self.add_edges.len()),
+        ]
+    }
+
+    /// Returns the first list that is not empty.
+    pub fn first_field(&self) -> Option<NetworkField> {
+        self.counts().into_iter().find(|it| it.1 > 0).map(|it| it.0)
+    }
+
+    pub fn append(&mut self, later: Self) {
+        self.remove_edges.extend(later.remove_edges);
+        self.remove_nodes.extend(later.remove_nodes);
+        self.add_nodes.extend(later.add_nodes);
+        self.add_edges.extend(later.add_edges);
+    }
 }
 
 impl NetworkEdits {
@@ -210,6 +252,14 @@ pub enum NetworkField {
     LimitEdits,
     /// The outputs or unknowns that a query selects.
     Selection,
+    /// The edges that an update removes.
+    RemoveEdges,
+    /// The nodes that an update removes.
+    RemoveNodes,
+    /// The nodes that an update adds.
+    AddNodes,
+    /// The edges that an update adds.
+    AddEdges,
 }
 
 impl NetworkField {
@@ -225,6 +275,10 @@ impl NetworkField {
             Self::EdgeEdits => "edge_updates",
             Self::LimitEdits => "limits",
             Self::Selection => "selection",
+            Self::RemoveEdges => "remove_edges",
+            Self::RemoveNodes => "remove_nodes",
+            Self::AddNodes => "add_nodes",
+            Self::AddEdges => "add_edges",
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::types::network::{Coordinate, Id, Limits, NetworkEdits, Output, OutputEdit};
+use crate::types::network::{Coordinate, Edge, Id, Limits, NetworkEdits, Output, OutputEdit};
 
 /// Maximum number of errors reported for one update. Further errors are omitted.
 pub const MAX_ERRORS: usize = 64;
@@ -56,7 +56,10 @@ pub struct RhsIndex {
 ///
 /// Edits of the same value take effect in order. Setting an entry of `A` to 0 deletes it, and
 /// editing one that is not stored creates it. To keep `A` symmetric, edit both `(i, j)` and
-/// `(j, i)` in one update. The number of unknowns is fixed.
+/// `(j, i)` in one update.
+///
+/// Changes of the structure take effect first, regardless of the order of the calls: edges and nodes
+/// are removed, and then nodes and edges are added. See [`add_node`](Self::add_node).
 ///
 /// With the feature `serde`, an update needs a self-describing format such as JSON or MessagePack.
 /// For other formats, serialize the parts that [`from_edits`](Self::from_edits) and
@@ -125,8 +128,8 @@ pub enum EditError {
     #[error("expected a resulting magnitude of at most {MAX_VALUE:e}, found {value:e}")]
     TooLarge { value: f64 },
     #[error(
-        "the matrix has reached its limit of {max_entries} stored entries; set other entries to 0 \
-         to delete them"
+        "the matrix has reached its limit of {max_entries} stored entries; open it again with \
+         a higher memory limit"
     )]
     TooManyEntries { max_entries: usize },
 }
@@ -159,15 +162,15 @@ impl Update {
 
     /// Sets `b[row]` to `value`.
     #[must_use]
-    pub fn set_rhs(mut self, row: usize, value: f64) -> Self {
-        self.edit_rhs(row, Change::Set(value), None);
+    pub fn set_rhs(mut self, row: impl Into<Id>, value: f64) -> Self {
+        self.edit_rhs_at(row.into(), Change::Set(value), None);
         self
     }
 
     /// Adds `value` to `b[row]`.
     #[must_use]
-    pub fn add_rhs(mut self, row: usize, value: f64) -> Self {
-        self.edit_rhs(row, Change::Add(value), None);
+    pub fn add_rhs(mut self, row: impl Into<Id>, value: f64) -> Self {
+        self.edit_rhs_at(row.into(), Change::Add(value), None);
         self
     }
 
@@ -182,8 +185,8 @@ impl Update {
 
     /// Sets `A[row, col]` to `value`. The entry need not be stored yet.
     #[must_use]
-    pub fn set_entry(mut self, row: usize, col: usize, value: f64) -> Self {
-        self.edit_entry(row, col, Change::Set(value), None);
+    pub fn set_entry(mut self, row: impl Into<Id>, col: impl Into<Id>, value: f64) -> Self {
+        self.edit_entry_at(row.into(), col.into(), Change::Set(value), None);
         self
     }
 
@@ -194,8 +197,8 @@ impl Update {
     /// of a node would leave it attached by a rounding residue. To remove a term that is over 10¹²
     /// times the rest of the entry, such as a penalty, use [`set_entry`](Self::set_entry).
     #[must_use]
-    pub fn add_entry(mut self, row: usize, col: usize, value: f64) -> Self {
-        self.edit_entry(row, col, Change::Add(value), None);
+    pub fn add_entry(mut self, row: impl Into<Id>, col: impl Into<Id>, value: f64) -> Self {
+        self.edit_entry_at(row.into(), col.into(), Change::Add(value), None);
         self
     }
 
@@ -217,18 +220,73 @@ impl Update {
         self
     }
 
+    /// Adds a node to a system with labels. Its row, its column and its entry of `b` are 0, so
+    /// connect it with edges or entries, in this update or a later one.
+    ///
+    /// A node keeps its position for as long as it exists. A new one takes the lowest vacant
+    /// position, and if there is none, n grows by at least a sixteenth. A vacant position has an empty
+    /// label and the equation `x[i] = 0`.
+    ///
+    /// ```
+    /// use weir_solver::{Edge, Network, NetworkDefinition, Options, Solver, Update};
+    ///
+    /// let network = Network::new(NetworkDefinition {
+    ///     order: 1,
+    ///     labels: Some(vec!["a".into()]),
+    ///     edges: Some(vec![Edge::to_ground("earth", "a", 1.0)]),
+    ///     injection: vec![0.0],
+    ///     outputs: vec![],
+    /// })?;
+    /// let mut solver = Solver::from_network(network, Options::default())?;
+    /// let edge = Edge::new("a-z", "a", "z", 1.0);
+    /// solver.apply(&Update::new().add_node("z").add_edge(edge).set_rhs("z", 1.0))?;
+    /// solver.settle()?;
+    /// let (value, bound) = solver.entry("z").unwrap();
+    /// assert!((value - 2.0).abs() <= bound.absolute);
+    /// # Ok::<(), weir_solver::Error>(())
+    /// ```
+    #[must_use]
+    pub fn add_node(mut self, label: impl Into<String>) -> Self {
+        self.network.get_or_insert_default().structure.add_nodes.push(label.into());
+        self
+    }
+
+    /// Removes a node with its edges, or with its row and column. No output may refer to it, unless
+    /// this update replaces the outputs.
+    #[must_use]
+    pub fn remove_node(mut self, node: impl Into<Id>) -> Self {
+        self.network.get_or_insert_default().structure.remove_nodes.push(node.into());
+        self
+    }
+
+    /// Adds an edge to a system that edges define. Both of its ends must exist.
+    #[must_use]
+    pub fn add_edge(mut self, edge: Edge) -> Self {
+        self.network.get_or_insert_default().structure.add_edges.push(edge);
+        self
+    }
+
+    /// Removes an edge. Its index passes to another edge, so refer to edges and outputs by name.
+    #[must_use]
+    pub fn remove_edge(mut self, edge: impl Into<Id>) -> Self {
+        self.network.get_or_insert_default().structure.remove_edges.push(edge.into());
+        self
+    }
+
     /// Appends an edit of the weight of an edge, of its offset, or of both.
     pub fn edit_edge(&mut self, edge: Id, weight: Option<f64>, offset: Option<f64>) {
         self.network.get_or_insert_default().edges.push((edge, weight, offset));
     }
 
     /// Works like [`edit_rhs`](Self::edit_rhs), but also accepts a label.
+    #[inline]
     pub fn edit_rhs_at(&mut self, row: Id, change: Change, old_value: Option<f64>) {
         let row = self.index_of(row, Coordinate::Rhs, self.rhs.len());
         self.edit_rhs(row, change, old_value);
     }
 
     /// Works like [`edit_entry`](Self::edit_entry), but also accepts labels.
+    #[inline]
     pub fn edit_entry_at(&mut self, row: Id, col: Id, change: Change, old_value: Option<f64>) {
         let row = self.index_of(row, Coordinate::Row, self.entries.len());
         let col = self.index_of(col, Coordinate::Col, self.entries.len());
@@ -236,6 +294,7 @@ impl Update {
     }
 
     /// Returns the index of `id`, or records its label and returns a placeholder.
+    #[inline]
     fn index_of(&mut self, id: Id, coordinate: Coordinate, edit: usize) -> usize {
         match id {
             Id::Index(index) => index,
@@ -285,6 +344,7 @@ impl Update {
             }
             own.edges.extend(edits.edges);
             own.outputs.extend(edits.outputs);
+            own.structure.append(edits.structure);
         }
         self.rhs.extend(later.rhs);
         self.entries.extend(later.entries);
@@ -303,7 +363,8 @@ impl Update {
     /// Returns the number of edits.
     pub fn len(&self) -> usize {
         let network = self.network_edits().map_or(0, |it| it.edges.len() + it.outputs.len());
-        self.rhs.len() + self.entries.len() + network
+        let structure = self.network.iter().flat_map(|it| it.structure.counts()).map(|it| it.1);
+        self.rhs.len() + self.entries.len() + network + structure.sum::<usize>()
     }
 
     /// Returns whether this update has no edits.
@@ -311,7 +372,8 @@ impl Update {
         self.len() == 0
     }
 
-    /// Combines updates into one with the same effect, up to the rounding of sums in `b`.
+    /// Combines updates into one with the same effect, up to the rounding of sums in `b`. Only the
+    /// first of them may add or remove nodes and edges, because those changes precede all others.
     ///
     /// Edits of the same value are merged where that is possible without knowing the system. The
     /// result is rejected if one of the updates would be, except where only an intermediate value

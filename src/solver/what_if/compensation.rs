@@ -114,6 +114,9 @@ fn differences(
     if let Some(edges) = &base.network.edges {
         for &(edge, new) in &changes.edges {
             let ([i, j], old) = (edges.topology.ends[edge as usize], edges.values[edge as usize]);
+            if i == j {
+                continue;
+            }
             let (weight, flow) =
                 (new.weight - old.weight, new.flow(x(i), x(j)) - old.flow(x(i), x(j)));
             entries.extend([(i, i, weight), (i, j, -weight), (j, i, -weight), (j, j, weight)]);

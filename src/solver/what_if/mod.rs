@@ -238,8 +238,14 @@ impl WhatIf {
             let error = NetworkError::new("edits of the system", "an edit of outputs or limits");
             return Err(error.at(NetworkField::NewOutputs, 0).into());
         }
-        let rows = self.base.rows();
-        self.network().changes(case, &self.base.rhs, |it| rows.value_at(it.row, it.col as u32))
+        if let Some(field) = case.network_edits().and_then(|it| it.structure.first_field()) {
+            let expected = "edits of values, such as a weight of 0";
+            return Err(NetworkError::new(expected, "a change of the structure")
+                .at(field, 0)
+                .into());
+        }
+        let (rows, rhs) = (self.base.rows(), |row| self.base.rhs[row]);
+        self.network().changes(case, rhs, |it| rows.value_at(it.row, it.col as u32))
     }
 
     /// Prepares the compensation of a case, or returns its changes if there is none.

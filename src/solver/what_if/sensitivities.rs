@@ -63,7 +63,8 @@ impl WhatIf {
             .solve(&self.gradient(index)[..n], Orientation::Transposed, cancel)?
             .x;
         z.push(0.0);
-        let grounded = (0..n).filter(|&node| base.islands.of(node as u32).is_none());
+        let nodes = || (0..n).filter(|&node| !network.is_vacant(node));
+        let grounded = nodes().filter(|&node| base.islands.of(node as u32).is_none());
         let rhs = top(grounded, count, |node| z[node]);
         let rhs = rhs.map(|(index, derivative)| Sensitivity {
             index,
@@ -85,7 +86,7 @@ impl WhatIf {
         } else {
             let rows = base.rows();
             let stored =
-                (0..n).flat_map(|row| rows.cols(row).iter().map(move |&col| (row, col as usize)));
+                nodes().flat_map(|row| rows.cols(row).iter().map(move |&col| (row, col as usize)));
             for ((row, col), derivative) in top(stored, count, |(row, col)| -z[row] * base.x[col]) {
                 result.entries.push(EntrySensitivity { row, col, derivative });
             }

@@ -158,7 +158,7 @@ fn websocket_watch_reports_a_removed_output_and_continues() {
 fn invalid_watch_is_rejected_before_the_stream_starts() {
     let server = open();
     let stream = |query: &str| get(server.address, &format!("{PATH}/stream?{query}"));
-    let unknown = stream("outputs=L1,L22");
+    let unknown = stream("outputs=L1,l2");
     assert_eq!(unknown.status, 422);
     assert!(unknown.text().contains("`L2`"));
     for query in ["outputs=", "dead_band=1", "outputs=L1&dead_band=-1", "outputs=L1&dead_band=nan"]

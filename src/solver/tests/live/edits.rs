@@ -141,8 +141,9 @@ fn invalid_update_changes_nothing() {
 #[test]
 fn matrix_grows_exactly_to_its_entry_limit() {
     let system = dominant(100, &mut TestRng::seeded(12));
-    let max_entries = 4 * system.nonzeros() + 64 * 100;
-    let mut solver = live_solver(&system, Options::default());
+    let max_entries = 9_500;
+    let options = Options { max_memory_bytes: 84 * max_entries as u64, ..Options::default() };
+    let mut solver = live_solver(&system, options);
     let (position, errors) = (0..100 * 100)
         .map(|index| (index / 100, index % 100))
         .find_map(|(row, col)| {

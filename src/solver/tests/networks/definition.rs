@@ -80,7 +80,7 @@ fn invalid_definitions_name_their_element() {
         (|it| it.injection[1] = f64::NAN, NetworkField::Injection, 1),
         (|it| it.injection.clear(), NetworkField::Injection, 0),
         (|it| edge(it).name.clear(), NetworkField::Edges, 1),
-        (|it| edge(it).to = Some(0.into()), NetworkField::Edges, 1),
+        (|it| it.labels.as_mut().unwrap()[1].clear(), NetworkField::Labels, 1),
         (|it| edge(it).to = Some(2.into()), NetworkField::Edges, 1),
         (|it| edge(it).weight = 10.0 * MAX_VALUE, NetworkField::Edges, 1),
         (|it| edge(it).limits = Limits::symmetric(-1.0), NetworkField::Edges, 1),

@@ -2,6 +2,7 @@
 
 mod definition;
 mod general;
+mod structure;
 mod what_if;
 
 use super::error_bounds::exact::{self, Exact};

@@ -1,0 +1,273 @@
+//! Adding and removing nodes and edges.
+//!
+//! A position without a node is *vacant*, and has the equation `x[i] = 0`. To the layers below, a
+//! structural update is therefore an ordinary edit, except when the positions run out.
+//!
+//! The other edits of an update are validated against its new structure. The network is therefore
+//! changed in place, and a [`Journal`] restores it if the update is rejected.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::edges::{EdgeValues, Topology};
+use super::{Network, names};
+use crate::sparse::system::CsrMatrix;
+use crate::types::network::{Edge, Id, Limits, NetworkError, NetworkField, StructureEdits};
+
+/// When the positions run out, at least 1 / `GROWTH_DIVISOR` of their number is added. The solver then
+/// starts again, which costs each new node the setup of about this many rows.
+const GROWTH_DIVISOR: usize = 16;
+
+#[derive(Clone)]
+struct EdgeRecord {
+    name: String,
+    ends: [u32; 2],
+    values: EdgeValues,
+    limits: Limits,
+}
+
+/// Edges to take out and to put in, by ascending index. Together they leave no gap.
+#[derive(Default)]
+struct EdgeExchange {
+    take: Vec<u32>,
+    put: Vec<(u32, EdgeRecord)>,
+}
+
+/// What an update has changed in the structure.
+#[derive(Default)]
+pub(super) struct Journal {
+    /// The whole network, if it has grown.
+    original: Option<Network>,
+    /// The earlier label and injection of each changed position.
+    nodes: Vec<(u32, String, f64)>,
+    /// The exchange that restores the edges.
+    edges: EdgeExchange,
+}
+
+impl Journal {
+    /// Returns the positions that have gained or lost their node, in ascending order.
+    pub fn nodes(&self) -> Vec<u32> {
+        let mut nodes = Vec::from_iter(self.nodes.iter().map(|it| it.0));
+        nodes.sort_unstable();
+        nodes
+    }
+
+    /// Returns the pairs of nodes whose entries of `A` may have changed.
+    pub fn pairs(&self, topology: &Topology) -> Vec<[u32; 2]> {
+        let old = self.edges.put.iter().map(|(_, edge)| edge.ends);
+        let new = self.edges.take.iter().map(|&edge| topology.ends[edge as usize]);
+        old.chain(new).chain(self.nodes.iter().map(|it| [it.0; 2])).collect()
+    }
+}
+
+impl Network {
+    /// Applies `edits`, and records in `journal` what has changed, even if it fails.
+    pub(super) fn restructure(
+        &mut self,
+        edits: &StructureEdits,
+        keeps_outputs: bool,
+        journal: &mut Journal,
+    ) -> Result<(), NetworkError> {
+        let mut edges =
+            distinct(&edits.remove_edges, NetworkField::RemoveEdges, |id| self.edge(id))?;
+        let nodes = self.removable_nodes(&edits.remove_nodes, keeps_outputs)?;
+        let count = edits.add_nodes.len();
+        let mut positions = Vec::from_iter(self.vacant_positions().take(count));
+        if positions.len() < count {
+            self.require_labels().map_err(|error| error.at(NetworkField::AddNodes, 0))?;
+            journal.original = Some(self.clone());
+            self.grow((count - positions.len()).max(self.order / GROWTH_DIVISOR));
+            positions = self.vacant_positions().take(count).collect();
+        }
+        for node in nodes {
+            edges
+                .extend(self.edges.iter().flat_map(|it| it.topology.adjacent(node)).map(|it| it.1));
+            journal.nodes.push(self.exchange_node((node, String::new(), 0.0)));
+        }
+        for (index, (label, node)) in edits.add_nodes.iter().zip(positions).enumerate() {
+            let checked = self.require_labels()?.check_new(label);
+            checked.map_err(|error| error.at(NetworkField::AddNodes, index))?;
+            journal.nodes.push(self.exchange_node((node, label.clone(), 0.0)));
+        }
+        let added = self.new_edges(&edits.add_edges, &edges)?;
+        journal.edges = self.exchange_edges(self.fill_gaps(edges, added));
+        Ok(())
+    }
+
+    pub(super) fn roll_back(&mut self, Journal { original, nodes, edges }: Journal) {
+        match original {
+            Some(original) => *self = original,
+            None => {
+                self.exchange_edges(edges);
+                nodes.into_iter().rev().for_each(|node| _ = self.exchange_node(node));
+            }
+        }
+    }
+
+    fn require_labels(&self) -> Result<&names::Names, NetworkError> {
+        self.labels.as_deref().ok_or_else(|| NetworkError::new("a system with labels", "none"))
+    }
+
+    fn removable_nodes(
+        &self,
+        ids: &[Id],
+        keeps_outputs: bool,
+    ) -> Result<BTreeSet<u32>, NetworkError> {
+        let field = NetworkField::RemoveNodes;
+        let nodes =
+            distinct(ids, field, |id| self.require_labels().and_then(|_| self.unknown(id)))?;
+        let outputs = self.plain.names.list.iter().zip(&self.plain.forms);
+        for (name, (terms, _)) in outputs.take_while(|_| keeps_outputs && !nodes.is_empty()) {
+            if let Some(&(node, _)) = terms.iter().find(|term| nodes.contains(&term.0)) {
+                let index = ids.iter().position(|id| self.unknown(id) == Ok(node as usize));
+                let found = format!("`{}`, which `{name}` uses", self.label(node as usize));
+                let error = NetworkError::new("a node that no output uses", found);
+                return Err(error.at(field, index.unwrap_or(0)));
+            }
+        }
+        Ok(nodes)
+    }
+
+    /// Validates `edges`, which may reuse the names of the `removed` ones.
+    fn new_edges(
+        &self,
+        edges: &[Edge],
+        removed: &BTreeSet<u32>,
+    ) -> Result<Vec<EdgeRecord>, NetworkError> {
+        let mut seen = BTreeSet::new();
+        let mut record = |edge: &Edge| {
+            let Edge { ref name, weight, offset, limits, .. } = *edge;
+            let existing = self.require_edges()?.topology.names.find(name);
+            self.plain.names.check_new(name)?;
+            if existing.is_some_and(|it| !removed.contains(&(it as u32)))
+                || !seen.insert(name.clone())
+            {
+                return Err(names::repeated(name, 0));
+            }
+            let (ends, values) = (self.ends_of(edge)?, EdgeValues { weight, offset });
+            Ok(EdgeRecord { name: name.clone(), ends, values, limits })
+        };
+        let located =
+            |(index, edge)| record(edge).map_err(|it| it.at(NetworkField::AddEdges, index));
+        edges.iter().enumerate().map(located).collect()
+    }
+
+    /// Gives the indices of the `removed` edges to the `added` ones, and then to the last ones.
+    fn fill_gaps(&self, mut removed: BTreeSet<u32>, mut added: Vec<EdgeRecord>) -> EdgeExchange {
+        let old = self.edge_count() as u32;
+        let new = old + added.len() as u32 - removed.len() as u32;
+        added.extend((new..old).filter(|&edge| removed.insert(edge)).map(|edge| self.record(edge)));
+        let put = removed.range(..new).copied().chain(old..new).zip(added).collect();
+        EdgeExchange { take: removed.into_iter().collect(), put }
+    }
+
+    fn record(&self, edge: u32) -> EdgeRecord {
+        let (edges, edge) = (self.edges.as_ref().expect("the edge exists"), edge as usize);
+        let (name, ends) = (self.output_name(edge).to_owned(), edges.topology.ends[edge]);
+        EdgeRecord { name, ends, values: edges.values[edge], limits: self.limits[edge] }
+    }
+
+    /// Performs an exchange, and returns its inverse.
+    fn exchange_edges(&mut self, EdgeExchange { take, put }: EdgeExchange) -> EdgeExchange {
+        let inverse = EdgeExchange {
+            take: put.iter().map(|it| it.0).collect(),
+            put: take.iter().map(|&edge| (edge, self.record(edge))).collect(),
+        };
+        let Some(edges) = self.edges.as_mut().filter(|_| take.len() + put.len() > 0) else {
+            return inverse;
+        };
+        let (topology, old) = (Arc::make_mut(&mut edges.topology), edges.values.len());
+        let count = old + put.len() - take.len();
+        topology.unlink(&take);
+        take.iter().for_each(|&edge| _ = topology.names.replace(edge, String::new()));
+        topology.names.resize(count);
+        topology.ends.resize(count, [0; 2]);
+        edges.values.resize(count, EdgeValues { weight: 0.0, offset: 0.0 });
+        self.limits.splice(count.min(old)..old, (old..count).map(|_| Limits::default()));
+        for (edge, EdgeRecord { name, ends, values, limits }) in put {
+            topology.names.replace(edge, name);
+            let edge = edge as usize;
+            (topology.ends[edge], edges.values[edge], self.limits[edge]) = (ends, values, limits);
+        }
+        topology.link(&inverse.take);
+        inverse
+    }
+
+    /// Sets the label and the injection of a position, and returns the earlier ones.
+    fn exchange_node(
+        &mut self,
+        (node, label, mut injection): (u32, String, f64),
+    ) -> (u32, String, f64) {
+        if let Some(edges) = &mut self.edges {
+            Arc::make_mut(&mut edges.topology).is_vacant[node as usize] = label.is_empty();
+            std::mem::swap(&mut edges.injection[node as usize], &mut injection);
+        }
+        let labels = Arc::make_mut(self.labels.as_mut().expect("nodes require labels"));
+        (node, labels.replace(node, label), injection)
+    }
+
+    /// Appends `count` vacant positions. O(n + edges).
+    fn grow(&mut self, count: usize) {
+        let (ground, order) = (self.order as u32, self.order + count);
+        self.order = order;
+        self.labels.iter_mut().for_each(|labels| Arc::make_mut(labels).resize(order));
+        let is_vacant = (0..order).map(|node| self.is_vacant(node)).collect();
+        if let Some(edges) = &mut self.edges {
+            let renumber = |node| if node == ground { order as u32 } else { node };
+            let ends = edges.topology.ends.iter().map(|ends| ends.map(renumber)).collect();
+            edges.topology = Arc::new(Topology::new(is_vacant, edges.topology.names.clone(), ends));
+            edges.injection.resize(order, 0.0);
+        }
+    }
+
+    fn vacant_positions(&self) -> impl Iterator<Item = u32> {
+        self.labels.iter().flat_map(|labels| labels.vacant.iter().copied())
+    }
+
+    pub(crate) fn has_vacancies(&self) -> bool {
+        self.vacant_positions().next().is_some()
+    }
+
+    pub(crate) fn is_vacant(&self, position: usize) -> bool {
+        self.labels().and_then(|labels| labels.get(position)).is_some_and(String::is_empty)
+    }
+
+    pub(super) fn check_occupied(&self, position: usize) -> Result<(), NetworkError> {
+        let error = || NetworkError::new("a node", format!("the vacant position {position}"));
+        if self.is_vacant(position) { Err(error()) } else { Ok(()) }
+    }
+
+    /// Checks that `b`, of length n, is 0 at the vacant positions.
+    pub(crate) fn check_vacant_rhs(&self, b: &[f64]) -> Result<(), NetworkError> {
+        let row = self.vacant_positions().map(|it| it as usize).find(|&row| b[row] != 0.0);
+        let error =
+            |row| NetworkError::new("0 at a vacant position", b[row]).at(NetworkField::Rhs, row);
+        row.map(error).map_or(Ok(()), Err)
+    }
+
+    /// Checks that the vacant rows and columns of the n × n matrix `a` are those of the identity.
+    pub(crate) fn check_vacant_entries(&self, a: &CsrMatrix) -> Result<(), NetworkError> {
+        let coupled = a.iter().filter(|(value, (row, col))| **value != 0.0 && row != col);
+        let scaled =
+            self.vacant_positions().filter(|&it| a.get(it as usize, it as usize) != Some(&1.0));
+        let mut invalid = coupled.flat_map(|(_, (row, col))| [row, col]).chain(scaled);
+        let Some(position) = invalid.find(|&it| self.is_vacant(it as usize)) else { return Ok(()) };
+        let error = NetworkError::new("the identity at a vacant position", "other entries");
+        Err(error.at(NetworkField::Entries, position as usize))
+    }
+}
+
+/// Resolves `ids`, none of which may repeat.
+fn distinct(
+    ids: &[Id],
+    field: NetworkField,
+    resolve: impl Fn(&Id) -> Result<usize, NetworkError>,
+) -> Result<BTreeSet<u32>, NetworkError> {
+    let mut found = BTreeSet::new();
+    for (index, id) in ids.iter().enumerate() {
+        if !found.insert(resolve(id).map_err(|error| error.at(field, index))? as u32) {
+            return Err(names::repeated(&id.to_string(), 0).at(field, index));
+        }
+    }
+    Ok(found)
+}

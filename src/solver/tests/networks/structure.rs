@@ -1,0 +1,266 @@
+//! Adding and removing nodes and edges, compared with dense solves of a graph that is kept by label.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::advanced::{SolverExt, replay};
+use crate::tests::{oracle, support};
+
+/// A graph in which each node has an edge to ground. It is given to the solver as edges or as a matrix.
+#[derive(Clone)]
+struct Graph {
+    has_edges: bool,
+    injections: BTreeMap<String, f64>,
+    edges: BTreeMap<String, (String, String, f64)>,
+}
+
+impl Graph {
+    fn new(has_edges: bool, method: MethodName) -> (Self, Solver) {
+        let mut definition = Table::new(&[1.0], &[(0, 1, 1.0)]).definition();
+        if !has_edges {
+            (definition.edges, definition.injection) = (None, vec![]);
+        }
+        let a = Matrix::from_triplets(1, [(0, 0, 1.0)]);
+        let mut solver = Solver::new(a, [1.0], support::options_for(method)).unwrap();
+        solver.set_network(Network::new(definition).unwrap()).unwrap();
+        solver.enable_verification();
+        (Self { has_edges, injections: [("n0".into(), 1.0)].into(), edges: [].into() }, solver)
+    }
+
+    /// Makes random changes that keep about `size` nodes, and returns them.
+    fn change(&mut self, random: &mut TestRng, step: usize, size: usize) -> Update {
+        let mut update = Update::new();
+        if let Some(name) = self.edges.keys().nth(random.below(8 * size)).cloned() {
+            let (u, v, weight) = self.edges.remove(&name).unwrap();
+            update = if self.has_edges {
+                update.remove_edge(name)
+            } else {
+                couple(update, &u, &v, -weight)
+            };
+        } else if self.injections.len() > 1 + random.below(4 * size) || self.injections.len() > size
+        {
+            let node = self.node(random);
+            self.injections.remove(&node);
+            for (_, (u, v, weight)) in
+                self.edges.extract_if(.., |_, it| it.0 == node || it.1 == node)
+            {
+                if let Some(other) = [u, v].into_iter().find(|it| *it != node && !self.has_edges) {
+                    update = update.add_entry(&*other, &*other, -weight);
+                }
+            }
+            update = update.remove_node(node);
+        }
+        let node = format!("n{}", random.below(2 * size));
+        if !self.injections.contains_key(&node) {
+            self.injections.insert(node.clone(), 0.0);
+            update = match self.has_edges {
+                true => update.add_edge(Edge::to_ground(&node, &*node, 1.0)),
+                false => update.add_entry(&*node, &*node, 1.0),
+            }
+            .add_node(node);
+        }
+        for name in (0..random.below(4)).map(|index| format!("{step}.{index}")) {
+            let (u, v, weight) =
+                (self.node(random), self.node(random), 1.0 + random.below(4) as f64);
+            update = match self.has_edges {
+                true => update.add_edge(Edge::new(&name, &*u, &*v, weight)),
+                false => couple(update, &u, &v, weight),
+            };
+            self.edges.insert(name, (u, v, weight));
+        }
+        let (node, value) = (self.node(random), random.eighths());
+        *self.injections.get_mut(&node).unwrap() += value;
+        update.add_rhs(node, value)
+    }
+
+    fn node(&self, random: &mut TestRng) -> String {
+        self.injections.keys().nth(random.below(self.injections.len())).unwrap().clone()
+    }
+
+    fn check(&self, solver: &mut Solver) {
+        let (n, index) =
+            (self.injections.len(), BTreeMap::from_iter(self.injections.keys().zip(0_usize..)));
+        let mut a =
+            Vec::from_iter((0..n).map(|i| Vec::from_iter((0..n).map(|j| f64::from(i == j)))));
+        for (u, v, weight) in self.edges.values() {
+            for (i, j) in [(index[u], index[v]), (index[v], index[u])] {
+                a[i][i] += weight;
+                a[i][j] -= weight;
+            }
+        }
+        let x =
+            oracle::dense_solution(&a, &Vec::from_iter(self.injections.values().copied())).unwrap();
+        solver.settle().unwrap();
+        for (label, expected) in self.injections.keys().zip(&x) {
+            let (value, bound) = solver.entry(label.as_str()).unwrap();
+            assert!((value - expected).abs() <= bound.absolute.min(1e-6) + 1e-13, "{label}");
+        }
+        let flows = solver.outputs(&OutputSelection::All).unwrap();
+        assert_eq!(flows.len(), if self.has_edges { n + self.edges.len() } else { 0 });
+        for (flow, (u, v, weight)) in
+            flows.iter().filter_map(|it| Some((it, self.edges.get(&it.name)?)))
+        {
+            let error = flow.value.unwrap() - weight * (x[index[u]] - x[index[v]]);
+            assert!(error.abs() <= flow.error_bound.min(1e-5) + 1e-13, "{flow:?}");
+        }
+    }
+}
+
+fn couple(update: Update, u: &str, v: &str, weight: f64) -> Update {
+    let diagonal = update.add_entry(u, u, weight).add_entry(v, v, weight);
+    diagonal.add_entry(u, v, -weight).add_entry(v, u, -weight)
+}
+
+#[test]
+fn ten_thousand_structural_updates_match_a_solve_from_scratch_and_a_replay() {
+    for has_edges in [true, false] {
+        let ((mut graph, mut solver), mut log) =
+            (Graph::new(has_edges, MethodName::Hybrid), vec![]);
+        let (system, mut network) = (support::current_system(&solver), solver.network().cloned());
+        let random = &mut TestRng::seeded(1);
+        for step in 0..10_000 {
+            log.push(graph.change(random, step, 30));
+            assert_eq!(solver.apply(&log[step]), Ok(step as u64 + 1));
+            graph.check(&mut solver);
+        }
+        let (a, b) = replay(system, &mut network, &log).unwrap().into_parts();
+        assert_eq!((a.to_dense(), &b[..]), (solver.matrix().to_dense(), solver.rhs()));
+        let restored = Network::restore(network.unwrap().definition()).unwrap();
+        assert_eq!(Some(&restored), solver.network());
+        solver.set_network(restored).unwrap();
+    }
+}
+
+#[test]
+fn structure_can_change_during_any_step_of_any_method() {
+    use MethodName::*;
+    for (seed, method) in (0..40).zip([Hybrid, Direct, Cg, Gmres, GaussSeidel].into_iter().cycle())
+    {
+        let ((mut graph, mut solver), random) =
+            (Graph::new(seed % 2 == 0, method), &mut TestRng::seeded(seed));
+        for step in 0..300 {
+            solver.apply(&graph.change(random, step, 60)).unwrap();
+            (0..random.below(4)).for_each(|_| _ = solver.step(1).unwrap());
+            match random.below(16) {
+                0 => graph.check(&mut solver),
+                1..4 => assert!(solver.residual_norm().is_finite()),
+                _ => {}
+            }
+        }
+    }
+}
+
+#[test]
+fn memory_does_not_grow_under_constant_churn() {
+    for has_edges in [true, false] {
+        let ((mut graph, mut solver), random) =
+            (Graph::new(has_edges, MethodName::Cg), &mut TestRng::seeded(2));
+        let mut peaks = [0; 4];
+        for step in 0..20_000 {
+            solver.apply(&graph.change(random, step, 300)).unwrap();
+            peaks[step / 5_000] = peaks[step / 5_000].max(solver.memory_bytes());
+        }
+        assert!(peaks[3] < peaks[0] + peaks[0] / 5, "{peaks:?}");
+        graph.check(&mut solver);
+    }
+}
+
+#[test]
+fn rejected_structural_update_names_its_cause_and_changes_nothing() {
+    type Damage = fn(Update) -> Update;
+    let damages: [(Damage, NetworkField); 7] = [
+        (|it| it.remove_edge("?"), NetworkField::RemoveEdges),
+        (|it| it.remove_node("?"), NetworkField::RemoveNodes),
+        (|it| it.add_node("z").add_node("z"), NetworkField::AddNodes),
+        (|it| it.add_node(""), NetworkField::AddNodes),
+        (|it| it.add_edge(Edge::to_ground("z", "?", 1.0)), NetworkField::AddEdges),
+        (|it| it.set_edge("?", 1.0), NetworkField::EdgeEdits),
+        (|it| it.set_rhs("?", 1.0), NetworkField::Rhs),
+    ];
+    for has_edges in [true, false] {
+        let ((mut graph, mut solver), random) =
+            (Graph::new(has_edges, MethodName::Hybrid), &mut TestRng::seeded(3));
+        let state =
+            |it: &Solver| (it.version(), it.network().cloned(), it.matrix(), it.rhs().to_vec());
+        for step in 0..300 {
+            let (update, before) = (graph.change(random, step, 20), state(&solver));
+            for (damage, field) in damages {
+                assert_eq!(network_error(solver.apply(&damage(update.clone()))).field, field);
+                assert!(state(&solver) == before, "{field:?}");
+            }
+            solver.apply(&update).unwrap();
+        }
+    }
+}
+
+#[test]
+fn vacant_position_rejects_edits_and_is_reused() {
+    let (_, mut solver) = Graph::new(false, MethodName::Hybrid);
+    solver.apply(&Update::new().add_node("a").set_entry("a", "a", 2.0).remove_node("n0")).unwrap();
+    assert_eq!(solver.network().unwrap().labels().unwrap(), ["", "a"]);
+    for update in [
+        Update::new().add_rhs(0, 1.0),
+        Update::new().set_entry(1, 0, 1.0),
+        Update::new().remove_node(0),
+    ] {
+        assert_eq!(solver.apply(&update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
+    }
+    assert!(solver.replace(None, Some(&[1.0, 1.0])).is_err());
+    assert!(solver.replace(Some(Matrix::from_triplets(2, [(1, 1, 1.0)])), None).is_err());
+    solver.apply(&Update::new().add_node("b")).unwrap();
+    assert_eq!(solver.network().unwrap().labels().unwrap(), ["b", "a"]);
+}
+
+#[test]
+fn node_that_loses_its_neighbor_is_an_island() {
+    let mut solver =
+        Table::new(&[0.0, 0.0, 1.0], &[(0, 3, 1.0), (0, 1, 1.0), (1, 2, 1.0)]).solver();
+    solver.apply(&Update::new().remove_node("n1")).unwrap();
+    let error = solver.settle().unwrap_err();
+    assert_eq!(
+        (error.kind(), &error.undetermined()[0].unknowns[..]),
+        (ErrorKind::Inconsistent, &[2][..])
+    );
+    solver.apply(&Update::new().add_edge(Edge::new("e1", "n0", "n2", 1.0))).unwrap();
+    solver.settle().unwrap();
+    assert!((solver.entry("n2").unwrap().0 - 2.0).abs() < 1e-8);
+}
+
+#[test]
+fn suggestion_never_has_another_number() {
+    let mut solver = Table::new(&[0.0], &[(0, 1, 1.0)]).solver();
+    let closest =
+        ["n9", "N00"].map(|it| network_error(solver.apply(&Update::new().remove_node(it))).closest);
+    assert_eq!(closest, [None, Some("n0".into())]);
+}
+
+#[test]
+fn parts_without_an_injection_stay_solvable_as_they_are_cut_up() {
+    for seed in 0..2_000 {
+        let (random, n) = (&mut TestRng::seeded(seed), 8 + seed as usize % 13);
+        let mut edges = Vec::from_iter((1..n).map(|node| (node, random.below(node), 1.0)));
+        edges.extend((0..n).map(|node| (node, n, 1.0)));
+        let mut solver =
+            Table::new(&Vec::from_iter((0..n).map(|it| f64::from(it == 0))), &edges).solver();
+        let mut nodes = Vec::from_iter(1..n);
+        while !nodes.is_empty() {
+            assert_eq!(solver.settle(), Ok(()), "seed {seed}");
+            let node = nodes.swap_remove(random.below(nodes.len()));
+            solver.apply(&Update::new().remove_node(node)).unwrap();
+        }
+    }
+}
+
+#[test]
+fn thousands_of_nodes_arrive_and_leave_in_one_update() {
+    let (_, mut solver) = Graph::new(true, MethodName::Hybrid);
+    let labels = Vec::from_iter((0..3_000).map(|index| format!("a{index}")));
+    solver.apply(&labels.iter().fold(Update::new(), Update::add_node)).unwrap();
+    let leaving = labels.iter().filter(|it| it.starts_with("a1")).cloned();
+    solver.apply(&leaving.fold(Update::new(), Update::remove_node)).unwrap();
+    let _guard = crate::advanced::NoSuggestions::begin();
+    for (position, label) in (1..).zip(labels) {
+        let expected = (!label.starts_with("a1")).then_some(position);
+        assert_eq!(solver.network().unwrap().unknown(&label.into()).ok(), expected);
+    }
+}
