@@ -148,6 +148,14 @@ pub struct Document {
     outputs: Option<Vec<OutputFields>>,
     #[pyo3(default)]
     limits: Vec<LimitUpdate>,
+    #[pyo3(default)]
+    remove_edges: Vec<PyId>,
+    #[pyo3(default)]
+    remove_nodes: Vec<PyId>,
+    #[pyo3(default)]
+    add_nodes: Vec<String>,
+    #[pyo3(default)]
+    add_edges: Option<Edges>,
 }
 
 #[derive(FromPyObject)]
@@ -202,7 +210,11 @@ struct LimitUpdate {
 
 impl From<Document> for Update {
     fn from(document: Document) -> Self {
-        let mut update = Self::new();
+        let mut update = document.remove_edges.into_iter().fold(Self::new(), Self::remove_edge);
+        update = document.remove_nodes.into_iter().fold(update, Self::remove_node);
+        update = document.add_nodes.into_iter().fold(update, Self::add_node);
+        update =
+            document.add_edges.into_iter().flat_map(Edges::into_rows).fold(update, Self::add_edge);
         for EdgeUpdate { edge, weight, offset } in document.edge_updates {
             update.edit_edge(edge.into(), weight, offset);
         }

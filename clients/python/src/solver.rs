@@ -66,7 +66,7 @@ impl Solver {
         let (py, injection) = (injection.py(), arrays::vector(&injection)?);
         let options = options::from_dict(options, injection.len() + 2 * definition.edge_count())?;
         let solver = call::run(py, |_| {
-            let network = Network::new(definition.complete(injection.len(), injection))?;
+            let network = Network::restore(definition.complete(injection.len(), injection))?;
             weir_solver::Solver::from_network(network, options)
         })?;
         Ok(Self::wrap(solver))
@@ -75,7 +75,7 @@ impl Solver {
     /// Gives the system labels and outputs.
     fn set_network(&mut self, py: Python<'_>, definition: Definition) -> PyResult<()> {
         self.run(py, |this, _| {
-            let network = Network::new(definition.complete(this.solver.order(), vec![]))?;
+            let network = Network::restore(definition.complete(this.solver.order(), vec![]))?;
             this.solver.set_network(network)
         })
     }
@@ -98,8 +98,26 @@ impl Solver {
         self.solver.set_initial_version(version);
     }
 
-    fn labels(&mut self, py: Python<'_>) -> PyResult<Option<Vec<String>>> {
-        Ok(self.checked(py)?.network().and_then(Network::labels).map(<[String]>::to_vec))
+    /// Returns all labels, or those at `indices`, which must be in range.
+    #[pyo3(signature = (indices=None))]
+    fn labels(
+        &mut self,
+        py: Python<'_>,
+        indices: Option<Vec<usize>>,
+    ) -> PyResult<Option<Vec<String>>> {
+        Ok(self.checked(py)?.network().and_then(Network::labels).map(|labels| match indices {
+            Some(indices) => indices.into_iter().map(|index| labels[index].clone()).collect(),
+            None => labels.to_vec(),
+        }))
+    }
+
+    /// Returns the position of a label, if it exists.
+    fn position(&mut self, py: Python<'_>, label: &str) -> PyResult<Option<usize>> {
+        Ok(self.checked(py)?.network().and_then(|network| network.unknown(&label.into()).ok()))
+    }
+
+    fn has_edge(&mut self, py: Python<'_>, name: &str) -> PyResult<bool> {
+        Ok(self.checked(py)?.network().is_some_and(|network| network.has_edge(name)))
     }
 
     fn edges(&mut self, py: Python<'_>) -> PyResult<Vec<EdgeRow>> {
@@ -107,7 +125,7 @@ impl Solver {
         Ok(edges.into_iter().flatten().map(edge_row).collect())
     }
 
-    /// Applies edits of edges, outputs or limits.
+    /// Applies an update that refers to the network.
     fn edit(&mut self, py: Python<'_>, document: Document) -> PyResult<()> {
         self.run(py, |this, _| this.solver.apply(&document.into()).map(drop))
     }

@@ -4,6 +4,7 @@
 ``solve``        Solve a system once, and report the residual, the error bound and the method used.
 ``live``         Open a live system, whose solution is updated incrementally.
 ``network``      Open a live system from edges, with named flows, limits and what-if screening.
+``pagerank``     Keep the PageRank of a changing graph current, with a proven error bound.
 ``patch_scipy``  Make a program that calls SciPy's sparse direct solvers use weir instead.
 ``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
 ``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
@@ -46,6 +47,7 @@ from weir._feeds import Feed, FeedCursor, FeedInfo
 from weir._live import Entries, Live, Subscription, Verification
 from weir._network import Outputs
 from weir._outputs import Edge, Output, OutputValue, OutputValues, Sensitivities, Watch
+from weir._pagerank import PageRank, TopRanks, pagerank
 from weir._patch import CallSite, Patch, patch_scipy
 from weir._remote import RemoteLive
 from weir._reports import Aggregation
@@ -79,6 +81,7 @@ __all__ = [
     "OutputValue",
     "OutputValues",
     "Outputs",
+    "PageRank",
     "Patch",
     "PermissionDenied",
     "Preconditioner",
@@ -96,6 +99,7 @@ __all__ = [
     "SolveError",
     "State",
     "Subscription",
+    "TopRanks",
     "Undetermined",
     "UnknownName",
     "UpdateLost",
@@ -112,6 +116,7 @@ __all__ = [
     "from_pandapower",
     "live",
     "network",
+    "pagerank",
     "patch_scipy",
     "set_cache_limit",
     "slogdet",

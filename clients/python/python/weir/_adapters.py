@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import importlib
 import math
+from collections import Counter
 from typing import Any
 
 import numpy as np
@@ -12,6 +13,7 @@ from weir._api import network
 from weir._arrays import Array
 from weir._errors import InvalidSystem, warn
 from weir._live import Live
+from weir._names import edge_name as name_by_ends
 from weir._names import unknown_name
 from weir._server import Server
 
@@ -22,11 +24,11 @@ def from_networkx(
     graph: Any,
     *,
     ground: Any,
-    weight: str | None = None,
-    injection: str | None = None,
-    offset: str | None = None,
-    limit: str | None = None,
-    edge_name: str | None = None,
+    weight: str | None = "weight",
+    injection: str | None = "injection",
+    offset: str | None = "offset",
+    limit: str | None = "limit",
+    edge_name: str | None = "name",
     server: Server | None = None,
     **options: Any,
 ) -> Live:
@@ -41,11 +43,11 @@ def from_networkx(
         A flow is positive from ``u`` to ``v``, as ``graph.edges`` lists the edge. Any edge conducts in both directions.
     ground : node or list of nodes
         The nodes whose potential is 0.
-    weight, offset, limit, edge_name : str, optional
-        Names of edge attributes, by default ``"weight"``, ``"offset"``, ``"limit"`` and ``"name"``. An edge without
-        them has weight 1, offset 0, no limit, and the name ``"u-v"``, or ``"u-v-key"`` in a multigraph.
-    injection : str, optional
-        Name of a node attribute, by default ``"injection"``. A node without it has no injection.
+    weight, offset, limit, edge_name : str or None, optional
+        Names of edge attributes, or None to ignore one. An edge without them has weight 1, offset 0, no limit, and the
+        name ``"u-v"``, or ``"u-v-key"`` in a multigraph. Edges that share a name also get that form.
+    injection : str or None, optional
+        Name of a node attribute. A node without it has no injection.
     server : Server, optional
         Where to open the network. By default it is solved in this process.
     **options
@@ -54,13 +56,15 @@ def from_networkx(
     Raises
     ------
     UnknownName
-        If no edge or node has an attribute that is named explicitly.
+        If no edge or node has a named attribute, other than a default one.
     """
     edges = list(graph.edges(data=True, keys=True) if graph.is_multigraph() else graph.edges(data=True))
     on_edges = {key for edge in edges for key in edge[-1]}
-    weight, offset = _attribute(weight, "weight", on_edges), _attribute(offset, "offset", on_edges)
-    limit, edge_name = _attribute(limit, "limit", on_edges), _attribute(edge_name, "name", on_edges)
-    injection = _attribute(injection, "injection", {key for _, data in graph.nodes(data=True) for key in data})
+    for name, default in ((weight, "weight"), (offset, "offset"), (limit, "limit"), (edge_name, "name")):
+        _check_attribute(name, default, on_edges)
+    _check_attribute(injection, "injection", {key for _, data in graph.nodes(data=True) for key in data})
+    names = [str(edge[-1].get(edge_name, name_by_ends(edge[:-1]))) for edge in edges]
+    uses = Counter(names)
     for index, node in enumerate(graph):
         if isinstance(node, int | np.integer) and node != index:
             warn(f'node {node} has index {index}; a number is an index, so refer to the node by its label "{node}"')
@@ -69,20 +73,19 @@ def from_networkx(
         [str(edge[0]) for edge in edges],
         [str(edge[1]) for edge in edges],
         [edge[-1].get(weight, 1.0) for edge in edges],
-        [value for _, value in graph.nodes(data=injection, default=0.0)],
+        [data.get(injection, 0.0) for _, data in graph.nodes(data=True)],
         ground=[str(node) for node in (ground if isinstance(ground, list | set) else [ground])],
         offset=[edge[-1].get(offset, 0.0) for edge in edges],
         limit=[edge[-1].get(limit) for edge in edges],
-        edge_names=[str(edge[-1].get(edge_name, "-".join(map(str, edge[:-1])))) for edge in edges],
+        edge_names=[name if uses[name] == 1 else name_by_ends(edge[:-1]) for name, edge in zip(names, edges)],
         labels=[str(node) for node in graph],
         **options,
     )
 
 
-def _attribute(name: str | None, default: str, present: set[Any]) -> str:
-    if name is not None and name not in present:
+def _check_attribute(name: str | None, default: str, present: set[Any]) -> None:
+    if name not in (None, default, *present):
         raise unknown_name(f"an attribute that the graph has as {default}", str(name), map(str, present))
-    return default if name is None else name
 
 
 def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -> Live:

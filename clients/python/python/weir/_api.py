@@ -168,7 +168,7 @@ def live(
     reject_unknown_options(live, unknown_options)
     options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
     options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-    definition = matrix_definition(A, b, labels, outputs)
+    definition, b = matrix_definition(A, b, labels, outputs)
     return open_system(lambda A, b, x0: Live(InProcessBackend(A, b, x0, options, definition)), A, b, x0)
 
 

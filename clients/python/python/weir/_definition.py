@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 from weir._arrays import Vector, as_floats, is_complex
 from weir._errors import InvalidSystem
-from weir._names import Id, as_id, as_ids, as_list, as_names, broadcast, per_item, unknown_name
+from weir._names import Id, aligned, as_edge_ids, as_id, as_ids, as_list, as_names, broadcast, per_item, unknown_name
 from weir._outputs import Document, Output
 
 GROUND_PREFIX = "ground:"
@@ -21,17 +21,20 @@ def complex_network_error() -> InvalidSystem:
     return InvalidSystem(detail, "invalid_system", "open an equivalent real system instead")
 
 
-def matrix_definition(A: Any, b: Any, labels: Any, outputs: Iterable[Output] | None) -> Document | None:
-    """Return the labels and outputs of a system that is given as a matrix, or None if it has neither."""
+def matrix_definition(A: Any, b: Any, labels: Any, outputs: Iterable[Output] | None) -> tuple[Document | None, Any]:
+    """Return the labels and outputs of a system that is given as a matrix, if it has any, and `b` in their order."""
     if labels is None and outputs is None:
-        return None
+        return None, b
     if is_complex(A) or is_complex(b):
         raise complex_network_error()
-    return _names_and_outputs(labels, outputs)
+    definition = _names_and_outputs(labels, outputs)
+    return definition, aligned(b, definition.get("labels"), "b")
 
 
 def _names_and_outputs(labels: Any, outputs: Iterable[Output] | None) -> Document:
     definition: Document = {} if labels is None else {"labels": as_names(labels, "labels")}
+    if "" in definition.get("labels", ()):
+        raise InvalidSystem("labels: expected names, found an empty string", "invalid_system")
     return definition | {"outputs": [] if outputs is None else output_documents(outputs)}
 
 
@@ -47,7 +50,18 @@ def edge_definition(
     outputs: Iterable[Output] | None,
 ) -> tuple[Document, Vector]:
     """Return the definition and the injection for the arguments of :func:`weir.network`."""
-    definition, vector = _names_and_outputs(labels, outputs), as_floats(injection, "injection", 1).copy()
+    definition = _names_and_outputs(labels, outputs)
+    vector = as_floats(aligned(injection, definition.get("labels"), "injection"), "injection", 1).copy()
+    edges = edge_columns(ends, weight, offset, limits, edge_names)
+    if ground is not None:
+        _ground(as_ids(ground, "ground"), edges, vector, definition.get("labels", []))
+    return definition | {"edges": edges}, vector
+
+
+def edge_columns(
+    ends: tuple[Any, Any], weight: Any, offset: Any, limits: tuple[Any, Any, Any], edge_names: Any
+) -> Document:
+    """Validate a table of edges, and return its columns."""
     sources, targets = (
         [None if node is None else as_id(node, name) for node in as_list(nodes)]
         for nodes, name in zip(ends, ("from_", "to"))
@@ -61,11 +75,10 @@ def edge_definition(
     if reserved := next((name for name in names if name.startswith(GROUND_PREFIX)), None):
         detail = f"edge_names: the prefix {GROUND_PREFIX!r} is reserved, found {reserved!r}"
         raise InvalidSystem(detail, "invalid_system", "rename the edge")
-    edges: Document = {"name": names, "from": sources, "to": targets, **limit_columns(*limits, count)}
-    edges |= {"weight": per_item(weight, count, "weight"), "offset": per_item(offset, count, "offset")}
-    if ground is not None:
-        _ground(as_ids(ground, "ground"), edges, vector, definition.get("labels", []))
-    return definition | {"edges": edges}, vector
+    labels = None if edge_names is None else names
+    weight, offset, limit, low, high = (aligned(column, labels, "edges") for column in (weight, offset, *limits))
+    edges: Document = {"name": names, "from": sources, "to": targets, **limit_columns(limit, low, high, count)}
+    return edges | {"weight": per_item(weight, count, "weight"), "offset": per_item(offset, count, "offset")}
 
 
 def _ground(nodes: list[Id], edges: Document, injection: Vector, labels: list[str]) -> None:
@@ -131,8 +144,8 @@ def output_documents(outputs: Iterable[Output]) -> list[Document]:
 
 def edge_updates(edge: Any, weight: Any, offset: Any) -> list[Document]:
     """Return the `edge_updates` for the arguments of ``set_edge``."""
-    edges = as_ids(edge, "edge")
-    given = {"weight": weight, "offset": offset}
+    edges = as_edge_ids(edge, "edge")
+    given = {"weight": aligned(weight, edges, "weight"), "offset": aligned(offset, edges, "offset")}
     columns = {name: per_item(value, len(edges), name) for name, value in given.items() if value is not None}
     if not columns:
         raise TypeError("set_edge needs a weight, an offset or both")

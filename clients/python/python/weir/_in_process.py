@@ -13,7 +13,8 @@ from scipy import sparse
 from weir import _native, _notebook
 from weir._arrays import Array, Vector
 from weir._client import reset_after_fork
-from weir._errors import Closed, SolveError, network_replacement_error, warn
+from weir._definition import GROUND_PREFIX
+from weir._errors import Closed, InvalidSystem, SolveError, network_replacement_error, warn
 from weir._live import INACCURATE, Entries, Snapshot, Verification, warn_about_block
 from weir._names import Id
 from weir._outputs import Document, OutputValues
@@ -176,7 +177,7 @@ class InProcessBackend:
 
     def _open_solver(self) -> _native.Solver:
         if self._solver is None:
-            raise Closed(f"{self._closed_because}; open one with weir.live(A, b)")
+            raise Closed(f"{self._closed_because}; open a new one")
         return self._solver
 
     def read_system(self) -> tuple[Any, Vector]:
@@ -246,13 +247,39 @@ class InProcessBackend:
         with self.lock:
             return self._open_solver().labels()
 
+    def position(self, label: str) -> int | None:
+        with self.lock:
+            return self._open_solver().position(label)
+
+    def fixed_positions(self) -> threading.RLock:
+        return self.lock
+
+    def restructure(self, document: Document) -> None:
+        with self.lock:
+            if grounded := next(filter(self._is_grounded, document.get("remove_nodes", ())), None):
+                raise InvalidSystem(f"`{grounded}` is in ground, and cannot be removed", "invalid_system")
+            if edges := document.get("add_edges"):
+                for end in ("from", "to"):
+                    edges[end] = [None if node is None or self._is_grounded(node) else node for node in edges[end]]
+            self.edit(document)
+
+    def _is_grounded(self, node: Id) -> bool:
+        solver = self._open_solver()
+        if isinstance(node, int) and node < self.size and (labels := solver.labels([node])):
+            node = labels[0]
+        return solver.has_edge(f"{GROUND_PREFIX}{node}")
+
     def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
         with self.lock:
             return self._open_solver().edges(), self.labels()
 
     def edit(self, document: Document) -> None:
         with self.lock:
-            self._begin_update().edit({"name": None} | document)
+            solver = self._begin_update()
+            try:
+                solver.edit({"name": None} | document)
+            finally:
+                self.size = solver.order
             self._updates += 1
 
     def outputs(self, ids: list[Id] | None) -> OutputValues:
@@ -286,7 +313,9 @@ class InProcessBackend:
         return InProcessSubscription(self, observe)
 
     def follow(self, indices: Array | None) -> InProcessSubscription[State]:
-        return InProcessSubscription(self, lambda solver: _state(solver, indices))
+        with self.lock:
+            labels = None if indices is None or self._solver is None else self._solver.labels(indices.tolist())
+        return InProcessSubscription(self, lambda solver: _state(solver, indices, labels))
 
     def observations(
         self, observe: Callable[[_native.Solver], T | None], wake: threading.Event, is_stopped: Callable[[], bool]
@@ -314,6 +343,10 @@ class InProcessBackend:
                 self.residual_norm()
             self._solver = None
             self._wake_subscribers()
+
+    def abandon(self, reason: str) -> None:
+        """Close the system, and make its last solution unreadable."""
+        self._solver, self._snapshot, self._closed_because = None, None, reason
 
     def describe(self) -> str:
         return f"of {self.size:,} unknowns, {self._updates:,} updates{', closed' if self._solver is None else ''}"
@@ -344,13 +377,15 @@ class InProcessSubscription(Generic[T]):
         self._wake.set()
 
 
-def _state(solver: _native.Solver, indices: Array | None) -> State:
-    """Solve the current version, and return its final state."""
+def _state(solver: _native.Solver, indices: Array | None, labels: list[str] | None) -> State:
+    """Solve the current version, and return its final state. A followed node that was removed has the value NaN."""
     try:
         x, unsolvable_reason = solver.read()[0], None
     except SolveError as error:
         x, unsolvable_reason = solver.iterate(), str(error.args[0])
-    if indices is not None:
+    if labels is not None:
+        x = np.array([np.nan if position is None else x[position] for position in map(solver.position, labels)])
+    elif indices is not None:
         x = np.where(indices < len(x), x.take(indices, mode="clip"), np.nan)
     x.setflags(write=False)
     status = solver.status()

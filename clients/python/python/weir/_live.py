@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import math
 from collections.abc import Generator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from html import escape
 from types import TracebackType
@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 import numpy as np
 from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, as_indices, as_vector
 from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
+from weir._names import aligned, as_list, has_index, has_labels
 from weir._network import NetworkBackend, NetworkMethods
 from weir._solve import Undetermined, as_finite_float
 from weir._states import State
@@ -183,7 +184,7 @@ class Live(NetworkMethods):
 
     Updates return at once. A read solves all earlier updates together, and its result is cached until the next update.
     If the unknowns have labels, every method accepts them in place of indices. ``len(system)`` is the number of
-    unknowns.
+    unknowns. A pandas Series with values for ``b`` is aligned with the labels by its index.
 
     Notes
     -----
@@ -304,7 +305,7 @@ class Live(NetworkMethods):
                 raise InvalidSystem(error.args[0], error.reason, "to assign only b, call update(b=...)") from None
             raise
         with self._backend.lock:
-            size = self._backend.size
+            size, b = self._backend.size, self._aligned(b, "b")
             if (matrix is not None and matrix.shape[0] != size) or (b is not None and not _has_length(b, size)):
                 size = self._backend.current_size()
             if matrix is None or matrix.shape[0] == size:
@@ -363,6 +364,12 @@ class Live(NetworkMethods):
         """
         return self._backend.read_system()
 
+    def _aligned(self, values: Any, name: str, rows: Array | None = None) -> Any:
+        """Order a pandas Series by the labels of `rows`, or of all unknowns."""
+        if not has_index(values) or self._dtype is not np.float64 or (labels := self.labels) is None:
+            return values
+        return aligned(values, labels if rows is None else [labels[row] for row in rows.flat], name)
+
     def _resolve_entries(self, index: Any, value: Any) -> tuple[Coords, Vector]:
         """Convert a NumPy-style index and its values to one-dimensional arrays of equal length."""
         coords: Coords
@@ -370,8 +377,11 @@ class Live(NetworkMethods):
             index = tuple(map(self._without_labels, index))
             coords = _resolve_pair(index, self._backend.size_for(*index))
         else:
+            if has_index(value) and all(isinstance(item, str) for item in as_list(index)):
+                value = np.asarray(aligned(value, as_list(index), "value"))
             index = self._without_labels(index)
             coords = (as_indices(index, self._backend.size_for(index), "entry of b"),)
+            value = self._aligned(value, "value", coords[0])
         shape = coords[0].shape
         if shape == (1,) and isinstance(value, float) and math.isfinite(value):
             return coords, np.array([value])
@@ -465,7 +475,7 @@ class Live(NetworkMethods):
         if not isinstance(transposed, bool | np.bool_):
             hint = 'for SciPy\'s trans="N", omit it; for trans="T", pass transposed=True'
             raise InvalidOption(f"transposed: expected True or False, found {transposed!r}", "invalid_request", hint)
-        block = as_floats(as_dense(B, "B"), "B", dtype=self._dtype)
+        block = as_floats(as_dense(self._aligned(B, "B"), "B"), "B", dtype=self._dtype)
         size = self._backend.size
         if not _has_length(block, size):
             size = self._backend.current_size()
@@ -515,7 +525,12 @@ class Live(NetworkMethods):
         Subscription
             Its ``states()`` method behaves like :meth:`states`, and its ``stop()`` method ends the iteration.
         """
-        return self._backend.follow(None if indices is None else self._select(indices, "entry of x"))
+        with self._fixed_positions(indices):
+            return self._backend.follow(None if indices is None else self._select(indices, "entry of x"))
+
+    def _fixed_positions(self, indices: Any) -> AbstractContextManager[Any]:
+        """Keep other threads from giving the positions of labels to other nodes."""
+        return self._network.fixed_positions() if has_labels(indices) else nullcontext()
 
     def _select(self, indices: Any, name: str) -> Array:
         indices = self._without_labels(indices)
@@ -563,8 +578,9 @@ class Live(NetworkMethods):
         if confidence is not None and not 0.5 <= (confidence := as_finite_float("confidence", confidence)) < 1:
             detail = f"confidence: expected at least 0.5 and less than 1, found {confidence}"
             raise InvalidOption(detail, "invalid_request", "omit it for a proven bound")
-        selected = self._select(indices, "entry of x")
-        return self._backend.entries(selected, accuracy, absolute_accuracy is not None, confidence)
+        with self._fixed_positions(indices):
+            selected = self._select(indices, "entry of x")
+            return self._backend.entries(selected, accuracy, absolute_accuracy is not None, confidence)
 
     def verify(self, rows: Any = None, *, probes: int | None = None) -> Verification:
         """Verify the solution by recomputing row residuals from the submitted ``A`` and ``b``.

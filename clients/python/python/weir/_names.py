@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable, Mapping
+import re
+import sys
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -50,6 +52,54 @@ def as_ids(items: Any, name: str) -> list[Id]:
     return [as_id(item, name) for item in as_list(items)]
 
 
+def edge_name(ends: Iterable[Any]) -> str:
+    """Return the default name of the edge ``(u, v)``, or ``(u, v, key)`` in a multigraph."""
+    return "-".join(map(str, ends))
+
+
+def by_name(item: Any) -> Any:
+    """Return the name of an edge that is given by its ends, and any other item unchanged."""
+    return edge_name(item) if isinstance(item, tuple) else item
+
+
+def as_edge_ids(items: Any, name: str) -> list[Id]:
+    """Like `as_ids`, but a tuple is one edge, given by its ends."""
+    reject_mapping(items, name)
+    listed = [items] if isinstance(items, tuple) else as_list(items)
+    return [as_id(by_name(item), name) for item in listed]
+
+
+def has_index(values: Any) -> bool:
+    """Return whether `values` is a pandas Series or DataFrame."""
+    pandas = sys.modules.get("pandas")
+    return pandas is not None and isinstance(values, (pandas.Series, pandas.DataFrame))
+
+
+def aligned(values: Any, labels: Sequence[Any] | None, name: str) -> Any:
+    """Return the rows of a pandas object in the order of `labels`, with 0 at vacant positions.
+
+    Other values are unchanged, and so are those with an index of integers that are not the labels.
+    """
+    if not has_index(values) or labels is None:
+        return values
+    wanted = set(labels) - {""}
+    keys = [str(key) if str(key) in wanted else str(by_name(key)) for key in values.index]
+    rows, is_numbered = {key: row for row, key in enumerate(keys)}, values.index.dtype.kind in "iu"
+    if keys == list(labels) or (is_numbered and wanted.isdisjoint(keys)):
+        return values
+    if isinstance(values.index, sys.modules["pandas"].RangeIndex) and len(keys) == len(labels):
+        problem = "could mean positions or labels"
+    elif missing := wanted - rows.keys():
+        problem = f"lacks `{min(map(str, missing))}`"
+    elif extra := [key for row, key in enumerate(keys) if key and (key not in wanted or rows[key] != row)]:
+        problem = f"has an extra `{extra[0]}`"
+    else:
+        array = values.to_numpy()
+        return np.concatenate([array, np.zeros_like(array[:1])])[[rows[it] if it else -1 for it in labels]]
+    hint = "index the values by exactly the labels, or pass values.to_numpy() to use them in their order"
+    raise InvalidSystem(f"{name}: the pandas index {problem}", "invalid_system", hint)
+
+
 def as_names(items: Any, name: str) -> list[str]:
     """Convert one string or a collection of strings to a list."""
     reject_mapping(items, name)
@@ -82,7 +132,9 @@ def has_labels(index: Any) -> bool:
 
 
 def unknown_name(expected: str, name: str, known: Iterable[str]) -> UnknownName:
-    """Return the exception for a name that is not in `known`, with the closest match."""
-    matches = difflib.get_close_matches(name, known, 1)
+    """Return the exception for a name that is not in `known`, with the closest match that has the same numbers."""
+    numbers = re.compile(r"0*(\d+)").findall
+    own = numbers(name := str(name))
+    matches = difflib.get_close_matches(name, (other for other in known if not own or numbers(other) == own), 1)
     suggestion = f"; did you mean `{matches[0]}`?" if matches else ""
     return UnknownName(f"expected {expected}, found `{name}`{suggestion}", "unknown_name")

@@ -3,11 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager
 from typing import Any, Literal, Protocol
 
-from weir._definition import GROUND_PREFIX, edge_updates, limit_documents, output_documents
-from weir._errors import InvalidOption
-from weir._names import Id, as_id, as_ids, as_list, as_names, has_labels, reject_mapping, unknown_name
+from weir._definition import GROUND_PREFIX, edge_columns, edge_updates, limit_documents, output_documents
+from weir._errors import InvalidOption, InvalidSystem
+from weir._names import (
+    Id,
+    aligned,
+    as_edge_ids,
+    as_list,
+    as_names,
+    edge_name,
+    has_labels,
+    is_single,
+    per_item,
+    reject_mapping,
+    unknown_name,
+)
 from weir._outputs import (
     Document,
     Edge,
@@ -27,6 +40,14 @@ class NetworkBackend(Protocol):
     """The part of a backend that deals with names. The solver, not the caller, checks that they exist."""
 
     def labels(self) -> list[str] | None: ...
+
+    def position(self, label: str) -> int | None: ...
+
+    def fixed_positions(self) -> AbstractContextManager[Any]:
+        """Return a context in which no node is added or removed."""
+
+    def restructure(self, document: Document) -> None:
+        """Apply one update that adds or removes nodes or edges, by label."""
 
     def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
         """Return the fields of each :class:`Edge`, with indices as its ends, and the labels."""
@@ -54,7 +75,7 @@ class Outputs:
     def __init__(self, system: NetworkMethods) -> None:
         self._system = system
 
-    def __getitem__(self, name: Id) -> OutputValue:
+    def __getitem__(self, name: Id | tuple[Any, ...]) -> OutputValue:
         (value,) = self._system.read_outputs([name]).values()
         return value
 
@@ -72,17 +93,17 @@ class Outputs:
 class NetworkMethods:
     """A base class of :class:`Live`."""
 
-    _label_positions: dict[str, int] | None = None
-
     @property
     def _network(self) -> NetworkBackend:
         raise NotImplementedError
 
     @property
     def labels(self) -> tuple[str, ...] | None:
-        """The label of each unknown, or None if there are none. A label can stand wherever an index does."""
+        """The label of each unknown, or None if there are none. A label can stand wherever an index does.
+
+        The label of a vacant position is empty; see :meth:`add_node`.
+        """
         labels = self._network.labels()
-        self._label_positions = {label: index for index, label in enumerate(labels or ())}
         return None if labels is None else tuple(labels)
 
     def _without_labels(self, index: Any) -> Any:
@@ -91,22 +112,127 @@ class NetworkMethods:
             reject_mapping(index, "index")
         if not has_labels(index):
             return index
-        items, positions = as_list(index), self._label_positions
-        if positions is None or any(isinstance(item, str) and item not in positions for item in items):
-            positions = {label: position for position, label in enumerate(self.labels or ())}
-        try:
-            return [positions[item] if isinstance(item, str) else item for item in items]
-        except KeyError as error:
-            expected = "a label" if positions else "an index, because the system has no labels"
-            raise unknown_name(expected, error.args[0], positions) from None
+        return [self._position(item) if isinstance(item, str) else item for item in as_list(index)]
+
+    def _position(self, label: str) -> int:
+        if (position := self._network.position(label)) is None:
+            labels = self.labels or ()
+            raise unknown_name("a label" if labels else "an index, because the system has no labels", label, labels)
+        return position
+
+    def add_node(self, label: Any, b: Any = 0.0) -> None:
+        """Add nodes to a system with labels, in one atomic update. Not available on a server.
+
+        A new node is isolated. Connect it with :meth:`add_edge`, or set its entries of ``A`` if there are no edges.
+
+        Parameters
+        ----------
+        label : str or array_like of str
+            The labels of the new nodes.
+        b : float or array_like, optional
+            Their entries of ``b``, which in a network are their injections. Default is 0.
+
+        Raises
+        ------
+        InvalidSystem
+            If a label is in use. Nothing is applied.
+
+        Notes
+        -----
+        Other nodes keep their positions. ``x`` can have vacant positions, whose label is empty.
+
+        Examples
+        --------
+        >>> import weir
+        >>> grid = weir.network(["a"], [None], 1, [0], labels=["a"])
+        >>> grid.add_node("z", 3)
+        >>> grid.add_edge("z", "a")
+        >>> round(grid.outputs["z", "a"].value, 6)
+        3.0
+        """
+        labels = as_names(label, "label")
+        costs = {"indices": labels, "values": per_item(aligned(b, labels, "b"), len(labels), "b")}
+        self._network.restructure({"add_nodes": labels, "delta_costs": costs})
+
+    def remove_node(self, label: Any) -> None:
+        """Remove nodes with their edges, or their rows and columns, in one atomic update. Not available on a server.
+
+        Parameters
+        ----------
+        label : str or array_like of str
+            The labels of the nodes. Their positions become vacant.
+
+        Raises
+        ------
+        UnknownName, InvalidSystem
+            If a node does not exist, is in ``ground``, or is used by an output. Nothing is applied.
+        """
+        self._network.restructure({"remove_nodes": as_names(label, "label")})
+
+    def add_edge(
+        self,
+        from_: Any,
+        to: Any,
+        weight: Any = 1.0,
+        *,
+        name: Any = None,
+        offset: Any = 0.0,
+        limit: Any = None,
+        min: Any = None,
+        max: Any = None,
+    ) -> None:
+        """Add edges to a network, in one atomic update. Not available on a server.
+
+        Parameters
+        ----------
+        from_, to : str, int, None, or list of these
+            The ends: existing nodes, or None for ground. A single node is the end of all edges. A tuple is one node
+            of NetworkX.
+        weight, offset, limit, min, max : float or array_like, optional
+            As in :func:`weir.network`. The default weight is 1.
+        name : str or array_like of str, optional
+            A unique name for each edge. Default is ``"u-v"``, which the pair ``(u, v)`` also selects.
+
+        Raises
+        ------
+        UnknownName, InvalidSystem
+            If an end does not exist, or a name is in use. Nothing is applied.
+        """
+        from_, to = (str(end) if isinstance(end, tuple) else end for end in (from_, to))
+        sources, targets = as_list(from_), as_list(to)
+        if is_single(from_):
+            sources *= len(targets)
+        elif is_single(to):
+            targets *= len(sources)
+        names = list(map(edge_name, zip(sources, targets))) if name is None else name
+        edges = edge_columns((sources, targets), weight, offset, (limit, min, max), names)
+        self._network.restructure({"add_edges": edges})
+
+    def remove_edge(self, edge: Any) -> None:
+        """Remove edges, in one atomic update. Their indices pass to other edges. Not available on a server.
+
+        Parameters
+        ----------
+        edge : str, tuple, or list of these
+            The names or ends of the edges, as in :meth:`set_edge`.
+
+        Raises
+        ------
+        UnknownName
+            If an edge does not exist. Nothing is applied.
+        """
+        names = as_names(as_edge_ids(edge, "edge"), "edge")
+        if reserved := next((name for name in names if name.startswith(GROUND_PREFIX)), None):
+            raise InvalidSystem(f"`{reserved}` holds a node in ground, and cannot be removed", "invalid_system")
+        self._network.restructure({"remove_edges": names})
 
     def set_edge(self, edge: Any, *, weight: Any = None, offset: Any = None) -> None:
         """Change the weight or the offset of edges, in one atomic update.
 
         Parameters
         ----------
-        edge : str, int, or array_like of these
-            Names or indices of the edges.
+        edge : str, int, tuple, or list of these
+            Names or indices of the edges. The pair ``(u, v)`` stands for the name ``"u-v"``.
         weight, offset : float or array_like, optional
             New values: one for all edges, or one for each. A weight of 0 takes an edge out of service, including its
             offset. By default the value is unchanged.
@@ -146,7 +272,8 @@ class NetworkMethods:
         limit, min, max : float or array_like, optional
             As in :func:`weir.network`. A limit that is not given is removed.
         """
-        if ids := as_ids(output, "output"):
+        if ids := as_edge_ids(output, "output"):
+            limit, min, max = (aligned(side, ids, "limit") for side in (limit, min, max))
             limits = limit_documents(limit, min, max, len(ids))
             self._network.edit({"limits": [{"output": item, **sides} for item, sides in zip(ids, limits)]})
 
@@ -171,7 +298,7 @@ class NetworkMethods:
         UnknownName
             If an output does not exist.
         """
-        return self._network.outputs(None if names is None else as_ids(names, "names"))
+        return self._network.outputs(None if names is None else as_edge_ids(names, "names"))
 
     def what_if(
         self, cases: Literal["each_edge"] | Case | Iterable[Case], *, report: Report = "limits"
@@ -225,7 +352,8 @@ class NetworkMethods:
         largest : int, optional
             How many derivatives of each kind to return, by magnitude. Default is 10.
         """
-        return parse_sensitivities(self._network.sensitivities(as_id(output, "output"), as_count("largest", largest)))
+        (selected,) = as_edge_ids([output], "output")
+        return parse_sensitivities(self._network.sensitivities(selected, as_count("largest", largest)))
 
     def watch(self, names: Any = None, *, dead_band: float = 0.0) -> Watch:
         """Iterate over crossings of limits, or over the values of some outputs, until the system is closed.
@@ -252,7 +380,7 @@ class NetworkMethods:
         """
         if as_finite_float("dead_band", dead_band) < 0:
             raise InvalidOption(f"dead_band: expected 0 or more, found {dead_band}", "invalid_request")
-        listed = None if names is None else as_names(names, "names")
+        listed = None if names is None else as_names(as_edge_ids(names, "names"), "names")
         if listed == []:
             raise InvalidOption("names: expected at least one", "invalid_request", "omit names to watch all limits")
         if listed and dead_band:

@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Any, Literal, NamedTuple, Protocol, TypeVar
 
 from weir._errors import UnknownName
-from weir._names import Id, unknown_name
+from weir._names import Id, by_name, unknown_name
 from weir._solve import BoundKind
 
 LimitState = Literal["within", "violated", "uncertain", "undetermined"]
@@ -140,12 +140,12 @@ class OutputValues(Mapping[str, OutputValue]):
         self.version = version
 
     def __getitem__(self, name: str) -> OutputValue:
-        if name not in self._values:
+        if (name := by_name(name)) not in self._values:
             raise unknown_name("one of these outputs", name, self._values)
         return OutputValue(*value_row(self._values[name]))
 
     def __contains__(self, name: object) -> bool:
-        return name in self._values
+        return by_name(name) in self._values
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._values)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Generator
+from contextlib import nullcontext
 from typing import Any
 from urllib.parse import quote
 
-from weir._errors import Closed, InvalidOption, error_from_problem, warn
+from weir._errors import Closed, InvalidOption, InvalidSystem, error_from_problem, warn
 from weir._http import ConnectionLost
 from weir._names import Id, unknown_name
 from weir._outputs import Document, OutputValues
@@ -21,12 +22,26 @@ class RemoteNetwork:
 
     def __init__(self, session: Session) -> None:
         self._session = session
+        self._positions: dict[str, int] = {}
 
     def labels(self) -> list[str] | None:
-        if not self._session.synchronize()[0].get("network", {}).get("labels"):
-            return None
-        labels: list[str] | None = self._session.execute(self._session.download_definition).get("labels")
+        labels: list[str] | None = None
+        if self._session.synchronize()[0].get("network", {}).get("labels"):
+            labels = self._session.execute(self._session.download_definition).get("labels")
+        self._positions = {label: position for position, label in enumerate(labels or ())}
         return labels
+
+    def position(self, label: str) -> int | None:
+        if label not in self._positions:
+            self.labels()
+        return self._positions.get(label)
+
+    def fixed_positions(self) -> nullcontext[None]:
+        return nullcontext()
+
+    def restructure(self, document: Document) -> None:
+        hint = "open the system in this process, or include planned edges with weight 0"
+        raise InvalidSystem("a system on a server cannot gain or lose nodes or edges", "invalid_system", hint)
 
     def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
         definition = self._session.execute(self._session.download_definition)

@@ -119,7 +119,7 @@ class Server(Client):
         if (name is not None or shared) and (is_complex(A) or is_complex(b)):
             detail = "a complex system cannot be shared or certified, because the server stores only its real form"
             raise InvalidOption(detail, "invalid_request", "omit name, feeds, aggregation and certified")
-        definition = matrix_definition(A, b, labels, outputs)
+        definition, b = matrix_definition(A, b, labels, outputs)
         return open_system(lambda A, b, x0: create(self, name, A, b, x0, options | shared, definition), A, b, x0)
 
     def network(

@@ -9,7 +9,7 @@ from typing import Any, Literal, NamedTuple
 
 from weir._definition import GROUND_PREFIX, edge_updates
 from weir._errors import InvalidOption, WeirError, error_from_problem, warn
-from weir._names import Id, as_ids, is_single, per_item, unknown_name
+from weir._names import Id, aligned, as_edge_ids, as_ids, by_name, is_single, per_item, unknown_name
 from weir._outputs import Document, OutputValues, ReportedValues, listing, table, value_row, value_table
 
 Report = Literal["limits"] | Mapping[str, Any]
@@ -85,7 +85,7 @@ def _entries(index: Any, value: Any) -> Iterator[tuple[tuple[Id, ...], float]]:
         raise IndexError("expected a pair (rows, columns) of equal length as the index of A")
     (count,) = lengths
     columns = [items * count if is_single(part) else items for items, part in zip(ids, parts)]
-    return zip(zip(*columns), per_item(value, count, "value"))
+    return zip(zip(*columns), per_item(aligned(value, ids[0] if len(ids) == 1 else None, "value"), count, "value"))
 
 
 def case_documents(cases: Any) -> str | list[Document]:
@@ -106,7 +106,7 @@ def report_document(report: Report) -> str | Document:
         case [("outputs", str("all"))]:
             return {"outputs": "all"}
         case [("outputs" | "entries" as kind, ids)]:
-            return {str(kind): as_ids(ids, f"report: {kind}")}
+            return {str(kind): (as_edge_ids if kind == "outputs" else as_ids)(ids, f"report: {kind}")}
         case [("largest_moves", count)]:
             return {"largest_moves": as_count("largest_moves", count)}
     expected = '"limits", {"outputs": names or "all"}, {"entries": indices} or {"largest_moves": count}'
@@ -241,6 +241,7 @@ class WhatIfResults:
         return map(self.__getitem__, range(self._count))
 
     def __getitem__(self, case: Id) -> CaseResult:
+        case = by_name(case)
         if isinstance(case, str) and case not in self._positions:
             raise unknown_name("the name of a case", case, self._positions)
         index = self._positions[case] if isinstance(case, str) else range(self._count)[case]
