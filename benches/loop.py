@@ -22,6 +22,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from statistics import mean
 
+import networkx
 import numpy as np
 from common import digits, table, timed
 from peers import changes, systems
@@ -193,6 +194,39 @@ def link_edits(name: str, links_per_step: int) -> Task:
     return task
 
 
+def node_edits(pages: int) -> Task:
+    """Reads all ranks after a node has left or arrived. BiCGStab is not charged for assembling its matrix."""
+    graph = networkx.gnm_random_graph(pages, 10 * pages, seed=1, directed=True)
+
+    def ours(A: sparse.csr_array, b: np.ndarray) -> Solver:
+        ranks = weir.pagerank(graph)
+
+        def solve(step: changes.NodeStep) -> np.ndarray:
+            ranks.add_edges_from(step.links) if step.links else ranks.remove_node(step.node)
+            return ranks.to_numpy()
+
+        return solve
+
+    def power_iteration(step: changes.NodeStep) -> np.ndarray:
+        ranks = networkx.pagerank(step.graph, tol=TOLERANCE / pages)
+        return np.array([ranks[node] for node in step.nodes.tolist()])
+
+    def bicgstab(A: sparse.csr_array, b: np.ndarray) -> Solver:
+        x = np.zeros(pages)
+
+        def solve(step: changes.NodeStep) -> np.ndarray:
+            x[step.nodes] = found = linalg.bicgstab(step.A, step.b, x[step.nodes], rtol=TOLERANCE)[0]
+            return found / found.sum()
+
+        return solve
+
+    def is_correct(step: Step, ranks: np.ndarray) -> bool:
+        return math.isclose(ranks.sum(), 1) and solves(step, ranks * step.b.sum() / (step.A @ ranks).sum())
+
+    system, steps = systems.link_system(pages, *np.array(graph.edges).T), partial(changes.node_churn, graph)
+    return Task(system, steps, 48, 48, ours, {"SciPy bicgstab": bicgstab}, {"NetworkX": power_iteration}, is_correct)
+
+
 def new_loads() -> Task:
     return live_task(systems.power_grid(), partial(changes.new_loads, 1), 400, ("CHOLMOD", *DIRECT))
 
@@ -280,6 +314,7 @@ TASKS: dict[str, Callable[[], Task]] = {
     },
     "pagerank-65k/1-link": partial(link_edits, "pagerank-65k", 1),
     "pagerank-65k/100-links": partial(link_edits, "pagerank-65k", 100),
+    "pagerank-30k/1-node": partial(node_edits, 30_000),
     "communities-65k/1-of-b": partial(edits, "communities-65k", partial(changes.entries_of_b, 1)),
     "communities-65k/1-link": partial(link_edits, "communities-65k", 1),
     "communities-65k/100-links": partial(link_edits, "communities-65k", 100),

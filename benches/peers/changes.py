@@ -11,7 +11,7 @@ import numpy as np
 from scipy import sparse
 
 from .in_process import Pardiso
-from .systems import DAMPING
+from .systems import DAMPING, link_system
 
 
 @dataclass
@@ -111,3 +111,29 @@ class Links:
         A.data[entries] += amounts
         changed = amounts != 0
         return (self.rows[entries[changed]], pages[changed]), amounts[changed]
+
+
+@dataclass
+class NodeStep(Step):
+    """PageRank on the `nodes` that exist after `node` has arrived with `links`, or has left if there are none."""
+
+    graph: networkx.DiGraph | None = None
+    nodes: np.ndarray | None = None
+    node: int = 0
+    links: list[list[int]] | None = None
+
+
+def node_churn(graph: networkx.DiGraph, *_: object) -> Iterator[NodeStep]:
+    """Removes a random node, and then adds it with ten new links in each direction."""
+    rng, pages, links = np.random.default_rng(1), np.arange(len(graph)), np.array(graph.edges)
+    graph = graph.copy()
+    while True:
+        node = int(rng.choice(pages))
+        links, others = links[(links != node).all(axis=1)], np.delete(pages, node)
+        graph.remove_node(node)
+        yield NodeStep(*link_system(len(others), *(links - (links > node)).T), graph=graph, nodes=others, node=node)
+        sources, targets = rng.choice(others, (2, 10), replace=False).tolist()
+        added = [[source, node] for source in sources] + [[node, target] for target in targets]
+        links = np.vstack([links, added])
+        graph.add_edges_from(added)
+        yield NodeStep(*link_system(len(pages), *links.T), graph=graph, nodes=pages, node=node, links=added)

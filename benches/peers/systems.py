@@ -71,7 +71,7 @@ def dominant(order: int) -> System:
     return canonical(A + sparse.diags_array(np.where(sums > 0, sums * rng.uniform(1.05, 2, order), 1)))
 
 
-def _page_rank(pages: int, source: np.ndarray, target: np.ndarray) -> System:
+def link_system(pages: int, source: np.ndarray, target: np.ndarray) -> System:
     links = sparse.csr_array((source != target, (target, source)), (pages, pages)).astype(float)
     shares = sparse.diags_array(DAMPING / np.maximum(links.sum(axis=0), 1))
     return canonical(sparse.eye_array(pages) - links @ shares, np.full(pages, 0.15 / pages))
@@ -80,7 +80,7 @@ def _page_rank(pages: int, source: np.ndarray, target: np.ndarray) -> System:
 def page_rank(scale: int) -> System:
     pages = 1 << scale
     quadrants = np.random.default_rng(1).choice(4, (10 * pages, scale), p=[0.57, 0.19, 0.19, 0.05])
-    return _page_rank(pages, *(bits @ (1 << np.arange(scale)) for bits in np.divmod(quadrants, 2)))
+    return link_system(pages, *(bits @ (1 << np.arange(scale)) for bits in np.divmod(quadrants, 2)))
 
 
 def communities(pages: int) -> System:
@@ -104,7 +104,7 @@ def communities(pages: int) -> System:
     anchor = np.where(leaves_site, rng.integers(pages, size=len(source)), source)
     target = first[anchor] + (size[anchor] * rng.random(len(source)) ** 2).astype(int)
     following = first + (page - first + 1) % size
-    return _page_rank(pages, np.append(linking, source), np.append(following[linking], target))
+    return link_system(pages, np.append(linking, source), np.append(following[linking], target))
 
 
 def resistors(nodes: int) -> System:
