@@ -52,7 +52,7 @@ impl UpdateSolver for Incremental {
     }
 
     fn x(&mut self) -> Vec<f64> {
-        self.solver.x()
+        self.solver.iterate()
     }
 }
 
@@ -82,7 +82,7 @@ impl UpdateSolver for Restart {
         let solver = Solver::open(system, None, guess, Options::default(), Mode::Once);
         let mut solver = solver.expect("a valid system");
         solver.settle().expect("solvable");
-        self.x = solver.x();
+        self.x = solver.iterate();
         None
     }
 

@@ -47,25 +47,27 @@ impl UpdateGenerator {
 
     /// Generates the next update and applies it to `a` and `b`.
     pub fn next_update(&mut self) -> Update {
-        (0..self.edits).fold(Update::new(), |update, _| self.add_edit(update))
+        let mut update = Update::new();
+        (0..self.edits).for_each(|_| self.add_edit(&mut update));
+        update
     }
 
-    fn add_edit(&mut self, update: Update) -> Update {
+    fn add_edit(&mut self, update: &mut Update) {
         let row = uniform_index(&mut self.rng, self.b.len());
         let factor = 1.0 + RELATIVE_CHANGE.copysign(uniform_signed(&mut self.rng));
         match self.target {
             Target::Rhs => {
                 self.b[row] *= factor;
-                update.set_rhs(row, self.b[row])
+                update.set_rhs(row, self.b[row]);
             }
             Target::Matrix => {
                 let (col, value) = self.scale_entry(row, factor);
-                update.set_entry(row, col, value)
+                update.set_entry(row, col, value);
             }
             Target::SymmetricMatrix => {
                 let (col, value) = self.scale_entry(row, factor);
                 self.a.set(col, row, value);
-                update.set_entry(row, col, value).set_entry(col, row, value)
+                update.set_entry(row, col, value).set_entry(col, row, value);
             }
         }
     }

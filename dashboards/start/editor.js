@@ -85,7 +85,7 @@ class Editor {
 
   /** Enables editing of `session`, continuing from the result of an earlier `savedEdits`. */
   enable(session, { rhsDeltas = [], disconnected = [] }) {
-    const stillDisconnected = disconnected.filter(([edge]) => this.picture.isDisconnected(edge));
+    const stillDisconnected = disconnected.filter(([edge]) => this.picture.edges?.[edge] && this.picture.isDisconnected(edge));
     Object.assign(this, { session, rhsDeltas: new Map(rhsDeltas), disconnected: new Map(stillDisconnected) });
     this.updateLabels();
   }
@@ -181,7 +181,7 @@ class Editor {
       const estimate = previousTotal + (target.value - before) * (stiffness.get(index) ?? initialStiffness);
       const total = stiffness.has(index) ? Number(estimate.toPrecision(3)) : estimate, step = total - previousTotal;
       if (!Number.isFinite(step) || step === 0) continue;
-      if (!await this.sendUpdate('add', index, step)) break;
+      if (!await this.sendUpdate('add', picture.idOf(index), step)) break;
       rhsDeltas.set(index, total);
       const moved = session.x[index] - before, remaining = target.value - session.x[index];
       if (moved) stiffness.set(index, step / moved);
@@ -208,8 +208,9 @@ class Editor {
   }
 
   async setWeight(edge, weight) {
-    if (!await this.sendUpdate('setEdge', edge, { weight })) return;
-    const { name } = Object.assign(this.picture.network.edges[edge], { weight });
+    const { network } = this.picture, { name } = network.edges[edge];
+    if (!await this.sendUpdate('setEdge', name, { weight })) return;
+    network.edges[edge].weight = weight;
     return { edge, name, weight };
   }
 
@@ -248,7 +249,7 @@ class Editor {
   async undo() {
     const deltas = [...this.rhsDeltas];
     for (const edge of [...this.disconnected.keys()]) await this.toggleEdge(edge);
-    const indices = deltas.map(([index]) => index), values = deltas.map(([, delta]) => -delta);
+    const indices = deltas.map(([index]) => this.picture.idOf(index)), values = deltas.map(([, delta]) => -delta);
     if (deltas.length && !await this.sendUpdate('add', indices, values)) return;
     this.rhsDeltas.clear();
     this.updateLabels();

@@ -121,7 +121,8 @@ function showState(state) {
   Object.assign(sessionInfo, { version, strategy: strategy?.name ?? sessionInfo.strategy });
   // A stream does not report the replacements of earlier epochs, and a failover can undo one.
   if (picture.positions && size !== picture.unknowns && version > layoutVersions.shown) {
-    reportErrors(async () => frameHandlers.system_replaced({ system_version: version, unknowns: size }));
+    const replacement = { system_version: version, unknowns: size };
+    reportErrors(async () => state.labels ? showNewStructure(state) : frameHandlers.system_replaced(replacement));
   }
   showProgress(state);
   screening.markVersion(version);
@@ -180,6 +181,17 @@ function drawSolution() {
   editor.render();
 }
 
+/** Reloads the picture after nodes or edges were added or removed. The recorded edits refer to the old positions. */
+function showNewStructure({ version, size }) {
+  editor.reset();
+  if (owned) saveOwnedSession();
+  screening.reset();
+  picture.clear();
+  if (session.follow === 'all') session.select(size);
+  layoutVersions.shown = -1;
+  return refreshLayout(version);
+}
+
 /** Returns the edges of a session as a `Network`, if it has any and `layout` has a node for each unknown. */
 async function loadNetwork(current, layout) {
   if (!layout.couplings || !(await backend.status(current.id))?.network?.edges) return null;
@@ -196,10 +208,11 @@ async function refreshEdges() {
   try {
     while (picture.network === network && foreignVersions() > network.foreignVersions) {
       network.foreignVersions = foreignVersions();
-      const { edges } = await (await current.open()).readNetwork().catch(error => { throw toPageError(error); });
+      const definition = await (await current.open()).readNetwork().catch(error => { throw toPageError(error); });
       // A replacement gets a new layout and network.
-      if (picture.network !== network || edges?.length !== network.edges.length) return;
-      network.edges = edges;
+      if (picture.network !== network) return;
+      if (!network.hasStructure(definition)) return await showNewStructure(current.state);
+      network.edges = definition.edges;
       drawSolution();
       await new Promise(resolve => setTimeout(resolve, Math.max(2000, pollDelayMs())));
     }
@@ -218,7 +231,9 @@ async function refreshLayout(version) {
     while (session === current && versions.shown < versions.required) {
       const layout = await backend.layout(current.id), network = layout && await loadNetwork(current, layout);
       if (session !== current || $('live').classList.contains('ended')) return;
-      if (layout) showLayout(layout, network);
+      // The system can grow while the layout is loading.
+      const size = network?.size ?? (current.state?.version > layout?.system_version ? current.state.size : layout?.unknowns);
+      if (layout && size === layout.unknowns) showLayout(layout, network);
       if (versions.shown < versions.required) await new Promise(resolve => setTimeout(resolve, Math.max(500, pollDelayMs())));
     }
   } catch (error) {
@@ -226,6 +241,8 @@ async function refreshLayout(version) {
   } finally {
     versions.isLoading = false;
   }
+  // It may also have changed since its edges were read.
+  if (session === current && current.state) reportErrors(refreshEdges);
 }
 
 function showLayout(layout, network) {

@@ -7,9 +7,9 @@ const LOADING_CLASSES = [0, 0.5, 0.8, 1];
 const countOf = (count, noun) => `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 
 class Network {
-  /** Takes the result of the package's `readNetwork`, and the unit of flows and injections if it is known. */
-  constructor({ labels, edges }, unit) {
-    Object.assign(this, { labels, edges, unit });
+  /** Takes the result of the package's `readNetwork`, and the unit of flows and of b if it is known. */
+  constructor({ labels, edges, b }, unit) {
+    Object.assign(this, { labels, edges, unit, size: b.length });
     this.hasLimits = edges.some(({ min, max }) => min !== undefined || max !== undefined);
     this.edgeByName = new Map(edges.map(({ name }, edge) => [name, edge]));
     /** The nodes of each edge. An edge to the ground has its node twice. */
@@ -23,8 +23,14 @@ class Network {
     });
   }
 
+  /** Returns whether a later result of `readNetwork` has the same nodes and edges in the same positions. */
+  hasStructure(definition) {
+    const key = ({ labels, edges }) => JSON.stringify([labels, edges?.map(({ name, from, to }) => [name, from, to])]);
+    return key(this) === key(definition);
+  }
+
   flowsAt(x) {
-    return this.edges.map(({ from, to, weight, offset }) => weight && weight * ((x[from] ?? 0) - (x[to] ?? 0)) + offset);
+    return this.edges.map(({ from, to, weight, shift, offset }) => weight && weight * ((x[from] ?? 0) - (x[to] ?? 0) - shift) + offset);
   }
 
   /** Returns `flow` as a fraction of the limit on its side of 0, or NaN if there is none. */
@@ -33,7 +39,7 @@ class Network {
     return (flow < 0 ? limit < 0 : limit > 0) ? flow / limit : NaN;
   }
 
-  nodeName(node) { return node === null ? 'ground' : this.labels?.[node] ?? String(node); }
+  nodeName(node) { return node === null ? 'ground' : this.labels?.[node] || String(node); }
 
   formatFlow(flow) { return [formatNumber(Math.abs(flow)), this.unit].filter(Boolean).join(' '); }
 

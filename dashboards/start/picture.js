@@ -97,6 +97,8 @@ class Picture {
 
   nameOf(node) { return this.network?.nodeName(node) ?? String(this.indexOf(node)); }
   indexOf(node) { return this.indices ? this.indices[node] : node; }
+  /** Prefers the label, because another client can give the position to a new node. */
+  idOf(index) { return this.network?.labels?.[index] || index; }
   nodeOf(index) { return this.nodeByIndex ? this.nodeByIndex.get(index) : index; }
 
   /** Sets the full solution vector and starts the animation toward it. The scale is frozen during a drag. */

@@ -87,6 +87,7 @@ class Screening {
       if (error) throw error;
       const { network } = this.picture, edge = network.edgeByName.get(name);
       // The edges are the first outputs.
+      if (edge === undefined || network.edges.some((it, k) => it.name !== values[k]?.name)) throw new Error('the edges have changed; try again');
       const flows = network.edges.map((_, k) => values[k].value ?? NaN);
       const violated = [...flows.keys()].filter(k => values[k].state === 'violated');
       const isWorse = k => Math.abs(flows[k]) > 1.01 * Math.abs(values[k].base);

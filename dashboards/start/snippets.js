@@ -9,7 +9,7 @@ const snippetTemplates = {
   python: ({ origin, name, index, delta, entries, edge, weight }) => {
     const [rows, cols, values] = formatEntries(entries ?? []), usesKey = origin && access.key;
     const change = entries ? `set((${rows}, ${cols}), ${values})` : `add(${index}, ${delta})`;
-    const create = picture.network ? 'network(from_, to, weight, injection)' : 'live(A, b)';
+    const create = picture.network ? 'network(from_, to, weight, b)' : 'live(A, b)';
     return [
       usesKey ? 'import os, weir' : 'import weir',
       `system = weir.${origin ? `connect("${origin}"${usesKey ? ', os.environ["WEIR_KEY"]' : ''}).open("${name}")` : create}`,

@@ -284,7 +284,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
             timing.iterate = outcome.iterate;
             report.record_run(&outcome, &mut solver);
             report.finish(timing);
-            let mut x = solver.x();
+            let mut x = solver.iterate();
             if let Some(network) = network {
                 report.record_network(network, &mut x);
             }

@@ -7,9 +7,7 @@ use std::process::ExitCode;
 use clap::Args;
 use indicatif::ProgressBar;
 use weir_solver::advanced::LinearSystem;
-use weir_solver::{
-    CancelToken, Limits, Network, Options, OutputSelection, OutputValue, Report, WhatIf,
-};
+use weir_solver::{CancelToken, Network, Options, OutputSelection, OutputValue, Report, WhatIf};
 
 use crate::cli::solve::input::{NetworkArguments, is_csv, open_table};
 use crate::cli::solve::progress;
@@ -130,7 +128,7 @@ fn lacks_ground(network: &Network) -> bool {
 }
 
 fn has_limit(output: &OutputValue) -> bool {
-    output.limits != Limits::default()
+    output.min.or(output.max).is_some()
 }
 
 /// Returns the reasons why the results can look safe although they show nothing.
@@ -140,7 +138,7 @@ fn warnings(network: &Network, base: &[OutputValue], report: &Report) -> Vec<Str
         let warning = "no edge or output has a limit, so no violation can be found; set `limit`";
         warnings.push(warning.to_owned());
     }
-    if network.injection().is_some_and(|injection| injection.iter().all(|it| *it == 0.0)) {
+    if network.b().is_some_and(|injection| injection.iter().all(|it| *it == 0.0)) {
         warnings.push("all injections are 0; set them with --inject or in `vector`".to_owned());
     }
     let mut undetermined = base.iter().filter(|output| output.value.is_none());
@@ -219,7 +217,10 @@ impl Summary<'_> {
                 "value",
                 "before",
                 "loading",
-                "violations",
+                "new",
+                "worse",
+                "remaining",
+                "relieved",
                 "islands",
                 "imbalance",
             ]);
@@ -231,9 +232,9 @@ impl Summary<'_> {
         }
     }
 
-    fn row(&self, case: &CaseLine) -> [String; 8] {
-        let imbalances = case.islands.iter().map(|island| island.imbalance);
-        let first = case.values.first();
+    fn row(&self, case: &CaseLine) -> [String; 11] {
+        let imbalances = case.result.islands.iter().map(|island| island.imbalance);
+        let first = case.result.values.first();
         let number = |value: Option<f64>| match value {
             Some(value) if value == 0.0 || (1e-2..1e6).contains(&value.abs()) => {
                 format!("{value:.4}")
@@ -241,6 +242,8 @@ impl Summary<'_> {
             Some(value) => format!("{value:.3e}"),
             None => "-".to_owned(),
         };
+        let counts = case.result.violation_counts;
+        let count = |count| if self.is_counted { format_count(count) } else { "-".to_owned() };
         let loading = first.and_then(|it| it.loading).map(|it| format!("{:.1} %", 100.0 * it));
         [
             case.title(),
@@ -248,8 +251,11 @@ impl Summary<'_> {
             number(first.and_then(|it| it.value)),
             number(first.and_then(|it| it.base)),
             loading.unwrap_or_else(|| "-".to_owned()),
-            if self.is_counted { format_count(case.violations) } else { "-".to_owned() },
-            format_count(case.island_count),
+            count(counts.new),
+            count(counts.worse),
+            count(counts.remaining),
+            count(counts.relieved),
+            format_count(case.result.island_count),
             number(imbalances.max_by(|a, b| a.abs().total_cmp(&b.abs()))),
         ]
     }

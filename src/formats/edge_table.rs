@@ -148,8 +148,7 @@ impl EdgeTable {
 
     /// Builds the network, with the potentials of `grounds` fixed at 0. The other nodes are its
     /// unknowns, in the order of `nodes`, and their names are its labels. An edge without a `name`
-    /// is named by its row, counted from 0. Edges whose ends are the same node or both grounded do
-    /// not affect the potentials, and are left out. O(edges).
+    /// is named by its row, counted from 0. O(edges).
     ///
     /// # Errors
     /// Fails if a node name is unknown, current is injected into a grounded node, every node is
@@ -181,12 +180,18 @@ impl EdgeTable {
             };
             injection[unknown] += current;
         }
-        let edges = self.edges.iter().filter_map(|(ends, edge)| {
+        let edges = self.edges.iter().map(|(ends, edge)| {
             let [from, to] = ends.map(|node| unknowns[node as usize].map(Id::Index));
-            (from != to).then(|| Edge { from, to, ..edge.clone() })
+            Edge { from, to, ..edge.clone() }
         });
         let (order, labels, edges) = (labels.len(), Some(labels), Some(edges.collect()));
-        Ok(Network::new(NetworkDefinition { order, labels, edges, injection, outputs: vec![] })?)
+        Ok(Network::new(NetworkDefinition {
+            order,
+            labels,
+            edges,
+            b: injection,
+            ..Default::default()
+        })?)
     }
 
     /// Returns whether the conductances differ by a factor of more than 1e5, so that their sums
@@ -201,10 +206,10 @@ impl EdgeTable {
 
     fn node_index(&self, name: &str) -> Result<usize, EdgeTableError> {
         self.nodes.iter().position(|node| node == name).ok_or_else(|| {
-            let similarity = |node: &&String| (1e3 * strsim::jaro_winkler(node, name)) as u32;
-            let suggestion =
-                self.nodes.iter().max_by_key(similarity).filter(|node| similarity(node) > 800);
-            EdgeTableError::UnknownNode { name: name.to_owned(), suggestion: suggestion.cloned() }
+            let (order, labels) = (self.nodes.len(), Some(self.nodes.clone()));
+            let nodes = Network::new(NetworkDefinition { order, labels, ..Default::default() });
+            let suggestion = nodes.ok().and_then(|it| it.unknown(&name.into()).err()?.closest);
+            EdgeTableError::UnknownNode { name: name.to_owned(), suggestion }
         })
     }
 }
@@ -272,7 +277,7 @@ impl Columns {
         };
         let name = cell(self.name).map_or_else(|| row.to_string(), str::to_owned);
         let (weight, offset) = (self.conductance(record, line)?, offset?.unwrap_or_default());
-        Ok(Edge { name, from: None, to: None, weight, offset, limits })
+        Ok(Edge { name, from: None, to: None, weight, shift: 0.0, offset, limits })
     }
 
     fn conductance(&self, record: &StringRecord, line: u64) -> Result<f64, EdgeTableError> {

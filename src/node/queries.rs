@@ -15,12 +15,11 @@ use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::status::SessionStatus;
 use crate::protocol::system::SystemSnapshot;
 use crate::session::messages::{
-    Challenge, QueryError, ReadResult, SessionError, SolutionError, SolutionState, UpdateVerdicts,
-    Verification,
+    Challenge, QueryError, ReadResult, SessionError, SolutionError, SolutionState, Unknowns,
+    UpdateVerdicts, Verification,
 };
 use crate::session::query::{EntriesQuery, EntriesResult, OutputsResult, SessionPicture};
 use crate::session::solve::SourcedUpdate;
-use crate::session::unknown_labels::ResolvedLabels;
 use crate::swarm::message::{Query, Response};
 use crate::swarm::node_error::NodeError;
 
@@ -68,13 +67,12 @@ impl Node {
     /// # Errors
     /// [`NodeError::UnknownSession`], [`NodeError::SolutionUnavailable`].
     pub async fn solution(&self, session: SessionId) -> Result<SolutionState, NodeError> {
-        let result = self.read(session, None, None).await?;
+        let result = self.read(session, None, Unknowns::ALL).await?;
         Ok(result.state.ok_or(SolutionError::NoState)?)
     }
 
     /// Returns a session's status and solution, waiting until `min_version` is solved if it is
-    /// given. With `indices`, `x` contains only those entries; indices that are out of range are
-    /// skipped.
+    /// given.
     ///
     /// # Errors
     /// [`NodeError::UnknownSession`], or [`NodeError::SolutionUnavailable`] if too many readers are
@@ -83,10 +81,11 @@ impl Node {
         &self,
         session: SessionId,
         min_version: Option<SystemVersion>,
-        indices: Option<&[u32]>,
+        unknowns: &Unknowns,
     ) -> Result<ReadResult, NodeError> {
-        let indices = indices.map(<[u32]>::to_vec);
-        Ok(*response!(self, session, Query::Read { min_version, indices } => ReadResult))
+        Ok(
+            *response!(self, session, Query::Read { min_version, unknowns: unknowns.clone() } => ReadResult),
+        )
     }
 
     /// Waits until a session has solved `version` and returns its status and solution. Returns the
@@ -100,13 +99,13 @@ impl Node {
         session: SessionId,
         version: SystemVersion,
         timeout: Duration,
-        indices: Option<&[u32]>,
+        unknowns: &Unknowns,
     ) -> Result<ReadResult, NodeError> {
         let node = self.at_least(self.at_least.or(Some(version)));
-        let solved = node.read(session, Some(version), indices);
+        let solved = node.read(session, Some(version), unknowns);
         match self.inner.environment.clock.timeout(timeout, solved).await {
             Some(read) => read,
-            None => node.read(session, None, indices).await,
+            None => node.read(session, None, unknowns).await,
         }
     }
 
@@ -202,27 +201,20 @@ impl Node {
         Ok(response!(self, session, Query::Outputs(selection) => Outputs))
     }
 
-    /// Looks up the indices and labels of `ids`, or of all unknowns, without waiting for the solver.
-    ///
-    /// # Errors
-    /// Fails if the session does not exist or a label is unknown.
-    pub async fn labels(
-        &self,
-        session: SessionId,
-        ids: Option<Vec<Id>>,
-    ) -> Result<ResolvedLabels, NodeError> {
-        Ok(response!(self, session, Query::Labels(ids) => Labels))
-    }
-
     /// Returns the indices of unknowns. Asks the session only if `ids` has a label.
     ///
     /// # Errors
-    /// Fails like [`labels`](Self::labels).
+    /// Fails if the session does not exist or a label is unknown.
     pub async fn indices(&self, session: SessionId, ids: &[Id]) -> Result<Vec<u32>, NodeError> {
         let index = |id: &Id| if let Id::Index(index) = id { Some(*index as u32) } else { None };
         match ids.iter().map(index).collect() {
             Some(indices) => Ok(indices),
-            None => Ok(Box::pin(self.labels(session, Some(ids.to_vec()))).await?.indices),
+            None => {
+                Box::pin(async {
+                    Ok(response!(self, session, Query::Labels(ids.to_vec()) => Labels))
+                })
+                .await
+            }
         }
     }
 

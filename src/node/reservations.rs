@@ -10,6 +10,7 @@ use crate::policy::stored_bytes::checkpoint_bytes;
 use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::status::SessionStatus;
 use crate::protocol::system::SystemSnapshot;
+use crate::session::messages::Unknowns;
 use crate::session::query::OutputsResult;
 use crate::swarm::message::Query;
 
@@ -99,11 +100,11 @@ impl Node {
         let bytes = match query {
             Query::Export => return Ok(self.reserve_for_export(copy_bytes(&status().await?))?),
             Query::System => copy_bytes(&status().await?),
-            Query::Outputs(OutputSelection::Listed(ids)) | Query::Labels(Some(ids)) => {
-                listed_bytes(ids)
-            }
+            Query::Outputs(OutputSelection::Listed(ids)) => listed_bytes(ids),
             Query::Outputs(_) => outputs_bytes(&status().await?),
-            Query::Labels(None) => status().await?.max_label_bytes(),
+            Query::Read { unknowns: Unknowns { ids: None, with_labels: true }, .. } => {
+                status().await?.max_label_bytes()
+            }
             // These are small, share `x` with the session, or make their own reservation.
             Query::Status
             | Query::CatchUp
@@ -113,6 +114,7 @@ impl Node {
             | Query::Entries(_)
             | Query::Verify(_)
             | Query::Certificate(_)
+            | Query::Labels(_)
             | Query::Picture
             | Query::Delete => 0,
         };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
 use weir_solver::advanced::MAX_VALUE;
-use weir_solver::{Change, Update};
+use weir_solver::{Change, Id, Update};
 
 use crate::ids::{PublicKey, SystemVersion};
 use crate::policy::cost_merge::{AgentValue, CostAggregation};
@@ -45,6 +45,9 @@ pub struct CostReport {
     pub withdraws: bool,
     /// The entries of `b` that the agent reports, as pairs of row index and value.
     pub costs: Vec<(u32, f64)>,
+    /// The labels of the entries that were given by label, by their place in `costs`. The session
+    /// fills in their rows.
+    pub labels: BTreeMap<usize, String>,
     pub signature: Option<ByteArray<64>>,
     /// The result of authenticating the report. The session's owner always overwrites it, so a
     /// relaying node cannot forge it.
@@ -160,17 +163,31 @@ struct LatestReport {
 }
 
 impl CostReport {
+    /// Adds the value of one entry.
+    pub fn push(&mut self, id: Id, value: f64) {
+        if let Id::Index(row) = id {
+            return self.costs.push((row as u32, value));
+        }
+        self.labels.insert(self.costs.len(), id.to_string());
+        self.costs.push((u32::MAX, value));
+    }
+
     /// Returns the bytes that the report's signature covers. The manual documents the layout.
     /// O(costs).
     pub fn signed_bytes(&self) -> Vec<u8> {
-        let Self { agent, sent_at, confidence, withdraws, costs, signature: _, author: _ } = self;
+        let Self { agent, sent_at, confidence, withdraws, costs, labels, signature: _, author: _ } =
+            self;
         let mut bytes = Vec::with_capacity(21 + 12 * costs.len() + agent.len());
         bytes.extend(sent_at.unwrap_or(i64::MIN).to_le_bytes());
         bytes.extend(confidence.to_le_bytes());
         bytes.push(u8::from(*withdraws));
         bytes.extend((costs.len() as u32).to_le_bytes());
-        bytes.extend(costs.iter().flat_map(|(row, _)| row.to_le_bytes()));
+        let row = |place| if labels.contains_key(&place) { u32::MAX } else { costs[place].0 };
+        bytes.extend((0..costs.len()).flat_map(|place| row(place).to_le_bytes()));
         bytes.extend(costs.iter().flat_map(|(_, value)| value.to_le_bytes()));
+        for label in labels.values() {
+            bytes.extend((label.len() as u32).to_le_bytes().into_iter().chain(label.bytes()));
+        }
         bytes.extend(agent.as_bytes());
         bytes
     }
@@ -253,6 +270,15 @@ impl Reports {
                 Err(ReportError::TooManyAgents { agents: self.slots.keys().cloned().collect() })
             }
         }
+    }
+
+    /// Returns whether any agent reports any entry.
+    pub fn has_values(&self) -> bool {
+        !self.rows.is_empty()
+    }
+
+    pub fn is_reported(&self, row: usize) -> bool {
+        self.rows.contains_key(&row)
     }
 
     /// Checks that `update` edits no entry that agents report. O(edits log rows), or O(1) if

@@ -6,7 +6,8 @@ use serde::Serialize;
 
 use crate::ids::PublicKey;
 use crate::policy::roster::{MAX_ROSTER_SIZE, Roster, RosterChange, RosterError};
-use crate::protocol::costs::{MAX_NAME_BYTES, read_name, report_missing, skip_unknown_field};
+use crate::protocol::costs::{MAX_NAME_BYTES, read_name};
+use crate::protocol::fields::{report_missing, skip_unknown_field};
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError};
 use crate::protocol::keys::{Hex, KeyError, VerifyingKey};
 use crate::protocol::options::unused_field_warning;

@@ -7,7 +7,7 @@ use weir_solver::{BlockSolution, ErrorBound};
 
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::accuracy::ErrorBoundDef;
-use crate::protocol::costs::{report_missing, skip_unknown_field};
+use crate::protocol::fields::{report_missing, skip_unknown_field};
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, finite, to_vec};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 use crate::protocol::warning::Warning;

@@ -12,8 +12,8 @@ pub(super) mod report;
 mod response;
 pub(super) mod update;
 
-pub use edits::Edits;
-pub(super) use edits::{read_edits, read_optional_number, report_missing, skip_unknown_field};
+pub use super::fields::MAX_EDITS;
+pub use edits::{EDIT_FIELDS, Edits};
 pub use lines::{Line, LineBuffer};
 pub use receipt::{CurrentValues, Receipt};
 pub use report::signed_bytes;
@@ -31,9 +31,6 @@ use crate::protocol::problem::{Problem, ProblemKind};
 /// Maximum length of one line in a client's NDJSON stream of updates, in bytes, excluding the
 /// newline.
 pub const MAX_LINE_BYTES: usize = 1 << 20;
-/// Maximum number of edits in one update, and in total in an array of updates. An edit changes one
-/// entry of `A` or `b`.
-pub const MAX_EDITS: usize = 1 << 20;
 /// Maximum number of updates to `A` or `b` that a client may send as one JSON array.
 pub const MAX_UPDATES: usize = 1 << 16;
 /// Maximum number of invalid updates in an array. Beyond it, the whole array is rejected.

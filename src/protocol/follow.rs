@@ -1,16 +1,19 @@
 //! The part of `x` that a subscriber follows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use weir_solver::Id;
 
 use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
+use crate::protocol::outputs::{Ids, parse_id};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 
 /// Maximum number of entries that a subscriber can list.
 pub const MAX_FOLLOWED_ENTRIES: usize = 10_000;
 
-const EXPECTED: &str = "\"all\", \"largest\", \"progress\" or a list of zero-based indices";
+const EXPECTED: &str = "\"all\", \"largest\", \"progress\" or a list of indices or labels";
 
 /// The part of `x` that a subscriber receives.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -25,6 +28,8 @@ pub enum Follow {
     Largest { include_solution: bool },
     /// No entries.
     Progress,
+    /// Like `Entries`, and also the nodes with these distinct, ascending labels, wherever they are.
+    Labeled { indices: Arc<[u32]>, labels: Arc<[String]> },
 }
 
 impl Follow {
@@ -49,36 +54,60 @@ impl Follow {
         valid.ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
     }
 
-    /// Reads a keyword, an array of indices, or a string of comma-separated indices. If the value
+    /// Reads a keyword, or indices and labels as an array or a comma-separated string. If the value
     /// is invalid, records a field error and returns `None`.
     ///
     /// # Errors
     /// Fails on malformed JSON.
     pub fn read(reader: &mut JsonReader<'_>) -> Result<Option<Self>, SyntaxError> {
         let found = reader.describe()?;
-        let indices = match reader.peek()? {
-            ValueKind::Array => reader.indices()?,
+        let ids: Option<Vec<Id>> = match reader.peek()? {
+            ValueKind::Array => Ids::read(reader)?
+                .map(|ids| ids.into_ids().take(MAX_FOLLOWED_ENTRIES + 1).collect()),
             _ => match reader.string(EXPECTED)?.as_deref() {
                 None => None,
                 Some("all") => return Ok(Some(Self::All)),
                 Some("largest") => return Ok(Some(Self::Largest { include_solution: true })),
                 Some("progress") => return Ok(Some(Self::Progress)),
                 Some(list) => {
-                    let indices = list.split(',').map(|index| index.trim().parse());
-                    let indices = indices.collect::<Result<_, _>>();
-                    indices.inspect_err(|_| reader.push_error(EXPECTED, found)).ok()
+                    let ids = list
+                        .split(',')
+                        .take(MAX_FOLLOWED_ENTRIES + 1)
+                        .map(|it| parse_id(it).ok_or(()));
+                    ids.collect::<Result<_, _>>()
+                        .inspect_err(|()| reader.push_error(EXPECTED, found))
+                        .ok()
                 }
             },
         };
-        let Some(mut indices) = indices else { return Ok(None) };
-        if indices.len() > MAX_FOLLOWED_ENTRIES {
-            let expected = format!("at most {MAX_FOLLOWED_ENTRIES} indices, or \"all\"");
-            reader.push_error(expected, format!("{} indices", indices.len()));
+        if ids.as_ref().is_some_and(|ids| ids.len() > MAX_FOLLOWED_ENTRIES) {
+            reader
+                .push_error(format!("at most {MAX_FOLLOWED_ENTRIES} indices, or \"all\""), "more");
             return Ok(None);
         }
-        indices.sort_unstable();
-        indices.dedup();
-        Ok(Some(Self::Entries(indices.into())))
+        Ok(ids.map(Self::listed))
+    }
+
+    /// Follows the entries `ids`.
+    pub fn listed(ids: Vec<Id>) -> Self {
+        let (mut indices, mut labels) = (BTreeSet::new(), BTreeSet::new());
+        for id in ids {
+            match id {
+                Id::Index(index) => indices.insert(index as u32),
+                Id::Name(_) | Id::Pair(_) => labels.insert(id.to_string()),
+            };
+        }
+        let indices = indices.into_iter().collect();
+        match labels.is_empty() {
+            true => Self::Entries(indices),
+            false => Self::Labeled { indices, labels: labels.into_iter().collect() },
+        }
+    }
+
+    /// Returns the followed labels.
+    pub fn labels(&self) -> Vec<Id> {
+        let Self::Labeled { labels, .. } = self else { return vec![] };
+        labels.iter().cloned().map(Id::Name).collect()
     }
 
     /// Returns whether the subscriber receives `solution` and `snapshot` frames.
@@ -88,7 +117,7 @@ impl Follow {
 
     /// Returns the highest followed index, if the subscriber lists its entries.
     pub fn last_index(&self) -> Option<usize> {
-        let Self::Entries(indices) = self else { return None };
+        let (Self::Entries(indices) | Self::Labeled { indices, .. }) = self else { return None };
         indices.last().map(|index| *index as usize)
     }
 }

@@ -6,6 +6,7 @@
 //! flat object (`ndjson.rs`), while links nest the body, because serde buffers a flattened enum,
 //! which takes four times the memory of a solution.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -55,9 +56,9 @@ impl Frame {
         self.name.unwrap_or_else(|| self.session_id.into())
     }
 
-    /// Returns the number of entries of `x` in an iteration update, or 0 for other frames.
+    /// Returns the [`size`](XPartial::size) of an iteration update, or 0 for other frames.
     pub fn update_entry_count(&self) -> usize {
-        self.update().map_or(0, |update| update.x_partial.indices.len())
+        self.update().map_or(0, |update| update.x_partial.size())
     }
 
     pub fn update(&self) -> Option<&IterationUpdate> {
@@ -418,6 +419,13 @@ pub struct CostsAccepted {
 pub struct XPartial {
     pub indices: Vec<u32>,
     pub values: Vec<f64>,
+    /// The length of `x`, if labels have changed. Pad the copy to it before applying the entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unknowns: Option<u32>,
+    /// The index and label of each followed entry whose label is new to the subscriber. An empty
+    /// label means that the position is vacant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<(u32, String)>,
     /// Whether only the largest changes are included, so that a copy of `x` may be out of date.
     pub truncated: bool,
     /// The indices of the largest changes, for subscribers that follow only those. `None` if all
@@ -427,12 +435,19 @@ pub struct XPartial {
 }
 
 impl XPartial {
+    /// Returns the number of entries, with labels counted as entries of the same memory.
+    pub fn size(&self) -> usize {
+        self.indices.len() + self.labels.iter().map(|it| 4 + it.1.len() / 12).sum::<usize>()
+    }
+
     /// Returns the entries at `indices`, which must be ascending. O(k log n) for k indices.
     pub fn select(&self, indices: &[u32]) -> Self {
         let find =
             |index: &u32| Some((*index, self.values[self.indices.binary_search(index).ok()?]));
+        let place = |index| self.labels.binary_search_by_key(index, |it| it.0).ok();
+        let labels = indices.iter().filter_map(place).map(|it| self.labels[it].clone()).collect();
         let (indices, values) = indices.iter().filter_map(find).unzip();
-        Self { indices, values, truncated: self.truncated, largest: None }
+        Self { indices, values, labels, largest: None, ..*self }
     }
 
     /// Combines these changes with the ones that follow them, in linear time. Truncated changes
@@ -448,14 +463,17 @@ impl XPartial {
             union.extend([(index, value)]);
         }
         union.extend(older);
+        union.unknowns = newer.unknowns.or(self.unknowns);
+        union.labels.extend(BTreeMap::from_iter(self.labels.iter().chain(&newer.labels).cloned()));
         union
     }
 
-    /// Writes the entries into `x`.
+    /// Writes the entries into `x`, which grows if the system has.
     ///
     /// # Panics
     /// Panics if an index is out of range.
-    pub fn apply_to(&self, x: &mut [f64]) {
+    pub fn apply_to(&self, x: &mut Vec<f64>) {
+        x.resize(self.unknowns.map_or(x.len(), |count| count as usize), 0.0);
         self.entries().for_each(|(index, value)| x[index as usize] = value);
     }
 
@@ -635,9 +653,12 @@ pub struct Solution {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(flatten)]
     pub accuracy: Option<AccuracyFields>,
-    // Must be the last field: it is streamed in chunks after the others.
+    // The last two fields are streamed in chunks after the others.
     /// The solution vector, or its entries at `indices`.
     pub x: Arc<Vec<f64>>,
+    /// The label of each entry of `x`, if the system has labels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Arc<Vec<String>>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -7,11 +7,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::Serialize;
+use weir_solver::OutputValue;
 
-use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution};
+use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
 use crate::protocol::json::{write_f64, write_u64};
-use crate::protocol::ndjson::{self, INDICES_VALUES_SEPARATOR, SOLUTION_TAIL};
-use crate::protocol::outputs::OutputJson;
+use crate::protocol::ndjson;
 use crate::protocol::published_frames::{MAX_SHARED_ENTRIES, PublishedFrames};
 use crate::protocol::sse;
 use crate::protocol::stream_format::StreamFormat;
@@ -28,14 +29,11 @@ pub struct FrameEncoder {
     stage: Stage,
 }
 
-#[derive(Debug, Clone, Copy)]
-enum Stage {
-    Head,
-    /// The encoder is writing the indices of an iteration update's entries of `x`, and continues at
-    /// this array position.
-    Indices(usize),
-    /// Writing outputs, or the values of an iteration update or a solution, from this position.
-    Values(usize),
+/// How many of a frame's arrays are complete, and how many items of the next one.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+struct Stage {
+    arrays: usize,
+    items: usize,
 }
 
 /// Returns the encoding of a batch of frames, rendered once per format and shared by all
@@ -67,7 +65,7 @@ fn write_terminator(out: &mut Vec<u8>, format: StreamFormat) {
 
 impl FrameEncoder {
     pub fn new(frame: Arc<Frame>, format: StreamFormat) -> Self {
-        Self { frame, format, stage: Stage::Head }
+        Self { frame, format, stage: Stage::default() }
     }
 
     /// Appends the next chunk of the frame, and returns `true` if the frame is complete. Solutions,
@@ -75,21 +73,18 @@ impl FrameEncoder {
     /// are written whole.
     pub fn append(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> bool {
         let Self { frame, format, stage } = self;
-        if let (Stage::Head, StreamFormat::Sse) = (*stage, *format) {
+        if (*stage, *format) == (Stage::default(), StreamFormat::Sse) {
             sse::write_event_head(out, frame);
         }
+        let mut chunk = Chunk { out, max_bytes, stage, next_array: 0 };
         let is_done = match &frame.body {
             FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
-                append_solution(out, max_bytes, stage, frame, solution)
+                chunk.solution(frame, solution).is_some()
             }
-            FrameBody::IterationUpdate(update)
-                if update.x_partial.indices.len() > MAX_SHARED_ENTRIES =>
-            {
-                append_update(out, max_bytes, stage, frame, update)
+            FrameBody::IterationUpdate(update) if update.x_partial.size() > MAX_SHARED_ENTRIES => {
+                chunk.update(frame, update).is_some()
             }
-            FrameBody::Outputs(watched) => {
-                append_outputs(out, max_bytes, stage, frame, &watched.outputs)
-            }
+            FrameBody::Outputs(watched) => chunk.outputs(frame, &watched.outputs).is_some(),
             FrameBody::SessionOpened(_)
             | FrameBody::Prepared(_)
             | FrameBody::IterationUpdate(_)
@@ -117,111 +112,78 @@ impl FrameEncoder {
     }
 }
 
-fn append_solution(
-    out: &mut Vec<u8>,
+/// Writes the next part of a large frame. Its methods return `None` when the chunk is full.
+struct Chunk<'a> {
+    out: &'a mut Vec<u8>,
     max_bytes: usize,
-    stage: &mut Stage,
-    frame: &Frame,
-    solution: &Solution,
-) -> bool {
-    let from = match *stage {
-        Stage::Indices(from) | Stage::Values(from) => from,
-        Stage::Head => {
-            ndjson::write_solution_head(out, frame, solution);
-            0
-        }
-    };
-    let next = append_items(out, &solution.x, from, max_bytes, |out, it| write_f64(out, *it));
-    *stage = Stage::Values(next);
-    if next < solution.x.len() {
-        return false;
-    }
-    out.extend_from_slice(SOLUTION_TAIL);
-    out.push(b'\n');
-    true
+    stage: &'a mut Stage,
+    next_array: usize,
 }
 
-fn append_outputs(
-    out: &mut Vec<u8>,
-    max_bytes: usize,
-    stage: &mut Stage,
-    frame: &Frame,
-    outputs: &[OutputJson],
-) -> bool {
-    let from = match *stage {
-        Stage::Indices(from) | Stage::Values(from) => from,
-        Stage::Head => {
-            ndjson::open_envelope(out, frame).key("outputs").push(b'[');
-            0
-        }
-    };
-    let next = append_items(out, outputs, from, max_bytes, |out, output| {
-        serde_json::to_writer(out, output).expect("an output has only string keys");
-    });
-    *stage = Stage::Values(next);
-    if next < outputs.len() {
-        return false;
+impl Chunk<'_> {
+    fn solution(&mut self, frame: &Frame, solution: &Solution) -> Option<()> {
+        let head = |out: &mut _| ndjson::write_solution_head(out, frame, solution);
+        self.array(head, &solution.x, |out, it| write_f64(out, *it))?;
+        solution.labels.iter().try_for_each(|labels| self.labels(labels))?;
+        self.out.extend(b"]}\n");
+        Some(())
     }
-    out.extend_from_slice(b"]}\n");
-    true
+
+    fn outputs(&mut self, frame: &Frame, outputs: &[OutputValue]) -> Option<()> {
+        self.array(
+            |out| ndjson::open_envelope(out, frame).key("outputs").push(b'['),
+            outputs,
+            write_json,
+        )?;
+        self.out.extend(b"]}\n");
+        Some(())
+    }
+
+    fn update(&mut self, frame: &Frame, update: &IterationUpdate) -> Option<()> {
+        let XPartial { indices, values, labels, .. } = &update.x_partial;
+        let head = |out: &mut _| ndjson::write_update_head(out, frame, update);
+        self.array(head, indices, |out, index| write_u64(out, u64::from(*index)))?;
+        self.array(|out| out.extend(br#"],"values":["#), values, |out, it| write_f64(out, *it))?;
+        if !labels.is_empty() {
+            self.labels(labels)?;
+        }
+        ndjson::write_update_tail(self.out, update);
+        self.out.push(b'\n');
+        Some(())
+    }
+
+    fn labels(&mut self, labels: &[impl Serialize]) -> Option<()> {
+        self.array(|out| out.extend(br#"],"labels":["#), labels, write_json)
+    }
+
+    /// Continues an array that follows the text of `head`, unless an earlier chunk has completed it.
+    fn array<T>(
+        &mut self,
+        head: impl FnOnce(&mut Vec<u8>),
+        items: &[T],
+        write: impl Fn(&mut Vec<u8>, &T),
+    ) -> Option<()> {
+        self.next_array += 1;
+        if self.next_array <= self.stage.arrays {
+            return Some(());
+        }
+        let first = self.stage.items;
+        if first == 0 {
+            head(self.out);
+        }
+        for (index, item) in items.iter().enumerate().skip(first) {
+            if index > first && self.out.len() >= self.max_bytes {
+                self.stage.items = index;
+                return None;
+            }
+            self.out.extend((index > 0).then_some(b','));
+            write(self.out, item);
+        }
+        *self.stage = Stage { arrays: self.next_array, items: 0 };
+        Some(())
+    }
 }
 
-fn append_update(
-    out: &mut Vec<u8>,
-    max_bytes: usize,
-    stage: &mut Stage,
-    frame: &Frame,
-    update: &IterationUpdate,
-) -> bool {
-    let (indices, values) = (&update.x_partial.indices, &update.x_partial.values);
-    if let Stage::Head = *stage {
-        ndjson::write_update_head(out, frame, update);
-        *stage = Stage::Indices(0);
-    }
-    if let Stage::Indices(from) = *stage {
-        let write_index = |out: &mut Vec<u8>, index: &u32| write_u64(out, u64::from(*index));
-        let next = append_items(out, indices, from, max_bytes, write_index);
-        *stage = Stage::Indices(next);
-        if next < indices.len() {
-            return false;
-        }
-        out.extend_from_slice(INDICES_VALUES_SEPARATOR);
-        *stage = Stage::Values(0);
-        if out.len() >= max_bytes {
-            return false;
-        }
-    }
-    if let Stage::Values(from) = *stage {
-        let next = append_items(out, values, from, max_bytes, |out, it| write_f64(out, *it));
-        *stage = Stage::Values(next);
-        if next < values.len() {
-            return false;
-        }
-    }
-    ndjson::write_update_tail(out, update);
-    out.push(b'\n');
-    true
-}
-
-/// Appends comma-separated items, starting at `from`, until `out` reaches `max_bytes`. Writes at
-/// least one if any remain. Returns the index of the first item not written.
-fn append_items<T>(
-    out: &mut Vec<u8>,
-    items: &[T],
-    from: usize,
-    max_bytes: usize,
-    write: impl Fn(&mut Vec<u8>, &T),
-) -> usize {
-    let mut next = from;
-    for item in &items[from..] {
-        if next > 0 {
-            out.push(b',');
-        }
-        write(out, item);
-        next += 1;
-        if out.len() >= max_bytes {
-            break;
-        }
-    }
-    next
+fn write_json(out: &mut Vec<u8>, item: &impl Serialize) {
+    serde_json::to_writer(out, item).expect("an item has only string keys");
 }

@@ -13,6 +13,7 @@ pub mod costs;
 pub mod duration;
 pub mod entries;
 pub mod feeds;
+mod fields;
 pub mod follow;
 pub mod frame;
 pub mod frame_encoder;

@@ -35,7 +35,8 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
         FrameBody::VerificationResult(result) => object.fields(result),
         FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
             write_solution_fields(&mut object, solution);
-            object.array("x", solution.x.iter(), |out, &value| write_f64(out, value))
+            object.array("x", solution.x.iter(), |out, &value| write_f64(out, value));
+            solution.labels.iter().fold(&mut object, |object, it| object.value("labels", it))
         }
         FrameBody::Outputs(watched) => object.fields(watched),
         FrameBody::Estimates(estimates) => object.fields(estimates),
@@ -57,18 +58,21 @@ pub fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &Solution
     object.key("x").push(b'[');
 }
 
-/// Writes all fields of a solution except `x`.
+/// Writes all fields of a solution except `x` and `labels`.
 fn write_solution_fields(object: &mut JsonObject<'_>, solution: &Solution) {
     let indices = solution.indices.clone();
-    object.fields(&Solution { indices, accuracy: None, x: Arc::default(), ..*solution });
+    object.fields(&Solution {
+        indices,
+        accuracy: None,
+        x: Arc::default(),
+        labels: None,
+        ..*solution
+    });
     object.remove_last(r#","x":[]"#);
     if let Some(accuracy) = &solution.accuracy {
         object.fields(accuracy);
     }
 }
-
-/// The text that follows the last entry of `x` in a solution frame.
-pub const SOLUTION_TAIL: &[u8] = b"]}";
 
 /// Appends the start of an iteration update, up to and including `"x_partial":{"indices":[`.
 pub fn write_update_head(out: &mut Vec<u8>, frame: &Frame, update: &IterationUpdate) {
@@ -77,14 +81,11 @@ pub fn write_update_head(out: &mut Vec<u8>, frame: &Frame, update: &IterationUpd
     JsonObject::open(object.key("x_partial")).key("indices").push(b'[');
 }
 
-/// The text between the last index and the first value of an iteration update.
-pub const INDICES_VALUES_SEPARATOR: &[u8] = b"],\"values\":[";
-
 /// Appends the rest of an iteration update, after its last value.
 pub fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
     out.push(b']');
     let mut x_partial = JsonObject::resume(out);
-    x_partial.boolean("truncated", update.x_partial.truncated);
+    write_partial_state(&mut x_partial, &update.x_partial);
     x_partial.close();
     let mut object = JsonObject::resume(out);
     write_update_state(&mut object, update);
@@ -108,15 +109,28 @@ fn write_update<'o, 'a>(
     object: &'o mut JsonObject<'a>,
     update: &IterationUpdate,
 ) -> &'o mut JsonObject<'a> {
-    let XPartial { indices, values, truncated, largest: _ } = &update.x_partial;
+    let XPartial { indices, values, labels, .. } = &update.x_partial;
     object.integer("iteration", update.iteration).object("x_partial", |object| {
-        object
-            .array("indices", indices, |out, &index| write_u64(out, u64::from(index)))
-            .array("values", values, |out, &value| write_f64(out, value))
-            .boolean("truncated", *truncated);
+        object.array("indices", indices, |out, &index| write_u64(out, u64::from(index))).array(
+            "values",
+            values,
+            |out, &value| write_f64(out, value),
+        );
+        if !labels.is_empty() {
+            object.value("labels", labels);
+        }
+        write_partial_state(object, &update.x_partial);
     });
     write_update_state(object, update);
     object
+}
+
+/// Writes the fields of `x_partial` that follow its arrays.
+fn write_partial_state(object: &mut JsonObject<'_>, x_partial: &XPartial) {
+    if let Some(unknowns) = x_partial.unknowns {
+        object.integer("unknowns", unknowns.into());
+    }
+    object.boolean("truncated", x_partial.truncated);
 }
 
 /// Writes the fields of an iteration update that follow `x_partial`.

@@ -2,11 +2,11 @@
 
 use weir_solver::{Limits, Network, Output, Update};
 
-use crate::protocol::costs::{
+use crate::protocol::fields::{
     read_edits, read_optional_number, report_missing, skip_unknown_field,
 };
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
-use crate::protocol::outputs::{Ids, read_id, read_name};
+use crate::protocol::outputs::{Ids, read_edge_id, read_name};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 use crate::protocol::warning::Warning;
 
@@ -34,7 +34,7 @@ impl OutputsRequest {
         let is_object = reader.object(EXPECTED, |reader, name| {
             match name {
                 "outputs" | "limits" if reader.null()? => return Ok(()),
-                "outputs" => update.replace_outputs(read_outputs(reader, &mut warnings)?),
+                "outputs" => _ = update.replace_outputs(read_outputs(reader, &mut warnings)?),
                 "limits" => {
                     read_edits(reader, |it| read_limit_edit(it, &mut update, &mut warnings))?
                 }
@@ -139,20 +139,20 @@ fn read_output(
     Ok(Some(Output { name, terms, offset: offset.unwrap_or_default(), limits }))
 }
 
-fn read_limit_edit(
+pub(super) fn read_limit_edit(
     reader: &mut JsonReader<'_>,
     update: &mut Update,
     warnings: &mut Vec<Warning>,
 ) -> Result<(), SyntaxError> {
     let (mut output, mut limits) = (None, LimitFields::default());
     let is_object = reader.object("an object with `output`", |reader, name| match name {
-        "output" => read_id(reader).map(|id| output = id),
+        "output" => read_edge_id(reader).map(|id| output = id),
         "min" | "max" | "limit" => limits.read(reader, name),
         _ => skip_unknown_field(warnings, reader, name, &LIMIT_FIELDS),
     })?;
     let limits = limits.finish(reader, format_args!(""));
     match output {
-        Some(output) => update.edit_limits(output, limits),
+        Some(output) => _ = update.set_limits(output, limits),
         None => report_missing(reader, &[("output", is_object, "the name of an edge or output")]),
     }
     Ok(())

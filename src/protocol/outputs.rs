@@ -1,49 +1,14 @@
 //! The values of outputs on the wire, and the reading of IDs: an index, or a label or name.
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use weir_solver::{BoundKind, Id, LimitState, Network, OutputValue};
+use serde::Serialize;
+use weir_solver::{Id, Network, OutputValue};
 
 use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::json::{JsonReader, SyntaxError, ValueKind, finite};
+use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
 
 /// Memory for the value of one output, apart from the text of its name.
-pub const BYTES_PER_OUTPUT: u64 = size_of::<OutputJson>() as u64;
-
-/// The value of an output, such as the flow on an edge, with its error bound and limits.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "OutputValue")]
-pub struct OutputJson {
-    pub name: String,
-    /// `null` if the output depends on an island whose injections do not balance.
-    #[serde(serialize_with = "finite")]
-    pub value: Option<f64>,
-    /// Bound on the absolute error of `value`; `null` if there is none.
-    pub error_bound: Option<f64>,
-    pub error_bound_kind: BoundKind,
-    pub state: LimitState,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub min: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max: Option<f64>,
-    /// `value` divided by the limit on its side of 0.
-    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "finite")]
-    pub loading: Option<f64>,
-    /// In a what-if case: the value without the case.
-    #[serde(default, skip_serializing_if = "Option::is_none", serialize_with = "finite")]
-    pub base: Option<f64>,
-}
-
-impl From<OutputValue> for OutputJson {
-    fn from(output: OutputValue) -> Self {
-        let loading = output.loading();
-        let OutputValue { name, value, error_bound, error_bound_kind, limits, state, base, .. } =
-            output;
-        let error_bound = error_bound.is_finite().then_some(error_bound);
-        let (min, max) = (limits.min, limits.max);
-        Self { name, value, error_bound, error_bound_kind, state, min, max, loading, base }
-    }
-}
+pub const BYTES_PER_OUTPUT: u64 = size_of::<OutputValue>() as u64;
 
 /// The values of a session's outputs at one version.
 #[derive(Serialize, JsonSchema)]
@@ -53,7 +18,7 @@ pub struct OutputsResponse {
     /// Whether `x` meets the tolerance at `system_version`. The error bounds hold in either case.
     pub converged: bool,
     /// In the order of `names`; without it, the edges and then the other outputs.
-    pub outputs: Vec<OutputJson>,
+    pub outputs: Vec<OutputValue>,
 }
 
 /// Reads a number as an index, or a string as a label or name. If the value is invalid, records a
@@ -64,6 +29,27 @@ pub fn read_id(reader: &mut JsonReader<'_>) -> Result<Option<Id>, SyntaxError> {
         ValueKind::Number => reader.integer(0..=u32::MAX.into())?.map(|it| Id::Index(it as usize)),
         _ => reader.type_mismatch("an index or a name").map(|()| None)?,
     })
+}
+
+/// Parses an item of a comma-separated list. What looks like a number must be an index.
+pub fn parse_id(item: &str) -> Option<Id> {
+    match item.trim().chars().all(|c| c.is_ascii_digit() || "+-.".contains(c)) {
+        true => item.trim().parse().ok().map(|index: u32| Id::Index(index as usize)),
+        false => (item.len() <= Network::MAX_NAME_BYTES).then(|| item.into()),
+    }
+}
+
+/// Works like [`read_id`], and also accepts the labels of the two ends of an edge.
+pub fn read_edge_id(reader: &mut JsonReader<'_>) -> Result<Option<Id>, SyntaxError> {
+    if reader.peek()? != ValueKind::Array {
+        return read_id(reader);
+    }
+    let ends =
+        reader.items(|reader| Ok(read_name(reader)?.unwrap_or_default()))?.unwrap_or_default();
+    if ends.len() != 2 {
+        reader.push_error("the labels of two ends", format!("length {}", ends.len()));
+    }
+    Ok(ends.try_into().ok().map(Id::Pair))
 }
 
 /// Reads a label, or the name of an edge or output.
@@ -89,15 +75,10 @@ impl Ids {
     /// Returns `None` if the value is not an array.
     pub fn read(reader: &mut JsonReader<'_>) -> Result<Option<Self>, SyntaxError> {
         if !reader.is_array_with_string() {
-            return Self::read_indices(reader);
+            return Ok(reader.indices()?.map(Self::from));
         }
         let read_item = |reader: &mut JsonReader<'_>| Ok(read_id(reader)?.unwrap_or(Id::Index(0)));
         Ok(reader.items(read_item)?.map(|mixed| Self { mixed, indices: vec![] }))
-    }
-
-    /// Reads an array that may hold only indices.
-    pub fn read_indices(reader: &mut JsonReader<'_>) -> Result<Option<Self>, SyntaxError> {
-        Ok(reader.indices()?.map(|indices| Self { indices, mixed: vec![] }))
     }
 
     pub fn count(&self) -> usize {
@@ -107,9 +88,16 @@ impl Ids {
     pub fn into_ids(self) -> impl Iterator<Item = Id> {
         self.indices.into_iter().map(|index| Id::Index(index as usize)).chain(self.mixed)
     }
+}
 
-    /// Returns the array that [`read_indices`](Self::read_indices) read.
-    pub fn into_indices(self) -> Vec<u32> {
-        self.indices
+impl From<Vec<u32>> for Ids {
+    fn from(indices: Vec<u32>) -> Self {
+        Self { indices, mixed: vec![] }
+    }
+}
+
+impl From<Vec<String>> for Ids {
+    fn from(labels: Vec<String>) -> Self {
+        Self { indices: vec![], mixed: labels.into_iter().map(Id::Name).collect() }
     }
 }

@@ -217,7 +217,8 @@ impl From<&NetworkError> for Problem {
         let index = error.index;
         let pointer = match error.field {
             NetworkField::Labels => format!("/labels/{index}"),
-            NetworkField::Injection => format!("/vector/{index}"),
+            NetworkField::B => format!("/vector/{index}"),
+            NetworkField::Ground => format!("/ground/{index}"),
             NetworkField::Outputs => format!("/outputs/{index}"),
             // The edges are given as columns, so no pointer selects one of them.
             NetworkField::Edges => {

@@ -74,9 +74,9 @@ impl PublishedFrames {
     pub fn memory_bytes(&self) -> usize {
         let body_bytes = |frame: &Arc<Frame>| match &frame.body {
             FrameBody::IterationUpdate(update) => {
-                let XPartial { indices, largest, .. } = &update.x_partial;
+                let XPartial { largest, .. } = &update.x_partial;
                 size_of::<IterationUpdate>()
-                    + 12 * indices.len()
+                    + 12 * update.x_partial.size()
                     + 4 * largest.as_ref().map_or(0, Vec::len)
             }
             FrameBody::VerificationResult(result) => {

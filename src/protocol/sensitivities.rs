@@ -5,11 +5,11 @@ use serde::Serialize;
 use weir_solver::{CancelToken, Id, Network, Sensitivities, WhatIf};
 
 use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::costs::report_missing;
-use crate::protocol::json::{JsonReader, finite};
-use crate::protocol::outputs::{OutputJson, read_id};
+use crate::protocol::fields::report_missing;
+use crate::protocol::json::JsonReader;
+use crate::protocol::outputs::read_edge_id;
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
-use crate::protocol::what_if::{Unknown, query_problem, reject_unknown_field};
+use crate::protocol::what_if::{query_problem, reject_unknown_field};
 
 pub const DEFAULT_LARGEST: usize = 10;
 /// Maximum length of each list of derivatives.
@@ -33,7 +33,7 @@ impl SensitivitiesRequest {
         let (mut output, mut largest) = (None, None);
         let is_object = reader.object("an object with `output`", |reader, name| {
             match name {
-                "output" => output = read_id(reader)?,
+                "output" => output = read_edge_id(reader)?,
                 "largest" if reader.null()? => {}
                 "largest" => largest = reader.integer(1..=MAX_LARGEST as u64)?,
                 _ => reject_unknown_field(reader, &FIELDS)?,
@@ -69,29 +69,10 @@ impl SensitivitiesRequest {
         system_version: SystemVersion,
         cancel: &CancelToken,
     ) -> Result<SensitivitiesResponse, Problem> {
-        let Sensitivities { output, rhs, edges, entries } = what_if
+        let sensitivities = what_if
             .sensitivities(&self.output, self.largest, cancel)
             .map_err(|error| query_problem(&error, "/output"))?;
-        let unknown = |index| Unknown::new(index, what_if.network().labels());
-        let rhs = rhs
-            .into_iter()
-            .map(|it| RhsSensitivity { unknown: unknown(it.index), derivative: it.derivative });
-        let edges = edges
-            .into_iter()
-            .map(|it| EdgeSensitivity { edge: it.name, derivative: it.derivative });
-        let entries = entries.into_iter().map(|it| EntrySensitivity {
-            row: unknown(it.row),
-            col: unknown(it.col),
-            derivative: it.derivative,
-        });
-        Ok(SensitivitiesResponse {
-            session_id,
-            system_version,
-            output: output.into(),
-            rhs: rhs.collect(),
-            edges: edges.collect(),
-            entries: entries.collect(),
-        })
+        Ok(SensitivitiesResponse { session_id, system_version, sensitivities })
     }
 }
 
@@ -100,34 +81,6 @@ impl SensitivitiesRequest {
 pub struct SensitivitiesResponse {
     pub session_id: SessionName,
     pub system_version: SystemVersion,
-    pub output: OutputJson,
-    pub rhs: Vec<RhsSensitivity>,
-    pub edges: Vec<EdgeSensitivity>,
-    /// Empty for a system that is built from edges.
-    pub entries: Vec<EntrySensitivity>,
-}
-
-/// The derivative with respect to one entry of `b`, or to one injection.
-#[derive(Serialize, JsonSchema)]
-pub struct RhsSensitivity {
-    pub unknown: Unknown,
-    #[serde(serialize_with = "finite")]
-    pub derivative: f64,
-}
-
-/// The derivative with respect to `t`, if the weight and offset of an edge are scaled by `1 + t`.
-#[derive(Serialize, JsonSchema)]
-pub struct EdgeSensitivity {
-    pub edge: String,
-    #[serde(serialize_with = "finite")]
-    pub derivative: f64,
-}
-
-/// The derivative with respect to one stored entry of `A`.
-#[derive(Serialize, JsonSchema)]
-pub struct EntrySensitivity {
-    pub row: Unknown,
-    pub col: Unknown,
-    #[serde(serialize_with = "finite")]
-    pub derivative: f64,
+    #[serde(flatten)]
+    pub sensitivities: Sensitivities,
 }

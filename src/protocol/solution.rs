@@ -43,10 +43,10 @@ pub struct SolutionResponse<'a> {
     pub accuracy: Option<AccuracyFields>,
     /// The indices of the entries in `x`, if only some entries were requested.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub indices: Option<Vec<u32>>,
+    pub indices: Option<&'a [u32]>,
     /// The labels of the entries in `x`, if the system has labels.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub labels: Option<Vec<String>>,
+    pub labels: Option<&'a [String]>,
     /// The solution vector, or its entries at `indices`. Absent during a long setup, and if the
     /// session ended without a solution.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -13,7 +13,7 @@ use crate::protocol::system_fields::{SystemFields, SystemParts};
 use crate::protocol::warning::Warning;
 
 /// The known fields of a solve request, including those that are accepted but ignored.
-pub(super) const FIELDS: [&str; 13] = [
+pub(super) const FIELDS: [&str; 14] = [
     "type",
     "session_id",
     "persistent",
@@ -21,6 +21,7 @@ pub(super) const FIELDS: [&str; 13] = [
     "edges",
     "vector",
     "labels",
+    "ground",
     "outputs",
     "method",
     "options",

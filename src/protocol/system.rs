@@ -12,7 +12,7 @@ use weir_solver::{CsrMatrix, Network};
 
 use crate::ids::SystemVersion;
 use crate::policy::request_memory::{MemoryError, Reservation};
-use crate::protocol::costs::skip_unknown_field;
+use crate::protocol::fields::skip_unknown_field;
 use crate::protocol::json::{JsonReader, to_reserved_vec, write_f64, write_u64};
 use crate::protocol::matrix::MatrixRequest;
 use crate::protocol::options::RequestOptions;
@@ -22,8 +22,8 @@ use crate::protocol::system_fields::{SystemFields, SystemParts};
 use crate::protocol::warning::Warning;
 use network::NetworkResponse;
 
-pub(super) const FIELDS: [&str; 6] =
-    ["matrix", "edges", "vector", "labels", "outputs", "system_version"];
+pub(super) const FIELDS: [&str; 7] =
+    ["matrix", "edges", "vector", "labels", "ground", "outputs", "system_version"];
 
 /// Number of array items per chunk of JSON text, which is then at most 200 KiB long.
 const ITEMS_PER_CHUNK: usize = 8_192;
@@ -99,7 +99,7 @@ impl SystemSnapshot {
         let (version, nnz) = (self.system_version.0, self.matrix.nnz());
         let head = format!(r#"{{"system_version":{version}"#);
         let dimensions = format!(r#","matrix":{{"rows":{n},"cols":{n},"nnz":{nnz},"#);
-        let injection = self.network.as_ref().and_then(Network::injection);
+        let injection = self.network.as_ref().and_then(Network::b);
         let text = |text: &str| std::iter::once(text.as_bytes().to_vec());
         let write_index = |out: &mut Vec<u8>, index: u32| write_u64(out, index.into());
         let matrix = std::iter::once(dimensions.into_bytes())

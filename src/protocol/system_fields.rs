@@ -2,18 +2,18 @@
 //! `edges`, `vector`, `labels` and `outputs`.
 
 use weir_solver::advanced::{Diagnosis, MatrixArrays};
-use weir_solver::{Edge, Error, Id, Network, NetworkDefinition};
+use weir_solver::{Edge, Error, Ground, Id, Network, NetworkDefinition};
 
-use crate::protocol::costs::{read_optional_number, report_missing, skip_unknown_field};
-use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
+use crate::protocol::fields::{read_optional_number, report_missing, skip_unknown_field};
+use crate::protocol::json::{FieldError, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix};
 use crate::protocol::output_fields::{LimitFields, check_length, read_outputs};
 use crate::protocol::outputs::{read_id, read_name};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
-pub(super) const EDGE_FIELDS: [&str; 8] =
-    ["name", "from", "to", "weight", "offset", "min", "max", "limit"];
+pub(super) const EDGE_FIELDS: [&str; 9] =
+    ["name", "from", "to", "weight", "shift", "offset", "min", "max", "limit"];
 
 /// The description of a valid right-hand side, shown as `expected` in errors about a request's
 /// `vector` field.
@@ -64,9 +64,18 @@ impl SystemFields {
         match name {
             "matrix" => (self.matrix_seen, self.matrix) = (true, read_matrix(reader, warnings)?),
             "vector" => (self.vector_seen, self.vector) = (true, reader.numbers()?),
-            "labels" | "edges" | "outputs" if reader.null()? => {}
-            "labels" => definition.labels = read_names(reader)?,
-            "edges" => definition.edges = Some(read_edges(reader, warnings)?),
+            "labels" | "edges" | "ground" | "outputs" if reader.null()? => {}
+            "labels" => {
+                // An empty label is a vacant position, as in a system that was downloaded.
+                definition.labels =
+                    reader.items(|it| Ok(it.string("a name")?.unwrap_or_default().into_owned()))?;
+            }
+            "ground" => {
+                definition.ground.extend(reader.items(read_ground)?.into_iter().flatten().flatten())
+            }
+            "edges" => {
+                definition.edges = Some(read_edges(reader, warnings, |index, _| index.to_string())?)
+            }
             "outputs" => definition.outputs = read_outputs(reader, warnings)?,
             _ => return Ok(false),
         }
@@ -99,11 +108,15 @@ impl SystemFields {
         };
         definition.order = vector.len();
         let Some(matrix) = matrix else {
-            definition.injection = vector;
-            return Ok(SystemParts::from_edges(Network::new(definition).map_err(invalid_network)?));
+            definition.b = vector;
+            return Ok(SystemParts::from_edges(
+                Network::restore(definition).map_err(invalid_network)?,
+            ));
         };
-        let has_network = definition.labels.is_some() || !definition.outputs.is_empty();
-        let network = has_network.then(|| Network::new(definition).map_err(invalid_network));
+        let has_network = definition.labels.is_some()
+            || !definition.outputs.is_empty()
+            || !definition.ground.is_empty();
+        let network = has_network.then(|| Network::restore(definition).map_err(invalid_network));
         Ok(SystemParts { matrix, vector, network: network.transpose()? })
     }
 }
@@ -124,13 +137,32 @@ fn read_ends(reader: &mut JsonReader<'_>) -> Result<Option<Vec<Option<Id>>>, Syn
     reader.items(|reader| if reader.null()? { Ok(None) } else { read_id(reader) })
 }
 
+/// Reads a node at potential 0, or an object with `node` and `potential`.
+pub(super) fn read_ground(reader: &mut JsonReader<'_>) -> Result<Option<Ground>, SyntaxError> {
+    if reader.peek()? != ValueKind::Object {
+        return Ok(read_id(reader)?.map(Ground::from));
+    }
+    let (mut node, mut potential) = (None, None);
+    reader.object("an object", |reader, name| match name {
+        "node" => read_id(reader).map(|id| node = id),
+        "potential" => reader.number().map(|value| potential = value),
+        _ => reader.type_mismatch("only `node` and `potential`"),
+    })?;
+    report_missing(
+        reader,
+        &[("node", node.is_none(), "a node"), ("potential", potential.is_none(), "a number")],
+    );
+    Ok(node.zip(potential).map(|(node, potential)| Ground { node, potential }))
+}
+
 /// Reads the columns of `edges`. The result is meaningful only if no field error was recorded.
-fn read_edges(
+pub(super) fn read_edges(
     reader: &mut JsonReader<'_>,
     warnings: &mut Vec<Warning>,
+    default_name: fn(usize, [&Option<Id>; 2]) -> String,
 ) -> Result<Vec<Edge>, SyntaxError> {
     let (mut names, mut from, mut to, mut weight, mut offset) = (None, None, None, None, None);
-    let (mut min, mut max, mut limit) = (None, None, None);
+    let (mut shift, mut min, mut max, mut limit) = (None, None, None, None);
     let is_object = reader.object("an object with `from`, `to` and `weight`", |reader, name| {
         match name {
             "from" => from = read_ends(reader)?,
@@ -138,6 +170,7 @@ fn read_edges(
             "weight" => weight = reader.numbers()?,
             _ if EDGE_FIELDS.contains(&name) && reader.null()? => {}
             "name" => names = read_names(reader)?,
+            "shift" => shift = reader.numbers()?,
             "offset" => offset = reader.numbers()?,
             "min" => min = reader.items(read_optional_number)?,
             "max" => max = reader.items(read_optional_number)?,
@@ -159,15 +192,18 @@ fn read_edges(
     let (mut names, mut to) =
         (column(reader, "name", names, count), column(reader, "to", to, count));
     let mut weight = column(reader, "weight", weight, count);
+    let mut shift = column(reader, "shift", shift, count);
     let mut offset = column(reader, "offset", offset, count);
     let [mut min, mut max, mut limit] = [("min", min), ("max", max), ("limit", limit)]
         .map(|(field, values)| column(reader, field, values, count));
     let edges = from.into_iter().enumerate().map(|(index, from)| {
         let [min, max, limit] = [&mut min, &mut max, &mut limit].map(|it| it.next().flatten());
+        let to = to.next().flatten();
         Edge {
-            name: names.next().unwrap_or_else(|| index.to_string()),
+            name: names.next().unwrap_or_else(|| default_name(index, [&from, &to])),
             from,
-            to: to.next().flatten(),
+            to,
+            shift: shift.next().unwrap_or_default(),
             weight: weight.next().unwrap_or_default(),
             offset: offset.next().unwrap_or_default(),
             limits: LimitFields { min, max, limit }.finish(reader, format_args!("/{index}")),

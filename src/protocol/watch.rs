@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::{Id, OutputSelection};
+use weir_solver::{Id, OutputSelection, OutputValue};
 
 use crate::policy::request_memory::Reservation;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
-use crate::protocol::outputs::{OutputJson, read_id};
+use crate::protocol::outputs::read_id;
 
 /// Maximum number of outputs that a subscriber can list.
 pub const MAX_WATCHED_OUTPUTS: usize = 10_000;
@@ -31,7 +31,7 @@ pub struct Watch {
 pub struct WatchedOutputs {
     /// With `outputs=limits`, those whose state has changed, or in a subscription's first such
     /// frame those that are not `within`. Otherwise, all that the subscriber has listed.
-    pub outputs: Vec<OutputJson>,
+    pub outputs: Vec<OutputValue>,
     /// Released when the socket has written the frame.
     #[serde(skip)]
     pub memory: Option<Arc<Reservation>>,

@@ -9,6 +9,6 @@ mod summary;
 pub use request::{
     Cases, MAX_CASES, MAX_LISTED, MAX_REPORTED_VALUES, WhatIfRequest, reject_unknown_field,
 };
-pub use response::{CaseError, CaseLine, Counts, IslandJson, Started, Unknown, WhatIfLine};
+pub use response::{CaseError, CaseLine, Counts, Started, WhatIfLine};
 pub use screening::{Screening, query_problem};
 pub use summary::WorstCases;

@@ -11,6 +11,7 @@ use actix::{
     WrapFuture,
 };
 use tokio::sync::oneshot;
+use weir_solver::advanced::Labels;
 
 use crate::ids::{SessionId, WorkerId};
 use crate::policy::durability::{Durability, StoreActivity};
@@ -39,7 +40,6 @@ use crate::session::seeded_bugs::SeededBugs;
 use crate::session::solve::Quantum;
 use crate::session::state::{SessionContext, State};
 use crate::session::timer::run_later;
-use crate::session::unknown_labels::UnknownLabels;
 use crate::session::update_log::MAX_PENDING_EDITS;
 use crate::session::watchdog::SubscriberWatchdog;
 use crate::session::write_queue::WriteQueue;
@@ -392,7 +392,7 @@ impl Handler<QueryOutputs> for Session {
 }
 
 impl Handler<GetLabels> for Session {
-    type Result = Result<UnknownLabels, QueryError>;
+    type Result = Result<Labels, QueryError>;
 
     fn handle(&mut self, _: GetLabels, _: &mut Self::Context) -> Self::Result {
         self.state.labels()

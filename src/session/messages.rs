@@ -10,8 +10,8 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
-use weir_solver::advanced::{Replica, SetupJob};
-use weir_solver::{Accuracy, CancelToken, OutputSelection, Solver, Update};
+use weir_solver::advanced::{Labels, Replica, SetupJob};
+use weir_solver::{Accuracy, CancelToken, Id, NetworkError, OutputSelection, Solver, Update};
 
 use crate::ids::{
     FeedPosition, FrameSequence, ProbeId, SessionId, SessionName, SubscriptionId, SystemVersion,
@@ -50,7 +50,6 @@ use crate::session::query::{
 use crate::session::solve::{
     FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, UpdateVerdict, WorkerFailure,
 };
-use crate::session::unknown_labels::UnknownLabels;
 use crate::stream::frame_channel::FrameSender;
 
 // ---- opening and finding sessions -------------------------------------------------------------
@@ -220,8 +219,7 @@ pub struct GetSessionStatus;
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<ReadResult, SolutionError>")]
 pub struct ReadSolution {
-    /// The entries of `x` to read, or `None` for all. Indices that are out of range are skipped.
-    pub indices: Option<Arc<[u32]>>,
+    pub unknowns: Unknowns,
     /// The version to wait for; `None` reads the current state.
     ///
     /// The reply is sent when `x` solves this version or a later one, when the session ends, or
@@ -236,6 +234,28 @@ pub struct ReadResult {
     /// The current `x` with its residual. `None` while a worker holds the solver for a long setup,
     /// or if the session ended without a solution.
     pub state: Option<SolutionState>,
+    /// The positions of the selected entries. One that was requested as such may be out of range.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub indices: Option<Vec<u32>>,
+    /// The labels of the entries, if they were requested and the system has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Arc<Vec<String>>>,
+    /// The session's owner returns this as an error.
+    #[serde(skip)]
+    pub unknown_label: Option<Box<NetworkError>>,
+}
+
+/// The entries of `x` to read. Labels are looked up in the version that is read.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Unknowns {
+    /// `None` selects all. Indices that are out of range are skipped.
+    pub ids: Option<Vec<Id>>,
+    pub with_labels: bool,
+}
+
+impl Unknowns {
+    pub const ALL: &Self = &Self { ids: None, with_labels: false };
+    pub const NONE: &Self = &Self { ids: Some(vec![]), with_labels: false };
 }
 
 impl ReadResult {
@@ -398,7 +418,7 @@ pub struct QueryOutputs(pub OutputSelection);
 
 /// Node → Session: requests the labels of the unknowns. The reply is immediate.
 #[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<UnknownLabels, QueryError>")]
+#[rtype(result = "Result<Labels, QueryError>")]
 pub struct GetLabels;
 
 /// Node → Verifier: verifies a session's state on random or specified rows, and escalates to all

@@ -17,7 +17,6 @@ pub(crate) mod session_index;
 pub mod solve;
 pub(crate) mod state;
 pub(crate) mod timer;
-pub mod unknown_labels;
 mod update_log;
 pub(crate) mod watchdog;
 pub(crate) mod write_queue;

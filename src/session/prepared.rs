@@ -2,7 +2,7 @@
 //! and the CLI all go through this module.
 
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Diagnosis, LinearSystem, Mode, SolverExt};
+use weir_solver::advanced::{Diagnosis, Labels, LinearSystem, Mode, SolverExt};
 use weir_solver::{Error, MethodName, Network, Options, Solver};
 
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -93,6 +93,13 @@ impl TryFrom<PreparedSolve> for PreparedSession {
     fn try_from(request: PreparedSolve) -> Result<Self, Problem> {
         let PreparedSolve { system, network, initial_guess, options, stream, warnings } = request;
         stream.check(system.order())?;
+        Labels::of(network.as_ref()).positions(&stream.follow().labels()).map_err(|error| {
+            Problem::from_network_error(
+                ProblemKind::InvalidRequest,
+                "/options/follow".into(),
+                &error,
+            )
+        })?;
         let analysis = Analysis::new(&system);
         let prepared = Self::new(system, analysis, initial_guess, options, stream);
         let prepared = prepared.map_err(|error| match error.diagnosis() {
@@ -105,8 +112,9 @@ impl TryFrom<PreparedSolve> for PreparedSession {
                 "to solve the system once, turn off `live` (`real_time` in MCP) and the swarm",
             ),
         })?;
-        let prepared =
-            prepared.with_network(network).expect("the network was parsed with the system");
+        let prepared = prepared
+            .with_network(network)
+            .map_err(|error| Problem::new(ProblemKind::InvalidSystem, error.to_string()))?;
         Ok(Self { warnings, ..prepared })
     }
 }

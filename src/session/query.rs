@@ -113,6 +113,8 @@ pub struct EntriesResult {
     pub missed_feed_updates: bool,
     /// The requested entries of `x` in request order, each with its computation time.
     pub entries: Vec<(EntryResult, Duration)>,
+    /// Their labels, if the system has any.
+    pub labels: Option<Vec<String>>,
     pub touched_entries: u64,
     pub elapsed: Duration,
 }

@@ -54,6 +54,8 @@ pub struct Solve {
     reports: Reports,
     /// The system's part of its tenant's stored bytes, if it is persisted.
     stored: Weak<StoredBytes>,
+    /// The stored size of the system when its solver was built.
+    initial_bytes: u64,
     /// Whether the final `x` is checked against every row of `A x = b` before it is published.
     verifies_result: bool,
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
@@ -112,8 +114,9 @@ impl Solve {
     /// Wraps a new solver. Changes are measured from zero or the client's initial
     /// guess, even if the solver has replaced that guess.
     pub fn new(mut solver: Solver, x_partial: PartialXLimit, update_every: UpdateEvery) -> Self {
-        let initial_x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
+        let initial_x = solver.take_replaced_guess().unwrap_or_else(|| solver.iterate());
         Self {
+            initial_bytes: stored_size::system_bytes(&solver),
             requested_options: solver.options().clone(),
             solver,
             accepted: IdempotencyTable::default(),
@@ -296,10 +299,20 @@ impl Solve {
             return QuantumReport { elapsed: stopwatch.elapsed(), ..Default::default() };
         }
         let UpdateBatch {
-            input, lanes, mut reports, verdicts, records, accepted, is_replaced, ..
+            input,
+            lanes,
+            mut reports,
+            verdicts,
+            records,
+            accepted,
+            is_replaced,
+            nodes,
+            has_grown,
+            ..
         } = batch;
         let QuantumInput { queries, setup, correction, recording, .. } = input;
-        let needs_checkpoint = recording.checkpoint || is_replaced && recording.updates;
+        let needs_checkpoint =
+            recording.checkpoint || (is_replaced || has_grown) && recording.updates;
         let checkpoint = needs_checkpoint.then(|| Box::new(self.checkpoint()));
         if checkpoint.is_some() {
             stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
@@ -325,7 +338,9 @@ impl Solve {
         let report = QuantumReport {
             verdicts,
             accepted,
-            updates: records,
+            updates: if has_grown { vec![] } else { records },
+            nodes,
+            has_grown,
             checkpoint,
             reports,
             outcome,
@@ -574,7 +589,7 @@ mod tests {
         let system = gallery::poisson_2d(3, 1).unwrap();
         let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
         let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
-        let updates = vec![SourcedUpdate::new(Update::new().set_rhs(0, 2.0), None); 3];
+        let updates = vec![SourcedUpdate::new(Update::new().set_rhs(0, 2.0).clone(), None); 3];
         let mut input = QuantumInput { updates, ..QuantumInput::default() };
         let (fair_share, queue, edits) = Default::default();
         let budget = QuantumBudget { fair_share, queue, edits, lane: Lane::Inline };
@@ -659,7 +674,7 @@ mod tests {
                     last = Some(state);
                 }
             }
-            assert!(x == solve.solver_mut().x(), "the published changes reproduce x");
+            assert!(x == solve.solver_mut().iterate(), "the published changes reproduce x");
             if change % 16 == 0 {
                 weir_solver::advanced::Rows::from_matrix(&matrix).product(&x, &mut product);
                 let squares = b.iter().zip(&product).map(|(b, product)| (b - product).powi(2));
@@ -689,7 +704,7 @@ mod tests {
             // `A` is symmetric, so adding a row to `b` adds 1 to one entry of the solution.
             let (row, mut update) = (round * 7_919 % n, Update::default());
             rows.entries(row)
-                .for_each(|(col, it)| update.edit_rhs(col as usize, Change::Add(it), None));
+                .for_each(|(col, it)| _ = update.edit_rhs(col as usize, Change::Add(it), None));
             exact[row] += 1.0;
             let input = QuantumInput {
                 updates: vec![SourcedUpdate::new(update, None)],

@@ -437,6 +437,10 @@ impl State {
         if report.is_replaced() {
             self.on_replaced(&mut solve, &report);
         }
+        self.summary.labels.refresh(solve.solver().network(), &report.nodes);
+        if let Some(checkpoint) = report.checkpoint.as_ref().filter(|_| report.has_grown) {
+            self.send_replica(checkpoint, ToCoordinator::Replaced);
+        }
         if let Some(job) = solve.take_setup_job() {
             self.start_setup(job);
         }
@@ -493,14 +497,15 @@ impl State {
         let must_wait =
             self.log.is_replacement_next() && self.queries.has_ready(self.log.batches_dispatched());
         let mut updates = if must_wait { vec![] } else { self.log.dispatch() };
-        let mut lane = solve.lane();
+        let growth = solve.growth_work(&updates);
+        let mut lane = solve.lane().max(growth.map_or(Lane::Short, scheduling::lane_for_step));
         for replacement in updates.iter_mut().flat_map(|update| &mut update.replacement) {
             self.budget_replacement(replacement);
             lane = lane.max(scheduling::lane_for_step(replacement.work()));
         }
-        // The indices of later queries can be checked only once the replacement has its verdict.
-        let has_replacement = updates.iter().any(SourcedUpdate::is_replacement);
-        let queries = match has_replacement {
+        // The indices of later queries can be checked only once the new n is known.
+        let may_resize = growth.is_some() || updates.iter().any(SourcedUpdate::is_replacement);
+        let queries = match may_resize {
             true => vec![],
             false => self.queries.take(
                 self.log.batches_dispatched(),
@@ -513,7 +518,7 @@ impl State {
         let (setup, mut recording) = (self.setup.take_finished(), self.log.recording());
         recording.updates |= self.certification.is_some();
         let has_other_work = setup.is_some() || correction.is_some() || recording.checkpoint;
-        let workload = match self.stream.live && !has_other_work && !has_replacement {
+        let workload = match self.stream.live && !has_other_work && !may_resize {
             true => request_workload(&solve, &updates, &queries),
             false => Workload::Other,
         };
@@ -615,7 +620,8 @@ impl State {
         self.setup.bytes()
             + self.log.memory_bytes()
             + replica_bytes
-            + self.summary.labels.memory_bytes()
+            // The publisher has a copy too.
+ + 2 * self.summary.labels.memory_bytes()
     }
 
     /// Reports memory usage to the directory, before an allocation and after a release. Small

@@ -18,7 +18,7 @@ use crate::protocol::costs::signed_bytes;
 use crate::protocol::keys::{Hex, SigningKey};
 use crate::runtime::clock::Clock;
 use crate::runtime::traced_message::Label;
-use crate::session::messages::{SessionError, SolutionState, UpdateVerdicts};
+use crate::session::messages::{SessionError, SolutionState, Unknowns, UpdateVerdicts};
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 use crate::simulation::acknowledgement::Acknowledgement;
 use crate::simulation::agents_plan::AgentsPlan;
@@ -65,7 +65,7 @@ impl Agents {
         // Set the model's `b` to 0 in the reported rows, so that its residual there is `−A x`.
         let mut zero_rows = Update::default();
         (0..REPORTED_ROWS.min(self.order))
-            .for_each(|row| zero_rows.edit_rhs(row, Change::Set(0.0), None));
+            .for_each(|row| _ = zero_rows.edit_rhs(row, Change::Set(0.0), None));
         self.model.apply(&zero_rows);
         let mut honest: Vec<Option<AppliedReport>> = (0..plan.honest).map(|_| None).collect();
         let mut agent_order: Vec<u8> = (0..plan.honest + plan.byzantine).collect();
@@ -180,7 +180,7 @@ impl Agents {
         version: SystemVersion,
     ) -> Option<()> {
         let process = self.machines.process().await;
-        let read = process.node.read_solved(self.session, version, SOLVE_TIMEOUT, None);
+        let read = process.node.read_solved(self.session, version, SOLVE_TIMEOUT, Unknowns::ALL);
         let read = self.machines.call(&process, read).await;
         let rollbacks = self.machines.rollbacks(self.session);
         let state = read?.ok()?.state.filter(|state| state.system_version >= version)?;

@@ -3,7 +3,7 @@
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_solver::{Change, Edge, Id, Limits, Network, NetworkDefinition, Output, Update};
+use weir_solver::{Edge, Id, Limits, Network, NetworkDefinition, Output, Update};
 
 use crate::simulation::checker::solve_augmented;
 
@@ -19,12 +19,19 @@ pub struct EdgeTable {
     pub injection: Vec<f64>,
     /// The symmetric limit of each output.
     pub limits: Vec<f64>,
+    /// The number in the label of each bus. None is used twice.
+    numbers: Vec<usize>,
+    next_number: usize,
+    /// The buses that were added. They come last, and so do their edges, one for each.
+    added: usize,
 }
 
 /// The exact state of a network.
 pub struct Flows {
     /// The value of each output, or `None` in an unbalanced island.
     pub values: Vec<Option<f64>>,
+    /// The potential of each bus. It has no meaning in an island.
+    pub x: Vec<f64>,
     /// The buses of each island.
     pub islands: Vec<Vec<usize>>,
 }
@@ -44,7 +51,17 @@ impl EdgeTable {
         let offsets = (0..ends.len()).map(offset).collect();
         let mut injection: Vec<_> = (1..buses).map(|_| rng.random_range(-1.0..1.0)).collect();
         injection.push(0.0);
-        let table = Self { ends, weights, offsets, injection, limits: vec![] };
+        let (numbers, next_number) = ((0..buses).collect(), buses);
+        let table = Self {
+            ends,
+            weights,
+            offsets,
+            injection,
+            limits: vec![],
+            numbers,
+            next_number,
+            added: 0,
+        };
         let limit = |flow: f64| 0.01 + flow.abs() * rng.random_range(0.9..1.5);
         Self { limits: table.solve().values.into_iter().flatten().map(limit).collect(), ..table }
     }
@@ -53,16 +70,22 @@ impl EdgeTable {
         if output < self.ends.len() { format!("L{output}") } else { SPREAD.to_owned() }
     }
 
-    pub fn network(&self) -> Network {
-        let order = self.injection.len();
-        let edge = |(edge, &(from, to)): (usize, &(usize, usize))| Edge {
-            name: self.output_name(edge),
-            from: Some(from.into()),
-            to: (to < order).then_some(to.into()),
-            weight: self.weights[edge],
+    pub fn label(&self, bus: usize) -> String {
+        format!("bus-{}", self.numbers[bus])
+    }
+
+    fn edge(&self, edge: usize) -> Edge {
+        let (from, to) = self.ends[edge];
+        Edge {
+            to: (to < self.injection.len()).then(|| self.label(to).into()),
             offset: self.offsets[edge],
             limits: Limits::symmetric(self.limits[edge]),
-        };
+            ..Edge::to_ground(&self.output_name(edge), self.label(from), self.weights[edge])
+        }
+    }
+
+    pub fn network(&self) -> Network {
+        let order = self.injection.len();
         let spread = Output {
             name: SPREAD.to_owned(),
             terms: vec![(Id::Index(1), 1.0), (Id::Index(0), -1.0)],
@@ -71,44 +94,88 @@ impl EdgeTable {
         };
         let definition = NetworkDefinition {
             order,
-            labels: Some((0..order).map(bus_label).collect()),
-            edges: Some(self.ends.iter().enumerate().map(edge).collect()),
-            injection: self.injection.clone(),
+            labels: Some((0..order).map(|bus| self.label(bus)).collect()),
+            edges: Some((0..self.ends.len()).map(|edge| self.edge(edge)).collect()),
+            b: self.injection.clone(),
+            ground: vec![],
             outputs: vec![spread],
         };
         Network::new(definition).expect("a generated network is valid")
     }
 
-    /// Makes a random change, and returns the update for it: an outage, a reconnection, or a new
-    /// offset, limit or injection. `magnitude` bounds the change of an injection or offset.
+    /// Makes a random change, and returns the update for it: an outage, a reconnection, a new
+    /// offset, limit or injection, or a change of the structure.
+    /// `magnitude` bounds the change of an injection or offset.
     pub fn change(&mut self, rng: &mut ChaCha8Rng, magnitude: f64) -> Update {
         let (mut update, edge) = (Update::default(), rng.random_range(1..self.ends.len()));
         let step = magnitude * rng.random_range(-1.0..1.0);
         let first_outage = self.weights.iter().position(|weight| *weight == 0.0);
-        match (rng.random_range(0..8), first_outage) {
+        match (rng.random_range(0..12), first_outage) {
             (0..3, Some(edge)) => {
                 self.weights[edge] = rng.random_range(1.0..10.0);
-                update = update.set_edge(edge, self.weights[edge]);
+                update.set_edge(self.output_name(edge), self.weights[edge]);
             }
             (0..4, _) => {
                 self.weights[edge] = 0.0;
-                update = update.set_edge(self.output_name(edge), 0.0);
+                update.set_edge(self.output_name(edge), 0.0);
             }
             (4, _) => {
                 self.offsets[edge] += step;
-                update.edit_edge(edge.into(), None, Some(self.offsets[edge]));
+                update.edit_edge(self.output_name(edge), None, Some(self.offsets[edge]));
             }
             (5, _) => {
                 self.limits[edge] *= rng.random_range(0.5..2.0);
-                update.edit_limits(edge.into(), Limits::symmetric(self.limits[edge]));
+                update.set_limits(self.output_name(edge), Limits::symmetric(self.limits[edge]));
+            }
+            (6, _) => _ = update.remove_edge(self.output_name(edge)).add_edge(self.edge(edge)),
+            (7, _) => self.replace_bus(rng.random_range(2..self.injection.len()), &mut update),
+            (8, _) if self.added > 0 => self.remove_bus(&mut update),
+            (8 | 9, _) => {
+                self.add_bus(rng.random_range(0..self.injection.len()), step, &mut update)
             }
             _ => {
-                let bus = rng.random_range(0..self.injection.len() - 1);
+                let bus = rng.random_range(0..self.injection.len() - self.added - 1);
                 self.injection[bus] += step;
-                update.edit_rhs_at(bus_label(bus).into(), Change::Add(step), None);
+                update.add_rhs(self.label(bus), step);
             }
         }
         update
+    }
+
+    /// Adds a bus with an `injection`, and an edge to `neighbor`.
+    fn add_bus(&mut self, neighbor: usize, injection: f64, update: &mut Update) {
+        let bus = self.injection.len();
+        self.limits.insert(self.ends.len(), 0.25);
+        self.ends.push((bus, neighbor));
+        self.weights.push(2.0);
+        self.offsets.push(0.0);
+        self.injection.push(injection);
+        self.numbers.push(0);
+        (self.ends[0].1, self.added) = (bus + 1, self.added + 1);
+        self.introduce(bus, update);
+    }
+
+    /// Removes the bus that was added last.
+    fn remove_bus(&mut self, update: &mut Update) {
+        let bus = self.injection.len() - 1;
+        update.remove_node(self.label(bus));
+        _ = (self.ends.pop(), self.weights.pop(), self.offsets.pop());
+        _ = (self.injection.pop(), self.numbers.pop(), self.limits.remove(self.ends.len()));
+        (self.ends[0].1, self.added) = (bus, self.added - 1);
+    }
+
+    fn replace_bus(&mut self, bus: usize, update: &mut Update) {
+        update.remove_node(self.label(bus));
+        self.introduce(bus, update);
+    }
+
+    /// Gives `bus` a new label, and adds it to `update` with its edges.
+    fn introduce(&mut self, bus: usize, update: &mut Update) {
+        (self.numbers[bus], self.next_number) = (self.next_number, self.next_number + 1);
+        update.add_node(self.label(bus)).set_rhs(self.label(bus), self.injection[bus]);
+        for (edge, _) in self.ends.iter().enumerate().filter(|(_, it)| it.0 == bus || it.1 == bus) {
+            update.add_edge(self.edge(edge));
+        }
     }
 
     pub fn solve(&self) -> Flows {
@@ -144,7 +211,11 @@ impl EdgeTable {
         }
         values.push(difference(1, 0));
         let buses = |root: &usize| (0..ground).filter(|bus| parts[*bus] == *root).collect();
-        Flows { values, islands: roots.iter().filter(|root| **root != ground).map(buses).collect() }
+        Flows {
+            values,
+            x,
+            islands: roots.iter().filter(|root| **root != ground).map(buses).collect(),
+        }
     }
 
     fn in_service(&self) -> impl Iterator<Item = (usize, (usize, usize))> {
@@ -160,8 +231,4 @@ impl EdgeTable {
         }
         parts
     }
-}
-
-fn bus_label(bus: usize) -> String {
-    format!("bus-{bus}")
 }

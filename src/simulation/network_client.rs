@@ -247,7 +247,8 @@ impl NetworkSession<'_> {
             let (states, values) = (states.borrow(), values.borrow());
             let (states, values) = states.as_ref().zip(values.as_ref()).ok_or("it has no frame")?;
             check_states(&table, states, DEAD_BAND)?;
-            let last_frame = &values[values.len().saturating_sub(table.limits.len().div_ceil(2))..];
+            let last_frame =
+                &values[values.len().saturating_sub(self.client.table.limits.len().div_ceil(2))..];
             check_outputs(&table, last_frame, Expectation { is_solved: true, dead_band: 0.0 })
         };
         let started = clock.now();

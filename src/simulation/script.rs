@@ -23,7 +23,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::tasks::race;
 use crate::runtime::traced_message::Label;
-use crate::session::messages::Challenge;
+use crate::session::messages::{Challenge, Unknowns};
 use crate::session::prepared::PreparedSession;
 use crate::session::solve::SourcedUpdate;
 use crate::simulation::audit::Auditor;
@@ -150,7 +150,7 @@ impl Request {
                 machines.request(process, None, || label().detail(feed.as_str()), request).await;
             }
             Action::Read => {
-                machines.request(process, id, label, node.read(session, None, None)).await;
+                machines.request(process, id, label, node.read(session, None, Unknowns::ALL)).await;
             }
             Action::Verify => {
                 let request = node.verify(session, Challenge::Random { probes: DEFAULT_PROBES });

@@ -1,12 +1,13 @@
 //! A subscriber's copy of `x`, built only from its frames, and its comparison with the solver's `x`.
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::RangeInclusive;
 
 use crate::ids::SystemVersion;
 use crate::policy::invariants::Invariant;
 use crate::protocol::follow::Follow;
-use crate::protocol::frame::{Frame, FrameBody};
+use crate::protocol::frame::{Frame, FrameBody, XPartial};
 use crate::simulation::findings::CheckFailure;
 
 /// The indices that a subscriber follows with [`Selection::Listed`].
@@ -98,5 +99,41 @@ impl SubscriberCopy {
             true => Ok(()),
             false => failure("the subscriber's x differs from the solver's"),
         })
+    }
+}
+
+/// The label and value that a subscriber has received for each position.
+#[derive(Debug, Default)]
+pub struct LabeledCopy(BTreeMap<u32, (String, f64)>);
+
+impl LabeledCopy {
+    /// Applies `frame`, and returns the copy if it is said to solve the frame's version.
+    pub fn apply(&mut self, frame: &Frame) -> Option<Vec<(String, f64)>> {
+        let is_solved = match &frame.body {
+            FrameBody::SessionOpened(_) | FrameBody::SystemReplaced(_) => {
+                self.0.clear();
+                false
+            }
+            FrameBody::Solution(it) | FrameBody::Snapshot(it) => {
+                let indices =
+                    (0..it.x.len()).map(|k| it.indices.as_ref().map_or(k as u32, |it| it[k]));
+                let labels = it.labels.as_deref().into_iter().flatten().cloned();
+                self.0 = indices.zip(labels.zip(it.x.iter().copied())).collect();
+                it.converged
+            }
+            FrameBody::IterationUpdate(update) => {
+                let XPartial { indices, values, labels, .. } = &update.x_partial;
+                self.0.extend(
+                    labels.iter().map(|(index, label)| (*index, (label.clone(), f64::NAN))),
+                );
+                indices
+                    .iter()
+                    .zip(values)
+                    .for_each(|(index, it)| self.0.entry(*index).or_default().1 = *it);
+                update.live.is_some_and(|live| live.converged)
+            }
+            _ => false,
+        };
+        is_solved.then(|| self.0.values().cloned().collect())
     }
 }

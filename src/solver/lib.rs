@@ -10,9 +10,8 @@
 //!     let mut solver = Solver::new(a, [3.0, 2.0], Options::default())?;
 //!     solver.settle()?; // x = [1, 1]
 //!
-//!     solver.apply(&Update::new().add_rhs(0, 4.0).set_entry(1, 1, 4.0))?;
-//!     solver.settle()?; // x = [2, 1]
-//!     let (x, bound) = (solver.x(), solver.error_bound());
+//!     solver.apply(Update::new().add_rhs(0, 4.0).set_entry(1, 1, 4.0))?;
+//!     let (x, bound) = (solver.x()?, solver.error_bound()); // x = [2, 1]
 //!     println!("x = {x:?} ± {bound}");
 //!     assert!((x[0] - 2.0).abs() <= bound.absolute);
 //!     Ok(())
@@ -115,12 +114,14 @@ pub use sprs;
 pub use types::accuracy::{Accuracy, BoundKind, ErrorBound};
 pub use types::cancel::CancelToken;
 pub use types::network::{
-    Edge, Id, Limits, NetworkDefinition, NetworkEdits, NetworkError, NetworkField, Output,
+    Edge, Ground, Id, Limits, NetworkDefinition, NetworkEdits, NetworkError, NetworkField, Output,
 };
 pub use types::options::{MethodName, Options, ParseNameError, PreconditionerName, Sweep};
 pub use types::orientation::Orientation;
 pub use types::undetermined::{Freedom, Undetermined};
 pub use types::update::{Change, Update};
-pub use what_if::WhatIf;
-pub use what_if::report::{CaseMethod, CaseResult, Report};
-pub use what_if::sensitivities::{EntrySensitivity, Sensitivities, Sensitivity};
+pub use what_if::report::{CaseMethod, CaseResult, Report, ViolationCounts};
+pub use what_if::sensitivities::{
+    EdgeSensitivity, EntrySensitivity, RhsSensitivity, Sensitivities,
+};
+pub use what_if::{CaseFlows, WhatIf};

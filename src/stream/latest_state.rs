@@ -13,6 +13,7 @@ use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XParti
 pub struct LatestState {
     /// `None` while the frames so far do not determine all of `x`.
     x: Option<Arc<Vec<f64>>>,
+    labels: Option<Arc<Vec<String>>>,
     update: Option<Arc<Frame>>,
     signal: Option<Arc<Frame>>,
     /// Whether `x` and the system are unchanged since `signal`.
@@ -39,6 +40,7 @@ impl LatestState {
             FrameBody::Solution(solution) => {
                 // A live update may say that it is settled, but precedes the `x` that is sent.
                 self.update.take_if(|it| it.update().is_some_and(|it| it.live.is_some()));
+                self.labels = solution.labels.clone();
                 (self.x, self.solution) = (Some(Arc::clone(&solution.x)), Some(Arc::clone(frame)));
             }
             FrameBody::SystemReplaced(_) => *self = Self::default(),
@@ -53,11 +55,24 @@ impl LatestState {
         }
     }
 
+    /// Returns the published label of each entry of `x`, or nothing.
+    pub fn labels(&self) -> &[String] {
+        self.labels.as_ref().map_or(&[], |labels| labels)
+    }
+
     fn apply_changes(&mut self, changes: &XPartial) {
+        if let Some(unknowns) = changes.unknowns {
+            let labels = Arc::make_mut(self.labels.get_or_insert_default());
+            labels.resize(unknowns as usize, String::new());
+            changes
+                .labels
+                .iter()
+                .for_each(|(index, label)| labels[*index as usize].clone_from(label));
+        }
         match &mut self.x {
             _ if changes.truncated => self.x = None,
             Some(_) if changes.indices.is_empty() => {}
-            Some(x) => changes.apply_to(Arc::make_mut(x).as_mut_slice()),
+            Some(x) => changes.apply_to(Arc::make_mut(x)),
             // The first complete update has every entry; see `ChangeTracker`.
             None => self.x = Some(Arc::new(changes.values.clone())),
         }
@@ -78,7 +93,7 @@ impl LatestState {
             let signal =
                 self.signal.as_ref().filter(|it| self.is_signal_current && it.sequence >= since);
             let first = signal.map_or(frame.sequence, |signal| signal.sequence.min(frame.sequence));
-            let [snapshot, update] = split_off_snapshot(frame, update, x);
+            let [snapshot, update] = split_off_snapshot(frame, update, x, self.labels.clone());
             let snapshot = Frame { sequence: FrameSequence(first.0 - 1), ..snapshot };
             frames.retain(|frame| frame.sequence >= first && frame.sequence != update.sequence);
             frames.extend([snapshot, update].map(Arc::new));
@@ -89,7 +104,12 @@ impl LatestState {
 
 /// Returns a snapshot of `x` for the state that `update` describes, and that update without its
 /// entries.
-fn split_off_snapshot(frame: &Frame, update: &IterationUpdate, x: &Arc<Vec<f64>>) -> [Frame; 2] {
+fn split_off_snapshot(
+    frame: &Frame,
+    update: &IterationUpdate,
+    x: &Arc<Vec<f64>>,
+    labels: Option<Arc<Vec<String>>>,
+) -> [Frame; 2] {
     let snapshot = FrameBody::Snapshot(Solution {
         iteration: update.iteration,
         residual_norm: update.residual_norm,
@@ -101,6 +121,7 @@ fn split_off_snapshot(frame: &Frame, update: &IterationUpdate, x: &Arc<Vec<f64>>
         indices: None,
         accuracy: update.live.map(|live| Accuracy::from_bound(live.error_bound).into()),
         x: Arc::clone(x),
+        labels,
     });
     let largest = update.x_partial.largest.as_ref().map(|_| vec![]);
     let update =

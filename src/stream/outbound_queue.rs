@@ -98,7 +98,7 @@ impl OutboundQueue {
     /// Returns the size of the entries of `x` that are being conflated, which no other queue shares.
     pub fn conflated_bytes(&self) -> u64 {
         let updates = self.held.iter().filter_map(|frame| frame.update());
-        updates.map(|update| 12 * update.x_partial.values.len() as u64).sum()
+        updates.map(|update| 12 * update.x_partial.size() as u64).sum()
     }
 
     /// Sets the frames to replay ahead of all others. Call this before pushing any frame.
@@ -445,7 +445,7 @@ mod tests {
             }
             received.extend(drain(&mut queue));
             prop_assert!(received.is_sorted_by_key(|frame| frame.sequence));
-            let (mut copy, mut represented) = ([0.0; 20], received.len() as u64);
+            let (mut copy, mut represented) = (vec![0.0; 20], received.len() as u64);
             for frame in received {
                 represented += match &frame.body {
                     FrameBody::IterationUpdate(update) => {
@@ -455,9 +455,9 @@ mod tests {
                     FrameBody::ConvergenceSignal(signal) => signal.skipped,
                     _ => continue,
                 };
-                prop_assert_eq!(copy, states[frame.sequence.0 as usize]);
+                prop_assert_eq!(&copy, &states[frame.sequence.0 as usize]);
             }
-            prop_assert_eq!((copy, represented), (x, steps.len() as u64));
+            prop_assert_eq!((copy, represented), (x.to_vec(), steps.len() as u64));
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::runtime::seeded_bug::SeededBug;
 use crate::stream::frame_channel::FrameSender;
 use crate::stream::frame_history::FrameHistory;
 use crate::stream::latest_state::LatestState;
-use crate::stream::selection::select_frame;
+use crate::stream::selection::{locate, new_labels, select_frame};
 
 /// Maximum number of frames retained for late subscribers. A single solve has few setups and method
 /// changes, but a live session can have any number, so the oldest are dropped.
@@ -50,6 +50,8 @@ pub struct Publisher {
     /// `last_live_update` as of the latest catch-up that skipped frames. A subscriber that stopped
     /// at an earlier retained frame may have been interrupted before it received `x`.
     skipped_through: FrameSequence,
+    /// Sequence number of the latest frame that changed labels.
+    last_relabeled: FrameSequence,
     subscribers: BTreeMap<SubscriptionId, Subscriber>,
     /// The result of `followed_entries`, until the subscribers change.
     followed: Option<Arc<[u32]>>,
@@ -57,6 +59,8 @@ pub struct Publisher {
 
 struct Subscriber {
     frames: FrameSender,
+    requested: Follow,
+    /// `requested`, with the current positions in place of labels.
     follow: Follow,
     /// Whether the seeded bug `StarvesSlowSubscribers` has stopped all delivery to this subscriber.
     is_starved: Cell<bool>,
@@ -82,6 +86,7 @@ impl Publisher {
             latest: LatestState::default(),
             last_live_update: FrameSequence::default(),
             skipped_through: FrameSequence::default(),
+            last_relabeled: FrameSequence::default(),
             subscribers: BTreeMap::new(),
             followed: None,
         }
@@ -104,14 +109,15 @@ impl Publisher {
         &mut self,
         subscription: SubscriptionId,
         frames: FrameSender,
-        follow: Follow,
+        requested: Follow,
         from: Option<FrameSequence>,
     ) {
+        let follow = locate(&requested, (0..).zip(self.latest.labels()));
         let from = from.map(|from| match self.sequence_jump {
             Some((end, first)) if (end..=first).contains(&from) => first,
             _ => from,
         });
-        let missed = from.and_then(|from| self.replay(from, &follow)).unwrap_or_else(|| {
+        let missed = from.and_then(|from| self.replay(from, &requested)).unwrap_or_else(|| {
             self.skipped_through = self.last_live_update;
             let backlog = match from {
                 Some(from) => self.backlog_after_gap(from, &follow),
@@ -120,7 +126,7 @@ impl Publisher {
             PublishedFrames::batches(&backlog).collect()
         });
         frames.replay(select(&missed, &follow));
-        let subscriber = Subscriber { frames, follow, is_starved: Cell::new(false) };
+        let subscriber = Subscriber { frames, requested, follow, is_starved: Cell::new(false) };
         self.subscribers.insert(subscription, subscriber);
         self.followed = None;
     }
@@ -134,7 +140,9 @@ impl Publisher {
     ) -> Option<Vec<Arc<PublishedFrames>>> {
         let is_last_received = |frame: &Arc<Frame>| frame.sequence.next() == from;
         let may_lack_x = from <= self.skipped_through && self.retained.iter().any(is_last_received);
-        if may_lack_x && follow.includes_solution() {
+        let may_have_moved =
+            matches!(follow, Follow::Labeled { .. }) && from <= self.last_relabeled;
+        if may_lack_x && follow.includes_solution() || may_have_moved {
             return None;
         }
         let missed = self.history.since(from, self.sequence)?;
@@ -212,7 +220,7 @@ impl Publisher {
         self.system_version = system_version;
         let timestamp = self.environment.clock.wall();
         let mut frames = Vec::with_capacity(bodies.len());
-        let mut estimates = None;
+        let (mut estimates, relabeled_before) = (None, self.last_relabeled);
         for body in bodies {
             if let FrameBody::Estimates(_) = body {
                 estimates = Some(body);
@@ -225,6 +233,12 @@ impl Publisher {
             }
             if frame.update().is_some_and(|update| update.live.is_some()) {
                 self.last_live_update = self.sequence;
+            }
+            if new_labels(&frame).next().is_some()
+                || matches!(frame.body, FrameBody::SystemReplaced(_))
+            {
+                self.last_relabeled = self.sequence;
+                self.subscribers.values_mut().for_each(|it| it.add_positions(&frame));
             }
             self.latest.apply(&frame);
             frames.push(frame);
@@ -243,10 +257,33 @@ impl Publisher {
                 subscriber.frames.send(&Arc::new(PublishedFrames::new(vec![own])));
             }
         }
+        if self.last_relabeled != relabeled_before {
+            self.subscribers.values_mut().for_each(|it| it.drop_positions(self.latest.labels()));
+            self.followed = None;
+        }
     }
 }
 
 impl Subscriber {
+    /// Also follows the positions that `frame` gives to the requested labels.
+    fn add_positions(&mut self, frame: &Frame) {
+        if let (Follow::Labeled { labels, .. }, Follow::Entries(indices)) =
+            (&self.requested, &self.follow)
+        {
+            let current =
+                Follow::Labeled { indices: Arc::clone(indices), labels: Arc::clone(labels) };
+            self.follow = locate(&current, new_labels(frame));
+        }
+    }
+
+    /// Stops following the positions that the requested labels have left.
+    fn drop_positions(&mut self, labels: &[String]) {
+        if let Follow::Entries(indices) = &self.follow {
+            let current = indices.iter().filter_map(|&it| Some((it, labels.get(it as usize)?)));
+            self.follow = locate(&self.requested, current);
+        }
+    }
+
     fn send(&self, batch: &[Arc<PublishedFrames>], environment: &Environment) {
         for published in batch {
             if environment.has_seeded_bug(SeededBug::StarvesSlowSubscribers) {

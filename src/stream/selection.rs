@@ -1,5 +1,6 @@
 //! Restricts frames to the part of `x` that a subscriber follows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::protocol::follow::Follow;
@@ -37,9 +38,10 @@ fn select_changes(update: &IterationUpdate, follow: &Follow) -> Option<FrameBody
     let changes = &update.x_partial;
     let x_partial = match follow {
         Follow::All => return None,
-        Follow::Entries(indices) => changes.select(indices),
+        Follow::Entries(indices) | Follow::Labeled { indices, .. } => changes.select(indices),
         Follow::Largest { .. } => {
-            XPartial { truncated: true, ..changes.select(changes.largest.as_ref()?) }
+            let largest = changes.select(changes.largest.as_ref()?);
+            XPartial { truncated: true, labels: changes.labels.clone(), ..largest }
         }
         Follow::Progress => XPartial::default(),
     };
@@ -51,5 +53,31 @@ fn select_changes(update: &IterationUpdate, follow: &Follow) -> Option<FrameBody
 fn select_entries(solution: &Solution, indices: &[u32]) -> Solution {
     let indices = &indices[..indices.partition_point(|index| *index < solution.unknowns)];
     let x = Arc::new(indices.iter().map(|&index| solution.x[index as usize]).collect());
-    Solution { indices: Some(indices.into()), x, accuracy: solution.accuracy.clone(), ..*solution }
+    let select =
+        |all: &Arc<Vec<String>>| indices.iter().map(|&it| all[it as usize].clone()).collect();
+    let labels = solution.labels.as_ref().map(select).map(Arc::new);
+    Solution {
+        indices: Some(indices.into()),
+        x,
+        labels,
+        accuracy: solution.accuracy.clone(),
+        ..*solution
+    }
+}
+
+/// Replaces the labels in `requested` by their positions among `candidates`.
+pub fn locate<'a>(
+    requested: &Follow,
+    candidates: impl Iterator<Item = (u32, &'a String)>,
+) -> Follow {
+    let Follow::Labeled { indices, labels } = requested else { return requested.clone() };
+    let found = candidates.filter(|it| labels.binary_search(it.1).is_ok()).map(|it| it.0);
+    Follow::Entries(BTreeSet::from_iter(found.chain(indices.iter().copied())).into_iter().collect())
+}
+
+/// Iterates over the positions and labels that `frame` announces.
+pub fn new_labels(frame: &Frame) -> impl Iterator<Item = (u32, &String)> {
+    let all = if let FrameBody::Solution(it) = &frame.body { it.labels.as_deref() } else { None };
+    let changed = frame.update().into_iter().flat_map(|update| &update.x_partial.labels);
+    (0..).zip(all.into_iter().flatten()).chain(changed.map(|(index, label)| (*index, label)))
 }

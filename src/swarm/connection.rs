@@ -148,7 +148,7 @@ impl LinkContext {
                 return Err(LinkError::VersionMismatch(version));
             }
             let lease = Duration::from_millis(stream.read_u32().await?.into());
-            Ok(EstablishedStream { stream, version, idle_timeout: lease.max(self.lease) })
+            Ok(EstablishedStream { stream, idle_timeout: lease.max(self.lease) })
         };
         self.environment.clock.timeout(self.lease, exchange).await.ok_or(LinkError::TimedOut)?
     }
@@ -157,8 +157,6 @@ impl LinkContext {
 /// A connection to another node after the two have exchanged protocol versions and agreed on an
 /// idle timeout.
 pub struct EstablishedStream {
-    /// The peer's protocol version.
-    pub version: u32,
     stream: Box<dyn ByteStream>,
     idle_timeout: Duration,
 }
@@ -244,7 +242,7 @@ impl Connection {
     /// that closed the connection.
     pub async fn run(
         self,
-        EstablishedStream { stream, idle_timeout, .. }: EstablishedStream,
+        EstablishedStream { stream, idle_timeout }: EstablishedStream,
         on_message: impl FnMut(Message) -> Result<(), MessageError>,
     ) -> LinkError {
         let Self { outbox, queue } = self;

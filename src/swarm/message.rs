@@ -27,17 +27,16 @@ use crate::protocol::status::{ListPosition, SessionStatus};
 use crate::protocol::system::SystemSnapshot;
 use crate::protocol::warning::Warning;
 use crate::runtime::origin::Origin;
-use crate::session::messages::{Challenge, ReadResult, UpdateVerdicts, Verification};
+use crate::session::messages::{Challenge, ReadResult, Unknowns, UpdateVerdicts, Verification};
 use crate::session::query::{EntriesQuery, EntriesResult, OutputsResult, SessionPicture};
 use crate::session::solve::SourcedUpdate;
-use crate::session::unknown_labels::ResolvedLabels;
 use crate::swarm::chunk::{MAX_CHUNK_BYTES, MessageError};
 use crate::swarm::node_error::NodeError;
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 use crate::telemetry::LatencyCounts;
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
-pub const VERSION: u32 = 4;
+pub const VERSION: u32 = 6;
 /// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
 /// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;
@@ -140,7 +139,7 @@ pub enum Query {
     Residuals,
     Read {
         min_version: Option<SystemVersion>,
-        indices: Option<Vec<u32>>,
+        unknowns: Unknowns,
     },
     Update(Vec<SourcedUpdate>),
     Entries(EntriesQuery),
@@ -151,7 +150,7 @@ pub enum Query {
     Export,
     Outputs(OutputSelection),
     /// Looks up these unknowns, or all of them.
-    Labels(Option<Vec<Id>>),
+    Labels(Vec<Id>),
     Delete,
 }
 
@@ -172,7 +171,7 @@ pub enum Response {
     /// An encoded [`SessionRecord`](crate::protocol::record::SessionRecord).
     Export(ByteBuf),
     Outputs(OutputsResult),
-    Labels(ResolvedLabels),
+    Labels(Vec<u32>),
     Deleted,
     /// Confirms that the responding node has this session.
     Session(SessionId),
@@ -194,22 +193,6 @@ pub enum TrafficClass {
 }
 
 impl Operation {
-    /// Returns the earliest protocol [`VERSION`] that supports this operation.
-    pub fn protocol_version(&self) -> u32 {
-        match self {
-            Self::Query(_, query) => query.protocol_version(),
-            Self::Open { is_import: true, .. } => 4,
-            Self::Subscribe(_)
-            | Self::Open { .. }
-            | Self::TakeOver(_)
-            | Self::Find(_)
-            | Self::List { .. }
-            | Self::GetCapacity => 1,
-            Self::Identify | Self::Validator(..) => 2,
-            Self::Report => 3,
-        }
-    }
-
     /// Returns the name of the operation if it is part of a client's request for a session.
     pub fn client_request_name(&self) -> Option<&'static str> {
         Some(match self {
@@ -295,26 +278,6 @@ impl Query {
         }
     }
 
-    fn protocol_version(&self) -> u32 {
-        match self {
-            Self::Outputs(_) | Self::Export | Self::Labels(_) => 4,
-            Self::Update(updates) if updates.iter().any(SourcedUpdate::uses_network) => 4,
-            Self::System => 3,
-            Self::Update(updates) if updates.iter().any(SourcedUpdate::is_replacement) => 3,
-            Self::CatchUp => 2,
-            Self::Update(updates) if updates.iter().any(|it| it.report.is_some()) => 2,
-            Self::Status
-            | Self::Residuals
-            | Self::Read { .. }
-            | Self::Update(_)
-            | Self::Entries(_)
-            | Self::Verify(_)
-            | Self::Picture
-            | Self::Delete => 1,
-            Self::Certificate(_) => 2,
-        }
-    }
-
     fn is_short(&self) -> bool {
         match self {
             Self::Status | Self::CatchUp | Self::Delete => true,
@@ -323,10 +286,10 @@ impl Query {
                 updates.iter().map(|it| 1 + it.edits()).sum::<usize>() <= MAX_SHORT_ITEMS
                     && !updates.iter().any(SourcedUpdate::is_replacement)
             }
-            Self::Read { indices, .. } => {
-                indices.as_ref().is_some_and(|it| it.len() <= MAX_SHORT_ITEMS)
+            Self::Read { unknowns, .. } => {
+                unknowns.ids.as_ref().is_some_and(|it| it.len() <= MAX_SHORT_ITEMS)
             }
-            Self::Labels(ids) => ids.as_ref().is_some_and(|it| it.len() <= MAX_SHORT_ITEMS),
+            Self::Labels(ids) => ids.len() <= MAX_SHORT_ITEMS,
             Self::Residuals
             | Self::Entries(_)
             | Self::Verify(_)

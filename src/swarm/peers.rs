@@ -38,9 +38,9 @@ pub struct Peers {
 
 struct Link {
     outbox: Outbox,
-    /// The status of a connection to another node: `None` while connecting, then that node's
-    /// protocol version, then the error once the connection stops accepting requests.
-    state: Watched<Option<Result<u32, LinkError>>>,
+    /// The status of a connection to another node: `None` while connecting, then `Ok`,
+    /// then the error once the connection stops accepting requests.
+    state: Watched<Option<Result<(), LinkError>>>,
     calls: Mutex<OpenCalls>,
     /// Notified when the last call to a peer that is shutting down has finished.
     drained: Notify,
@@ -88,8 +88,7 @@ impl Peers {
     /// Sends a request to `peer`, connecting first if necessary.
     ///
     /// # Errors
-    /// Fails if the peer is unreachable or does not support the operation. The peer is guaranteed
-    /// not to have received the request.
+    /// Fails if the peer is unreachable. It is guaranteed not to have received the request.
     pub async fn call(
         self: &Arc<Self>,
         peer: Contact,
@@ -99,10 +98,7 @@ impl Peers {
             return Err(LinkError::LeaseLost);
         }
         let link = self.link(peer, request.operation.traffic_class());
-        let version = link.state.wait_for(Clone::clone).await?;
-        if version < request.operation.protocol_version() {
-            return Err(LinkError::VersionMismatch(version));
-        }
+        link.state.wait_for(Clone::clone).await?;
         let mut call = link.begin_call()?;
         call.link.outbox.send(Message::Request(call.id, request)).await?;
         call.is_open_at_peer = true;
@@ -145,7 +141,7 @@ impl Peers {
             }
             Err(error) => return error,
         };
-        link.state.replace(Some(Ok(stream.version)));
+        link.state.replace(Some(Ok(())));
         let mut solutions = SolutionCache::default();
         let failure =
             connection.run(stream, |message| link.handle_message(message, &mut solutions));
@@ -269,79 +265,5 @@ impl Drop for Call {
         let mut calls = lock(&self.link.calls);
         calls.open.remove(&self.id);
         self.link.close_if_drained(&calls);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::SocketAddr;
-    use std::time::Duration;
-
-    use actix::Actor;
-    use futures_util::future::LocalBoxFuture;
-    use tokio::io::AsyncWriteExt;
-
-    use super::*;
-    use crate::ids::SessionId;
-    use crate::policy::access::Caller;
-    use crate::runtime::clock::Clock;
-    use crate::runtime::environment::tests::environment;
-    use crate::runtime::links::ByteStream;
-    use crate::runtime::storage::NodeAddress;
-    use crate::runtime::tasks::TaskHost;
-    use crate::session::solve::SourcedUpdate;
-    use crate::swarm::message::{Operation, Query};
-
-    /// A fake network whose peers announce protocol version 3 and then discard all input.
-    #[derive(Debug)]
-    struct Version3Links;
-
-    impl Links for Version3Links {
-        fn connect(
-            &self,
-            _: SocketAddr,
-            _: PublicKey,
-        ) -> LocalBoxFuture<'static, std::io::Result<Box<dyn ByteStream>>> {
-            let (local, mut remote) = tokio::io::duplex(64);
-            actix_rt::spawn(async move {
-                remote.write_u64(3 << 32).await?;
-                tokio::io::copy(&mut remote, &mut tokio::io::sink()).await
-            });
-            Box::pin(async { Ok(Box::new(local) as _) })
-        }
-    }
-
-    #[actix_web::test]
-    async fn older_peer_receives_only_supported_operations() {
-        let context = LinkContext::new(environment(Clock::system()), Duration::from_secs(60));
-        let peers = Peers::new(
-            context.into(),
-            Arc::new(Version3Links),
-            Spawner(TaskHost.start()),
-            Box::new(|_| true),
-        );
-        let address = NodeAddress { socket: ([127, 0, 0, 1], 1).into(), is_encrypted: false };
-        // Version 3 would ignore the unknown field and acknowledge an empty update.
-        let update = weir_solver::Update::new().set_edge("L1", 0.0);
-        let update = Query::Update(vec![SourcedUpdate::new(update, None)]);
-        for (operation, error) in [
-            (
-                Operation::Query(SessionId::from_bits(1), update),
-                Some(LinkError::VersionMismatch(3)),
-            ),
-            (Operation::Identify, None),
-        ] {
-            let request = Request {
-                caller: Caller::anonymous(),
-                hops: 1,
-                at_least: None,
-                origin: None,
-                operation,
-            };
-            assert_eq!(
-                peers.call(Contact { address, key: PublicKey([0; 32]) }, request).await.err(),
-                error
-            );
-        }
     }
 }

@@ -1,5 +1,5 @@
-// Follows the dashboard step of docs/tutorials/power-grid.md, on a server that has the tutorial's grid. With a second
-// argument, it saves the tutorial's picture to that file.
+// Follows the dashboard step of docs/how-to/pandapower.md, on a server that has that page's grid. With a second
+// argument, it saves the page's picture to that file.
 import { withPage } from './chromium.mjs';
 
 const [url, screenshot] = process.argv.slice(2);

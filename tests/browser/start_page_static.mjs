@@ -17,7 +17,7 @@ await withPage(async page => {
   const measure = async () => {
     await waitForPicture();
     return page.evaluate(async () => {
-      const { edges, injection: b } = await session.system.readNetwork(), x = picture.heights;
+      const { edges, b } = await session.system.readNetwork(), x = picture.heights;
       window.initial ??= { x: x.slice(), b };
       const residual = b.slice();
       for (const { from, to, weight, offset } of edges.filter(edge => edge.weight)) {

@@ -18,7 +18,7 @@ use weir::runtime::clock::Clock;
 use weir::runtime::config::NodeConfig;
 use weir::runtime::moment::Moment;
 use weir::runtime::storage::Storage;
-use weir::session::messages::{OpenError, SessionError};
+use weir::session::messages::{OpenError, SessionError, Unknowns};
 use weir::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
@@ -233,7 +233,8 @@ async fn waiting_read_restores_session_and_prevents_eviction() {
     let (version, timeout) = (SystemVersion(1), Duration::from_secs(60));
     // There may be no capacity until another session becomes idle.
     let result =
-        poll_until(async || node.read_solved(session, version, timeout, None).await.ok()).await;
+        poll_until(async || node.read_solved(session, version, timeout, Unknowns::ALL).await.ok())
+            .await;
     assert!(result.solves(Some(version)) && result.solves(None), "{:?}", result.status);
     // A session is not evicted while a read waits for a future version.
     let next_version = SystemVersion(result.status.system_version.0 + 1);
@@ -244,7 +245,8 @@ async fn waiting_read_restores_session_and_prevents_eviction() {
         assert_ne!(session_state(&node, session).await, SessionState::Evicted);
         node.apply_updates(session, vec![add_cost(7, 2.5, 2)]).await.unwrap();
     };
-    let (result, ()) = join(node.read_solved(session, next_version, timeout, None), others).await;
+    let (result, ()) =
+        join(node.read_solved(session, next_version, timeout, Unknowns::ALL), others).await;
     assert!(result.unwrap().solves(Some(next_version)));
 }
 

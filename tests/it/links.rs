@@ -14,6 +14,7 @@ use weir::runtime::links::tls::TlsLinks;
 use weir::runtime::links::{ByteStream, Links};
 use weir::runtime::storage::Storage;
 use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir::session::messages::Unknowns;
 use weir::swarm::chunk::{ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
 use weir::swarm::message::{
     CallId, Message, Operation, Query, Reply, Request, Response, Subscription, VERSION,
@@ -249,7 +250,12 @@ async fn slow_peer_blocks_neither_other_peers_nor_small_replies() {
     const READS: u64 = 40;
     let fixture = Fixture::start("10s");
     let session = open(&fixture.node, 100_000);
-    let read = || Operation::Query(session, Query::Read { min_version: None, indices: None });
+    let read = || {
+        Operation::Query(
+            session,
+            Query::Read { min_version: None, unknowns: Unknowns::ALL.clone() },
+        )
+    };
     let (mut slow, mut fast) = (fixture.link().await, fixture.link().await);
     for call in 1..=READS {
         slow.send_request(call, read()).await;

@@ -10,7 +10,7 @@ use weir::protocol::frame::{EndReason, Frame, FrameBody};
 use weir::protocol::status::SessionState;
 use weir::protocol::stream_options::StreamOptions;
 use weir::runtime::config::NodeConfig;
-use weir::session::messages::SessionError;
+use weir::session::messages::{SessionError, Unknowns};
 use weir::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::{EditError, LinearSystem, Mode, PartialXLimit, SolverExt};
@@ -296,7 +296,7 @@ async fn lagging_subscriber_is_disconnected_if_its_conflated_frames_exceed_the_b
         let _unread = node.subscribe(opened.session, Follow::All, None, &socket).await.unwrap();
         for version in (1..40).map(SystemVersion) {
             node.apply_updates(opened.session, vec![add_cost(SIDE * SIDE / 2, 1e3)]).await.unwrap();
-            node.read(opened.session, Some(version), None).await.unwrap();
+            node.read(opened.session, Some(version), Unknowns::ALL).await.unwrap();
         }
         assert_eq!(socket.aborted().now_or_never().is_some(), is_disconnected);
     }

@@ -71,6 +71,8 @@ export interface Undetermined {
 export interface Solution {
   /** A copy, which the caller owns. */
   x: Float64Array;
+  /** The label of each entry of `x`, if the system has labels. That of a vacant position is empty. */
+  labels?: readonly string[];
   /** The version of the system that `x` solves. It grows with every update. */
   version: number;
   /** Upper bound on the absolute error of each entry of `x`, or `Infinity`. */
@@ -96,7 +98,12 @@ export interface SolveResult extends Solution {
 export interface State {
   /** A copy of all of `x`, or of the followed entries in their order. It is exact if `converged`. */
   x: Float64Array;
-  /** The number of unknowns. */
+  /**
+   * The label of each entry of `x`, if the system has labels. It is empty for a vacant position or a removed node. A
+   * server sends none before its first complete `x`.
+   */
+  labels?: readonly string[];
+  /** The number of unknowns, including vacant positions. */
   size: number;
   version: number;
   /** Whether `x` solves this version of the system. */
@@ -114,8 +121,11 @@ export interface State {
 }
 
 export interface FollowOptions extends Abortable {
-  /** The entries of `x` to follow; by default, all. An empty list follows only the progress. */
-  indices?: Numbers;
+  /**
+   * The entries of `x` to follow; by default, all. An empty list follows only the progress. An index follows a position.
+   * A label follows its node, which must exist at the start, and reads NaN while the node is removed.
+   */
+  indices?: Ids;
 }
 
 // ---- Networks ----
@@ -127,14 +137,16 @@ export interface Limits {
   limit?: number | null;
 }
 
-/** Carries the flow `weight · (x[from] − x[to]) + offset`, which is an output. An end of `null` is the ground. */
+/** Carries the flow `weight · (x[from] − x[to] − shift) + offset`, which is an output. An end of `null` is the ground. */
 export interface Edge extends Limits {
-  /** Default: its position, as a string. */
+  /** Default: its position, as a string. In `addEdge` it is `FROM-TO`, with `ground` for `null`. */
   name?: string;
   from: Id | null;
   to: Id | null;
   /** 0 takes the edge out of service, including its offset. */
   weight: number;
+  /** In the units of `x`, such as the voltage of a source in series. It cannot be changed later. */
+  shift?: number;
   offset?: number;
 }
 
@@ -154,18 +166,26 @@ export interface Annotations {
 
 export interface Network extends Annotations {
   edges: readonly Edge[];
-  /** What flows into each node from outside. Updates of `b` change it. */
-  injection: Numbers;
+  /** What flows into each node from outside. */
+  b: Numbers;
+  ground?: Ground | readonly Ground[];
 }
 
+/** A node whose entry of `x` is fixed, by default at 0. Its entry of `b` is ignored. */
+export type Ground = Id | { node: Id; potential: number };
+
+/** The name or index of an edge, or the labels of its ends if no edge is parallel. Indices change when edges are removed. */
+export type EdgeId = Id | { from: string; to: string };
+
+/** Each field has one value for all edges, or one for each. */
 export interface EdgeChange {
-  weight?: number;
-  offset?: number;
+  weight?: number | Numbers;
+  offset?: number | Numbers;
 }
 
 export interface OutputValue {
   name: string;
-  /** `null` if it depends on an island whose injections do not balance. */
+  /** `null` if it depends on an island whose entries of `b` do not balance. */
   value: number | null;
   /** Upper bound on the absolute error of `value`, or `Infinity`. */
   errorBound: number;
@@ -186,14 +206,18 @@ export interface Outputs {
 }
 
 /**
- * Updates that are evaluated but not applied. Each list holds the arguments of calls of the method of its name. `add`
- * precedes `set`.
+ * Updates that are evaluated but not applied. Each list holds the arguments of calls of the method of its name. They
+ * take effect in the order of these fields.
  */
 export interface Case {
   name?: string;
-  setEdge?: [edge: Id, change: EdgeChange][];
-  set?: [index: Index, value: number | Numbers][];
-  add?: [index: Index, value: number | Numbers][];
+  removeEdge?: Parameters<Live['removeEdge']>[];
+  removeNode?: Parameters<Live['removeNode']>[];
+  addNode?: Parameters<Live['addNode']>[];
+  addEdge?: Parameters<Live['addEdge']>[];
+  setEdge?: Parameters<Live['setEdge']>[];
+  add?: Parameters<Live['add']>[];
+  set?: Parameters<Live['set']>[];
 }
 
 export interface WhatIfOptions extends Abortable {
@@ -206,7 +230,7 @@ export interface Island {
   /** The first 100 of `count` unknowns. */
   unknowns: Id[];
   count: number;
-  /** The sum of their injections. */
+  /** The sum of their entries of `b`. */
   imbalance: number;
   balanced: boolean;
 }
@@ -224,6 +248,8 @@ export interface CaseResult {
   values: OutputValue[];
   /** The number of violations that are new or worse. `null` if the case failed, or the report is not `limits`. */
   violations: number | null;
+  /** How the violations compare with those without the case. `null` if `violations` is. */
+  violationCounts: { new: number; worse: number; remaining: number; relieved: number } | null;
   /** The first 20 of the `islandCount` islands that the case creates or changes. */
   islands: Island[];
   islandCount: number;
@@ -236,7 +262,7 @@ export interface Sensitivities {
   version: number;
   output: OutputValue;
   /** With respect to entries of `b`. */
-  rhs: { unknown: Id; derivative: number }[];
+  b: { unknown: Id; derivative: number }[];
   /** With respect to `t`, when an edge's weight and offset are scaled by `1 + t`. */
   edges: { edge: string; derivative: number }[];
   /** With respect to entries of `A`, if the system has no edges. */
@@ -257,8 +283,19 @@ export interface Live {
   add(index: Index, value: number | Numbers): Promise<void>;
   /** Sets entries of `b` or `A`. A single value applies to every entry. */
   set(index: Index, value: number | Numbers): Promise<void>;
-  /** Changes the weight or the offset of an edge. */
-  setEdge(edge: Id, change: EdgeChange): Promise<void>;
+  /** Changes the weight or the offset of edges. */
+  setEdge(edges: EdgeId | ArrayLike<EdgeId>, change: EdgeChange): Promise<void>;
+  /**
+   * Adds isolated nodes to a system with labels. Their entries of `b` are 0 by default. Other nodes keep their positions,
+   * and `x` can grow by more positions than are needed.
+   */
+  addNode(labels: string | readonly string[], b?: number | Numbers): Promise<void>;
+  /** Removes nodes with their edges, or else their rows and columns. No output may use them. Their positions become vacant. */
+  removeNode(nodes: Id | Ids): Promise<void>;
+  /** Adds edges between existing nodes of a network. */
+  addEdge(edges: Edge | readonly Edge[]): Promise<void>;
+  /** Removes edges. To switch one off and on, setting its weight is cheaper. */
+  removeEdge(edges: EdgeId | ArrayLike<EdgeId>): Promise<void>;
   /**
    * Replaces the system with one of any size and sparsity pattern.
    * @throws {InvalidSystem} if it had labels, edges or outputs when it was opened.
@@ -272,20 +309,21 @@ export interface Live {
   read(options?: Abortable): Promise<Solution>;
   /** Returns copies of the current `A` and `b`. For a system that is defined by edges, call `readNetwork`. */
   readSystem(options?: Abortable): Promise<{ A: CsrMatrix; b: Float64Array }>;
-  /** Returns the current labels, edges, injection and outputs, as far as the system has them. Unknowns are indices. */
+  /** Returns the current labels, edges, `b`, ground and outputs, as far as the system has them. Unknowns are indices. */
   readNetwork(options?: Abortable): Promise<Partial<Network>>;
   /** Returns the named outputs, or all: first the edges. They include all earlier updates of this object. */
   outputs(options?: Abortable & { names?: readonly string[] }): Promise<Outputs>;
   /**
    * Yields the result of each case in order, without changing the system. `each_edge` is the outage of each edge in
-   * service. The query starts with the iteration, and leaving the loop cancels it.
+   * service. `await` returns all results as an array instead. The query starts with the iteration or the `await`, and
+   * leaving the loop cancels it.
    * @throws {ServerError} if the response ends before its last case.
    */
-  whatIf(cases: 'each_edge' | readonly Case[], options?: WhatIfOptions): AsyncGenerator<CaseResult, void, undefined>;
+  whatIf(cases: 'each_edge' | readonly Case[], options?: WhatIfOptions): AsyncGenerator<CaseResult, void, undefined> & Promise<CaseResult[]>;
   /** Returns what moves an output most: the `largest` derivatives of each kind, by default 10. */
   sensitivities(output: Id, options?: Abortable & { largest?: number }): Promise<Sensitivities>;
   /**
-   * Yields all outputs that are not within their limits: now, and whenever an output changes its state. One stays
+   * Yields the outputs that are not within their limits, and from then on those whose state has changed. One stays
    * `violated` until it is inside its limits by `deadBand`. With `names`, yields those outputs whenever the system has
    * been solved. A slow consumer gets the newest, and so can miss a brief violation.
    */
@@ -310,7 +348,7 @@ export function solve(A: Matrix, b: Numbers, options?: SolveOptions): Promise<So
 export function live(A: Matrix, b: Numbers, options?: LiveOptions & Annotations): Promise<Live>;
 
 /**
- * Like {@link live}, for a system that is defined by edges. Its `A` changes only through `setEdge`.
+ * Like {@link live}, for a system that is defined by edges. Its `A` changes only through its nodes and edges.
  * @throws {InvalidSystem | InvalidOption}
  */
 export function network(definition: Network, options?: LiveOptions): Promise<Live>;

@@ -15,12 +15,17 @@ const SOLVE_OPTIONS = ['method', 'preconditioner', 'tolerance', 'max_iterations'
 
 export const toSnakeCase = name => name.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`);
 
-const isList = value => typeof value === 'object' && isIndex(value?.length);
+export const isList = value => typeof value === 'object' && isIndex(value?.length);
 export const isIndex = value => Number.isInteger(value) && value >= 0 && value < 2 ** 32;
-/** A lone surrogate has no UTF-8 encoding. */
-export const isName = value => typeof value === 'string' && !/\p{Surrogate}/u.test(value);
+const MAX_NAME_BYTES = 256;
+/** A server rejects a whole batch of updates for one malformed name. A lone surrogate has no UTF-8 encoding. */
+export const isName = value => typeof value === 'string' && value !== '' && !/\p{Surrogate}/u.test(value)
+  && (3 * value.length <= MAX_NAME_BYTES || new TextEncoder().encode(value).length <= MAX_NAME_BYTES);
 export const isId = value => isIndex(value) || isName(value);
+export const listed = value => isList(value) ? value : [value];
 const MAX_EDITS = 2 ** 20;
+/** The server's limit. Beyond it, the client follows all entries, so the server cannot check labels. */
+export const MAX_FOLLOWED_ENTRIES = 10_000;
 
 export function describe(value) {
   if (typeof value === 'string') return JSON.stringify(value);
@@ -80,7 +85,7 @@ function fromDense(rows) {
  * labels is a plain array.
  */
 export function toEdits(change, index, value, ...excess) {
-  const code = 'invalid-costs', listed = it => isList(it) ? it : [it];
+  const code = 'invalid-costs';
   if (excess.length) throw invalid(code, change, 'an index and a value, such as ({ row, col }, 1)', 'more arguments');
   const count = listed(index?.row ?? index).length;
   if (count > MAX_EDITS) throw invalid(code, 'index', `at most ${MAX_EDITS} entries; use \`replace\` for more`, count);
@@ -95,7 +100,17 @@ export function toEdits(change, index, value, ...excess) {
 }
 
 /** Returns the entries of `x` to follow, or `undefined` for all. */
-export const toFollowed = list => list === undefined ? undefined : indices(list, 'indices', 'unknown-index');
+export function toFollowed(list) {
+  if (hasLabels(list) && list.length > MAX_FOLLOWED_ENTRIES) {
+    throw invalid('invalid-request', 'indices', `at most ${MAX_FOLLOWED_ENTRIES} labels; omit them to follow all`, list.length);
+  }
+  return list === undefined ? undefined : ids(list, 'indices', 'unknown-index');
+}
+
+export function checkIndices(followed, size) {
+  const unknown = followed?.find(id => isIndex(id) && id >= size);
+  if (unknown !== undefined) throw invalid('unknown-index', 'indices', `less than ${size}`, unknown);
+}
 
 /** Returns `{ options, x0, signal }`. `options` has the names of the HTTP API, which may include `moreNames`. */
 export function toOptions(given, moreNames = []) {

@@ -1,11 +1,11 @@
 // The solver in WebAssembly.
 
-import { InvalidSystem, SolveError, closedError, errorFor } from './errors.js';
-import { toEdits, toFollowed, toOptions, toSystem } from './input.js';
+import { InvalidSystem, SolveError, closedError } from './errors.js';
+import { checkIndices, describe, invalid, toFollowed, toOptions, toSystem } from './input.js';
 import { latest } from './latest.js';
 import {
-  decodeCase, decodeNetwork, decodeOutputs, decodeSensitivities, hasEdgesError, networkReplacementError, takeNetwork,
-  toEdgeEdit, toEdgeSystem, toOutputQuery, toSensitivityQuery, toWatch, toWhatIf,
+  Labels, awaitable, decodeCase, decodeNetwork, decodeOutputs, decodeSensitivities, hasEdgesError, networkReplacementError,
+  recordAlerts, takeNetwork, toEdgeSystem, toOutputQuery, toSensitivityQuery, toUpdate, toWatch, toWhatIf,
 } from './network.js';
 import { abortable } from './signals.js';
 import { instance, toError } from './wasm.js';
@@ -55,11 +55,34 @@ function sendSystem(module, request, { size, layout, first, second, values, b, n
   checkMemory(bytes, freeBytes);
   // A live system can hold two factors for a moment.
   const free_bytes = Math.max(1, Math.floor((freeBytes - bytes) / 2));
-  return module.call({ ...request, size, layout, network, free_bytes }, [...layout ? [first, second, values] : [], b, ...more]);
+  const arrays = [...layout ? [first, second, values] : [], b, ...more];
+  return module.call({ ...request, size, layout, network: network && encodeNetwork(network, b), free_bytes }, arrays);
 }
 
-/** Converts the typed arrays of an edit to arrays, for JSON. */
-const toPlainEdit = edit => edit.rows ? { ...edit, rows: [...edit.rows], cols: edit.cols && [...edit.cols], values: [...edit.values] } : edit;
+// These functions convert to and from the JSON of the solver's Rust types.
+
+const nestLimits = ({ min, max, ...rest }) => ({ ...rest, limits: { min, max } });
+const flattenLimits = ({ limits, ...rest }) => ({ ...rest, ...limits });
+
+const encodeOutput = ({ indices, values, ...rest }) => ({ ...nestLimits(rest), terms: indices.map((id, k) => [id, values[k]]) });
+const decodeOutput = ({ terms, ...rest }) => ({ ...flattenLimits(rest), indices: terms.map(it => it[0]), values: terms.map(it => it[1]) });
+
+const encodeNetwork = ({ labels, edges, ground = [], outputs }, b) => ({
+  order: b.length, labels, edges: edges?.map(nestLimits), b: edges ? [...b] : [], ground, outputs: outputs.map(encodeOutput),
+});
+
+function encodeEdit(edit) {
+  const { change, rows, cols, values, add_edges } = edit;
+  if (change) return { entries: { change, rows: [...rows], cols: cols && [...cols], values: [...values] } };
+  return add_edges ? { add_edges: add_edges.map(nestLimits) } : edit;
+}
+
+const encodeSelection = names => Array.isArray(names) ? { Listed: names } : 'All';
+
+function encodeReport(report) {
+  if (report === 'limits') return 'Limits';
+  return { Outputs: report.outputs && encodeSelection(report.outputs), Entries: report.entries, LargestMoves: report.largest_moves };
+}
 
 /** Frees the systems that were never closed. */
 const abandoned = new FinalizationRegistry(({ module, id }) => module.hasFailed || module.call({ type: 'close', id }));
@@ -70,6 +93,7 @@ class LocalLive {
   /** Resolves when all calls so far have finished. */
   #tail = Promise.resolve();
   #size;
+  #labels = new Labels();
   #hasEdges;
   #hasNetwork;
   #isClosed = false;
@@ -78,6 +102,7 @@ class LocalLive {
 
   constructor(system, { options, x0 }, isLive) {
     this.#size = system.size;
+    if (system.network?.labels) this.#labels.update(system.size, system.network.labels.entries());
     this.#hasEdges = !system.layout;
     this.#hasNetwork = Boolean(system.network?.labels || system.network?.edges || system.network?.outputs.length);
     this.#opened = instance().then(module => {
@@ -108,13 +133,19 @@ class LocalLive {
 
   get size() { return this.#size; }
 
-  add(...edit) { return this.#edit('add', ...edit); }
+  add(...call) { return this.#edit('add', call); }
 
-  set(...edit) { return this.#edit('set', ...edit); }
+  set(...call) { return this.#edit('set', call); }
 
-  async setEdge(edge, change) {
-    await this.#update({ type: 'edit', edits: [toEdgeEdit(edge, change)] });
-  }
+  setEdge(...call) { return this.#edit('setEdge', call); }
+
+  addNode(...call) { return this.#edit('addNode', call); }
+
+  removeNode(...call) { return this.#edit('removeNode', call); }
+
+  addEdge(...call) { return this.#edit('addEdge', call); }
+
+  removeEdge(...call) { return this.#edit('removeEdge', call); }
 
   async replace(A, b) {
     if (this.#hasNetwork) throw networkReplacementError();
@@ -139,8 +170,8 @@ class LocalLive {
   }
 
   async readNetwork({ signal } = {}) {
-    const { arrays: [injection], ...network } = await this.#query({ type: 'network' }, signal);
-    return decodeNetwork({ ...network, injection });
+    const { edges, outputs, ...network } = await this.#query({ type: 'network' }, signal);
+    return decodeNetwork({ ...network, edges: edges?.map(flattenLimits), outputs: outputs.map(decodeOutput) });
   }
 
   async outputs(options) {
@@ -148,7 +179,7 @@ class LocalLive {
     return decodeOutputs(await abortable(this.#inOrder(async opened => {
       // The outputs of an unsolvable system can still be determined outside of its islands.
       await this.#run(opened, signal);
-      return this.#call(opened, { type: 'outputs', names });
+      return this.#call(opened, { type: 'outputs', selection: encodeSelection(names) });
     }), signal));
   }
 
@@ -157,21 +188,23 @@ class LocalLive {
     return decodeSensitivities(await this.#query({ type: 'sensitivities', ...query }, signal));
   }
 
-  async *whatIf(...given) {
+  whatIf(...given) { return awaitable(this.#whatIf(...given)); }
+
+  async *#whatIf(...given) {
     const { cases, report, signal } = toWhatIf(...given);
     signal?.throwIfAborted();
     // Not abortable, so that a query that has started is always ended.
     const { query, ...started } = await this.#query({
       type: 'start_query',
-      cases: cases === 'each_edge' ? null : cases.map(({ name, edits }) => ({ name, edits: edits.map(toPlainEdit) })),
-      report: report.outputs === 'all' ? { outputs: null } : report,
+      cases: cases === 'each_edge' ? null : cases.map(({ name, edits }) => ({ name, edits: edits.map(encodeEdit) })),
+      report: encodeReport(report),
     });
     try {
       for (let index = 0, batch; (batch = await this.#query({ type: 'continue_query', query }, signal)).cases.length;) {
-        for (const { error, ...result } of batch.cases) {
+        for (const { name, result, error } of batch.cases) {
           signal?.throwIfAborted();
           if (this.#isClosed) throw closedError();
-          yield decodeCase({ ...result, index: index++ }, started, report, error && toError(error));
+          yield decodeCase({ ...result, name, index: index++ }, started, report, error && toError(error));
         }
       }
     } finally {
@@ -181,26 +214,32 @@ class LocalLive {
   }
 
   async *watch(options) {
-    const { names, deadBand = 0, signal } = toWatch(options);
-    let previous, violated = [];
+    const { names, deadBand = 0, signal } = toWatch(options), alerts = new Map();
+    let previous;
     for await (const { converged, error } of this.states({ indices: [], signal })) {
       if (!converged && !error) continue;
-      const request = names ? { type: 'outputs', names } : { type: 'alerts', violated, dead_band: deadBand };
+      const request = names
+        ? { type: 'outputs', selection: encodeSelection(names) }
+        : { type: 'alerts', reported: Object.fromEntries(alerts), dead_band: deadBand };
       const reply = await this.#inOrder(async opened => {
         await this.#run(opened, signal);
         return this.#call(opened, request);
       }).catch(failure => { if (!this.#isClosed) throw failure; });
       if (!reply) return;
-      const result = decodeOutputs(reply);
-      const key = names ? result.version : JSON.stringify(result.outputs.map(({ name, state }) => [name, state]));
-      violated = result.outputs.filter(({ state }) => state === 'violated').map(({ name }) => name);
-      if (key !== previous) yield result;
-      previous = key;
+      recordAlerts(alerts, reply.outputs);
+      const hasChanged = names ? reply.system_version !== previous : reply.outputs.length > 0;
+      if (hasChanged || previous === undefined) yield decodeOutputs(reply);
+      previous = reply.system_version;
     }
   }
 
   async *states({ indices, signal } = {}) {
-    const followed = toFollowed(indices), opened = await abortable(this.#inOrder(it => it), signal);
+    const followed = toFollowed(indices);
+    const opened = await abortable(this.#inOrder(it => {
+      const missing = this.#labels.locate(followed ?? []).indexOf(undefined);
+      if (missing >= 0) throw invalid('unknown-name', `indices[${missing}]`, 'a label', describe(followed[missing]));
+      return it;
+    }), signal);
     const getState = () => this.#isClosed ? undefined : this.#state(opened, followed);
     let previous;
     for await (const state of latest((publish, stop) => this.#follow(opened, () => publish(getState), stop), signal)) {
@@ -241,15 +280,16 @@ class LocalLive {
     return abortable(this.#inOrder(opened => this.#call(opened, request)), signal);
   }
 
-  async #edit(...edit) {
-    const edits = toEdits(...edit), { change, rows, cols, values } = edits;
-    if (Array.isArray(rows) || Array.isArray(cols)) await this.#update({ type: 'edit', edits: [toPlainEdit(edits)] });
-    else await this.#update({ type: 'update', change }, [values, rows, ...cols ? [cols] : []]);
-  }
-
-  #update(request, arrays) {
-    return this.#inOrder(opened => {
-      this.#call(opened, request, arrays);
+  async #edit(method, call) {
+    const edits = toUpdate(method, call), [{ change, rows, cols, values }] = edits;
+    await this.#inOrder(opened => {
+      if (change && !Array.isArray(rows) && !Array.isArray(cols)) {
+        this.#call(opened, { type: 'update', change }, [values, rows, ...cols ? [cols] : []]);
+      } else {
+        const { size, labels } = this.#call(opened, { type: 'edit', edits: edits.map(encodeEdit) });
+        this.#size = size;
+        if (labels.length) this.#labels.update(size, labels);
+      }
       this.#notify();
     });
   }
@@ -268,7 +308,7 @@ class LocalLive {
     const error = await this.#run(opened, signal);
     if (error) throw toError(error);
     const { arrays: [x], accuracyWarning, errorBound, ...rest } = this.#call(opened, { type: 'solution' });
-    return { x, errorBound: errorBound ?? Infinity, ...rest, ...accuracyWarning && { accuracyWarning } };
+    return { x, ...this.#labels.field(), errorBound: errorBound ?? Infinity, ...rest, ...accuracyWarning && { accuracyWarning } };
   }
 
   /** Solves, and then prepares for later updates and searches for a proof of the bound, until `stop` or `close`. */
@@ -291,10 +331,14 @@ class LocalLive {
   }
 
   #state(opened, followed) {
-    const unknown = followed?.find(index => index >= this.#size);
-    if (unknown !== undefined) throw errorFor('unknown-index', `indices: expected less than ${this.#size}, found ${unknown}`);
-    const { arrays: [x], errorBound, strategy, error, ...rest } = this.#call(opened, { type: 'state' }, followed && [followed]);
-    return { x, ...rest, errorBound: errorBound ?? Infinity, ...strategy && { strategy }, ...error && { error: toError(error) } };
+    checkIndices(followed, this.#size);
+    const positions = followed && this.#labels.locate(followed), arrays = positions && [Uint32Array.from(positions, it => it ?? 0)];
+    const { arrays: [x], errorBound, strategy, error, ...rest } = this.#call(opened, { type: 'state' }, arrays);
+    positions?.forEach((position, k) => { if (position === undefined) x[k] = NaN; });
+    return {
+      x, ...this.#labels.field(positions), ...rest, errorBound: errorBound ?? Infinity,
+      ...strategy && { strategy }, ...error && { error: toError(error) },
+    };
   }
 }
 

@@ -5,7 +5,7 @@ import { after, test } from 'node:test';
 
 import * as weir from '../src/index.js';
 import { startServer } from './server.js';
-import { assertSolves, laplacian } from './systems.js';
+import { assertSolves, laplacian, potentials } from './systems.js';
 
 const KEY = 'a-key-for-the-javascript-tests';
 const server = await startServer([], { WEIR_KEY: KEY });
@@ -16,7 +16,7 @@ const A = [[4, -1], [-1, 3]], b = [3, 2];
 /** 3 units flow from north to south through two lines, and on to the ground with the 1 unit from the spur. */
 const GRID = {
   labels: ['north', 'south', 'spur'],
-  injection: [3, 0, 1],
+  b: [3, 0, 1],
   edges: [
     { name: 'L1', from: 'north', to: 'south', weight: 2, limit: 2.5 },
     { name: 'L2, old', from: 0, to: 1, weight: 1, limit: 1.5 },
@@ -27,12 +27,7 @@ const GRID = {
 };
 
 const valuesOf = outputs => outputs.map(({ value }) => value ?? NaN);
-
-async function collect(iterable) {
-  const items = [];
-  for await (const item of iterable) items.push(item);
-  return items;
-}
+const statesOf = outputs => Object.fromEntries(outputs.map(({ name, state }) => [name, state]));
 
 function assertClose(found, expected) {
   assert.equal(found.length, expected.length);
@@ -72,8 +67,8 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     const { version, outputs: [line] } = await grid.outputs({ names: ['L2, old'] });
     assertClose([version, line.value, line.loading], [2, 4, 4 / 1.5]);
     assert.ok(line.state === 'violated' && Math.abs(line.value - 4) <= line.errorBound);
-    const { edges, injection } = await grid.readNetwork();
-    assert.deepEqual([edges[0], [...injection]], [{ name: 'L1', from: 0, to: 1, weight: 0, offset: 0, min: -2.5, max: 2.5 }, [4, 0, 1]]);
+    const { edges, b } = await grid.readNetwork();
+    assert.deepEqual([edges[0], [...b]], [{ name: 'L1', from: 0, to: 1, weight: 0, shift: 0, offset: 0, min: -2.5, max: 2.5 }, [4, 0, 1]]);
     await grid.setEdge('S', { weight: 0 });
     assertClose(valuesOf((await grid.outputs({ names: ['G'] })).outputs), [4]);
   });
@@ -95,7 +90,7 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   });
 
   testGrid('screening finds overloads and islands, and changes nothing', async grid => {
-    const results = await collect(grid.whatIf('each_edge'));
+    const results = await grid.whatIf('each_edge');
     assert.deepEqual(results.map(it => it.name), ['L1', 'L2, old', 'S', 'G']);
     assert.deepEqual(results.slice(0, 3).map(it => it.values.map(({ name }) => name)), [['L2, old'], ['L1'], []]);
     assertClose([results[0].values[0].value, results[0].values[0].base], [3, 1]);
@@ -104,7 +99,7 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   });
 
   testGrid('screening counts the violations and unchecked limits that exist without any case', async grid => {
-    const counts = async () => (await collect(grid.whatIf([{}]))).map(it => [it.violations, it.baseViolations, it.baseUndetermined]);
+    const counts = async () => (await grid.whatIf([{}])).map(it => [it.violations, it.baseViolations, it.baseUndetermined]);
     assert.deepEqual(await counts(), [[0, 0, 0]]);
     await grid.set('north', 4.2);
     assert.deepEqual(await counts(), [[0, 1, 0]]);
@@ -114,7 +109,7 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
 
   testGrid('an invalid case is reported in its place, and a query can be aborted', async grid => {
     const storm = { name: 'storm', setEdge: [['L1', { weight: 1 }]], add: [['north', 1], ['spur', 9]], set: [['spur', 2]] };
-    const [invalid, valid] = await collect(grid.whatIf([{ add: [['west', 1]] }, storm], { report: { outputs: 'all' } }));
+    const [invalid, valid] = await grid.whatIf([{ add: [['west', 1]] }, storm], { report: { outputs: 'all' } });
     assert.deepEqual([invalid.error.code, valid.index, valid.name, valid.violations], ['unknown-name', 1, 'storm', null]);
     assertClose(valuesOf(valid.values), [2, 2, 2, 6, 2]);
     const controller = new AbortController(), results = grid.whatIf('each_edge', { signal: controller.signal });
@@ -124,9 +119,9 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   });
 
   testLive('a matrix with labels has outputs and sensitivities', [A, b, { labels: ['u', 'v'], outputs: [{ name: 'y', indices: ['u'], values: [11] }] }], async live => {
-    const { output, rhs } = await live.sensitivities('y', { largest: 1 });
-    assert.deepEqual(rhs.map(it => it.unknown), ['u']);
-    assertClose([output.value, rhs[0].derivative], [11, 3]);
+    const { output, b } = await live.sensitivities('y', { largest: 1 });
+    assert.deepEqual(b.map(it => it.unknown), ['u']);
+    assertClose([output.value, b[0].derivative], [11, 3]);
   });
 
   testGrid('a watch reports violations, with a dead band', async grid => {
@@ -139,8 +134,112 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     await grid.set('north', 3.6);
     assertClose(valuesOf((await next(flows, it => it.version === 2)).outputs), [4.6]);
     await grid.set('north', 3);
-    assert.deepEqual((await cleared).value, { version: 3, outputs: [] });
+    const { version, outputs } = (await cleared).value;
+    assert.deepEqual([version, statesOf(outputs)], [3, { L1: 'within' }]);
     await Promise.all([alerts.return(), flows.return()]);
+  });
+
+  testGrid('a watch reports only changes, including the removal of an edge', async grid => {
+    const alerts = grid.watch(), flows = grid.watch({ names: ['S'] }), changes = async () => statesOf((await alerts.next()).value.outputs);
+    await grid.set('north', 4.2);
+    assert.deepEqual(await changes(), { L1: 'violated' });
+    await grid.set('spur', 6);
+    assert.deepEqual(await changes(), { S: 'violated' });
+    await flows.next();
+    await grid.removeNode('spur');
+    assert.deepEqual(await changes(), { S: 'within' });
+    await rejects(next(flows, () => false), weir.InvalidSystem, 'unknown-name');
+    await alerts.return();
+  });
+
+  testGrid('cases add and remove nodes and edges, and count violations', async grid => {
+    await grid.set('north', 4.2);
+    const detour = ['north', 'south'].map(to => [{ from: 'west', to, weight: 2 }]);
+    const results = await grid.whatIf([{}, { removeEdge: [['L1']] }, { addNode: [['west']], addEdge: detour }, { removeNode: [['west']] }]);
+    const counts = some => ({ new: 0, worse: 0, remaining: 0, relieved: 0, ...some });
+    assert.deepEqual(results.map(it => it.violationCounts), [...[{ remaining: 1 }, { new: 1, relieved: 1 }, { relieved: 1 }].map(counts), null]);
+    assertClose(valuesOf((await grid.whatIf([{}], { report: { entries: ['south'] } }))[0].values), [1.3]);
+    assertClose(valuesOf((await grid.whatIf([{ add: [['south', 1]] }], { report: { largestMoves: 1 } }))[0].values), [6.2]);
+  });
+
+  testGrid('an invalid item rejects a whole structural update', async grid => {
+    const before = await grid.readNetwork(), edge = { from: 'north', to: null, weight: 1 };
+    for (const [code, method, ...call] of [
+      ['invalid-costs', 'addNode', ['west', 'north']], ['invalid-costs', 'addNode', 7], ['invalid-costs', 'addNode', ''],
+      ['invalid-costs', 'addNode', 'é'.repeat(129)], ['invalid-costs', 'addEdge', { ...edge, min: 2, max: 1 }],
+      ['unknown-name', 'removeNode', ['spur', 'west']], ['invalid-costs', 'removeNode', 'north'],
+      ['unknown-name', 'addEdge', [edge, { ...edge, to: 'west' }]], ['invalid-costs', 'addEdge', [edge, edge]],
+      ['unknown-name', 'removeEdge', ['S', { from: 'north', to: 'south' }]], ['invalid-costs', 'removeEdge', 'L1', 'S'],
+      ['unknown-name', 'setEdge', ['L1', 'L9'], { weight: 0 }], ['invalid-costs', 'setEdge', ['L1', 'S'], { weight: [0] }],
+    ]) {
+      await rejects(grid[method](...call), weir.InvalidSystem, code);
+    }
+    await rejects(grid.states({ indices: ['west'] }).next(), weir.InvalidSystem, 'unknown-name');
+    await Promise.all([grid.addNode([]), grid.removeNode([]), grid.addEdge([]), grid.removeEdge([])]);
+    assert.deepEqual(await grid.readNetwork(), before);
+  });
+
+  testGrid('a new node is an island until it is connected, also for a late subscriber', async grid => {
+    await grid.read();
+    await grid.addNode('west', 2);
+    await rejects(grid.read(), weir.SolveError, 'singular');
+    let connecting;
+    for await (const { x, size, error, converged } of grid.states({ indices: ['west', 3] })) {
+      assert.equal(size, 4);
+      if (converged) return assertClose(x, [2, 2]);
+      if (error) await (connecting ??= grid.addEdge({ from: 'west', to: null, weight: 1 }));
+    }
+  });
+
+  testLive('a matrix with labels gains and loses nodes', [A, b, { labels: ['u', 'v'] }], async live => {
+    live.addNode('w', 5);
+    live.set({ row: ['w', 'w'], col: ['w', 'v'] }, [2, -1.5]);
+    live.removeNode('u');
+    const { x, labels } = await live.read();
+    assertClose(x, [0, 2 / 3, 3]);
+    assert.deepEqual([labels, live.size], [['', 'v', 'w'], 3]);
+  });
+
+  test(`${name}: random structural updates match a solve from scratch`, async () => {
+    let seed = 1;
+    const random = count => (seed = seed * 48271 % (2 ** 31 - 1)) % count, pick = list => list[random(list.length)];
+    const edge = (from, to) => ({ from, to, weight: 1 + random(4), shift: random(3), offset: random(2) });
+    const followed = ['70', 'a, b'], pool = [...followed, ...Array.from({ length: 50 }, (_, k) => `n${k}`)];
+    const nodes = new Map([['source', 0], ['70', 1], ['a, b', 2]]), ground = { node: 'source', potential: 5 };
+    let edges = followed.map(label => edge(label, 'source'));
+    const grid = await backend.network({ labels: [...nodes.keys()], b: [...nodes.values()], ground, edges }, { tolerance: 1e-12 });
+    const clients = [grid, backend === weir ? grid : await backend.open(grid.id)];
+    const all = grid.states(), some = grid.states({ indices: followed });
+    await Promise.all([all.next(), some.next()]);
+
+    const toggleNode = async (client, label) => {
+      edges = edges.filter(({ from, to }) => from !== label && to !== label);
+      if (nodes.delete(label)) return client.removeNode(label);
+      edges.push(edge(label, pick(['source', null])), ...nodes.size > 1 ? [edge(pick([...nodes.keys()].slice(1)), label)] : []);
+      nodes.set(label, random(9) - 4);
+      await Promise.all([client.addNode(label, nodes.get(label)), client.addEdge(edges.filter(it => it.from === label || it.to === label))]);
+    };
+    for (let step = 0; step < 150; step++) {
+      const client = pick(clients), absent = pool.filter(label => !nodes.has(label));
+      for (let count = 1 + random(2); count--;) await toggleNode(client, pick(pick([followed, pool, [...absent, 'n0']])));
+      const chosen = edges.filter(({ to }) => to && to !== 'source' && !random(8)), ends = chosen.map(({ from, to }) => ({ from, to }));
+      if (step % 5) await client.setEdge(ends, { weight: chosen.map(it => it.weight = 1 + random(4)) });
+      else await client.removeEdge(ends).then(() => { edges = edges.filter(it => !chosen.includes(it)); });
+
+      const expected = potentials(nodes, edges, ground), solution = await grid.read();
+      const isCurrent = state => state.converged && state.version === solution.version;
+      for (const { x, labels } of [solution, await next(all, isCurrent)]) {
+        assert.deepEqual(labels.filter(Boolean).sort(), [...nodes.keys()].sort());
+        assertClose(x, labels.map(label => expected.get(label) ?? 0));
+      }
+      const { x, labels } = await next(some, isCurrent);
+      assert.deepEqual(labels, followed.map(label => nodes.has(label) ? label : ''));
+      labels.forEach((label, k) => label ? assertClose([x[k]], [expected.get(label)]) : assert.equal(x[k], NaN));
+    }
+    const copy = await backend.network(await grid.readNetwork()), { x, labels } = await grid.read();
+    assert.ok(x.length > 32 && labels.includes(''));
+    assertClose((await copy.read()).x, x);
+    await Promise.all([copy, ...clients].map(it => it.close()));
   });
 
   test(`${name}: every matrix layout gives the solution with a true bound`, async () => {
@@ -302,7 +401,7 @@ test('a what-if response without its final line is an error', async () => {
     return url.includes('/what-if') ? new Response((await response.text()).replace(/.*\n$/, '')) : response;
   };
   const grid = await weir.connect(server.url, { key: KEY, fetch: truncating }).network(GRID);
-  await rejects(collect(grid.whatIf('each_edge')), weir.ServerError, 'incomplete-response');
+  await rejects(grid.whatIf('each_edge'), weir.ServerError, 'incomplete-response');
   await grid.close();
 });
 

@@ -7,6 +7,7 @@ import { createServer } from 'node:http';
 import { after, test } from 'node:test';
 
 import { launchChromium } from '../../../tests/browser/chromium.mjs';
+import { connect } from '../src/index.js';
 import { startServer } from './server.js';
 
 const server = await startServer([], { WEIR_KEY: 'a-key-for-the-javascript-tests' });
@@ -51,4 +52,20 @@ test('api.test.js passes in Chromium', async t => {
   });
   assert.ok(results.length >= 20);
   for (const { title, failure } of results) await t.test(title, () => assert.ifError(failure));
+});
+
+test('the start page follows a network that gains and loses nodes', async t => {
+  const { url, stop } = await startServer(), page = await browser.newPage(), errors = [];
+  t.after(() => stop());
+  const edge = from => ({ from, to: 'a', weight: 1, shift: 2 }), edges = [edge(null), edge('b'), edge('c')];
+  const grid = await connect(url).network({ labels: [...'abc'], b: [0, 1, 1], edges });
+  const shows = labels => page.waitForFunction(labels =>
+    String(picture.network?.labels) === labels && picture.flows?.slice(1).every(flow => Math.abs(flow - 1) < 1e-6), labels);
+  await page.on('pageerror', error => errors.push(error)).goto(`${url}/#session=${grid.name}`);
+  await shows('a,b,c');
+  await Promise.all([grid.addNode('d', 1), grid.addEdge(edge('d'))]);
+  await shows('a,b,c,d');
+  await grid.removeNode('b');
+  await shows('a,,c,d');
+  assert.deepEqual(errors, []);
 });

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 
+import '../scripts/generate-wire-types.mjs';
 import { startServer } from './server.js';
 
 const inRepository = path => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
@@ -18,7 +19,7 @@ const run = (command, ...words) => execFileSync(command, words, { cwd: project, 
 
 test('the examples pass `tsc --strict` and print what the manual shows', () => {
   writeFileSync(join(project, 'package.json'), '{"type": "module"}');
-  // The module has been built already.
+  // The module has been built already, and the import above has generated the wire types.
   const archive = run('npm', 'pack', '--silent', '--ignore-scripts', inRepository('clients/javascript')).trim();
   run('npm', 'install', '--offline', '--silent', '--no-audit', `./${archive}`);
 

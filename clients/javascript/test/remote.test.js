@@ -323,7 +323,7 @@ test('a watch warns while the server lacks memory, and then catches up', async t
   const edges = Array.from({ length: 1000 }, (_, edge) => ({
     name: String(edge).padStart(250, '0'), from: 0, to: null, weight: 1, limit: edge ? 3 : 1,
   }));
-  const star = await weir.connect(url).network({ edges, injection: [0] }), alerts = star.watch();
+  const star = await weir.connect(url).network({ edges, b: [0] }), alerts = star.watch();
   assert.deepEqual((await alerts.next()).value.outputs, []);
   const warned = new Promise(resolve => t.mock.method(console, 'warn', resolve));
   await star.set(0, 4000);
@@ -331,4 +331,23 @@ test('a watch warns while the server lacks memory, and then catches up', async t
   await star.set(0, 2000);
   assert.equal((await alerts.next()).value.outputs.length, 1);
   await star.close();
+});
+
+test('labels and alerts catch up with the changes during a disconnection', async t => {
+  const proxy = await during(t, startProxy([shared.url])), edge = from => ({ name: from, from, to: null, weight: 1, limit: 1 });
+  const writer = await weir.connect(shared.url).network({ labels: ['p', 'q', 'r'], b: [2, 3, 4], edges: [...'pqr'].map(edge) });
+  const reader = await weir.connect(proxy.url).open(writer.name);
+  const [all, some, alerts] = [reader.states(), reader.states({ indices: ['p'] }), reader.watch()];
+  await Promise.all([next(all), next(some), alerts.next()]);
+  proxy.intercept = () => 'cut';
+  proxy.connections.forEach(({ client }) => client.destroy());
+  const edges = [edge('s'), { ...edge('p'), name: 'moved', limit: 9 }];
+  await Promise.all([writer.removeNode('p'), writer.addNode(['s', 'p'], [0, 7]), writer.addEdge(edges), writer.set('q', 0.5), writer.read()]);
+  proxy.intercept = () => {};
+  assert.deepEqual((await next(all, solved(0, 0.5, 4, 7))).labels, [...'sqrp']);
+  await next(some, solved(7));
+  const { outputs } = (await alerts.next()).value;
+  assert.deepEqual(outputs.map(({ name, state, value }) => [name, state, value]), [['p', 'within', null], ['q', 'within', 0.5]]);
+  await reader.close();
+  await writer.close();
 });

@@ -36,3 +36,19 @@ export function assertSolves({ values, rowIndices, colIndices }, b, x) {
   const limit = 1e-8 * norm(b) + 16 * Number.EPSILON * norm(magnitude);
   if (!(norm(residual) <= limit)) throw new Error(`the residual is ${norm(residual)}, expected at most ${limit}`);
 }
+
+/** Solves a well-grounded network by Gauss–Seidel sweeps. `b` and the result are maps by label. */
+export function potentials(b, edges, ground) {
+  const x = new Map([[null, 0], ...[...b.keys()].map(label => [label, 0]), [ground.node, ground.potential]]);
+  const flow = ({ from, to, weight, shift, offset }) => weight * (x.get(from) - x.get(to) - shift) + offset;
+  const relax = node => {
+    const incident = edges.filter(({ from, to }) => from === node || to === node);
+    const outflow = incident.reduce((sum, edge) => sum + (edge.from === node ? 1 : -1) * flow(edge), 0);
+    const step = (b.get(node) - outflow) / incident.reduce((sum, { weight }) => sum + weight, 0);
+    x.set(node, x.get(node) + step);
+    return Math.abs(step);
+  };
+  const free = [...b.keys()].filter(node => node !== ground.node);
+  while (Math.max(...free.map(relax)) > 1e-12);
+  return x;
+}

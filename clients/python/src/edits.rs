@@ -18,10 +18,12 @@ impl Edits {
             self.rows.iter().zip(cols).map(|(&row, &col)| (row as u64) << 32 | col as u64);
         let mut terms: Vec<_> = positions.zip(self.values.iter().copied()).collect();
         terms.sort_by_key(|&(position, _)| position);
-        terms.chunk_by(|one, next| one.0 == next.0).fold(Update::new(), |update, group| {
+        let mut update = Update::new();
+        for group in terms.chunk_by(|one, next| one.0 == next.0) {
             let (row, col) = ((group[0].0 >> 32) as usize, group[0].0 as u32 as usize);
-            update.add_entry(row, col, group.iter().map(|(_, value)| value).sum())
-        })
+            update.add_entry(row, col, group.iter().map(|(_, value)| value).sum());
+        }
+        update
     }
 
     pub fn to_update(&self, change: fn(f64) -> Change) -> Update {
@@ -30,7 +32,7 @@ impl Edits {
             match &self.cols {
                 Some(cols) => update.edit_entry(row, cols[k], change(value), None),
                 None => update.edit_rhs(row, change(value), None),
-            }
+            };
         }
         update
     }

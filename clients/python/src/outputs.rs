@@ -3,56 +3,7 @@
 use std::collections::BTreeMap;
 
 use pyo3::prelude::*;
-use weir_solver::{
-    BoundKind, Error, ErrorKind, Id, LimitState, OutputSelection, OutputValue, Solver,
-};
-
-/// Becomes a dictionary with the fields of the HTTP API.
-#[derive(IntoPyObject)]
-pub struct Value {
-    name: String,
-    value: Option<f64>,
-    error_bound: f64,
-    error_bound_kind: &'static str,
-    state: &'static str,
-    min: Option<f64>,
-    max: Option<f64>,
-    loading: Option<f64>,
-    base: Option<f64>,
-}
-
-impl From<OutputValue> for Value {
-    fn from(output: OutputValue) -> Self {
-        Self {
-            loading: output.loading(),
-            name: output.name,
-            value: output.value,
-            error_bound: output.error_bound,
-            error_bound_kind: output.error_bound_kind.as_str(),
-            state: output.state.as_str(),
-            min: output.limits.min,
-            max: output.limits.max,
-            base: output.base,
-        }
-    }
-}
-
-impl Value {
-    /// Returns what ends the alert of an output that was removed or has lost its limits.
-    fn cleared(name: String) -> Self {
-        Self {
-            name,
-            value: None,
-            error_bound: f64::INFINITY,
-            error_bound_kind: BoundKind::None.as_str(),
-            state: LimitState::Within.as_str(),
-            min: None,
-            max: None,
-            loading: None,
-            base: None,
-        }
-    }
-}
+use weir_solver::{Error, ErrorKind, Id, LimitState, OutputSelection, OutputValue, Solver};
 
 /// Solves as far as possible, and returns outputs. Their bounds also hold if the solve has failed.
 pub fn read(solver: &mut Solver, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
@@ -84,7 +35,7 @@ impl Watch {
 
 impl Watch {
     /// Returns the values to report for the current version, if any.
-    pub fn observe(&mut self, solver: &mut Solver) -> Result<Option<Vec<Value>>, Error> {
+    pub fn observe(&mut self, solver: &mut Solver) -> Result<Option<Vec<OutputValue>>, Error> {
         let outputs = read(solver, &self.selection)?;
         let (is_first, is_listed) =
             (self.alerts.is_none(), self.selection != OutputSelection::Limited);
@@ -97,10 +48,10 @@ impl Watch {
                 alerts.insert(output.name.clone(), state);
             }
             if is_listed || state != before {
-                values.push(OutputValue { state, ..output }.into());
+                values.push(OutputValue { state, ..output });
             }
         }
-        values.extend(earlier.into_keys().map(Value::cleared));
+        values.extend(earlier.into_keys().map(OutputValue::cleared));
         Ok((is_first || !values.is_empty()).then_some(values))
     }
 }

@@ -9,13 +9,14 @@ use pyo3::types::{PyDict, PyTuple};
 use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
 use weir_solver::{
-    CancelToken, Change, Error, Freedom, Network, Orientation, OutputSelection, Undetermined,
+    CancelToken, Change, Error, Freedom, Id, Network, Orientation, OutputSelection, OutputValue,
+    Undetermined,
 };
 
 use crate::edits::Edits;
 use crate::factorization::largest_relative_error;
-use crate::network::{Definition, Document, EdgeRow, PyId, edge_row, ids};
-use crate::outputs::{Value, Watch};
+use crate::network::{Definition, Document, Json};
+use crate::outputs::Watch;
 use crate::status::Status;
 use crate::what_if::WhatIf;
 use crate::{arrays, call, entries, error, memory, options, outputs};
@@ -59,23 +60,23 @@ impl Solver {
 
     #[staticmethod]
     fn from_edges(
-        definition: Definition,
+        definition: Json<Definition>,
         injection: PyReadonlyArray1<'_, f64>,
         options: &Bound<'_, PyDict>,
     ) -> PyResult<Self> {
         let (py, injection) = (injection.py(), arrays::vector(&injection)?);
-        let options = options::from_dict(options, injection.len() + 2 * definition.edge_count())?;
+        let options = options::from_dict(options, injection.len() + 2 * definition.0.edge_count())?;
         let solver = call::run(py, |_| {
-            let network = Network::restore(definition.complete(injection.len(), injection))?;
+            let network = Network::restore(definition.0.complete(injection.len(), injection))?;
             weir_solver::Solver::from_network(network, options)
         })?;
         Ok(Self::wrap(solver))
     }
 
     /// Gives the system labels and outputs.
-    fn set_network(&mut self, py: Python<'_>, definition: Definition) -> PyResult<()> {
+    fn set_network(&mut self, py: Python<'_>, definition: Json<Definition>) -> PyResult<()> {
         self.run(py, |this, _| {
-            let network = Network::restore(definition.complete(this.solver.order(), vec![]))?;
+            let network = Network::restore(definition.0.complete(this.solver.order(), vec![]))?;
             this.solver.set_network(network)
         })
     }
@@ -85,13 +86,13 @@ impl Solver {
         Ok(self.checked(py)?.network().is_some())
     }
 
-    /// Returns the current definition of the network, and its injection if it has edges.
-    fn definition<'py>(
-        &mut self,
-        py: Python<'py>,
-    ) -> PyResult<Option<(Definition, Option<Vector<'py>>)>> {
-        let injection = |it: &Network| it.injection().map(|it| PyArray1::from_slice(py, it));
-        Ok(self.checked(py)?.network().map(|it| (it.definition().into(), injection(it))))
+    fn definition(&mut self, py: Python<'_>) -> PyResult<Json<Option<Definition>>> {
+        Ok(Json(self.checked(py)?.network().map(|network| network.definition().into())))
+    }
+
+    /// Returns `b` as it was given, if edges define the system.
+    fn network_b<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyArray1<f64>>>> {
+        Ok(self.checked(py)?.network().and_then(Network::b).map(|b| PyArray1::from_slice(py, b)))
     }
 
     fn set_initial_version(&mut self, version: u64) {
@@ -116,29 +117,28 @@ impl Solver {
         Ok(self.checked(py)?.network().and_then(|network| network.unknown(&label.into()).ok()))
     }
 
-    fn has_edge(&mut self, py: Python<'_>, name: &str) -> PyResult<bool> {
-        Ok(self.checked(py)?.network().is_some_and(|network| network.has_edge(name)))
-    }
-
-    fn edges(&mut self, py: Python<'_>) -> PyResult<Vec<EdgeRow>> {
-        let edges = self.checked(py)?.network().and_then(|network| network.definition().edges);
-        Ok(edges.into_iter().flatten().map(edge_row).collect())
-    }
-
     /// Applies an update that refers to the network.
-    fn edit(&mut self, py: Python<'_>, document: Document) -> PyResult<()> {
-        self.run(py, |this, _| this.solver.apply(&document.into()).map(drop))
+    fn edit(&mut self, py: Python<'_>, document: Json<Document>) -> PyResult<()> {
+        self.run(py, |this, _| this.solver.apply(&document.0.into()).map(drop))
     }
 
     /// Solves as far as possible, and returns the listed outputs or all of them.
-    fn outputs(&mut self, py: Python<'_>, listed: Option<Vec<PyId>>) -> PyResult<Vec<Value>> {
-        let selection = listed.map(ids).map_or(OutputSelection::All, OutputSelection::Listed);
+    fn outputs(
+        &mut self,
+        py: Python<'_>,
+        listed: Json<Option<Vec<Id>>>,
+    ) -> PyResult<Json<Vec<OutputValue>>> {
+        let selection = listed.0.map_or(OutputSelection::All, OutputSelection::Listed);
         let values = self.run(py, |this, _| outputs::read(&mut this.solver, &selection))?;
-        Ok(values.into_iter().map(Value::from).collect())
+        Ok(Json(values))
     }
 
-    fn observe(&mut self, py: Python<'_>, watch: &mut Watch) -> PyResult<Option<Vec<Value>>> {
-        self.run(py, |this, _| watch.observe(&mut this.solver))
+    fn observe(
+        &mut self,
+        py: Python<'_>,
+        watch: &mut Watch,
+    ) -> PyResult<Json<Option<Vec<OutputValue>>>> {
+        self.run(py, |this, _| watch.observe(&mut this.solver)).map(Json)
     }
 
     fn what_if(&mut self, py: Python<'_>) -> PyResult<WhatIf> {
@@ -212,7 +212,10 @@ impl Solver {
     fn read<'py>(&mut self, py: Python<'py>) -> PyResult<Reading<'py>> {
         let (x, accuracy) = self.run(py, |this, _| {
             this.run_until_settled()?;
-            Ok((this.solver.x(), this.solver.accuracy().expect("a settled solver has an accuracy")))
+            Ok((
+                this.solver.iterate(),
+                this.solver.accuracy().expect("a settled solver has an accuracy"),
+            ))
         })?;
         Ok((
             PyArray1::from_vec(py, x),
@@ -226,7 +229,7 @@ impl Solver {
 
     /// Returns the current `x` without solving.
     fn iterate<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
-        Ok(PyArray1::from_vec(py, self.run(py, |this, _| Ok(this.solver.x()))?))
+        Ok(PyArray1::from_vec(py, self.run(py, |this, _| Ok(this.solver.iterate()))?))
     }
 
     fn status(&mut self, py: Python<'_>) -> PyResult<Status> {

@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 
-use pyo3::exceptions::{PyBaseException, PyIndexError};
+use numpy::{IntoPyArray, PyArray1, PyReadonlyArray1};
+use pyo3::exceptions::PyIndexError;
 use pyo3::prelude::*;
-use weir_solver::{CaseResult, Error, LimitState, OutputSelection, Report, Update};
+use pyo3::types::IntoPyDict;
+use serde::Deserialize;
+use weir_solver::{
+    CaseResult, Error, Id, LimitState, OutputSelection, Report, Sensitivities, Update,
+};
 
-use crate::network::{Document, PyId, ids};
-use crate::outputs::Value;
+use crate::network::{Document, Json};
 use crate::{call, error, memory};
 
 /// Maximum number of cases times values per case, as on a server.
@@ -18,37 +22,31 @@ const CASES_PER_BATCH: usize = 256;
 #[pyclass(frozen, module = "weir._native")]
 pub struct WhatIf(pub Arc<weir_solver::WhatIf>);
 
-#[derive(FromPyObject)]
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
 enum ReportFields {
-    Listed {
-        #[pyo3(item)]
-        outputs: Vec<PyId>,
-    },
-    All {
-        #[pyo3(item("outputs"))]
-        _all: String,
-    },
-    Entries {
-        #[pyo3(item)]
-        entries: Vec<PyId>,
-    },
-    LargestMoves {
-        #[pyo3(item)]
-        largest_moves: usize,
-    },
+    Limits,
+    /// `None` for all.
+    Outputs(Option<Vec<Id>>),
+    Entries(Vec<Id>),
+    LargestMoves(usize),
 }
+
+/// The case, edge and value of each flow, and the number of islands of each case.
+type FlowColumns<'py> = (Column<'py, i64>, Column<'py, i64>, Column<'py, f64>, Vec<usize>);
+type Column<'py, T> = Bound<'py, PyArray1<T>>;
 
 #[pymethods]
 impl WhatIf {
-    /// Evaluates `cases` or, without them, the outage of each edge. `None` reports limits.
+    /// Evaluates `cases` or, without them, the outage of each edge.
     fn evaluate(
         &self,
         py: Python<'_>,
-        cases: Option<Vec<Document>>,
-        report: Option<ReportFields>,
+        cases: Json<Option<Vec<Document>>>,
+        report: Json<ReportFields>,
     ) -> PyResult<CaseResults> {
-        let report = report.map_or(Report::Limits, Report::from);
-        let (names, cases): (Vec<_>, Vec<Update>) = match cases {
+        let report = Report::from(report.0);
+        let (names, cases): (Vec<_>, Vec<Update>) = match cases.0 {
             Some(cases) => cases.into_iter().map(|it| (it.name.clone(), it.into())).unzip(),
             None if !self.0.network().has_edges() => {
                 let message = "cases: `each_edge` needs a system that is defined by edges";
@@ -71,7 +69,6 @@ impl WhatIf {
                 results.extend(self.0.evaluate(batch, &report, cancel)?);
             }
             Ok(CaseResults {
-                source: Self(Arc::clone(&self.0)),
                 names,
                 results,
                 base_violations: self.0.count_base(LimitState::Violated),
@@ -80,44 +77,51 @@ impl WhatIf {
         })
     }
 
-    fn sensitivities(&self, py: Python<'_>, output: PyId, largest: usize) -> PyResult<Derivatives> {
-        let found = call::run(py, |cancel| self.0.sensitivities(&output.into(), largest, cancel))?;
-        Ok(Derivatives {
-            output: found.output.into(),
-            rhs: (found.rhs.iter())
-                .map(|it| ByRhs { unknown: self.unknown(it.index), derivative: it.derivative })
-                .collect(),
-            edges: (found.edges.into_iter())
-                .map(|it| ByEdge { edge: it.name, derivative: it.derivative })
-                .collect(),
-            entries: (found.entries.iter())
-                .map(|it| ByEntry {
-                    row: self.unknown(it.row),
-                    col: self.unknown(it.col),
-                    derivative: it.derivative,
-                })
-                .collect(),
-        })
+    /// Returns the flows whose magnitudes reach `thresholds`.
+    fn flows_above<'py>(
+        &self,
+        py: Python<'py>,
+        cases: Json<Vec<Document>>,
+        thresholds: PyReadonlyArray1<f64>,
+    ) -> PyResult<FlowColumns<'py>> {
+        let ranges = Vec::from_iter(thresholds.as_slice()?.iter().map(|&it| [-it, it]));
+        let cases = Vec::from_iter(cases.0.into_iter().map(Update::from));
+        let results: Vec<_> = call::run(py, |cancel| {
+            self.0.flows_outside(&cases, &ranges, cancel)?.into_iter().collect()
+        })?;
+        let rows =
+            (0..).zip(&results).flat_map(|(case, result): (i64, &weir_solver::CaseFlows)| {
+                result.flows.iter().map(move |it| (case, it.0 as i64, it.1))
+            });
+        let (cases, edges, values): (Vec<_>, Vec<_>, Vec<_>) = rows.collect();
+        let islands = results.iter().map(|result| result.island_count).collect();
+        Ok((cases.into_pyarray(py), edges.into_pyarray(py), values.into_pyarray(py), islands))
     }
-}
 
-impl WhatIf {
-    /// Returns the label of an unknown, or else its index.
-    fn unknown(&self, index: usize) -> PyId {
-        let labels = self.0.network().labels();
-        labels.map_or(PyId::Index(index), |labels| PyId::Name(labels[index].clone()))
+    fn edge_names(&self) -> Vec<&str> {
+        let network = self.0.network();
+        (0..network.edge_count()).map(|edge| network.output_name(edge)).collect()
+    }
+
+    fn sensitivities(
+        &self,
+        py: Python<'_>,
+        output: Json<Id>,
+        largest: usize,
+    ) -> PyResult<Json<Sensitivities>> {
+        call::run(py, |cancel| self.0.sensitivities(&output.0, largest, cancel)).map(Json)
     }
 }
 
 impl From<ReportFields> for Report {
     fn from(fields: ReportFields) -> Self {
         match fields {
-            ReportFields::Listed { outputs } => {
-                Self::Outputs(OutputSelection::Listed(ids(outputs)))
+            ReportFields::Limits => Self::Limits,
+            ReportFields::Outputs(ids) => {
+                Self::Outputs(ids.map_or(OutputSelection::All, OutputSelection::Listed))
             }
-            ReportFields::All { .. } => Self::Outputs(OutputSelection::All),
-            ReportFields::Entries { entries } => Self::Entries(ids(entries)),
-            ReportFields::LargestMoves { largest_moves } => Self::LargestMoves(largest_moves),
+            ReportFields::Entries(ids) => Self::Entries(ids),
+            ReportFields::LargestMoves(count) => Self::LargestMoves(count),
         }
     }
 }
@@ -125,7 +129,6 @@ impl From<ReportFields> for Report {
 /// The results of all cases, which become Python objects one at a time.
 #[pyclass(frozen, module = "weir._native")]
 pub struct CaseResults {
-    source: WhatIf,
     names: Vec<Option<String>>,
     results: Vec<Result<CaseResult, Error>>,
     #[pyo3(get)]
@@ -146,26 +149,12 @@ impl CaseResults {
         }
     }
 
-    fn case(&self, py: Python<'_>, index: usize) -> PyResult<Case> {
-        let result = self.results.get(index).ok_or_else(|| PyIndexError::new_err(index))?;
-        let name = self.names[index].clone();
-        let island = |island: &weir_solver::Island| Island {
-            unknowns: island.unknowns.iter().map(|&it| self.source.unknown(it as usize)).collect(),
-            count: island.count,
-            imbalance: island.imbalance,
-            balanced: island.is_balanced,
+    fn case<'py>(&self, py: Python<'py>, index: usize) -> PyResult<Bound<'py, PyAny>> {
+        let case = match self.results.get(index).ok_or_else(|| PyIndexError::new_err(index))? {
+            Ok(case) => Json(case).into_pyobject(py)?,
+            Err(error) => [("error", error::exception(py, error))].into_py_dict(py)?.into_any(),
         };
-        Ok(match result {
-            Ok(case) => Case::Solved {
-                name,
-                values: case.values.iter().cloned().map(Value::from).collect(),
-                violations: case.violations,
-                islands: case.islands.iter().map(island).collect(),
-                island_count: case.island_count,
-                method: case.method.as_str(),
-            },
-            Err(error) => Case::Failed { name, error: error::exception(py, error).into_value(py) },
-        })
+        case.set_item("name", &self.names[index]).map(|()| case)
     }
 }
 
@@ -175,55 +164,4 @@ struct Totals {
     with_violations: usize,
     with_islands: usize,
     failed: usize,
-}
-
-#[derive(IntoPyObject)]
-enum Case {
-    Solved {
-        name: Option<String>,
-        values: Vec<Value>,
-        violations: usize,
-        islands: Vec<Island>,
-        island_count: usize,
-        method: &'static str,
-    },
-    Failed {
-        name: Option<String>,
-        error: Py<PyBaseException>,
-    },
-}
-
-#[derive(IntoPyObject)]
-struct Island {
-    unknowns: Vec<PyId>,
-    count: usize,
-    imbalance: f64,
-    balanced: bool,
-}
-
-#[derive(IntoPyObject)]
-struct Derivatives {
-    output: Value,
-    rhs: Vec<ByRhs>,
-    edges: Vec<ByEdge>,
-    entries: Vec<ByEntry>,
-}
-
-#[derive(IntoPyObject)]
-struct ByRhs {
-    unknown: PyId,
-    derivative: f64,
-}
-
-#[derive(IntoPyObject)]
-struct ByEdge {
-    edge: String,
-    derivative: f64,
-}
-
-#[derive(IntoPyObject)]
-struct ByEntry {
-    row: PyId,
-    col: PyId,
-    derivative: f64,
 }

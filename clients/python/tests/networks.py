@@ -55,4 +55,4 @@ class EdgeTable:
 def values(outputs: weir.OutputValues) -> np.ndarray:
     """Return the values of all outputs but the edges of grounded nodes, with NaN for undetermined ones."""
     # Creating an `OutputValue` for each would double the time of the tests that check millions.
-    return np.array([it["value"] for name, it in outputs._values.items() if not name.startswith("ground:")], float)
+    return np.array([it["value"] for it in outputs._values.values()], float)

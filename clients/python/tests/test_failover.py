@@ -1,6 +1,7 @@
 """Read-your-writes, update order and the configured URL, with real servers, Redis and nginx."""
 
 import asyncio
+import random
 import signal
 import socket
 import ssl
@@ -10,6 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
+import networkx as nx
 import numpy as np
 import pytest
 import weir
@@ -208,7 +210,9 @@ def test_lost_replacement_is_replayed_before_later_updates(client: weir.Server, 
         assert_states_reach(states, system)
 
 
-def test_loss_beyond_the_log_is_reported_once(client: weir.Server, crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_loss_beyond_the_log_is_reported_once(
+    client: weir.Server, crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("weir._session.MAX_LOG_BYTES", 0)
     with client.live(np.eye(2), [1, 1], name="grid") as system:
         await_durable(system)
@@ -284,3 +288,34 @@ def test_redirects_are_not_followed(cluster: Cluster) -> None:
     with pytest.raises(weir.ServerError) as raised:
         weir.connect(f"{cluster.nginx.url}/moved", "secret", context=cluster.nginx.context)
     assert raised.value.reason == "redirect"
+
+
+@pytest.mark.parametrize("count", [600, pytest.param(10_000, marks=pytest.mark.system)])
+def test_structural_updates_match_a_solve_from_scratch_through_a_failover(cluster: Cluster, count: int) -> None:
+    rng, graph, b = random.Random(1), nx.empty_graph(["n0"]), {"n0": 0.0}
+    grid = cluster.connect().network(["n0"], [None], 1, [0], labels=["n0"], name="graph")
+    states, session = grid.states(), grid._session
+    for step in range(count):
+        node, neighbor = f"n{rng.randrange(10 + 25 * step // count)}", rng.choice(list(graph))
+        if node not in graph:
+            graph.add_edge(node, neighbor)
+            b[node], edges = 0.0, {"from": [node, node], "to": [None, neighbor], "weight": [1, 1]}
+            session.edit_network({"add_nodes": [node], "add_edges": edges})
+        elif node == neighbor or step % 4 == 0:
+            b[node] += 1
+            grid.add(node, 1)
+        else:
+            change = "remove_edge" if graph.has_edge(node, neighbor) else "add_edge" if step % 2 else "remove_node"
+            ends = (node,) if change == "remove_node" else (node, neighbor)
+            getattr(graph, change)(*ends)
+            getattr(grid, change)(*([ends] if change == "remove_edge" else ends))
+        version = session._version
+        if step == count // 2:
+            cluster.servers[cluster.owner(grid)].stop()
+            version = grid.version
+        adjacency = nx.to_numpy_array(graph)
+        expected = np.linalg.solve(np.diag(1 + adjacency.sum(0)) - adjacency, [b[node] for node in graph])
+        state = next(state for state in states if state.converged and state.version >= version)
+        found = {label: value for label, value in zip(state.labels, state.x, strict=True) if label}
+        assert found.keys() == set(graph) and np.abs([found[node] for node in graph] - expected).max() < 1e-6
+    assert version > 10**10 and len(grid) < 40

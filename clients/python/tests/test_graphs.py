@@ -1,5 +1,6 @@
 """Adding and removing nodes and edges, and the conventions of NetworkX and pandas."""
 
+import io
 import pickle
 import random
 
@@ -10,11 +11,12 @@ import pytest
 import weir
 from helpers import Backend
 from numpy.testing import assert_allclose
+from weir._npy import NPZ
 
 
-def test_changed_graph_has_the_potentials_of_its_laplacian() -> None:
+def test_changed_graph_has_the_potentials_of_its_laplacian(backend: Backend) -> None:
     rng, graph = random.Random(1), nx.star_graph(["ground", *"abc"])
-    grid = weir.from_networkx(graph, ground="ground")
+    grid = weir.from_networkx(graph, ground="ground", server=None if backend is weir else backend)
     grid.set(list("abc"), 1)
     for step in range(100):
         node, (old, neighbor) = f"n{step}", rng.sample(list(graph)[1:], 2)
@@ -27,8 +29,8 @@ def test_changed_graph_has_the_potentials_of_its_laplacian() -> None:
             grid.remove_node(old)
         expected = np.linalg.solve(nx.laplacian_matrix(graph).toarray()[1:, 1:], np.ones(len(graph) - 1))
         assert_allclose(grid.entries(list(graph)[1:], accuracy=1e-7), expected, 1e-6)
-    copy = pickle.loads(pickle.dumps(grid))
-    assert copy.labels == grid.labels and len(grid.what_if("each_edge")) >= graph.number_of_edges()
+    copy = pickle.loads(pickle.dumps(grid)) if backend is weir else backend.open(grid.session_id)
+    assert copy.labels == grid.labels and len(grid.what_if("each_edge")) == graph.number_of_edges()
     assert_allclose(copy.x, grid.x, atol=1e-7)
 
 
@@ -42,11 +44,12 @@ def test_subscribers_follow_names_and_not_positions() -> None:
     assert grid.labels == ("c", "b") and np.isnan(next(states).x[0]) and list(next(watch)) == ["new", "0"]
 
 
-def test_rejected_structural_update_changes_nothing() -> None:
-    grid = weir.from_networkx(nx.path_graph("abc"), ground="a", outputs=[weir.Output("y", {"c": 1})])
+def test_rejected_structural_update_changes_nothing(backend: Backend) -> None:
+    server = None if backend is weir else backend
+    grid = weir.from_networkx(nx.path_graph("abc"), server=server, ground="a", outputs=[weir.Output("y", {"c": 1})])
     for error, call in [
         (weir.InvalidSystem, lambda: grid.add_node(["z", "b"])),
-        (weir.InvalidSystem, lambda: grid.remove_node(["b", "a"])),
+        (weir.InvalidSystem, lambda: grid.remove_node(["b", "b"])),
         (weir.InvalidSystem, lambda: grid.remove_node(["b", "c"])),
         (weir.InvalidSystem, lambda: grid.add_edge("b", "c")),
         (weir.UnknownName, lambda: grid.add_edge("a", ["c", "z"])),
@@ -109,5 +112,55 @@ def test_pair_of_tuple_nodes_names_an_edge_everywhere() -> None:
     grid.add_edge(*pair, pd.Series({pair: 3}))
     found = grid.read_outputs()[pair], grid.what_if("each_edge")[pair], next(grid.watch(pair))[pair]
     assert [grid.read_edges()[item.name].weight for item in found] == [3] * 3
+
+
+def test_pair_names_an_edge_whatever_its_name(backend: Backend) -> None:
+    grid = backend.network(["a", "b"], ["b", "c"], 1, [0, 2, 0], ground={"a": 1, "c": 1}, labels=list("abc"))
+    grid.set_edge(("b", "a"), weight=3)
+    assert grid.outputs["a", "b"].value == pytest.approx(-1.5) and grid.x == pytest.approx([1, 1.5, 1])
+    assert (grid.version, list(grid.b)) == (1, [0, 2, 0]) and grid.method != "hybrid"
+    with pytest.raises(weir.UnknownName):
+        grid.outputs["b", "a"]
+
+
+def test_label_keeps_its_meaning_when_another_client_moves_it(server: weir.Server) -> None:
+    system = server.live(np.eye(2), [1, 2], labels=["7", "a,b"])
+    other, states = server.open(system.session_id), system.states(["7"])
+    assert system.entries("7")[0] == pytest.approx(1) == next(state for state in states if state.converged).x[0]
+    other.remove_node("7")
+    assert np.isnan(next(state for state in states if state.version == 1).x[0])
+    other.add_node(["new", "7"], [3, 4])
+    other.set((["new", "7"], ["new", "7"]), 1)
+    system.add("7", 1)
+    assert next(state for state in states if state.converged and state.version == 4).x[0] == pytest.approx(5)
+    system.report("meter", "a,b", 6)
     with pytest.raises(weir.InvalidSystem):
-        grid.remove_edge("ground:(0, 0)")
+        other.remove_node("a,b")
+    archive = io.BytesIO()
+    np.savez(archive, delta_indices=["new"], delta_values=[0.5])
+    server.request("POST", f"sessions/{system.session_id}/costs", [archive.getvalue()], NPZ).read()
+    assert_allclose(system.entries(["7", "new", 1]), [5, 3.5, 6])
+
+
+def test_downloaded_system_with_vacancies_can_be_uploaded(server: weir.Server) -> None:
+    grid = weir.from_networkx(nx.cycle_graph("abcd"), ground="a", server=server, shift=0.5)
+    grid.remove_node("c")
+    target, expected = f"sessions/{grid.session_id}/system", grid.x
+    server.request_json("PUT", target, server.request_json("GET", target))
+    assert grid.labels == ("a", "b", "", "d") and grid.x == pytest.approx(expected) and expected.any()
+    for method, resource in (("PUT", target), ("POST", "sessions")):
+        with pytest.raises(weir.InvalidSystem):
+            server.request_json(method, resource, {"matrix": [[2]], "vector": [1], "labels": [""]})
+
+
+@pytest.mark.server
+def test_growth_beyond_the_memory_limit_is_rejected(
+    monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+) -> None:
+    monkeypatch.setenv("WEIR_MAX_MEMORY", "30MiB")
+    system = request.getfixturevalue("server").live([[1]], [1], labels=["a"])
+    with pytest.raises(weir.InvalidSystem, match="memory limit"):
+        for step in range(30):
+            system.add_node(labels := [f"{step}.{index}" for index in range(10_000)])
+            system.set((labels, labels), 1)
+    assert step > 1 and system.x[0] == pytest.approx(1)

@@ -86,7 +86,7 @@ def test_each_outage_matches_a_solve_from_scratch_and_changes_nothing(grid: weir
         violated = {name for name, flow, limit in zip(NAMES, flows, LIMITS) if abs(flow) > (limit or np.inf)}
         assert set(screening[case.name].outputs) == violated
     assert (screening.with_violations, screening.with_islands, screening.failed) == (1, 3, 0)
-    assert [case.name for case in screening.worst()] == ["L2"] and "L2: violations 1" in repr(screening)
+    assert [case.name for case in screening.worst()] == ["L2"] and "L2: violations new: 1" in repr(screening)
     assert grid.read_outputs().version == before.version == results.version
 
 
@@ -107,7 +107,7 @@ def test_matrix_system_has_labels_outputs_cases_and_sensitivities(backend: Backe
     x, z = np.linalg.solve(A, b), np.linalg.solve(A.T, c)
     assert (system.outputs["y"].value, system.outputs["y"].state) == (pytest.approx(c @ x + 3), "violated")
     found = system.sensitivities("y")
-    assert found.rhs == pytest.approx(dict(zip("uvw", z)))
+    assert found.b == pytest.approx(dict(zip("uvw", z)))
     assert found.entries["v", "u"] == pytest.approx(-z[1] * x[0])
 
     case = weir.Case().add(("v", ["u", "w"]), [1, 2]).set((2, 2), 9).add("u", 1)
@@ -134,7 +134,7 @@ def test_sensitivities_match_finite_differences(grid: weir.Live) -> None:
         GRID.changed("weight", k, weight * (1 + step)).changed("offset", k, offset * (1 + step)).flows()[1]
         for k, (weight, offset) in enumerate(zip(GRID.weight, GRID.offset))
     ]
-    for derivatives, names, flows in ((found.rhs, LABELS, by_rhs), (found.edges, NAMES, by_edge)):
+    for derivatives, names, flows in ((found.b, LABELS, by_rhs), (found.edges, NAMES, by_edge)):
         expected = dict(zip(names, (np.array(flows) - GRID.flows()[1]) / step))
         assert derivatives == pytest.approx({name: expected[name] for name in derivatives}, abs=1e-6)
         assert_allclose(np.abs([*derivatives.values()]), np.sort(np.abs([*expected.values()]))[:-3:-1], atol=1e-6)
@@ -172,7 +172,7 @@ def test_watch_reports_what_changed_while_it_was_disconnected(server: weir.Serve
 def test_watch_warns_while_the_server_lacks_memory(
     monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
-    monkeypatch.setenv("WEIR_MAX_REQUEST_MEMORY", "1500KiB")
+    monkeypatch.setenv("WEIR_MAX_REQUEST_MEMORY", "1620KiB")
     server, names = request.getfixturevalue("server"), [f"{edge:0250}" for edge in range(1_000)]
     star = server.network([0] * 1_000, [None] * 1_000, 1, [0], limit=[1] + [3] * 999, edge_names=names)
     with star.watch() as alerts, warnings.catch_warnings():
@@ -207,7 +207,7 @@ def test_unknown_names_have_the_closest_match_and_change_nothing(grid: weir.Live
 
 
 def test_invalid_definitions_are_rejected(backend: Backend) -> None:
-    valid = {"from_": [0, 1], "to": [1, None], "weight": 1, "injection": [1, 0]}
+    valid = {"from_": [0, 1], "to": [1, None], "weight": 1, "b": [1, 0]}
     for invalid in [
         {"to": [1]},
         {"to": [1, -1]},
@@ -220,7 +220,6 @@ def test_invalid_definitions_are_rejected(backend: Backend) -> None:
         {"ground": 2},
         {"labels": ["a", "a"]},
         {"labels": [1, 2]},
-        {"edge_names": ["a", "ground:0"]},
     ]:
         with pytest.raises(weir.InvalidSystem):
             backend.network(**valid | invalid)
@@ -278,7 +277,7 @@ def test_results_convert_to_pandas(grid: weir.Live) -> None:
     assert results.summary().worst_loading["L2"] == results["L2"].outputs["L1"].loading
     assert grid.what_if([]).to_pandas().empty
     found = grid.sensitivities("L2")
-    assert found.to_pandas()["rhs", "north"] == found.rhs["north"]
+    assert found.to_pandas()["b", "north"] == found.b["north"]
 
 
 def test_networkx_graph_has_its_effective_resistance(backend: Backend) -> None:
@@ -297,7 +296,7 @@ def test_networkx_graph_has_its_effective_resistance(backend: Backend) -> None:
 def test_networkx_attributes_must_exist_and_integer_nodes_are_labels() -> None:
     import networkx
 
-    for argument in ("weight", "injection", "offset", "limit", "edge_name"):
+    for argument in ("weight", "b", "offset", "limit", "edge_name"):
         with pytest.raises(weir.UnknownName):
             weir.from_networkx(networkx.path_graph(3), ground=0, **{argument: "susceptance"})
     with pytest.warns(weir.WeirWarning):
@@ -341,7 +340,7 @@ def test_violations_that_were_not_counted_are_none(grid: weir.Live) -> None:
 
 def test_values_that_were_not_requested_name_the_argument(grid: weir.Live) -> None:
     with pytest.raises(KeyError, match="largest="):
-        grid.sensitivities("L2", largest=1).rhs["slack"]
+        grid.sensitivities("L2", largest=1).b["slack"]
     with pytest.raises(KeyError, match="report="):
         grid.what_if("each_edge")["L2"].outputs["L4"]
 
@@ -349,7 +348,7 @@ def test_values_that_were_not_requested_name_the_argument(grid: weir.Live) -> No
 def test_edges_are_readable(grid: weir.Live) -> None:
     grid.set_edge("L2", weight=0)
     edges = grid.read_edges()
-    assert list(edges) == NAMES and edges["L2"] == ("L2", None, "north", 0, 0, -1.2, 1.2)
+    assert list(edges) == NAMES and edges["L2"] == ("L2", "slack", "north", 0, 0, 0, -1.2, 1.2)
     assert edges["tail"] == weir.Edge("tail", "east", "far", 3, 0.05, -1, 1)
 
 

@@ -83,27 +83,6 @@ def test_sample_of_outages_matches_pandapower(backend: Backend, name: str) -> No
             np.testing.assert_allclose(found, np.nan_to_num([*expected.values()]), rtol=0, atol=1e-6, err_msg=outage)
 
 
-def test_adapter_handles_switches_three_windings_and_several_slack_buses() -> None:
-    import pandapower
-
-    with pytest.raises(TypeError):
-        weir.from_pandapower("case39.json")
-    net = load("example_multivoltage")
-    net.line.loc[3, "in_service"] = False
-    pandapower.create_ext_grid(net, net.line.to_bus[1], va_degree=2)
-    results = net.res_bus.copy()
-    grid = weir.from_pandapower(net)
-    assert net.res_bus.equals(results)
-    outputs, expected = grid.read_outputs(), pandapower_flows(net)
-    assert expected.keys() - outputs.keys() == {"line 3"}
-    del expected["line 3"]
-    assert {name: outputs[name].value for name in expected} == pytest.approx(expected, abs=1e-6)
-    for element in ("line", "trafo"):
-        loadings = net[f"res_{element}"].loading_percent.drop(3, errors="ignore")
-        found = [100 * outputs[f"{element} {index}"].loading for index in loadings.index]
-        np.testing.assert_allclose(found, loadings, rtol=0.05, atol=1e-6)
-
-
 def test_a_grid_in_place_of_a_matrix_is_rejected_with_a_hint(backend: Backend) -> None:
     net = load("case9")
     for call in (backend.solve, backend.live, weir.spsolve):

@@ -121,11 +121,11 @@ def test_reports_are_aggregated_until_they_are_withdrawn(server: weir.Server) ->
 
 
 def test_signed_reports_are_verified_and_weighted(server: weir.Server) -> None:
-    key, system = SigningKey.generate(), server.live(np.eye(2), b)
+    key, system = SigningKey.generate(), server.live(np.eye(2), b, labels=["a", "é"])
     server.register_agent("north", bytes(key.verify_key))
     system.report("south", [0, 1], 0)
     for step in range(20):
-        system.report("north", [1, 0], [step, 5], confidence=0.25, sign=signer(key))
+        system.report("north", ["é" if step % 2 else 1, 0], [step, 5], confidence=0.25, sign=signer(key))
     with pytest.raises(weir.WeirError, match="signature"):
         system.report("north", 0, 100, sign=signer(SigningKey.generate()))
     np.testing.assert_allclose(system.x, [1, 3.8])

@@ -13,7 +13,7 @@ pub struct WorkflowArguments {
     /// SolverWorkflow file. Flags and environment variables override it; `weir workflow` explains it
     #[arg(long, value_name = "FILE.yaml", env = "WEIR_WORKFLOW")]
     workflow: Option<PathBuf>,
-    /// The agent of the workflow that this node is a replica of [default: the first solver]
+    /// The node group of the workflow that this node is a replica of [default: the first solver]
     #[arg(long, value_name = "NAME", env = "WEIR_WORKFLOW_AGENT", requires = "workflow")]
     workflow_agent: Option<String>,
 }

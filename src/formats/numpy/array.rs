@@ -58,6 +58,19 @@ impl<'f> Array<'f> {
         self.length
     }
 
+    /// Returns the items of a one-dimensional array of valid strings.
+    pub fn to_strings(&self) -> Option<Vec<String>> {
+        let Dtype { kind: DtypeKind::Unicode, bytes, is_big_endian } = self.header.dtype else {
+            return None;
+        };
+        let decode = if is_big_endian { u32::from_be_bytes } else { u32::from_le_bytes };
+        let string = |item: &[u8]| {
+            let chars = item.as_chunks().0.iter().map(|&code| char::from_u32(decode(code)));
+            Some(chars.collect::<Option<String>>()?.trim_end_matches('\0').to_owned())
+        };
+        (self.shape().len() <= 1).then(|| self.data.chunks(bytes).map(string).collect())?
+    }
+
     pub fn is_empty(&self) -> bool {
         self.length == 0
     }
@@ -65,6 +78,7 @@ impl<'f> Array<'f> {
     pub fn shape_error(&self, expected: &str) -> NumpyError {
         let kind = match self.header.dtype.kind {
             DtypeKind::Text => "a byte string",
+            DtypeKind::Unicode => "an array of strings",
             DtypeKind::Float => "a floating-point array",
             _ => "an array",
         };
@@ -138,7 +152,7 @@ impl<'f> Array<'f> {
             (DtypeKind::Unsigned | DtypeKind::Bool, _) => {
                 all!(u8, |value| unsigned(u64::from(value)))
             }
-            (DtypeKind::Text, _) => return Err(self.shape_error("numbers")),
+            (DtypeKind::Text | DtypeKind::Unicode, _) => return Err(self.shape_error("numbers")),
         };
         Ok(self.to_row_major(stored))
     }

@@ -22,6 +22,8 @@ pub enum DtypeKind {
     Bool,
     /// A byte string, which SciPy uses for the name of the sparse format.
     Text,
+    /// Strings in UTF-32, padded with zeros.
+    Unicode,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +103,9 @@ impl Dtype {
             ("u", 1 | 2 | 4 | 8) => DtypeKind::Unsigned,
             ("b", 1) => DtypeKind::Bool,
             ("S", 1..) => DtypeKind::Text,
+            ("U", 1..=0xffff) => {
+                return Ok(Self { kind: DtypeKind::Unicode, bytes: 4 * bytes, is_big_endian });
+            }
             ("c", _) => {
                 let hint =
                     "use the equivalent real system [Re A, -Im A; Im A, Re A] of twice the size";
@@ -152,7 +157,7 @@ mod tests {
             ("'<c16'", "complex"),
             ("'|O'", "Python objects"),
             ("'<f2'", "`f2`"),
-            ("'<U3'", "`U3`"),
+            ("'<V3'", "`V3`"),
             ("'<é8'", "`é8`"),
             ("'<'", "``"),
             ("[('a', '<f8')]", "records"),

@@ -48,7 +48,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request::{self, CostRequest};
 use crate::protocol::warning::Warning;
 use crate::runtime::measurement::Measurement;
-use crate::session::messages::SessionError;
+use crate::session::messages::{SessionError, Unknowns};
 
 /// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
 /// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).
@@ -354,7 +354,7 @@ pub async fn await_settled_version(
 ) -> Option<SystemVersion> {
     let node = access.node.at_least(Some(version));
     let session = node.resolve(Permission::Read, session).await.ok()?;
-    let result = node.read_solved(session, version, wait, Some(&[])).await.ok()?;
+    let result = node.read_solved(session, version, wait, Unknowns::NONE).await.ok()?;
     result.state.and(result.status.settled_version)
 }
 

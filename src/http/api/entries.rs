@@ -111,11 +111,24 @@ async fn query_session(
     let SessionEntriesRequest { session, mut selection } = query;
     let internal_id = access.node.resolve(Permission::Read, session).await?;
     let options = selection.options;
-    let indices = access.node.indices(internal_id, &selection.entries).await?;
-    let entries = Vec::from_iter(indices.into_iter().map(|index| index as usize));
-    selection.entries = entries.iter().copied().map(Id::Index).collect();
-    let query = EntriesQuery { entries, options };
-    let state = match access.node.entries(internal_id, query).await {
+    let ids = std::mem::take(&mut selection.entries);
+    let has_moved = |state: &EntriesResult| {
+        let label = |place: usize| state.labels.as_ref().map(|labels| &labels[place]);
+        ids.iter()
+            .enumerate()
+            .any(|(place, id)| matches!(id, Id::Name(it) if Some(it) != label(place)))
+    };
+    // An update can move a label between its lookup and the query.
+    let result = loop {
+        let indices = access.node.indices(internal_id, &ids).await?;
+        let entries = Vec::from_iter(indices.into_iter().map(|index| index as usize));
+        selection.entries = entries.iter().copied().map(Id::Index).collect();
+        let result = access.node.entries(internal_id, EntriesQuery { entries, options }).await;
+        if !result.as_ref().is_ok_and(has_moved) {
+            break result;
+        }
+    };
+    let state = match result {
         Ok(state) => state,
         Err(QueryError::OutOfRange { unknowns }) => {
             selection.check(unknowns)?;
@@ -136,6 +149,7 @@ async fn query_session(
         entries,
         touched_entries,
         elapsed,
+        labels: _,
     } = state;
     Ok(to_json(&ComputedEntries {
         unknowns,

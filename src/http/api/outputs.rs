@@ -28,6 +28,7 @@ use crate::protocol::output_fields::OutputsRequest;
 use crate::protocol::outputs::{BYTES_PER_OUTPUT, OutputsResponse};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::request;
+use crate::session::messages::Unknowns;
 use crate::session::query::OutputsResult;
 use crate::session::solve::SourcedUpdate;
 
@@ -96,7 +97,9 @@ async fn get_outputs(
     let (selection, wait) = parse_query(&request)?;
     let session = access.authorize_session(name).await?;
     if wait.timeout().is_some() {
-        check_not_expired(&wait_for_solution(&access, session, &wait, Some(&[])).await?.0.status)?;
+        check_not_expired(
+            &wait_for_solution(&access, session, &wait, Unknowns::NONE).await?.0.status,
+        )?;
     }
     // The length of the URL limits a list. Other responses grow with the network.
     let slot = match selection {
@@ -108,7 +111,7 @@ async fn get_outputs(
     access.revalidate().await?;
     let encode = move || {
         memory.grow(BYTES_PER_OUTPUT * values.len() as u64)?;
-        let outputs = values.into_iter().map(Into::into).collect();
+        let outputs = values.into_iter().collect();
         let document = OutputsResponse { session_id: name, system_version, converged, outputs };
         to_reserved_vec(&document, &mut memory).map(|text| (text, memory))
     };

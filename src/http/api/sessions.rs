@@ -27,6 +27,7 @@ use crate::protocol::status::{
     ListPosition, NodeOverview, ResidualHistoryResponse, SessionLink, SessionPage, SessionStatus,
 };
 use crate::protocol::timestamp::Timestamp;
+use crate::session::messages::Unknowns;
 
 /// Default lifetime of a signed link, in seconds.
 const DEFAULT_LINK_TTL_S: u64 = 3_600;
@@ -92,7 +93,7 @@ async fn create(
     if let Some(wait) = wait {
         // The session has been created, so the request succeeds even if the wait fails.
         let result =
-            access.node.read_solved(session, SystemVersion::default(), wait, Some(&[])).await;
+            access.node.read_solved(session, SystemVersion::default(), wait, Unknowns::NONE).await;
         status = result.map_or(status, |result| result.status);
     }
     let location = format!("/api/v1/sessions/{}", status.session_id);

@@ -11,7 +11,7 @@ use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use serde::Serialize;
 use serde_json::json;
-use weir_solver::{Accuracy, Id, Network};
+use weir_solver::{Accuracy, Id};
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::download::{reserved_response, reserved_stream};
@@ -25,12 +25,13 @@ use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
-use crate::policy::request_memory::{MemoryError, Purpose, Reservation, UNCHARGED_BYTES};
+use crate::policy::request_memory::{MemoryError, Purpose, UNCHARGED_BYTES};
 use crate::protocol::json::{FieldError, FieldErrors, to_reserved_vec, write_f64};
+use crate::protocol::outputs::parse_id;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::{Residual, SolutionResponse};
 use crate::protocol::status::SessionStatus;
-use crate::session::messages::ReadResult;
+use crate::session::messages::{ReadResult, Unknowns};
 
 /// Number of entries of `x` per chunk of a streamed solution response: 64 KiB in binary, about 150
 /// KiB in JSON.
@@ -107,87 +108,39 @@ async fn solution(
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
     let name = parse_session_name(&path)?;
     let SolutionParams { ids, wait } = parse_query(&request)?;
+    let unknowns = Unknowns { ids, with_labels: format == "application/json" };
     let read = async {
         let session = access.authorize_session(name).await?;
-        let indices = match &ids {
-            Some(ids) => Some(access.node.indices(session, ids).await?),
-            None => None,
-        };
-        let read = wait_for_solution(&access, session, &wait, indices.as_deref()).await?;
-        Ok((session, indices, read))
+        Ok(wait_for_solution(&access, session, &wait, &unknowns).await?)
     };
-    let (session, indices, (result, is_settled)) =
-        access.charge_if_unknown(name, pin!(read)).await?;
-    let has_names = ids.iter().flatten().any(|id| matches!(id, Id::Name(_)));
-    let has_labels = result.status.network.is_some_and(|network| network.labels);
-    let mut label_memory = access.node.reservation(Purpose::Response);
-    let labels = match has_names || has_labels && format == "application/json" {
-        true => {
-            Box::pin(read_labels(
-                &access,
-                session,
-                ids,
-                &indices,
-                &result.status,
-                &mut label_memory,
-            ))
-            .await?
-        }
-        false => None,
-    };
+    let (result, is_settled) = access.charge_if_unknown(name, pin!(read)).await?;
     access.revalidate().await?;
     check_not_expired(&result.status)?;
     let x = result.state.as_ref().map(|state| Arc::clone(&state.x));
-    check_indices(indices.as_deref().unwrap_or_default(), result.status.unknowns)?;
+    check_indices(result.indices.as_deref().unwrap_or_default(), result.status.unknowns)?;
     let response = response_with_headers(&result, is_settled);
     if format == "application/octet-stream" {
         return Ok(binary_response(&access, response, x)?);
     }
-    let document = SolutionResponse { labels, ..document(&result, is_settled, indices) };
-    Ok(json_with_x(&access, response, &document, x)?)
+    Ok(json_with_x(&access, response, &document(&result, is_settled), x)?)
 }
 
-/// Reads the entries at `indices`, or all of `x`, after waiting as `params` say. Returns the result
+/// Reads entries of `x` after waiting as `params` say. Returns the result
 /// and whether it is settled.
 pub async fn wait_for_solution(
     access: &Access,
     session: SessionId,
     params: &WaitParams,
-    indices: Option<&[u32]>,
+    unknowns: &Unknowns,
 ) -> Result<(ReadResult, bool), NodeError> {
     let (node, at_least) = (access.node.at_least(params.at_least), params.at_least);
     Ok(match (params.timeout(), at_least) {
-        (None, _) => with_settled_flag(node.read(session, None, indices).await?, None),
+        (None, _) => with_settled_flag(node.read(session, None, unknowns).await?, None),
         (Some(wait), Some(version)) if !params.settled => {
-            with_settled_flag(node.read_solved(session, version, wait, indices).await?, at_least)
+            with_settled_flag(node.read_solved(session, version, wait, unknowns).await?, at_least)
         }
-        (Some(wait), _) => read_current(access, session, at_least, wait, indices).await?,
+        (Some(wait), _) => read_current(access, session, at_least, wait, unknowns).await?,
     })
-}
-
-/// Returns the labels of the entries that were read with `status`. Fails if a replacement has
-/// changed the meaning of `indices` during the request.
-async fn read_labels(
-    access: &Access,
-    session: SessionId,
-    ids: Option<Vec<Id>>,
-    indices: &Option<Vec<u32>>,
-    status: &SessionStatus,
-    memory: &mut Reservation,
-) -> Result<Option<Vec<String>>, HttpProblem> {
-    memory.grow(match &ids {
-        Some(ids) => (ids.len() * (size_of::<String>() + Network::MAX_NAME_BYTES)) as u64,
-        None => status.max_label_bytes(),
-    })?;
-    let found = access.node.labels(session, ids).await?;
-    if found.since > status.system_version || indices.iter().any(|it| *it != found.indices) {
-        let detail = "the system was replaced or restored during the request; retry";
-        let problem = Problem::new(ProblemKind::SolutionNotReady, detail);
-        return Err(problem.with_retry_after(Duration::from_secs(1)).into());
-    }
-    let bytes = |label: &String| (size_of::<String>() + label.len()) as u64;
-    memory.resize(found.labels.iter().flatten().map(bytes).sum())?;
-    Ok(found.labels)
 }
 
 /// Fails for a live session that has reached the end of its lifetime.
@@ -209,7 +162,7 @@ pub async fn read_current(
     session: SessionId,
     at_least: Option<SystemVersion>,
     wait: Duration,
-    indices: Option<&[u32]>,
+    unknowns: &Unknowns,
 ) -> Result<(ReadResult, bool), NodeError> {
     let (node, clock) = (&access.node, &access.clock);
     let (checked_node, started) = (node.at_least(at_least), clock.now());
@@ -220,11 +173,11 @@ pub async fn read_current(
         if follows_feeds {
             match clock.timeout(remaining(), Box::pin(node.catch_up(session))).await {
                 Some(caught_up) => status = caught_up?,
-                None => return Ok((checked_node.read(session, None, indices).await?, false)),
+                None => return Ok((checked_node.read(session, None, unknowns).await?, false)),
             }
         }
         let version = status.system_version.max(at_least.unwrap_or_default());
-        match checked_node.read_solved(session, version, remaining(), indices).await {
+        match checked_node.read_solved(session, version, remaining(), unknowns).await {
             // The caller did not ask for the lost version, so retry with the new epoch's current
             // version.
             Err(error) if error.is_update_lost() && at_least.is_none() => {}
@@ -246,7 +199,7 @@ fn with_settled_flag(result: ReadResult, version: Option<SystemVersion>) -> (Rea
 
 /// Starts a response with the `weir-*` headers that describe the solution.
 fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseBuilder {
-    let ReadResult { status, state } = result;
+    let ReadResult { status, state, .. } = result;
     let mut response = HttpResponse::Ok();
     response
         .insert_header(("cache-control", "no-store, no-transform"))
@@ -317,8 +270,8 @@ fn binary_response(
 }
 
 /// Builds the JSON response document without `x`, which `json_with_x` appends.
-fn document(result: &ReadResult, settled: bool, indices: Option<Vec<u32>>) -> SolutionResponse<'_> {
-    let ReadResult { status, state } = result;
+fn document(result: &ReadResult, settled: bool) -> SolutionResponse<'_> {
+    let ReadResult { status, state, .. } = result;
     SolutionResponse {
         session_id: status.session_id,
         settled,
@@ -336,8 +289,8 @@ fn document(result: &ReadResult, settled: bool, indices: Option<Vec<u32>>) -> So
             converged: state.converged,
         }),
         accuracy: state.as_ref().and_then(|state| state.accuracy_fields()),
-        indices,
-        labels: None,
+        indices: result.indices.as_deref(),
+        labels: result.labels.as_ref().map(|labels| &labels[..]),
         x: None,
     }
 }
@@ -433,11 +386,9 @@ fn parse_query(request: &HttpRequest) -> Result<SolutionParams, Problem> {
 
 fn parse_indices(list: &str, indices: &mut Vec<Id>, errors: &mut FieldErrors) {
     for token in list.split(',') {
-        let is_number = token.trim().chars().all(|c| c.is_ascii_digit() || "+-.".contains(c));
-        match token.trim().parse::<u32>() {
-            Ok(index) => indices.push(Id::Index(index as usize)),
-            Err(_) if !is_number => indices.push(Id::Name(decode_name(token))),
-            Err(_) => errors.push(FieldError::invalid_parameter(
+        match parse_id(&decode_name(token)) {
+            Some(id) => indices.push(id),
+            None => errors.push(FieldError::invalid_parameter(
                 &format!("indices/{}", indices.len()),
                 "comma-separated, zero-based indices or labels",
                 token,

@@ -33,12 +33,9 @@ struct SolveSummary {
 /// single solve.
 pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
     // The document has all of `x` or none of it.
-    if prepared
-        .stream
-        .follow
-        .take()
-        .is_some_and(|it| matches!(it, Follow::Entries(_) | Follow::Progress))
-    {
+    if prepared.stream.follow.take().is_some_and(|it| {
+        matches!(it, Follow::Entries(_) | Follow::Labeled { .. } | Follow::Progress)
+    }) {
         prepared.warnings.push(Warning {
             pointer: "/options/follow".to_owned(),
             detail: "ignored with `Accept: application/json`, which sends no frames".to_owned(),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use weir_formats::numpy::inflated_bytes;
 use weir_solver::advanced::LinearSystem;
 
-use crate::http::request::raw::{estimate_file_bytes, estimate_table_bytes};
+use crate::http::request::raw::{estimate_file_bytes, estimate_json_bytes, estimate_table_bytes};
 use crate::policy::request_memory::Reservation;
 use crate::protocol::network::NetworkParts;
 use crate::protocol::options::RequestOptions;
@@ -60,8 +60,14 @@ impl FileRoot {
         }
         if is_edge_table || !ground.is_empty() || !inject.is_empty() {
             let detail =
-                "a .csv table of edges takes `ground` and `inject`; other files take `vector_file`";
+                "a .csv table of edges takes `ground` and `inject`; other files take `rhs_file`";
             return Err(invalid(detail.to_owned()));
+        }
+        if matrix.extension().is_some_and(|it| it == "json") && vector.is_none() {
+            let body = load(&matrix, estimate_json_bytes, memory)?;
+            let request =
+                SolveRequest::from_json_with_options(options.clone(), &body)?.assemble()?;
+            return Ok(PreparedSolve { options: options.solve, stream: options.stream, ..request });
         }
         // If the matrix is a symbolic link, the file next to the link comes first.
         let sibling = || sibling_rhs_path(&named).or_else(|| sibling_rhs_path(&matrix));
@@ -75,7 +81,7 @@ impl FileRoot {
         let RequestOptions { solve, stream, mut warnings } = options;
         if source == RhsSource::Ones {
             let detail =
-                "no right-hand side was found, so b is all ones; pass `vector_file`".to_owned();
+                "no right-hand side was found, so b is all ones; pass `rhs_file`".to_owned();
             warnings.push(Warning { pointer: String::new(), detail });
         }
         Ok(PreparedSolve {

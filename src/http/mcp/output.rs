@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Serialize;
 use serde_json::Value;
+use weir_solver::OutputValue;
 
-use crate::protocol::outputs::OutputJson;
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// Maximum size of a result in JSON, which leaves room for the envelope within 20,000 characters.
@@ -66,10 +66,10 @@ pub fn describe(problem: &Problem) -> String {
 }
 
 /// Describes an output, such as `L2 = 1.25 ± 1e-15 (was 0.5), violated, loading 125.0%`.
-pub fn describe_value(output: &OutputJson) -> String {
-    let OutputJson { name, value, error_bound, state, loading, base, .. } = output;
+pub fn describe_value(output: &OutputValue) -> String {
+    let OutputValue { name, value, error_bound, state, loading, base, .. } = output;
     let Some(value) = value else { return format!("{name} is undetermined") };
-    let mut text = format!("{name} = {value} ± {:.0e}", error_bound.unwrap_or(f64::INFINITY));
+    let mut text = format!("{name} = {value} ± {error_bound:.0e}");
     text.extend(base.map(|base| format!(" (was {base})")));
     if output.min.or(output.max).is_some() {
         let _ = write!(text, ", {}", state.as_str());

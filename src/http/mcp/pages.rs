@@ -14,7 +14,7 @@ use crate::policy::access::Permission;
 use crate::protocol::accuracy::ErrorBoundDef;
 use crate::protocol::json::is_default;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::session::messages::ReadResult;
+use crate::session::messages::{ReadResult, Unknowns};
 
 pub const TEMPLATE: &str = "weir://sessions/{session_id}/x{?start,version}";
 pub const DESCRIPTION: &str = "The solution x of a session, 500 entries at a time from index \
@@ -48,6 +48,8 @@ struct Page<'a> {
     start: u32,
     x: &'a [f64],
     #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<&'a Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
 
@@ -58,11 +60,11 @@ struct Page<'a> {
 pub async fn read_named(
     access: &Access,
     name: SessionName,
-    indices: Option<&[u32]>,
+    unknowns: &Unknowns,
 ) -> Result<(ReadResult, bool), HttpProblem> {
     let read = async {
         let session = access.node.resolve(Permission::Read, name).await?;
-        Ok(read_current(access, session, None, DEFAULT_WAIT, indices).await?)
+        Ok(read_current(access, session, None, DEFAULT_WAIT, unknowns).await?)
     };
     access.charge_if_unknown(name, Box::pin(read)).await
 }
@@ -73,8 +75,9 @@ pub async fn read_named(
 /// Fails if the URI is invalid, the session has no solution, or its version has changed.
 pub async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
     let (name, Query { start, version }) = parse(uri)?;
-    let indices = Vec::from_iter(start..start.saturating_add(PAGE_ENTRIES));
-    let (result, settled) = read_named(access, name, Some(&indices)).await?;
+    let ids = (start..start.saturating_add(PAGE_ENTRIES)).map(|index| (index as usize).into());
+    let page = Unknowns { ids: Some(ids.collect()), with_labels: true };
+    let (result, settled) = read_named(access, name, &page).await?;
     let (status, state) = (&result.status, summary::solution(&result)?);
     let (SystemVersion(current), unknowns) = (status.system_version, status.unknowns);
     if version.is_some_and(|version| version != status.system_version) {
@@ -97,6 +100,7 @@ pub async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
         error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
         start,
         x: &state.x,
+        labels: result.labels.as_deref(),
         // The internal ID cannot refer to a later session of the same name.
         next: (end < unknowns).then(|| {
             format!("{}?start={end}&version={current}", self::uri(status.internal_id.into()))

@@ -4,7 +4,7 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use weir_solver::{ErrorBound, MethodName};
+use weir_solver::{ErrorBound, Id, MethodName};
 
 use crate::http::api::solution::check_not_expired;
 use crate::http::mcp::output::shorten;
@@ -13,14 +13,17 @@ use crate::http::mcp::tool::invalid_arguments;
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::accuracy::ErrorBoundDef;
 use crate::protocol::frame::EndReason;
+use crate::protocol::json::string_bytes;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::Residual;
 use crate::protocol::warning::Warning;
-use crate::session::messages::{ReadResult, SolutionState};
+use crate::session::messages::{ReadResult, SolutionState, Unknowns};
 
 pub const MAX_ENTRIES: usize = 100;
 /// Number of entries that are shown if the caller asks for none.
 const LARGEST_ENTRIES: usize = 10;
+/// Fewer are shown if their labels take more than this as JSON.
+const MAX_LABEL_BYTES: u64 = 3_000;
 /// Maximum number of warnings, and of singular parts, that are described.
 const MAX_NOTES: usize = 3;
 
@@ -51,65 +54,66 @@ pub struct Summary {
 #[derive(Serialize, JsonSchema)]
 pub struct Entry {
     pub index: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
     pub value: f64,
 }
 
 /// The entries of `x` that a caller asks for.
-#[derive(Debug, Clone, Default)]
-pub struct Selection(Option<Vec<u32>>);
+#[derive(Debug, Clone)]
+pub struct Selection(pub Unknowns);
 
 impl Selection {
     /// # Errors
     /// Fails for too many indices.
-    pub fn new(indices: Option<Vec<u32>>) -> Result<Self, Problem> {
+    pub fn new(indices: Option<Vec<Id>>) -> Result<Self, Problem> {
         match indices {
             Some(indices) if indices.len() > MAX_ENTRIES => Err(invalid_arguments(format!(
                 "entries: expected at most {MAX_ENTRIES} indices, found {}",
                 indices.len()
             ))
             .with_hint("read the session's resource to get all of x")),
-            indices => Ok(Self(indices.filter(|indices| !indices.is_empty()))),
+            ids => Ok(Self(Unknowns { ids: ids.filter(|ids| !ids.is_empty()), with_labels: true })),
         }
-    }
-
-    /// Returns the indices to read, or `None` if all of `x` is needed.
-    pub fn indices(&self) -> Option<&[u32]> {
-        self.0.as_deref()
     }
 
     /// # Errors
     /// Fails if an index is not less than `unknowns`.
     pub fn check(&self, unknowns: usize) -> Result<(), Problem> {
-        let Some(index) = self.0.iter().flatten().find(|index| **index as usize >= unknowns) else {
+        let Some(index) =
+            self.0.ids.iter().flatten().find(|id| matches!(id, Id::Index(it) if *it >= unknowns))
+        else {
             return Ok(());
         };
         let detail =
             format!("entries: expected zero-based indices less than {unknowns}, found {index}");
         Err(Problem::new(ProblemKind::UnknownIndex, detail))
     }
+}
 
-    /// Selects the entries from `x`, which was read with [`indices`](Self::indices). O(n).
-    fn entries(&self, x: &[f64]) -> Vec<Entry> {
-        let entry = |(index, value): (u32, &f64)| Entry { index, value: *value };
-        if let Some(indices) = &self.0 {
-            return indices.iter().copied().zip(x).map(entry).collect();
-        }
-        let mut largest: Vec<Entry> = vec![];
-        for candidate in (0..).zip(x).map(entry) {
-            if largest
-                .get(LARGEST_ENTRIES - 1)
-                .is_none_or(|it| candidate.value.abs() > it.value.abs())
-            {
-                let rank = largest.partition_point(|it| it.value.abs() >= candidate.value.abs());
-                largest.insert(rank, candidate);
-                largest.truncate(LARGEST_ENTRIES);
-            }
-        }
-        if x.len() <= LARGEST_ENTRIES {
-            largest.sort_by_key(|entry| entry.index);
-        }
-        largest
+/// Returns the selected entries of `x`, or else the largest ones. O(n).
+fn entries(ReadResult { indices, labels, .. }: &ReadResult, x: &[f64]) -> Vec<Entry> {
+    let label = |place: usize| labels.as_ref().map(|labels| &labels[place]);
+    let entry = |(place, index)| Entry { index, label: label(place).cloned(), value: x[place] };
+    if let Some(indices) = indices {
+        return indices.iter().copied().enumerate().map(entry).collect();
     }
+    let mut largest: Vec<usize> = vec![];
+    for index in (0..x.len()).filter(|&it| label(it).is_none_or(|label| !label.is_empty())) {
+        if largest.get(LARGEST_ENTRIES - 1).is_none_or(|&it| x[index].abs() > x[it].abs()) {
+            largest.insert(largest.partition_point(|&it| x[it].abs() >= x[index].abs()), index);
+            largest.truncate(LARGEST_ENTRIES);
+        }
+    }
+    let mut bytes = 0;
+    largest.retain(|&index| {
+        bytes += label(index).map_or(0, |label| string_bytes(label));
+        bytes <= MAX_LABEL_BYTES
+    });
+    if x.len() <= LARGEST_ENTRIES {
+        largest.sort_unstable();
+    }
+    largest.into_iter().map(|index| entry((index, index as u32))).collect()
 }
 
 impl Summary {
@@ -144,10 +148,10 @@ impl Summary {
             iteration: status.iteration,
             residual: Residual { residual_norm, relative_residual, residual_is_bound, converged },
             error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
-            entries: selection.entries(&state.x),
+            entries: entries(result, &state.x),
             resource: pages::uri(status.session_id),
             warnings: notes.iter().map(|note| shorten(note)).collect(),
-            heading: match selection.0 {
+            heading: match selection.0.ids {
                 None if status.unknowns > LARGEST_ENTRIES => "Largest entries",
                 None | Some(_) => "Entries",
             },
@@ -159,7 +163,7 @@ impl Summary {
 ///
 /// # Errors
 /// Says why it has neither.
-pub fn solution(ReadResult { status, state }: &ReadResult) -> Result<&SolutionState, Problem> {
+pub fn solution(ReadResult { status, state, .. }: &ReadResult) -> Result<&SolutionState, Problem> {
     check_not_expired(status)?;
     let name = status.session_id;
     if let Some(reason) = &status.unsolvable_reason {
@@ -198,7 +202,9 @@ impl fmt::Display for Summary {
         let (residual, bound) = (self.residual.relative_residual, self.error_bound);
         writeln!(f, "Relative residual {residual:.1e}. Error bound of each entry: {bound}.")?;
         // `Debug` prints every digit, and uses an exponent where that is shorter.
-        let entries = self.entries.iter().map(|it| format!("x[{}] = {:?}", it.index, it.value));
+        let entries = self.entries.iter().map(|it| {
+            format!("x[{}] = {:?}", it.label.as_ref().unwrap_or(&it.index.to_string()), it.value)
+        });
         write!(f, "{}: {}", self.heading, Vec::from_iter(entries).join(", "))?;
         self.warnings.iter().try_for_each(|warning| write!(f, "\nWarning: {warning}"))
     }

@@ -1,6 +1,5 @@
 //! Execution of queries on this node's own sessions. Evicted sessions are restored on demand.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use actix::MailboxError;
@@ -25,7 +24,7 @@ use crate::session::labels::Labeled;
 use crate::session::messages::{
     ApplyUpdates, DeleteStored, Export, GetLabels, GetResiduals, GetSessionStatus, OpenError,
     QueryEntries, QueryError, QueryOutputs, QuerySystem, ReadResult, ReadSolution,
-    RequestCertificate, SessionError, SessionHandle, SolutionError, Verify,
+    RequestCertificate, SessionError, SessionHandle, SolutionError, Unknowns, Verify,
 };
 use crate::session::query::{NetworkQueryError, SessionPicture};
 use crate::swarm::message::{Query, Reply, Response};
@@ -52,8 +51,8 @@ impl Node {
                 let handle = self.find_consistent(Permission::Read, session).await?;
                 Response::Residuals(handle.residuals.send(GetResiduals(session)).await?)
             }
-            Query::Read { min_version, indices } => Response::ReadResult(Box::new(
-                self.read_local(session, min_version, indices).await?,
+            Query::Read { min_version, unknowns } => Response::ReadResult(Box::new(
+                self.read_local(session, min_version, unknowns).await?,
             )),
             Query::Update(mut updates) => {
                 if updates.iter().any(|update| update.report.is_some()) {
@@ -106,7 +105,7 @@ impl Node {
             }
             Query::Labels(ids) => {
                 let labels = self.call_session(session, |it| it.labels.send(GetLabels)).await?;
-                let resolved = labels.resolve(ids.as_deref());
+                let resolved = labels.positions(&ids);
                 Response::Labels(resolved.map_err(|it| NetworkQueryError::Selection(it.into()))?)
             }
             Query::Delete => self.delete_local(session).await.map(|()| Response::Deleted)?,
@@ -185,17 +184,20 @@ impl Node {
         &self,
         session: SessionId,
         min_version: Option<SystemVersion>,
-        indices: Option<Vec<u32>>,
+        unknowns: Unknowns,
     ) -> Result<ReadResult, NodeError> {
-        let request = ReadSolution { min_version, indices: indices.map(Arc::from) };
-        let ReadResult { status, state } = loop {
+        let request = ReadSolution { min_version, unknowns };
+        let result: ReadResult = loop {
             let handle = self.find_consistent(Permission::Read, session).await?;
             match handle.solution.send(request.clone()).await? {
                 Err(SolutionError::Evicted) => {}
                 result => break self.check_lease(&handle).and(result.map_err(Into::into))?,
             }
         };
-        Ok(ReadResult { status: self.with_node_status(status), state })
+        match result.unknown_label {
+            Some(error) => Err(NetworkQueryError::Selection(error).into()),
+            None => Ok(ReadResult { status: self.with_node_status(result.status), ..result }),
+        }
     }
 
     async fn certify_local(

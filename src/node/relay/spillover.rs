@@ -230,7 +230,7 @@ impl Node {
 fn original_checkpoint(mut solver: Solver, imported: ImportedState) -> Checkpoint {
     // Send the original guess: the owner must tell the client that it was replaced, and report
     // changes in `x` relative to it.
-    let x = solver.take_replaced_guess().unwrap_or_else(|| solver.x());
+    let x = solver.take_replaced_guess().unwrap_or_else(|| solver.iterate());
     let network = solver.network().cloned();
     let (matrix, rhs) = solver.into_parts();
     let (version, ImportedState { accepted, reports }) = (Default::default(), imported);

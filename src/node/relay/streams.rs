@@ -64,6 +64,9 @@ impl Node {
         {
             return Err(QueryError::OutOfRange { unknowns }.into());
         }
+        if from.is_none() {
+            self.indices(session, &follow.labels()).await?;
+        }
         let subscription = Subscription { session, follow, from };
         let source = self.find_source(&subscription).await.map_err(|error| self.redact(error))?;
         let (subscriber, frames) = self.subscriber_channel(socket)?;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use weir_solver::{BoundKind, LimitState, Limits, OutputSelection, OutputValue};
+use weir_solver::{LimitState, OutputSelection, OutputValue};
 
 use crate::node::Node;
 use crate::node::watch::shared_reader::SharedOutputs;
 use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
-use crate::protocol::outputs::{BYTES_PER_OUTPUT, OutputJson};
+use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::watch::{Watch, WatchedOutputs};
 
 /// Whether the session will still improve the values of a version.
@@ -66,7 +66,7 @@ impl LimitStates {
         }))
     }
 
-    fn update(&mut self, shared: &SharedOutputs, finality: Finality) -> Option<Vec<OutputJson>> {
+    fn update(&mut self, shared: &SharedOutputs, finality: Finality) -> Option<Vec<OutputValue>> {
         let (result, previous) = (&shared.0, self.previous.replace(Arc::clone(shared)));
         let mut remaining = std::mem::take(&mut self.alerts);
         // Otherwise every update could make all outputs uncertain for a moment.
@@ -84,11 +84,13 @@ impl LimitStates {
             }
             has_changed |= state != before;
             if state != before || !self.reports_only_changes {
-                outputs.push(OutputValue { state, ..output.clone() }.into());
+                outputs.push(OutputValue { state, ..output.clone() });
             }
         }
         has_changed |= !remaining.is_empty();
-        outputs.extend(remaining.into_keys().filter(|_| self.reports_only_changes).map(cleared));
+        outputs.extend(
+            remaining.into_keys().filter(|_| self.reports_only_changes).map(OutputValue::cleared),
+        );
         let is_repeated = previous.as_deref().is_some_and(|(it, _)| {
             it.system_version == result.system_version && (it.converged || it == result)
         });
@@ -100,18 +102,4 @@ impl LimitStates {
 /// Returns the memory for the values or the alerts of the outputs with these `names`.
 fn bytes<'a>(names: impl Iterator<Item = &'a String>) -> u64 {
     names.map(|name| BYTES_PER_OUTPUT + name.len() as u64).sum()
-}
-
-/// Returns what clears the alert of an output that was removed or has lost its limits.
-fn cleared(name: String) -> OutputJson {
-    OutputJson::from(OutputValue {
-        index: 0,
-        name,
-        value: None,
-        error_bound: f64::INFINITY,
-        error_bound_kind: BoundKind::None,
-        limits: Limits::default(),
-        state: LimitState::Within,
-        base: None,
-    })
 }

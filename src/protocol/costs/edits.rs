@@ -3,21 +3,35 @@
 
 use weir_solver::{Change, Id, Update};
 
-use crate::protocol::costs::MAX_EDITS;
+use crate::policy::reports::CostReport;
+use crate::protocol::fields::{
+    MAX_EDITS, read_edits, read_optional_number, report_missing, skip_unknown_field,
+};
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
-use crate::protocol::matrix::unknown_field_warning;
-use crate::protocol::outputs::{Ids, read_id};
+use crate::protocol::output_fields::read_limit_edit;
+use crate::protocol::outputs::{Ids, read_edge_id, read_id, read_name};
+use crate::protocol::system_fields::{read_edges, read_ground};
 use crate::protocol::warning::Warning;
 
+/// The fields of an update or a what-if case that hold edits.
+pub const EDIT_FIELDS: [&str; 11] = [
+    "delta_costs",
+    "rhs_updates",
+    "delta_matrix",
+    "matrix_updates",
+    "edge_updates",
+    "limits",
+    "remove_edges",
+    "remove_nodes",
+    "add_nodes",
+    "ground",
+    "add_edges",
+];
 pub const DELTA_FIELDS: [&str; 2] = ["indices", "values"];
 pub const DELTA_MATRIX_FIELDS: [&str; 3] = ["rows", "cols", "values"];
 pub const RHS_FIELDS: [&str; 3] = ["index", "old_value", "new_value"];
 pub const ENTRY_FIELDS: [&str; 4] = ["row", "col", "old_value", "new_value"];
 pub const EDGE_FIELDS: [&str; 3] = ["edge", "weight", "offset"];
-
-/// Maximum number of warnings, such as for unknown JSON fields, that are returned to the client for
-/// one update.
-pub const MAX_WARNINGS: usize = 16;
 
 const NUMBER_EXPECTED: &str = "a number";
 
@@ -29,11 +43,9 @@ pub struct Edits {
     indices: Ids,
     values: Vec<f64>,
     assignments: Vec<(Id, f64, Option<f64>)>,
-    /// Additions to entries of `A`. The other edits are appended by `into_delta`.
+    /// Additions to `A`, and edits of the network. `into_delta` appends the others.
     delta: Update,
     entry_assignments: Vec<(Id, Id, f64, Option<f64>)>,
-    /// The edge, weight and offset of each edge update.
-    edges: Vec<(Id, Option<f64>, Option<f64>)>,
 }
 
 impl Edits {
@@ -48,7 +60,6 @@ impl Edits {
             + self.assignments.len()
             + self.delta.len()
             + self.entry_assignments.len()
-            + self.edges.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -62,28 +73,27 @@ impl Edits {
 
     /// Returns the number of additions to `A`, which precede the assignments to `A`.
     pub fn entry_additions(&self) -> usize {
-        self.delta.len()
+        self.delta.entries().len()
     }
 
-    /// Returns the `(row of b, value)` pairs parsed by [`read_costs`](Self::read_costs).
-    pub fn into_pairs(self) -> Vec<(u32, f64)> {
-        self.indices.into_indices().into_iter().zip(self.values).collect()
+    /// Makes the values of [`read_additions`](Self::read_additions) those of `report`.
+    pub fn into_report(self, mut report: CostReport) -> CostReport {
+        for (id, value) in self.indices.into_ids().zip(self.values) {
+            report.push(id, value);
+        }
+        report
     }
 
     pub fn into_delta(self) -> Update {
-        let Self { present: _, indices, values, assignments, mut delta, entry_assignments, edges } =
-            self;
+        let Self { present: _, indices, values, assignments, mut delta, entry_assignments } = self;
         for (row, value) in indices.into_ids().zip(values) {
-            delta.edit_rhs_at(row, Change::Add(value), None);
+            delta.edit_rhs(row, Change::Add(value), None);
         }
         for (row, value, old_value) in assignments {
-            delta.edit_rhs_at(row, Change::Set(value), old_value);
+            delta.edit_rhs(row, Change::Set(value), old_value);
         }
         for (row, col, value, old_value) in entry_assignments {
-            delta.edit_entry_at(row, col, Change::Set(value), old_value);
-        }
-        for (edge, weight, offset) in edges {
-            delta.edit_edge(edge, weight, offset);
+            delta.edit_entry(row, col, Change::Set(value), old_value);
         }
         delta
     }
@@ -95,35 +105,63 @@ impl Edits {
         warnings: &mut Vec<Warning>,
     ) -> Result<(), SyntaxError> {
         self.present = true;
-        ([self.indices], self.values) = read_arrays(reader, warnings, &DELTA_FIELDS, Ids::read)?;
+        ([self.indices], self.values) = read_arrays(reader, warnings, &DELTA_FIELDS)?;
         Ok(())
     }
 
-    /// Reads a report's `local_costs`. It takes no labels, because a signature covers indices.
-    pub fn read_costs(
+    /// Reads the field `name`, which is one of [`EDIT_FIELDS`].
+    pub fn read(
         &mut self,
         reader: &mut JsonReader<'_>,
+        name: &str,
         warnings: &mut Vec<Warning>,
     ) -> Result<(), SyntaxError> {
         self.present = true;
-        ([self.indices], self.values) =
-            read_arrays(reader, warnings, &DELTA_FIELDS, Ids::read_indices)?;
-        Ok(())
+        match name {
+            "delta_costs" => self.read_additions(reader, warnings),
+            "rhs_updates" => self.read_rhs_updates(reader, warnings),
+            "delta_matrix" => self.read_entry_additions(reader, warnings),
+            "matrix_updates" => self.read_matrix_updates(reader, warnings),
+            "edge_updates" => self.read_edge_updates(reader, warnings),
+            "limits" => read_edits(reader, |it| read_limit_edit(it, &mut self.delta, warnings)),
+            "remove_edges" => self.read_items(reader, read_edge_id, Update::remove_edge),
+            "remove_nodes" => self.read_items(reader, read_id, Update::remove_node),
+            "add_nodes" => self.read_items(reader, read_name, Update::add_node),
+            "ground" => self.read_items(reader, read_ground, Update::ground),
+            _ => {
+                let edges = read_edges(reader, warnings, |_, ends| {
+                    ends.map(|end| end.as_ref().map_or("ground".to_owned(), Id::to_string))
+                        .join("-")
+                })?;
+                edges.into_iter().for_each(|edge| _ = self.delta.add_edge(edge));
+                Ok(())
+            }
+        }
+    }
+
+    fn read_items<T>(
+        &mut self,
+        reader: &mut JsonReader<'_>,
+        read: fn(&mut JsonReader<'_>) -> Result<Option<T>, SyntaxError>,
+        add: fn(&mut Update, T) -> &mut Update,
+    ) -> Result<(), SyntaxError> {
+        read_edits(reader, |reader| {
+            read(reader).map(|item| _ = item.map(|it| add(&mut self.delta, it)))
+        })
     }
 
     /// Reads `edge_updates`, the new weights and offsets of edges.
-    pub fn read_edge_updates(
+    fn read_edge_updates(
         &mut self,
         reader: &mut JsonReader<'_>,
         warnings: &mut Vec<Warning>,
     ) -> Result<(), SyntaxError> {
-        self.present = true;
         read_edits(reader, |reader| {
             let (mut edge, mut weight, mut offset) = (None, None, None);
             let is_object =
                 reader.object("an object with `edge` and `weight`", |reader, name| {
                     match name {
-                        "edge" => edge = read_id(reader)?,
+                        "edge" => edge = read_edge_id(reader)?,
                         "weight" => weight = read_optional_number(reader)?,
                         "offset" => offset = read_optional_number(reader)?,
                         _ => skip_unknown_field(warnings, reader, name, &EDGE_FIELDS)?,
@@ -134,36 +172,33 @@ impl Edits {
                 let no_change = ("weight", weight.or(offset).is_none(), "`weight` or `offset`");
                 report_missing(reader, &[("edge", edge.is_none(), "an edge's name"), no_change]);
             }
-            self.edges.extend(edge.map(|edge| (edge, weight, offset)));
+            edge.into_iter().for_each(|edge| _ = self.delta.edit_edge(edge, weight, offset));
             Ok(())
         })
     }
 
     /// Reads `delta_matrix`, the additions to entries of `A`.
-    pub fn read_entry_additions(
+    fn read_entry_additions(
         &mut self,
         reader: &mut JsonReader<'_>,
         warnings: &mut Vec<Warning>,
     ) -> Result<(), SyntaxError> {
-        self.present = true;
-        let ([rows, cols], values) =
-            read_arrays(reader, warnings, &DELTA_MATRIX_FIELDS, Ids::read)?;
+        let ([rows, cols], values) = read_arrays(reader, warnings, &DELTA_MATRIX_FIELDS)?;
         // One edit beyond the limit is enough for the update to be rejected.
         for ((row, col), value) in
             rows.into_ids().zip(cols.into_ids()).zip(values).take(MAX_EDITS + 1)
         {
-            self.delta.edit_entry_at(row, col, Change::Add(value), None);
+            self.delta.edit_entry(row, col, Change::Add(value), None);
         }
         Ok(())
     }
 
     /// Reads `rhs_updates`, the assignments to entries of `b`.
-    pub fn read_rhs_updates(
+    fn read_rhs_updates(
         &mut self,
         reader: &mut JsonReader<'_>,
         warnings: &mut Vec<Warning>,
     ) -> Result<(), SyntaxError> {
-        self.present = true;
         let assignments = &mut self.assignments;
         read_edits(reader, |reader| {
             let (mut index, mut old, mut new) = (None, None, None);
@@ -191,12 +226,11 @@ impl Edits {
     }
 
     /// Reads `matrix_updates`, the assignments to entries of `A`.
-    pub fn read_matrix_updates(
+    fn read_matrix_updates(
         &mut self,
         reader: &mut JsonReader<'_>,
         warnings: &mut Vec<Warning>,
     ) -> Result<(), SyntaxError> {
-        self.present = true;
         let assignments = &mut self.entry_assignments;
         read_edits(reader, |reader| {
             let (mut row, mut col, mut old, mut new) = (None, None, None, None);
@@ -234,7 +268,6 @@ fn read_arrays<const N: usize>(
     reader: &mut JsonReader<'_>,
     warnings: &mut Vec<Warning>,
     fields: &[&'static str],
-    read_ids: fn(&mut JsonReader<'_>) -> Result<Option<Ids>, SyntaxError>,
 ) -> Result<([Ids; N], Vec<f64>), SyntaxError> {
     let (mut indices, mut values) = ([const { None::<Ids> }; N], None);
     let (mut indices_seen, mut values_seen) = ([false; N], false);
@@ -246,7 +279,7 @@ fn read_arrays<const N: usize>(
     let is_object = reader.object(expected, |reader, name| {
         match fields.iter().position(|field| *field == name) {
             Some(axis) if axis < N => {
-                (indices_seen[axis], indices[axis]) = (true, read_ids(reader)?)
+                (indices_seen[axis], indices[axis]) = (true, Ids::read(reader)?)
             }
             Some(_) => (values_seen, values) = (true, reader.numbers()?),
             None => skip_unknown_field(warnings, reader, name, fields)?,
@@ -268,53 +301,4 @@ fn read_arrays<const N: usize>(
         reader.errors.push(FieldError { pointer, expected, found });
     }
     Ok((indices.map(Option::unwrap_or_default), values.unwrap_or_default()))
-}
-
-/// Skips an unknown field and adds a warning, up to `MAX_WARNINGS` in total.
-pub fn skip_unknown_field(
-    warnings: &mut Vec<Warning>,
-    reader: &mut JsonReader<'_>,
-    name: &str,
-    known: &[&'static str],
-) -> Result<(), SyntaxError> {
-    if warnings.len() < MAX_WARNINGS {
-        warnings.push(unknown_field_warning(reader, name, known));
-    }
-    reader.skip()
-}
-
-/// Reads an array of edits, and records an error if there are more than `MAX_EDITS`.
-pub fn read_edits(
-    reader: &mut JsonReader<'_>,
-    mut read_edit: impl FnMut(&mut JsonReader<'_>) -> Result<(), SyntaxError>,
-) -> Result<(), SyntaxError> {
-    let mut excess = 0_usize;
-    reader.array("an array of edits", |reader, index| {
-        if index < MAX_EDITS {
-            return read_edit(reader);
-        }
-        excess += 1;
-        reader.skip()
-    })?;
-    if excess > 0 {
-        reader.push_error(format!("at most {MAX_EDITS} edits"), format!("{excess} more"));
-    }
-    Ok(())
-}
-
-/// Records an error for each missing field. `fields` holds `(name, is_missing, expected)`. Fields
-/// that already have an error, because they were present but invalid, are skipped.
-pub fn report_missing(reader: &mut JsonReader<'_>, fields: &[(&str, bool, &str)]) {
-    for (name, _, expected) in fields.iter().filter(|(_, is_missing, _)| *is_missing) {
-        let pointer = format!("{}/{name}", reader.pointer());
-        if reader.errors.list().iter().any(|error| error.pointer == pointer) {
-            continue;
-        }
-        let (expected, found) = ((*expected).to_owned(), "nothing".to_owned());
-        reader.errors.push(FieldError { pointer, expected, found });
-    }
-}
-
-pub fn read_optional_number(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
-    if reader.null()? { Ok(None) } else { reader.number() }
 }

@@ -8,6 +8,7 @@ use crate::ids::{SessionName, UpdateSource};
 use crate::protocol::costs::update::Propagation;
 use crate::protocol::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
 use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::outputs::Ids;
 use crate::protocol::problem::{Problem, ProblemKind};
 
 const ARRAY_NAMES: [&str; 10] = [
@@ -27,7 +28,8 @@ impl CostUpdate {
     /// Parses an update from an `.npz` archive with additions to `b` (`delta_indices`,
     /// `delta_values`), assignments to `b` (`rhs_indices`, `rhs_values`), additions to `A`
     /// (`delta_matrix_rows`, `delta_matrix_cols`, `delta_matrix_values`) and assignments to `A`
-    /// (`matrix_rows`, `matrix_cols`, `matrix_values`). Each group is optional.
+    /// (`matrix_rows`, `matrix_cols`, `matrix_values`). Each group is optional. An array of strings
+    /// has labels.
     ///
     /// # Errors
     /// Returns a problem if the archive is malformed or has invalid arrays, which are listed by
@@ -42,25 +44,26 @@ impl CostUpdate {
         arrays.check_names();
         let mut delta = Update::default();
         let [indices] = arrays.read_indices(["delta_indices"], "delta_values");
-        let additions = indices.len();
-        for (index, value) in indices.into_iter().zip(arrays.read_values("delta_values")) {
-            delta.edit_rhs(index as usize, Change::Add(value), None);
+        let additions = indices.count();
+        for (index, value) in indices.into_ids().zip(arrays.read_values("delta_values")) {
+            delta.edit_rhs(index, Change::Add(value), None);
         }
         let [indices] = arrays.read_indices(["rhs_indices"], "rhs_values");
-        for (index, value) in indices.into_iter().zip(arrays.read_values("rhs_values")) {
-            delta.edit_rhs(index as usize, Change::Set(value), None);
+        for (index, value) in indices.into_ids().zip(arrays.read_values("rhs_values")) {
+            delta.edit_rhs(index, Change::Set(value), None);
         }
         let [rows, cols] =
             arrays.read_indices(["delta_matrix_rows", "delta_matrix_cols"], "delta_matrix_values");
-        let entry_additions = rows.len();
-        let entries = rows.into_iter().zip(cols).zip(arrays.read_values("delta_matrix_values"));
+        let entry_additions = rows.count();
+        let entries =
+            rows.into_ids().zip(cols.into_ids()).zip(arrays.read_values("delta_matrix_values"));
         for ((row, col), value) in entries {
-            delta.edit_entry(row as usize, col as usize, Change::Add(value), None);
+            delta.edit_entry(row, col, Change::Add(value), None);
         }
         let [rows, cols] = arrays.read_indices(["matrix_rows", "matrix_cols"], "matrix_values");
-        let entries = rows.into_iter().zip(cols).zip(arrays.read_values("matrix_values"));
+        let entries = rows.into_ids().zip(cols.into_ids()).zip(arrays.read_values("matrix_values"));
         for ((row, col), value) in entries {
-            delta.edit_entry(row as usize, col as usize, Change::Set(value), None);
+            delta.edit_entry(row, col, Change::Set(value), None);
         }
         if !arrays.errors.is_empty() {
             return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &arrays.errors));
@@ -104,21 +107,26 @@ impl NpzReader<'_> {
 
     /// Reads the index arrays `names`, each of which must have the same length as the array
     /// `values`.
-    fn read_indices<const N: usize>(&mut self, names: [&str; N], values: &str) -> [Vec<u32>; N] {
+    fn read_indices<const N: usize>(&mut self, names: [&str; N], values: &str) -> [Ids; N] {
         let length = self.length(values);
         self.edits = self.edits.saturating_add(length);
         let lengths = names.map(|name| self.length(name));
         if self.edits > MAX_EDITS {
             let found = format!("{} or more", self.edits);
             self.push_error(values, format!("at most {MAX_EDITS} edits in total"), found);
-            return names.map(|_| vec![]);
+            return names.map(|_| Ids::default());
         }
         if let Some(index) = lengths.iter().position(|&other| other != length) {
             let expected = format!("length {length} (the length of `{values}`)");
             self.push_error(names[index], expected, format!("length {}", lengths[index]));
-            return names.map(|_| vec![]);
+            return names.map(|_| Ids::default());
         }
-        names.map(|name| self.read(name, to_indices))
+        names.map(|name| {
+            self.read(name, |array| match array.to_strings() {
+                Some(labels) => Ok(Ids::from(labels)),
+                None => to_indices(array).map(Ids::from),
+            })
+        })
     }
 
     fn read_values(&mut self, name: &str) -> Vec<f64> {
@@ -135,16 +143,16 @@ impl NpzReader<'_> {
         usize::try_from(length).unwrap_or(usize::MAX)
     }
 
-    fn read<T>(
+    fn read<T: Default>(
         &mut self,
         name: &str,
-        convert: impl FnOnce(weir_formats::numpy::Array<'_>) -> Result<Vec<T>, NumpyError>,
-    ) -> Vec<T> {
+        convert: impl FnOnce(weir_formats::numpy::Array<'_>) -> Result<T, NumpyError>,
+    ) -> T {
         match self.archive.array(name).and_then(|array| array.map(convert).transpose()) {
             Ok(numbers) => numbers.unwrap_or_default(),
             Err(error) => {
                 self.push_numpy_error(name, &error);
-                vec![]
+                T::default()
             }
         }
     }

@@ -90,11 +90,11 @@ impl Receipt {
             | NetworkField::RemoveEdges
             | NetworkField::RemoveNodes
             | NetworkField::AddNodes
-            | NetworkField::AddEdges => format!("/{}/{index}", error.field.as_str()),
-            NetworkField::Labels
-            | NetworkField::Edges
-            | NetworkField::Injection
-            | NetworkField::Selection => String::new(),
+            | NetworkField::Ground => format!("/{}/{index}", error.field.as_str()),
+            NetworkField::Labels | NetworkField::Edges | NetworkField::B => String::new(),
+            // The edges are given as columns, so no pointer selects one of them.
+            NetworkField::AddEdges => "/add_edges".to_owned(),
+            NetworkField::Selection => format!("/local_costs/indices/{index}"),
         };
         let pointer = format!("{}{edit}", self.pointer);
         Problem::from_network_error(ProblemKind::InvalidCosts, pointer, error)

@@ -10,13 +10,14 @@ use crate::policy::reports::{
     CostError, CostReport, MAX_AGENTS, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE, ReportError,
     ReportedEntry,
 };
-use crate::protocol::costs::edits::{Edits, report_missing, skip_unknown_field};
+use crate::protocol::costs::edits::{EDIT_FIELDS, Edits};
 use crate::protocol::costs::update::{
     describe_string, parse_timestamp_micros, read_body_session, read_name,
 };
 use crate::protocol::costs::{
     CostUpdate, InvalidUpdate, MAX_EDITS, ParsedUpdate, Propagation, Receipt, Target,
 };
+use crate::protocol::fields::{report_missing, skip_unknown_field};
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::keys::Signature;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -70,7 +71,7 @@ pub(super) fn read(
             Problem::from_field_errors(ProblemKind::InvalidRequest, &errors),
         )));
     };
-    let report = Some(Box::new(CostReport { costs: costs.into_pairs(), ..report }));
+    let report = Some(Box::new(costs.into_report(report)));
     Ok(Ok(CostUpdate {
         target: Target::Session(session),
         delta: Update::default(),
@@ -109,7 +110,7 @@ impl Fields {
             "session_id" => self.body_session = read_body_session(reader, self.url_session)?,
             "node_id" => self.report.agent = read_name(reader)?.unwrap_or_default(),
             "timestamp" => self.report.sent_at = read_timestamp(reader)?,
-            "local_costs" => self.costs.read_costs(reader, &mut self.warnings)?,
+            "local_costs" => self.costs.read_additions(reader, &mut self.warnings)?,
             "withdraw" => self.report.withdraws = reader.boolean()? == Some(true),
             "computation_confidence" => {
                 self.report.confidence = reader.number()?.unwrap_or_default()
@@ -124,7 +125,7 @@ impl Fields {
                 }
             }
             "feed" => reader.type_mismatch("no `feed` (a report targets a single session)")?,
-            "delta_costs" | "rhs_updates" | "delta_matrix" | "matrix_updates" | "edge_updates" => {
+            _ if EDIT_FIELDS.contains(&name) => {
                 reader.type_mismatch("no edits in a report (send them in a `cost_update`)")?
             }
             _ => skip_unknown_field(&mut self.warnings, reader, name, &FIELDS)?,

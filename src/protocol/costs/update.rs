@@ -5,18 +5,19 @@ use weir_solver::Update;
 
 use crate::ids::{FeedName, SessionName, UpdateKey, UpdateSource};
 use crate::policy::reports::CostReport;
-use crate::protocol::costs::edits::{Edits, skip_unknown_field};
+use crate::protocol::costs::edits::{EDIT_FIELDS, Edits};
 use crate::protocol::costs::{
     InvalidUpdate, MAX_EDITS, MAX_NAME_BYTES, ParsedUpdate, Receipt, report,
 };
 use crate::protocol::feeds::{MAX_FEED_EDITS, read_feed};
+use crate::protocol::fields::skip_unknown_field;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
 /// The JSON field names of a `cost_update` message. Any other field gets a warning.
-pub const FIELDS: [&str; 14] = [
+pub const FIELDS: [&str; 20] = [
     "type",
     "session_id",
     "feed",
@@ -26,6 +27,12 @@ pub const FIELDS: [&str; 14] = [
     "delta_matrix",
     "matrix_updates",
     "edge_updates",
+    "limits",
+    "remove_edges",
+    "remove_nodes",
+    "add_nodes",
+    "ground",
+    "add_edges",
     "source_node",
     "sequence",
     "update_id",
@@ -143,11 +150,9 @@ impl Fields {
                 self.body_session = read_body_session(reader, self.url_session)?;
             }
             "feed" => (self.feed_seen, self.feed) = (true, read_feed(reader)?),
-            "delta_costs" => self.edits.read_additions(reader, &mut self.warnings)?,
-            "rhs_updates" => self.edits.read_rhs_updates(reader, &mut self.warnings)?,
-            "delta_matrix" => self.edits.read_entry_additions(reader, &mut self.warnings)?,
-            "matrix_updates" => self.edits.read_matrix_updates(reader, &mut self.warnings)?,
-            "edge_updates" => self.edits.read_edge_updates(reader, &mut self.warnings)?,
+            _ if EDIT_FIELDS.contains(&name) => {
+                self.edits.read(reader, name, &mut self.warnings)?
+            }
             "source_node" => {
                 self.node_seen = true;
                 self.node = read_name(reader)?;
@@ -207,11 +212,7 @@ impl Fields {
             push_error("/session_id", "a session ID, in the body or in the URL", "nothing");
         }
         if !self.edits.is_present() {
-            push_error(
-                "",
-                "`delta_costs`, `rhs_updates`, `delta_matrix`, `matrix_updates` or `edge_updates`",
-                "none of them",
-            );
+            push_error("", &format!("one of `{}`", EDIT_FIELDS.join("`, `")), "none of them");
         }
         let is_keyed = self.sequence.is_some() || self.id.is_some();
         if self.sequence.is_some() && self.id.is_some() {
@@ -322,8 +323,8 @@ mod tests {
     use weir_solver::Change;
 
     use super::*;
-    use crate::protocol::costs::edits::MAX_WARNINGS;
     use crate::protocol::costs::read_line;
+    use crate::protocol::fields::MAX_WARNINGS;
 
     fn session() -> SessionName {
         SessionName::new("4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11").unwrap()

@@ -5,17 +5,19 @@ use serde_json::{Value, json};
 
 use crate::ids::{FeedName, SessionName};
 use crate::protocol::costs::report::MAX_TIMESTAMP_MS;
-use crate::protocol::costs::{MAX_EDITS, MAX_NAME_BYTES, MAX_UPDATES};
+use crate::protocol::costs::{EDIT_FIELDS, MAX_EDITS, MAX_NAME_BYTES, MAX_UPDATES};
 use crate::protocol::keys::{Hex, Signature};
-use crate::protocol::request::network::{EdgeUpdate, Id};
+use crate::protocol::request::network::{
+    EdgeId, EdgeUpdate, Edges, GroundedNode, Id, LimitUpdate, Name,
+};
 
 /// A request body that modifies a live system: one update of `A` or `b`, one agent's report of
 /// values for `b`, or an array of them.
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 pub enum CostRequest {
-    Update(CostUpdate),
-    Report(CostReport),
+    Update(Box<CostUpdate>),
+    Report(Box<CostReport>),
     /// Independent updates: each gets its own acknowledgement.
     Array(#[schemars(length(max = MAX_UPDATES))] Vec<CostItem>),
 }
@@ -23,18 +25,14 @@ pub enum CostRequest {
 #[derive(JsonSchema)]
 #[schemars(untagged, inline)]
 pub enum CostItem {
-    Update(CostUpdate),
-    Report(CostReport),
+    Update(Box<CostUpdate>),
+    Report(Box<CostReport>),
 }
 
 /// An update to `b` or `A` in a live session. It is applied atomically.
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
-#[schemars(extend("anyOf" = [
-    { "required": ["delta_costs"] }, { "required": ["rhs_updates"] },
-    { "required": ["delta_matrix"] }, { "required": ["matrix_updates"] },
-    { "required": ["edge_updates"] },
-]))]
+#[schemars(extend("anyOf" = EDIT_FIELDS.map(|field| json!({ "required": [field] }))))]
 pub struct CostUpdate {
     #[schemars(extend("enum" = ["cost_update", null]))]
     pub r#type: Option<String>,
@@ -46,21 +44,8 @@ pub struct CostUpdate {
     /// epoch. With `update_id`, it lets the server reject a duplicate that arrives after the ID has
     /// been forgotten.
     pub timestamp: Option<Time>,
-    /// Values to add to entries of `b`. They are applied before `rhs_updates`.
-    pub delta_costs: Option<SparseVector>,
-    /// New values for entries of `b`.
-    #[schemars(length(max = MAX_EDITS))]
-    pub rhs_updates: Option<Vec<RhsUpdate>>,
-    /// Values to add to entries of `A`, which need not be stored yet. They are applied before
-    /// `matrix_updates`.
-    pub delta_matrix: Option<SparseMatrix>,
-    /// New values for entries of `A`, which need not be stored yet. A value of 0 removes the entry.
-    #[schemars(length(max = MAX_EDITS))]
-    pub matrix_updates: Option<Vec<MatrixUpdate>>,
-    /// New weights and offsets, for a system that is built from edges. Such a system takes no edits
-    /// of `A`, and its edits of `b` change the injections.
-    #[schemars(length(max = MAX_EDITS))]
-    pub edge_updates: Option<Vec<EdgeUpdate>>,
+    #[schemars(flatten)]
+    pub edits: Edits,
     /// The sender's name. Together with `sequence` or `update_id` it forms an idempotency key, so
     /// that a retried update is applied only once.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
@@ -73,6 +58,36 @@ pub struct CostUpdate {
     pub propagation_depth: Option<u32>,
     #[schemars(range(min = 0, max = 1))]
     pub computation_confidence: Option<f64>,
+}
+
+#[derive(JsonSchema)]
+pub struct Edits {
+    /// Values to add to entries of `b`. They are applied before `rhs_updates`.
+    pub delta_costs: Option<SparseVector>,
+    /// New values for entries of `b`.
+    #[schemars(length(max = MAX_EDITS))]
+    pub rhs_updates: Option<Vec<RhsUpdate>>,
+    /// Values to add to entries of `A`, which need not be stored yet. They are applied before
+    /// `matrix_updates`.
+    pub delta_matrix: Option<SparseMatrix>,
+    /// New values for entries of `A`, which need not be stored yet. A value of 0 removes the entry.
+    #[schemars(length(max = MAX_EDITS))]
+    pub matrix_updates: Option<Vec<MatrixUpdate>>,
+    /// New weights and offsets, for a system that is built from edges. Such a system takes no edits
+    /// of `A`.
+    #[schemars(length(max = MAX_EDITS))]
+    pub edge_updates: Option<Vec<EdgeUpdate>>,
+    /// New limits for edges and outputs.
+    pub limits: Option<Vec<LimitUpdate>>,
+    /// Edges to remove. This field and the next four are applied first, in this order.
+    pub remove_edges: Option<Vec<EdgeId>>,
+    /// Nodes to remove, with their edges or else their rows and columns.
+    pub remove_nodes: Option<Vec<Id>>,
+    /// The labels of new nodes. Their rows, columns and entries of `b` are 0.
+    pub add_nodes: Option<Vec<Name>>,
+    /// The grounded nodes among `add_nodes`.
+    pub ground: Option<Vec<GroundedNode>>,
+    pub add_edges: Option<Edges>,
 }
 
 impl CostUpdate {
@@ -92,13 +107,6 @@ impl CostUpdate {
 pub enum Time {
     Text(String),
     Milliseconds(f64),
-}
-
-/// Indices into `b`, and one value for each.
-#[derive(JsonSchema)]
-pub struct IndexedValues {
-    pub indices: Vec<u32>,
-    pub values: Vec<f64>,
 }
 
 /// Indices or labels of entries of `b`, and one value for each.
@@ -152,7 +160,7 @@ pub struct CostReport {
     #[schemars(extend("minimum" = 0, "maximum" = MAX_TIMESTAMP_MS))]
     pub timestamp: Option<Time>,
     /// Distinct entries of `b`, and the agent's values for them.
-    pub local_costs: Option<IndexedValues>,
+    pub local_costs: Option<SparseVector>,
     /// Whether to withdraw all values that the agent has reported earlier.
     pub withdraw: Option<bool>,
     /// The weight of this agent's report when several agents' values for an entry of `b` are

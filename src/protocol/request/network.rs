@@ -19,16 +19,33 @@ pub enum Id {
     Name(#[schemars(length(min = 1, max = Network::MAX_NAME_BYTES))] String),
 }
 
+/// An index or a name, or the labels of the two ends of an edge.
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+pub enum EdgeId {
+    Id(Id),
+    Ends([Name; 2]),
+}
+
+/// A node whose entry of `x` is fixed, by default at 0. Its entry of `b` is ignored.
+#[derive(JsonSchema)]
+#[schemars(untagged, deny_unknown_fields)]
+pub enum GroundedNode {
+    Id(Id),
+    At { node: Id, potential: f64 },
+}
+
 /// The edges of a network, with one element per edge in each array. An edge carries the flow
-/// `weight · (x[from] − x[to]) + offset`. In `from` and `to`, `null` is ground.
+/// `weight · (x[from] − x[to] − shift) + offset`. In `from` and `to`, `null` is ground.
 #[derive(JsonSchema)]
 pub struct Edges {
-    /// By default "0", "1" and so on.
+    /// By default "0", "1" and so on, but "FROM-TO" in `add_edges`.
     pub name: Option<Vec<Name>>,
     pub from: Vec<Option<Id>>,
     pub to: Vec<Option<Id>>,
     /// 0 takes an edge out of service, including its offset.
     pub weight: Vec<f64>,
+    pub shift: Option<Vec<f64>>,
     pub offset: Option<Vec<f64>>,
     pub min: Option<Vec<Option<f64>>>,
     pub max: Option<Vec<Option<f64>>>,
@@ -52,7 +69,7 @@ pub struct Output {
 /// Sets the weight of an edge, its offset, or both. Weight 0 takes the edge out of service.
 #[derive(JsonSchema)]
 pub struct EdgeUpdate {
-    pub edge: Id,
+    pub edge: EdgeId,
     pub weight: Option<f64>,
     pub offset: Option<f64>,
 }
@@ -60,7 +77,7 @@ pub struct EdgeUpdate {
 /// Replaces both limits of an edge or output. A limit that is not given is removed.
 #[derive(JsonSchema)]
 pub struct LimitUpdate {
-    pub output: Id,
+    pub output: EdgeId,
     pub min: Option<f64>,
     pub max: Option<f64>,
     /// Short for `min` = −`limit` and `max` = `limit`.

@@ -10,7 +10,7 @@ use crate::policy::verification::DEFAULT_INTERVAL;
 use crate::protocol::feeds::MAX_FEEDS_PER_SESSION;
 use crate::protocol::follow::MAX_FOLLOWED_ENTRIES;
 use crate::protocol::options::RequestOptions;
-use crate::protocol::request::network::{Edges, Name, Output};
+use crate::protocol::request::network::{Edges, GroundedNode, Id, Output};
 use crate::protocol::schema::non_null;
 use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET};
 
@@ -31,7 +31,11 @@ pub struct SolveRequest {
     pub edges: Option<Edges>,
     pub vector: Vector,
     /// A distinct label for each unknown, which requests can use instead of its index.
-    pub labels: Option<Vec<Name>>,
+    /// An empty one marks a vacant position.
+    #[schemars(inner(length(max = weir_solver::Network::MAX_NAME_BYTES)))]
+    pub labels: Option<Vec<String>>,
+    /// The grounded nodes of a system with `edges`.
+    pub ground: Option<Vec<GroundedNode>>,
     /// Named linear functions of `x`, in addition to the flows on `edges`.
     pub outputs: Option<Vec<Output>>,
     pub method: Option<MethodName>,
@@ -63,7 +67,11 @@ pub struct System {
     pub edges: Option<Edges>,
     pub vector: Vector,
     /// A distinct label for each unknown, which requests can use instead of its index.
-    pub labels: Option<Vec<Name>>,
+    /// An empty one marks a vacant position.
+    #[schemars(inner(length(max = weir_solver::Network::MAX_NAME_BYTES)))]
+    pub labels: Option<Vec<String>>,
+    /// The grounded nodes of a system with `edges`.
+    pub ground: Option<Vec<GroundedNode>>,
     /// Named linear functions of `x`, in addition to the flows on `edges`.
     pub outputs: Option<Vec<Output>>,
 }
@@ -293,9 +301,9 @@ pub struct Options {
 #[derive(JsonSchema)]
 #[schemars(untagged, inline)]
 pub enum Follow {
-    /// A keyword, or comma-separated indices.
-    Text(#[schemars(pattern(r"^(all|largest|progress|[0-9]{1,9}(,[0-9]{1,9})*)$"))] String),
-    Indices(#[schemars(length(max = MAX_FOLLOWED_ENTRIES))] Vec<u32>),
+    /// A keyword, or comma-separated indices or labels.
+    Text(#[schemars(length(min = 1))] String),
+    Indices(#[schemars(length(max = MAX_FOLLOWED_ENTRIES))] Vec<Id>),
 }
 
 #[derive(JsonSchema)]

@@ -123,7 +123,10 @@ fn what_if_schemas_match_their_readers() {
     });
     let fields = Components::default().parameters::<super::what_if::WhatIfCase>();
     let described = BTreeSet::from_iter(fields.keys().map(String::as_str));
-    assert_eq!(described, what_if::request::CASE_FIELDS.into());
+    assert_eq!(
+        described,
+        crate::protocol::costs::EDIT_FIELDS.into_iter().chain(["name"]).collect()
+    );
     let read = |body: &[u8]| sensitivities::SensitivitiesRequest::from_json(body).map(drop);
     let example = SensitivitiesRequest::example();
     check::<SensitivitiesRequest>(&sensitivities::FIELDS, &example, "", &read);

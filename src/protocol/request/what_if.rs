@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
-use crate::protocol::request::costs::{MatrixUpdate, RhsUpdate, SparseMatrix, SparseVector};
-use crate::protocol::request::network::{EdgeUpdate, Id, Name};
+use crate::protocol::request::costs::Edits;
+use crate::protocol::request::network::{EdgeId, Id, Name};
 use crate::protocol::sensitivities::{DEFAULT_LARGEST, MAX_LARGEST};
 use crate::protocol::what_if::{MAX_CASES, MAX_LISTED, MAX_REPORTED_VALUES};
 
@@ -41,11 +41,8 @@ pub enum Cases {
 pub struct WhatIfCase {
     /// Repeated in the result.
     pub name: Option<Name>,
-    pub edge_updates: Option<Vec<EdgeUpdate>>,
-    pub delta_costs: Option<SparseVector>,
-    pub rhs_updates: Option<Vec<RhsUpdate>>,
-    pub delta_matrix: Option<SparseMatrix>,
-    pub matrix_updates: Option<Vec<MatrixUpdate>>,
+    #[schemars(flatten)]
+    pub edits: Edits,
 }
 
 #[derive(JsonSchema)]
@@ -72,14 +69,14 @@ pub enum Report {
 #[schemars(untagged, inline)]
 pub enum ReportedOutputs {
     All(#[schemars(extend("const" = "all"))] String),
-    Listed(#[schemars(length(max = MAX_LISTED))] Vec<Id>),
+    Listed(#[schemars(length(max = MAX_LISTED))] Vec<EdgeId>),
 }
 
 /// A request for the derivatives of an edge's flow or of an output.
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields, example = Self::example())]
 pub struct SensitivitiesRequest {
-    pub output: Id,
+    pub output: EdgeId,
     /// The length of each list of derivatives.
     #[schemars(range(min = 1, max = MAX_LARGEST), extend("default" = DEFAULT_LARGEST))]
     pub largest: Option<u32>,

@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use weir_solver::{Edge, Id, Network, NetworkDefinition, Output};
+use weir_solver::{Edge, Ground, Id, Network, NetworkDefinition, Output};
 
 #[derive(Serialize, JsonSchema)]
 pub struct NetworkResponse {
@@ -12,6 +12,8 @@ pub struct NetworkResponse {
     /// Present instead of `matrix` if the system is built from edges.
     #[serde(skip_serializing_if = "Option::is_none")]
     edges: Option<EdgesResponse>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ground: Vec<Ground>,
     /// The outputs that are not edges.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outputs: Vec<OutputResponse>,
@@ -22,9 +24,12 @@ pub struct NetworkResponse {
 #[schemars(inline)]
 struct EdgesResponse {
     name: Vec<String>,
-    from: Vec<Option<usize>>,
-    to: Vec<Option<usize>>,
+    from: Vec<Option<Id>>,
+    to: Vec<Option<Id>>,
     weight: Vec<f64>,
+    /// Omitted if all are 0.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shift: Vec<f64>,
     offset: Vec<f64>,
     min: Vec<Option<f64>>,
     max: Vec<Option<f64>>,
@@ -34,7 +39,7 @@ struct EdgesResponse {
 #[schemars(inline)]
 struct OutputResponse {
     name: String,
-    indices: Vec<usize>,
+    indices: Vec<Id>,
     values: Vec<f64>,
     offset: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,34 +50,29 @@ struct OutputResponse {
 
 impl From<&Network> for NetworkResponse {
     fn from(network: &Network) -> Self {
-        let NetworkDefinition { labels, edges, outputs, .. } = network.definition();
+        let NetworkDefinition { labels, edges, ground, outputs, .. } = network.definition();
         let outputs = outputs.into_iter().map(|Output { name, terms, offset, limits }| {
-            let (indices, values) = terms.into_iter().map(|(id, it)| (index(id), it)).unzip();
+            let (indices, values) = terms.into_iter().unzip();
             OutputResponse { name, indices, values, offset, min: limits.min, max: limits.max }
         });
-        Self { labels, edges: edges.map(EdgesResponse::new), outputs: outputs.collect() }
+        Self { labels, ground, edges: edges.map(EdgesResponse::new), outputs: outputs.collect() }
     }
 }
 
 impl EdgesResponse {
     fn new(edges: Vec<Edge>) -> Self {
         let mut columns = Self::default();
-        for Edge { name, from, to, weight, offset, limits } in edges {
+        let has_shifts = edges.iter().any(|edge| edge.shift != 0.0);
+        for Edge { name, from, to, weight, shift, offset, limits } in edges {
+            columns.shift.extend(has_shifts.then_some(shift));
             columns.name.push(name);
-            columns.from.push(from.map(index));
-            columns.to.push(to.map(index));
+            columns.from.push(from);
+            columns.to.push(to);
             columns.weight.push(weight);
             columns.offset.push(offset);
             columns.min.push(limits.min);
             columns.max.push(limits.max);
         }
         columns
-    }
-}
-
-fn index(id: Id) -> usize {
-    match id {
-        Id::Index(index) => index,
-        Id::Name(_) => unreachable!("a network returns its definition with indices"),
     }
 }

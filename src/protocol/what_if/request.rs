@@ -3,9 +3,10 @@
 
 use weir_solver::{Id, OutputSelection, Report, Update};
 
-use crate::protocol::costs::{Edits, MAX_EDITS, report_missing};
+use crate::protocol::costs::{EDIT_FIELDS, Edits};
+use crate::protocol::fields::{MAX_EDITS, report_missing};
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError, ValueKind};
-use crate::protocol::outputs::{read_id, read_name};
+use crate::protocol::outputs::{read_edge_id, read_name};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 
 /// Maximum number of cases in one request.
@@ -22,8 +23,6 @@ const MAX_MALFORMED_CASES: usize = 1 << 10;
 pub(super) const BYTES_PER_ITEM: u64 = 256;
 
 pub(in crate::protocol) const FIELDS: [&str; 2] = ["cases", "report"];
-pub(in crate::protocol) const CASE_FIELDS: [&str; 6] =
-    ["name", "edge_updates", "delta_costs", "rhs_updates", "delta_matrix", "matrix_updates"];
 const CASES_EXPECTED: &str = "\"each_edge\" or an array of cases";
 const REPORT_EXPECTED: &str =
     "\"limits\", or an object with one of `outputs`, `entries` and `largest_moves`";
@@ -123,14 +122,12 @@ impl Case {
         let request_errors = std::mem::take(&mut reader.errors);
         let (mut name, mut edits, mut unknown) = (None, Edits::default(), vec![]);
         reader.object("a case object", |reader, field| match field {
-            _ if !CASE_FIELDS.contains(&field) => reject_unknown_field(reader, &CASE_FIELDS),
+            _ if field != "name" && !EDIT_FIELDS.contains(&field) => {
+                reject_unknown_field(reader, &[&["name"][..], &EDIT_FIELDS].concat())
+            }
             _ if reader.null()? => Ok(()),
             "name" => read_name(reader).map(|read| name = read),
-            "edge_updates" => edits.read_edge_updates(reader, &mut unknown),
-            "delta_costs" => edits.read_additions(reader, &mut unknown),
-            "rhs_updates" => edits.read_rhs_updates(reader, &mut unknown),
-            "delta_matrix" => edits.read_entry_additions(reader, &mut unknown),
-            _ => edits.read_matrix_updates(reader, &mut unknown),
+            _ => edits.read(reader, field, &mut unknown),
         })?;
         if edits.len() > MAX_CASE_EDITS {
             reader.push_error(format!("at most {MAX_CASE_EDITS} edits"), edits.len().to_string());
@@ -186,7 +183,7 @@ fn read_ids(reader: &mut JsonReader<'_>) -> Result<Vec<Id>, SyntaxError> {
     reader.array("an array of names or indices", |reader, index| {
         length = index + 1;
         match index < MAX_LISTED {
-            true => read_id(reader).map(|id| ids.extend(id)),
+            true => read_edge_id(reader).map(|id| ids.extend(id)),
             false => reader.skip(),
         }
     })?;

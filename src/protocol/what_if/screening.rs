@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weir_solver::advanced::Diagnosis;
-use weir_solver::{CancelToken, Error, LimitState, OutputSelection, Report, WhatIf};
+use weir_solver::{CancelToken, Error, LimitState, NetworkField, OutputSelection, Report, WhatIf};
 
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::costs::{CurrentValues, Receipt};
@@ -142,7 +142,7 @@ impl Screening {
         }
         let results = self.what_if.evaluate(&updates, &self.report, cancel);
         let mut results = results.map_err(|error| query_problem(&error, "/report"))?.into_iter();
-        let (labels, counts) = (self.what_if.network().labels(), &mut self.counts);
+        let counts = &mut self.counts;
         let mut lines = Vec::with_capacity(cases.len() + 1);
         for (name, parsed, additions) in cases {
             let index = counts.cases;
@@ -157,7 +157,7 @@ impl Screening {
                         *count += usize::from(result.violations > 0);
                     }
                     counts.with_islands += usize::from(result.island_count > 0);
-                    WhatIfLine::Case(CaseLine::new(index, name, result, labels))
+                    WhatIfLine::Case(CaseLine { index, name, result })
                 }
                 Err(problem) => {
                     counts.failed += 1;
@@ -226,7 +226,9 @@ fn case_problem(error: &Error, index: usize, additions: (usize, usize)) -> Probl
     let receipt = Receipt { pointer, additions, entry_additions, ..Receipt::default() };
     match error.diagnosis() {
         Diagnosis::Update(errors) => receipt.edit_problem(errors, CurrentValues::Shown),
-        Diagnosis::Network(error) => receipt.network_problem(error, CurrentValues::Shown),
+        Diagnosis::Network(error) if error.field != NetworkField::Selection => {
+            receipt.network_problem(error, CurrentValues::Shown)
+        }
         _ => query_problem(error, &receipt.pointer),
     }
 }

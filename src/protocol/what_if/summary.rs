@@ -7,7 +7,7 @@ use crate::protocol::what_if::response::{CaseError, CaseLine, WhatIfLine};
 
 const MAX_ERRORS: usize = 3;
 
-/// The worst cases among those with values or islands, and the first errors.
+/// The worst cases among those with values, violations or islands, and the first errors.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct WorstCases {
     pub worst: Vec<CaseLine>,
@@ -24,7 +24,10 @@ impl WorstCases {
     pub fn extend(&mut self, lines: Vec<WhatIfLine>) {
         for line in lines {
             match line {
-                WhatIfLine::Case(case) if case.values.is_empty() && case.islands.is_empty() => {}
+                WhatIfLine::Case(case)
+                    if case.result.values.is_empty()
+                        && case.result.islands.is_empty()
+                        && case.result.violation_counts == Default::default() => {}
                 WhatIfLine::Case(case) => self.worst.push(case),
                 WhatIfLine::CaseError(error) => self.errors.push(error),
                 WhatIfLine::WhatIfStarted(_) | WhatIfLine::WhatIfEnded(_) => {}
@@ -40,12 +43,12 @@ impl CaseLine {
     /// Orders cases by their worst violation, or else their largest move, and then by their largest
     /// imbalance. Magnitudes are ordered like their bits.
     fn severity(&self) -> [Option<u64>; 2] {
-        let values = self.values.iter().filter_map(|it| match self.violations {
+        let values = self.result.values.iter().filter_map(|it| match self.result.violations {
             0 => Some(it.value? - it.base?),
             // A limit of 0 gives no loading.
             _ => Some(it.loading.unwrap_or(1.0)),
         });
-        let imbalances = self.islands.iter().map(|island| island.imbalance);
+        let imbalances = self.result.islands.iter().map(|island| island.imbalance);
         let bits = |value: f64| value.abs().to_bits();
         [values.map(bits).max(), imbalances.map(bits).max()]
     }

@@ -45,6 +45,7 @@ impl Solve {
         };
         (*work, *debt, *version) = (0, 2 * estimates.measured_entries, self.solver.version());
         stopwatch.lap(Work { nonzeros: estimates.measured_entries + PUSH_ENTRIES, flops: 0 });
-        reports.push(Report::Estimates(estimates.entries.into_iter().collect()));
+        let entries = estimates.entries.into_iter().filter(|it| !self.changes.is_relabeled(it.0));
+        reports.push(Report::Estimates(entries.collect()));
     }
 }

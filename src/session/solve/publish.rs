@@ -4,12 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use weir_solver::advanced::{Preparation, Progress, Selection, SolverExt, TrackedBounds, Work};
+use weir_solver::Network;
+use weir_solver::advanced::{
+    ChangedEntries, Preparation, Progress, Selection, SolverExt, TrackedBounds, Work,
+};
 
 use super::Solve;
 use super::report::{LastPublished, LiveReport, QuantumReport, Report, StateReport};
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::publish_interval::{MeasurementBudget, SincePublished};
+use crate::protocol::frame::XPartial;
 use crate::runtime::environment::FaultInjector;
 use crate::runtime::event::PublishedState;
 use crate::runtime::stopwatch::Stopwatch;
@@ -35,7 +39,7 @@ impl Solve {
         if let Some((session, observer)) =
             self.observer.as_ref().filter(|_| self.solver.state().is_live)
         {
-            observer.observe_state(*session, self.system_version(), &self.solver.x());
+            observer.observe_state(*session, self.system_version(), &self.solver.iterate());
         }
     }
 
@@ -140,7 +144,7 @@ impl Solve {
             iteration: self.solver.iterations(),
             residual_norm,
             residual_is_bound: bounds.is_some(),
-            changes,
+            changes: x_partial(changes, self.solver.network()),
             iteration_time: elapsed / iterations,
             flops: self.flops,
             live,
@@ -151,4 +155,17 @@ impl Solve {
         self.time_since_publish = Duration::ZERO;
         self.has_unpublished_state = false;
     }
+}
+
+/// Adds the labels that subscribers lack to `changes`.
+fn x_partial(changes: ChangedEntries, network: Option<&Network>) -> XPartial {
+    let ChangedEntries { indices, values, is_truncated, largest, is_whole, relabeled, .. } =
+        changes;
+    let all = network.and_then(Network::labels).unwrap_or_default();
+    let labels: Vec<_> = match is_whole {
+        true => (0..).zip(all.iter().cloned()).collect(),
+        false => relabeled.into_iter().map(|it| (it, all[it as usize].clone())).collect(),
+    };
+    let unknowns = (!labels.is_empty()).then_some(all.len() as u32);
+    XPartial { indices, values, unknowns, labels, truncated: is_truncated, largest }
 }

@@ -106,12 +106,6 @@ impl SourcedUpdate {
         self
     }
 
-    /// Returns whether the update or replacement has labels, edges or outputs.
-    pub fn uses_network(&self) -> bool {
-        self.update.network_edits().is_some()
-            || self.replacement.as_ref().is_some_and(|it| it.network.is_some())
-    }
-
     pub fn is_replacement(&self) -> bool {
         self.replacement.is_some()
     }
@@ -122,7 +116,10 @@ impl SourcedUpdate {
         const EDIT_BYTES: usize = 48;
         self.update.len()
             + network_edit_bytes(&self.update) / EDIT_BYTES
-            + self.report.as_ref().map_or(0, |report| report.costs.len())
+            + self.report.as_ref().map_or(0, |report| {
+                report.costs.len()
+                    + report.labels.values().map(|it| 1 + it.len() / EDIT_BYTES).sum::<usize>()
+            })
     }
 }
 

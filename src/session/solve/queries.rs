@@ -106,7 +106,10 @@ impl Solve {
         Some(match query {
             Query::Entries(query) => {
                 let progress = entries.get_or_insert_with(|| {
-                    (stopwatch.now().after(query.options.time_budget), self.begin_entries())
+                    (
+                        stopwatch.now().after(query.options.time_budget),
+                        self.begin_entries(&query.entries),
+                    )
                 });
                 self.query_entries(query, progress, stopwatch, cancel);
                 let (_, result) =
@@ -179,9 +182,10 @@ impl Solve {
     }
 
     /// Switches a cold solve to live mode, like an update, and returns a result without entries.
-    fn begin_entries(&mut self) -> EntriesResult {
+    fn begin_entries(&mut self, rows: &[usize]) -> EntriesResult {
         self.go_live();
         let (unknowns, nonzeros) = self.size();
+        let labels = self.solver.network().and_then(Network::labels);
         EntriesResult {
             system_version: self.system_version(),
             unknowns,
@@ -189,6 +193,7 @@ impl Solve {
             converged: self.solver.is_settled(),
             missed_feed_updates: false,
             entries: vec![],
+            labels: labels.map(|all| rows.iter().map(|&row| all[row].clone()).collect()),
             touched_entries: 0,
             elapsed: Duration::ZERO,
         }

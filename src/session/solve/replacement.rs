@@ -98,6 +98,7 @@ impl Solve {
         }
         // The reported values were for the old `b`, whose rows may now mean something else.
         self.reports.clear_values();
+        self.initial_bytes = super::stored_size::system_bytes(&self.solver);
         self.changes.resize(self.solver.order());
         Ok(version)
     }

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use weir_solver::advanced::{
-    ChangedEntries, Correction, CorrectionReport, MethodSwitch, Outcome, Settlement, UpdateStats,
-    WorkStats,
+    Correction, CorrectionReport, MethodSwitch, Outcome, Settlement, UpdateStats, WorkStats,
 };
 use weir_solver::{Error, ErrorBound, MethodName, PreconditionerName};
 
-use crate::protocol::frame::{Estimates, SystemReplaced};
+use crate::protocol::frame::{Estimates, SystemReplaced, XPartial};
 use crate::protocol::record::{Checkpoint, UpdateRecord};
 use crate::session::query::{ProbeResult, QueryResult};
 use crate::session::solve::UpdateVerdict;
@@ -58,7 +57,7 @@ pub struct StateReport {
     /// The measured `‖b − A x‖₂`, or an upper bound on it if `residual_is_bound`.
     pub residual_norm: f64,
     pub residual_is_bound: bool,
-    pub changes: ChangedEntries,
+    pub changes: XPartial,
     /// Mean time per iteration since the last published state.
     pub iteration_time: Duration,
     /// Floating-point operations since the session was opened or last restored.
@@ -89,6 +88,10 @@ pub struct QuantumReport {
     /// Records of the updates that the worker applied in this time slice, to be persisted or
     /// certified. Empty unless requested.
     pub updates: Vec<UpdateRecord>,
+    /// The positions that have gained or lost their node.
+    pub nodes: Vec<u32>,
+    /// Whether new nodes have increased n. A checkpoint then takes the place of `updates`.
+    pub has_grown: bool,
     /// A copy of the system and `x` for the store, taken after this time slice's updates, if
     /// requested.
     pub checkpoint: Option<Box<Checkpoint>>,

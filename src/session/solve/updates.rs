@@ -3,8 +3,8 @@
 
 use std::borrow::Cow;
 
-use weir_solver::advanced::{Diagnosis, NoSuggestions, SolverExt, UpdateStats, Work};
-use weir_solver::{NetworkEdits, Update};
+use weir_solver::advanced::{Applied, Diagnosis, NoSuggestions, SolverExt, UpdateStats, Work};
+use weir_solver::{Id, NetworkError, NetworkField, Update};
 
 use crate::ids::{SystemVersion, UpdateSource};
 use crate::policy::cost_merge::CostAggregation;
@@ -14,6 +14,7 @@ use crate::policy::scheduling::{Lane, QuantumBudget};
 use crate::protocol::record::UpdateRecord;
 use crate::runtime::moment::Moment;
 use crate::runtime::stopwatch::Stopwatch;
+use crate::session::solve::replacement::ANALYSIS_PASSES;
 use crate::session::solve::{QuantumInput, Report, Solve, SourcedUpdate, UpdateVerdict};
 
 /// The progress of a quantum's updates. If they take longer than its time slice, the solve returns to
@@ -30,6 +31,9 @@ pub(super) struct UpdateBatch {
     pub records: Vec<UpdateRecord>,
     pub accepted: UpdateStats,
     pub is_replaced: bool,
+    /// The positions that have gained or lost their node.
+    pub nodes: Vec<u32>,
+    pub has_grown: bool,
     has_suggested: bool,
 }
 
@@ -46,6 +50,8 @@ impl UpdateBatch {
             records,
             accepted,
             is_replaced,
+            nodes: vec![],
+            has_grown: false,
             has_suggested,
         }
     }
@@ -62,7 +68,7 @@ impl Solve {
         let QuantumInput { now, aggregation, recording, .. } = batch.input;
         while let Some(mut update) = batch.remaining.next() {
             let _guard = batch.has_suggested.then(NoSuggestions::begin);
-            let edits = update.edits() as u64;
+            let (edits, order) = (update.edits() as u64, self.solver.order());
             let mut work = Work { nonzeros: edits, flops: 2 * edits };
             let result = match update.replacement.take() {
                 Some(replacement) => {
@@ -70,7 +76,14 @@ impl Solve {
                     self.replace(*replacement, update.source, now)
                         .inspect(|_| batch.is_replaced = true)
                 }
-                None => self.apply_update(update, aggregation, now).map(|record| {
+                None => self.apply_update(update, aggregation, now).map(|(record, nodes)| {
+                    if self.solver.order() > order {
+                        self.changes.resize(self.solver.order());
+                        work += self.rebuild_work();
+                        batch.has_grown = true;
+                    }
+                    self.changes.relabel(&nodes);
+                    batch.nodes.extend(nodes);
                     let version = record.version;
                     batch.records.extend(recording.updates.then_some(record));
                     version
@@ -95,37 +108,42 @@ impl Solve {
         true
     }
 
-    /// Applies one update or agent report and returns its record for the log. If it is a duplicate
-    /// or is rejected, the error is its verdict.
+    /// Predicts the work of making room for the nodes that `updates` add, if there is too little.
+    pub fn growth_work(&self, updates: &[SourcedUpdate]) -> Option<Work> {
+        let edits = updates.iter().filter_map(|it| it.update.network_edits());
+        let growth = self.solver.network()?.growth(edits.map(|it| it.added_nodes().len()).sum());
+        (growth > 0).then(|| self.rebuild_work())
+    }
+
+    fn rebuild_work(&self) -> Work {
+        Work { nonzeros: ANALYSIS_PASSES * self.copy_work(), flops: 0 }
+    }
+
+    /// Applies one update or agent report. Returns its record for the log, and the positions whose
+    /// nodes it has changed. If it is a duplicate or is rejected, the error is its verdict.
     fn apply_update(
         &mut self,
         sourced: SourcedUpdate,
         aggregation: CostAggregation,
         now: Moment,
-    ) -> Result<UpdateRecord, UpdateVerdict> {
+    ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         self.go_live();
-        let SourcedUpdate { update, report, source, .. } = sourced;
+        let SourcedUpdate { update, mut report, source, .. } = sourced;
         // A merged report is valid by itself, but the offsets of edges can take it out of range.
         let has_edges = self.solver.network().is_some_and(|network| network.has_edges());
         let earlier_reports = (report.is_some() && has_edges).then(|| self.reports.clone());
-        let update = match &report {
+        let update = match &mut report {
             Some(report) => self.merge_report(report, aggregation)?,
             None => {
                 self.check_key(&update, source.as_ref(), now)?;
-                let indexed = match self.solver.network() {
-                    Some(network) => network.resolve_labels(&update),
-                    None => Ok(Cow::Borrowed(&update)),
-                };
-                let indexed = indexed.map_err(|error| UpdateVerdict::Network(Box::new(error)))?;
-                self.reports.check_update(&indexed).map_err(UpdateVerdict::Report)?;
-                let output_bytes = update.network_edits().map_or(0, NetworkEdits::output_bytes);
-                self.reserve_for_update(&indexed, output_bytes)?;
+                self.check_unreported(&update)?;
+                self.reserve_for_update(&update)?;
                 update
             }
         };
-        let (version, translated) = match self.solver.apply_and_translate(&update) {
-            Ok((version, Cow::Owned(plain))) => (SystemVersion(version), Some(plain)),
-            Ok((version, Cow::Borrowed(_))) => (SystemVersion(version), None),
+        let (translated, nodes) = match self.solver.apply_and_translate(&update) {
+            Ok(Applied { edits: Cow::Owned(plain), nodes }) => (Some(plain), nodes),
+            Ok(Applied { edits: Cow::Borrowed(_), nodes }) => (None, nodes),
             Err(error) => {
                 if let Some(reports) = earlier_reports {
                     self.reports = reports;
@@ -137,10 +155,49 @@ impl Solve {
                 });
             }
         };
+        let version = self.system_version();
         if let Some(source) = source.clone() {
             self.accepted.insert(source, AppliedUpdate::new(&update, version));
         }
-        Ok(UpdateRecord { delta: update, translated, report, source, version })
+        Ok((UpdateRecord { delta: update, translated, report, source, version }, nodes))
+    }
+
+    /// Checks that `update` neither edits nor removes an entry of `b` that agents report.
+    fn check_unreported(&self, update: &Update) -> Result<(), UpdateVerdict> {
+        let Some(network) = self.solver.network().filter(|_| self.reports.has_values()) else {
+            return self.reports.check_update(update).map_err(UpdateVerdict::Report);
+        };
+        let _guard = NoSuggestions::begin();
+        for (index, id) in
+            update.network_edits().iter().flat_map(|it| it.removed_nodes()).enumerate()
+        {
+            if network.unknown(id).is_ok_and(|row| self.reports.is_reported(row)) {
+                let error =
+                    NetworkError::new("a node whose reports are withdrawn", format!("`{id}`"));
+                return Err(UpdateVerdict::Network(
+                    error.at(NetworkField::RemoveNodes, index).into(),
+                ));
+            }
+        }
+        self.reports.check_update(&network.index_edits(update)).map_err(UpdateVerdict::Report)
+    }
+
+    /// Fills in the rows of a report's labels, and checks that no row is vacant.
+    fn locate_report(&self, report: &mut CostReport) -> Result<(), NetworkError> {
+        for (place, (row, _)) in report.costs.iter_mut().enumerate() {
+            let found = match (self.solver.network(), report.labels.get(&place)) {
+                (Some(network), Some(label)) => network.unknown(&label.as_str().into()),
+                (None, Some(_)) => {
+                    Err(NetworkError::new("an index (there are no labels)", "a label"))
+                }
+                (Some(it), None) if (*row as usize) < it.order() => {
+                    it.unknown(&Id::Index(*row as usize))
+                }
+                (_, None) => continue,
+            };
+            *row = found.map_err(|error| error.at(NetworkField::Selection, place))? as u32;
+        }
+        Ok(())
     }
 
     /// Checks that an update has not been applied before, and reserves capacity for its idempotency
@@ -174,9 +231,10 @@ impl Solve {
     /// Records an agent's report, and returns the update that merges it into `b`.
     fn merge_report(
         &mut self,
-        report: &CostReport,
+        report: &mut CostReport,
         aggregation: CostAggregation,
     ) -> Result<Update, UpdateVerdict> {
+        self.locate_report(report).map_err(|error| UpdateVerdict::Network(error.into()))?;
         let applied_version =
             self.reports.check(report, self.solver.order()).map_err(UpdateVerdict::Report)?;
         if let Some(system_version) = applied_version {

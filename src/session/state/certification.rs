@@ -184,7 +184,7 @@ impl State {
                 Some(settlement) => settlement.residual_norm,
                 None => solve.residual_and_accuracy().0,
             };
-            let x = Arc::new(solve.solver_mut().x());
+            let x = Arc::new(solve.solver_mut().iterate());
             let signal = self.signal(residual_norm, Some(version));
             self.effects.push(Effect::Certify(ToCoordinator::Settled(x, signal)));
         }

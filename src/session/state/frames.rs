@@ -25,7 +25,8 @@ impl State {
         let Some(state) = self.current_state() else { return };
         self.lifecycle.solve_mut().into_iter().for_each(|solve| solve.mark_published(&state.x));
         // Subscribers must have `x` when the signal says that it is settled.
-        let mut bodies = vec![FrameBody::Solution(to_solution(&state, &self.stream))];
+        let mut bodies =
+            vec![FrameBody::Solution(to_solution(&state, &self.summary.labels, &self.stream))];
         if self.certification.is_none() {
             self.convergence.should_signal(state.system_version);
             let signal = self.signal(state.residual_norm, Some(state.system_version));

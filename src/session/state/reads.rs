@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
 use weir_solver::Accuracy;
-use weir_solver::advanced::SolverExt;
+use weir_solver::advanced::{Labels, SolverExt};
 
 use crate::ids::SystemVersion;
 use crate::protocol::frame::EndReason;
@@ -15,12 +15,11 @@ use crate::protocol::status::{SessionState, SessionStatus};
 use crate::runtime::moment::Moment;
 use crate::session::effect::{Effect, ReadReply};
 use crate::session::messages::{
-    QueryError, ReadResult, ReadSolution, SessionError, SolutionError, SolutionState,
+    QueryError, ReadResult, ReadSolution, SessionError, SolutionError, SolutionState, Unknowns,
 };
 use crate::session::state::State;
 use crate::session::state::lifecycle::{Lifecycle, WorkerTask};
 use crate::session::state::summary::milliseconds;
-use crate::session::unknown_labels::UnknownLabels;
 
 /// Maximum number of waiting readers per session, counted separately for reads with and without a
 /// minimum version.
@@ -82,7 +81,7 @@ impl State {
             accuracy,
             x: match indices {
                 Some(indices) => Arc::new(solve.solver_mut().x_at(indices)),
-                None => self.x_cache.get_or_insert_with(|| solve.solver_mut().x()),
+                None => self.x_cache.get_or_insert_with(|| solve.solver_mut().iterate()),
             },
         })
     }
@@ -135,12 +134,30 @@ impl State {
         }
     }
 
-    fn read(&mut self, indices: Option<&[u32]>) -> ReadResult {
+    fn read(&mut self, unknowns: &Unknowns) -> ReadResult {
+        let result = self.locate(unknowns);
+        let indices = result.indices.as_deref();
         let state = match &self.lifecycle {
             Lifecycle::Ended { solution, .. } => solution.as_ref().map(|it| select(it, indices)),
             _ => self.selected_state(indices),
         };
-        ReadResult { status: self.status(), state }
+        ReadResult { state, ..result }
+    }
+
+    /// Returns the result of a read, without its state.
+    fn locate(&self, Unknowns { ids, with_labels }: &Unknowns) -> ReadResult {
+        let all = &self.summary.labels;
+        let (indices, unknown_label) = match ids.as_ref().map(|ids| all.positions(ids)).transpose()
+        {
+            Ok(indices) => (indices, None),
+            Err(error) => (Some(vec![]), Some(Box::new(error))),
+        };
+        let labels = match &indices {
+            _ if !with_labels => None,
+            Some(indices) => all.select(indices).map(Arc::new),
+            None => all.all(),
+        };
+        ReadResult { status: self.status(), state: None, indices, labels, unknown_label }
     }
 
     /// Returns whether any client is waiting for the solution or for a certificate.
@@ -158,9 +175,12 @@ impl State {
         // Readers of all of `x` share one result, whose error bound takes O(n).
         let mut whole = None;
         for PendingRead { request, reply_to } in served {
-            let result = match request.indices.as_deref() {
-                None => whole.get_or_insert_with(|| self.read(None)).clone(),
-                indices => self.read(indices),
+            let result = match request.unknowns.ids {
+                None => {
+                    let state = whole.get_or_insert_with(|| self.read(Unknowns::ALL).state).clone();
+                    ReadResult { state, ..self.locate(&request.unknowns) }
+                }
+                Some(_) => self.read(&request.unknowns),
             };
             self.effects.push(Effect::ReplyToRead(reply_to, Box::new(Ok(result))));
         }
@@ -169,10 +189,11 @@ impl State {
     /// Replies to all waiting readers with the final state of an ended session.
     pub(super) fn serve_remaining_readers(&mut self, state: Option<SolutionState>) {
         for PendingRead { request, reply_to } in std::mem::take(&mut self.readers) {
-            let state = state.as_ref().map(|state| select(state, request.indices.as_deref()));
+            let result = self.locate(&request.unknowns);
+            let state = state.as_ref().map(|state| select(state, result.indices.as_deref()));
             let reply = match self.is_evicted() {
                 true => Err(SolutionError::Evicted),
-                false => Ok(ReadResult { status: self.status(), state }),
+                false => Ok(ReadResult { state, ..result }),
             };
             self.effects.push(Effect::ReplyToRead(reply_to, Box::new(reply)));
         }
@@ -188,7 +209,7 @@ impl State {
             return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(evicted)));
         }
         if self.can_serve_read(min_version) {
-            let result = self.read(request.indices.as_deref());
+            let result = self.read(&request.unknowns);
             return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(Ok(result))));
         }
         if self.readers.len() >= MAX_WAITING_READERS {
@@ -211,7 +232,7 @@ impl State {
     ///
     /// # Errors
     /// Fails if the session has been evicted, because its system may since have been replaced.
-    pub fn labels(&self) -> Result<UnknownLabels, QueryError> {
+    pub fn labels(&self) -> Result<Labels, QueryError> {
         if self.is_evicted() {
             return Err(SessionError::Evicted.into());
         }

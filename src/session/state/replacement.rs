@@ -2,6 +2,7 @@
 //! is discarded with the old system. `solve/replacement.rs` swaps the solver.
 
 use weir_solver::CancelToken;
+use weir_solver::advanced::Labels;
 
 use crate::policy::scheduling::RunCostEstimator;
 use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes};
@@ -9,7 +10,6 @@ use crate::session::messages::ToCoordinator;
 use crate::session::solve::{QuantumReport, Replacement, Solve};
 use crate::session::state::State;
 use crate::session::state::corrections::Corrections;
-use crate::session::unknown_labels::UnknownLabels;
 
 impl State {
     /// Charges `replacement` for the memory that the session will need besides its solver.
@@ -33,7 +33,7 @@ impl State {
         self.corrections = Corrections::default();
         self.run_costs = RunCostEstimator::default();
         self.stuck_reason = None;
-        self.summary.labels = UnknownLabels::new(solve.solver());
+        self.summary.labels = Labels::of(solve.solver().network());
         self.stream.feeds.iter_mut().for_each(|cursor| cursor.gaps = 0);
         if let Some(checkpoint) = &report.checkpoint {
             self.send_replica(checkpoint, ToCoordinator::Replaced);

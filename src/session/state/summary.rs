@@ -4,20 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{ChangedEntries, SolverExt};
+use weir_solver::advanced::{Labels, SolverExt};
 use weir_solver::{MethodName, PreconditionerName, Solver};
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::protocol::frame::{
     IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
-    StrategyStats, XPartial,
+    StrategyStats,
 };
 use crate::protocol::status::NetworkStatus;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 use crate::session::messages::SolutionState;
 use crate::session::solve::{LiveReport, Solve, StateReport};
-use crate::session::unknown_labels::UnknownLabels;
 
 /// Properties of a session's system and method, cached for use while a worker holds the solve.
 pub struct Summary {
@@ -25,7 +24,7 @@ pub struct Summary {
     pub unknowns: usize,
     pub nonzeros: usize,
     pub network: Option<NetworkStatus>,
-    pub labels: UnknownLabels,
+    pub labels: Labels,
     pub tolerance: f64,
     pub rhs_norm: f64,
     pub residual_threshold: f64,
@@ -43,7 +42,7 @@ impl Summary {
             unknowns: solver.order(),
             nonzeros: solver.nonzeros(),
             network: solver.network().map(Into::into),
-            labels: UnknownLabels::new(solver),
+            labels: Labels::of(solver.network()),
             tolerance: solver.options().tolerance,
             rhs_norm: solver.state().rhs_norm,
             residual_threshold: solver.state().residual_threshold,
@@ -107,10 +106,9 @@ impl Summary {
         memory_usage_mb: f64,
         stream: &StreamOptions,
     ) -> IterationUpdate {
-        let ChangedEntries { indices, values, is_truncated, largest, examined: _ } = state.changes;
         IterationUpdate {
             iteration: state.iteration,
-            x_partial: XPartial { indices, values, truncated: is_truncated, largest },
+            x_partial: state.changes,
             residual_norm: state.residual_norm,
             relative_residual: self.relative(state.residual_norm),
             convergence_rate,
@@ -149,7 +147,7 @@ fn live_status(live: LiveReport, residual_is_bound: bool, stream: &StreamOptions
 }
 
 /// Converts a state to a frame body without copying `x`.
-pub fn to_solution(state: &SolutionState, stream: &StreamOptions) -> Solution {
+pub fn to_solution(state: &SolutionState, labels: &Labels, stream: &StreamOptions) -> Solution {
     Solution {
         iteration: state.iteration,
         residual_norm: state.residual_norm,
@@ -161,6 +159,7 @@ pub fn to_solution(state: &SolutionState, stream: &StreamOptions) -> Solution {
         indices: None,
         accuracy: state.accuracy_fields(),
         x: Arc::clone(&state.x),
+        labels: labels.all(),
     }
 }
 

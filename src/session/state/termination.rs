@@ -153,7 +153,10 @@ impl State {
         if let Some(state) = &solution {
             // The subscribers of a live session must have `x` when a frame says that it is settled.
             let position = if self.stream.live { 0 } else { bodies.len() };
-            bodies.insert(position, FrameBody::Solution(to_solution(state, &self.stream)));
+            bodies.insert(
+                position,
+                FrameBody::Solution(to_solution(state, &self.summary.labels, &self.stream)),
+            );
         }
         bodies.push(FrameBody::End(End {
             reason,

@@ -378,8 +378,8 @@ fn random_updates(rng: &mut ChaCha8Rng) -> Vec<SourcedUpdate> {
             let (row, value) = (rng.random_range(0..UNKNOWNS), rng.random_range(-0.1..0.1));
             let expected = rng.random_bool(0.1).then(|| f64::from(rng.random_range(0..2)));
             match rng.random_range(0..4) {
-                0 => update.edit_rhs(row, Change::Add(value), expected),
-                1 => update.edit_rhs(row, Change::Set(value), expected),
+                0 => _ = update.edit_rhs(row, Change::Add(value), expected),
+                1 => _ = update.edit_rhs(row, Change::Set(value), expected),
                 kind => {
                     let col = rng.random_range(0..UNKNOWNS);
                     let value = if row == col { 6.0 + value } else { value };

@@ -1,8 +1,9 @@
 //! Comparisons of outputs, what-if cases and sensitivities with a client's own edge table.
 
+use std::collections::BTreeMap;
+
 use weir_solver::{CaseResult, LimitState, OutputValue, Sensitivities};
 
-use crate::protocol::outputs::OutputJson;
 use crate::simulation::edge_table::EdgeTable;
 
 /// Allowance for the rounding error of the oracle.
@@ -25,19 +26,18 @@ pub struct Expectation {
 
 const SOLVED: Expectation = Expectation { is_solved: true, dead_band: 0.0 };
 
-pub fn to_json(values: &[OutputValue]) -> Vec<OutputJson> {
-    values.iter().cloned().map(OutputJson::from).collect()
-}
-
 /// Checks the value, error bound and state of each of `outputs`.
 pub fn check_outputs(
     table: &EdgeTable,
-    outputs: &[OutputJson],
+    outputs: &[OutputValue],
     expected: Expectation,
 ) -> Comparison {
     let exact = table.solve().values;
     outputs.iter().try_for_each(|output| {
         let index = (0..exact.len()).find(|index| table.output_name(*index) == output.name);
+        if index.is_none() && *output == OutputValue::cleared(output.name.clone()) {
+            return Ok(());
+        }
         let index = index.ok_or_else(|| format!("there is no output `{}`", output.name))?;
         let (exact, limit) = (exact[index], table.limits[index]);
         let bound = error_bound(output);
@@ -61,8 +61,8 @@ pub fn check_outputs(
     })
 }
 
-fn error_bound(output: &OutputJson) -> f64 {
-    output.error_bound.unwrap_or(f64::INFINITY) + ROUNDING
+fn error_bound(output: &OutputValue) -> f64 {
+    output.error_bound + ROUNDING
 }
 
 /// Returns whether an output that exceeds its limit by `excess` may have `state`, if its value has
@@ -79,7 +79,7 @@ fn is_possible(state: LimitState, excess: Option<f64>, bound: f64, dead_band: f6
 
 /// Checks the state of every output as a watch of the limits has reported it. An output that is not
 /// among the `reported` ones counts as within its limits.
-pub fn check_states(table: &EdgeTable, reported: &[OutputJson], dead_band: f64) -> Comparison {
+pub fn check_states(table: &EdgeTable, reported: &[OutputValue], dead_band: f64) -> Comparison {
     table.solve().values.into_iter().enumerate().try_for_each(|(index, exact)| {
         let (name, limit) = (table.output_name(index), table.limits[index]);
         let latest = reported.iter().rfind(|output| output.name == name);
@@ -99,7 +99,7 @@ pub fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult) -> Co
     let (before, after) = (table.solve().islands, changed.solve().islands);
     let expected = (table.limits.len(), after.iter().filter(|it| !before.contains(it)).count());
     let comparison = match found == expected {
-        true => check_outputs(&changed, &to_json(&case.values), SOLVED),
+        true => check_outputs(&changed, &case.values, SOLVED),
         false => Err(format!("expected (outputs, new islands) = {expected:?}, found {found:?}")),
     };
     comparison.map_err(|detail| format!("without the edges {outages:?}: {detail}"))
@@ -108,7 +108,7 @@ pub fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult) -> Co
 /// Compares all sensitivities of `output` with finite differences. Those that are not listed must
 /// be 0. Derivatives are not compared while the network has islands.
 pub fn check_sensitivities(table: &EdgeTable, output: usize, found: &Sensitivities) -> Comparison {
-    check_outputs(table, &to_json(std::slice::from_ref(&found.output)), SOLVED)?;
+    check_outputs(table, std::slice::from_ref(&found.output), SOLVED)?;
     if !table.solve().islands.is_empty() {
         return Ok(());
     }
@@ -117,11 +117,13 @@ pub fn check_sensitivities(table: &EdgeTable, output: usize, found: &Sensitiviti
         table.weights[edge] *= 1.0 + step;
         table.offsets[edge] *= 1.0 + step;
     };
-    let lists = [
-        ("injection", table.injection.len(), &found.rhs, inject),
-        ("edge", table.ends.len(), &found.edges, scale),
-    ];
-    for (kind, count, list, change) in lists {
+    let by_bus = found.rhs.iter().map(|it| (it.unknown.to_string(), it.derivative));
+    let by_edge = found.edges.iter().map(|it| (it.edge.clone(), it.derivative));
+    let derivatives = BTreeMap::from_iter(by_bus.chain(by_edge));
+    let label: fn(&EdgeTable, usize) -> String = EdgeTable::label;
+    for (count, name, change) in
+        [(table.injection.len(), label, inject), (table.ends.len(), EdgeTable::output_name, scale)]
+    {
         for index in 0..count {
             let value = |step| {
                 let mut changed = table.clone();
@@ -129,11 +131,33 @@ pub fn check_sensitivities(table: &EdgeTable, output: usize, found: &Sensitiviti
                 changed.solve().values[output].expect("the network has no islands")
             };
             let exact = (value(STEP) - value(-STEP)) / (2.0 * STEP);
-            let found = list.iter().find(|it| it.index == index).map_or(0.0, |it| it.derivative);
+            let name = name(table, index);
+            let found = derivatives.get(&name).unwrap_or(&0.0);
             if !(0.0..=ACCURACY).contains(&(found - exact).abs()) {
-                return Err(format!("the derivative for {kind} {index} is {exact}, found {found}"));
+                return Err(format!("the derivative for {name} is {exact}, found {found}"));
             }
         }
     }
     Ok(())
+}
+
+/// Checks a subscriber's labels and values of a solved state. It follows `listed`, or else all.
+pub fn check_nodes(
+    table: &EdgeTable,
+    listed: Option<&[String]>,
+    found: &[(String, f64)],
+) -> Comparison {
+    let exact = table.solve();
+    let is_followed = |label: &String| listed.map_or(!label.is_empty(), |it| it.contains(label));
+    let mut expected =
+        BTreeMap::from_iter((0..table.injection.len()).map(|it| (table.label(it), it)));
+    expected.retain(|label, _| is_followed(label));
+    for (label, value) in found.iter().filter(|it| is_followed(&it.0)) {
+        let bus =
+            expected.remove(label).ok_or_else(|| format!("`{label}` is stale or repeated"))?;
+        if exact.islands.is_empty() && !(0.0..=ACCURACY).contains(&(value - exact.x[bus]).abs()) {
+            return Err(format!("x[{label}] is {}, found {value}", exact.x[bus]));
+        }
+    }
+    expected.keys().next().map_or(Ok(()), |label| Err(format!("`{label}` is missing")))
 }

@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use weir_solver::{CancelToken, Options, OutputSelection, Report, Update, WhatIf};
+use weir_solver::{CancelToken, Options, OutputSelection, OutputValue, Report, Update, WhatIf};
 
-use super::checks::{Expectation, check_case, check_outputs, check_sensitivities, to_json};
+use super::checks::{Expectation, check_case, check_nodes, check_outputs, check_sensitivities};
 use super::{NetworkSession, Observation};
 use crate::policy::invariants::Invariant;
 use crate::protocol::follow::Follow;
 use crate::protocol::frame::FrameBody;
-use crate::protocol::outputs::OutputJson;
 use crate::protocol::system::SystemSnapshot;
 use crate::protocol::watch::Watch;
 use crate::simulation::checker::SequenceChecker;
 use crate::simulation::edge_table::EdgeTable;
+use crate::simulation::subscriber_copy::LabeledCopy;
 use crate::stream::frame_channel::ClientSocket;
 use crate::swarm::labels;
 
@@ -26,17 +26,26 @@ const MAX_PAUSE: Duration = Duration::from_millis(80);
 const DROP_PROBABILITY: f64 = 0.03;
 
 /// The outputs of all frames of a watch's current subscription, in order. `None` before the first.
-pub type Reported = RefCell<Option<Vec<OutputJson>>>;
+pub type Reported = RefCell<Option<Vec<OutputValue>>>;
 
 impl NetworkSession<'_> {
     /// Watches outputs, with pauses and dropped connections, until this future is dropped.
     pub(super) async fn watch(&self, watch: Watch, reported: &Reported, mut rng: ChaCha8Rng) {
         let (machines, session) = (&self.client.machines, self.session);
         let (mut checker, mut from) = (SequenceChecker::default(), None);
+        let (mut copy, mut listed) = (LabeledCopy::default(), None);
         loop {
             self.pause(&mut rng).await;
             let (process, socket) = (machines.process().await, ClientSocket::default());
-            let (follow, requested) = (Follow::Progress, Some(watch.clone()));
+            if from.is_none() && watch.outputs != OutputSelection::Limited {
+                let table = self.latest_table();
+                listed = Some(Vec::from_iter(
+                    (0..table.injection.len()).step_by(2).map(|it| table.label(it)),
+                ));
+            }
+            let ids = listed.clone().map(|it| it.into_iter().map(Into::into).collect());
+            let (follow, requested) =
+                (ids.map_or(Follow::All, Follow::listed), Some(watch.clone()));
             let request =
                 process.node.subscribe_with_watch(session, follow, requested, from, &socket);
             let request = Box::pin(request);
@@ -51,6 +60,17 @@ impl NetworkSession<'_> {
                         checker.check_frame(frame).map_or(Ok(()), |(_, detail)| Err(detail))
                     });
                     from = Some(frame.sequence.next());
+                    if let Some(nodes) = copy.apply(frame) {
+                        let listed = listed.clone();
+                        self.observe(Observation {
+                            invariant: Invariant::SubscribersAreExact,
+                            version: frame.system_version,
+                            min_updates: 0,
+                            compare: Box::new(move |table| {
+                                check_nodes(table, listed.as_deref(), &nodes)
+                            }),
+                        });
+                    }
                     let FrameBody::Outputs(watched) = &frame.body else { continue };
                     let outputs = watched.outputs.clone();
                     reported.borrow_mut().get_or_insert_default().extend(outputs.clone());
@@ -80,7 +100,7 @@ impl NetworkSession<'_> {
             if rng.random_bool(0.7) {
                 let request = process.node.outputs(session, OutputSelection::All);
                 let Some(Ok(result)) = machines.call(&process, request).await else { continue };
-                let outputs = to_json(&result.values);
+                let outputs = result.values;
                 let expected = Expectation { is_solved: result.converged, dead_band: 0.0 };
                 self.observe(Observation {
                     invariant: Invariant::OutputsAreCorrect,
@@ -105,13 +125,17 @@ impl NetworkSession<'_> {
             Err(error) => return self.record(invariant, Err(error.to_string())),
         };
         let edges = self.client.table.ends.len();
+        let name = |edge| self.client.table.output_name(edge);
         let mut edge = || rng.random_range(1..edges);
         let (outages, output) = ([vec![edge()], vec![edge()], vec![edge(), edge()]], edge());
         let cases = outages.each_ref().map(|edges| {
-            edges.iter().fold(Update::default(), |update, edge| update.set_edge(*edge, 0.0))
+            edges
+                .iter()
+                .fold(&mut Update::default(), |update, edge| update.set_edge(name(*edge), 0.0))
+                .clone()
         });
         let cases = what_if.evaluate(&cases, &Report::Outputs(OutputSelection::All), &cancel);
-        let sensitivities = what_if.sensitivities(&output.into(), edges, &cancel);
+        let sensitivities = what_if.sensitivities(&name(output).into(), usize::MAX, &cancel);
         let compare = move |table: &EdgeTable| {
             let cases = cases.as_ref().map_err(ToString::to_string)?;
             for (outages, case) in outages.iter().zip(cases) {

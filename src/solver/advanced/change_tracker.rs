@@ -1,5 +1,7 @@
 //! Tracks which entries of `x` changed between published states.
 
+use std::collections::BTreeSet;
+
 /// The maximum number of entries of `x` in a preview, which holds only the largest changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartialXLimit {
@@ -20,6 +22,10 @@ pub struct ChangedEntries {
     pub largest: Option<Vec<u32>>,
     /// The number of entries of `x` that were examined to find these.
     pub examined: usize,
+    /// Whether these are all n entries, for subscribers that have none.
+    pub is_whole: bool,
+    /// Those of `indices` whose node has changed.
+    pub relabeled: BTreeSet<u32>,
 }
 
 /// Finds the entries of `x` that changed since the previous state. Stores a copy of that state.
@@ -34,6 +40,7 @@ pub struct ChangeTracker {
     limit: PartialXLimit,
     /// Whether subscribers have every entry of `previous`.
     is_in_sync: bool,
+    relabeled: BTreeSet<u32>,
 }
 
 impl ChangeTracker {
@@ -41,7 +48,17 @@ impl ChangeTracker {
     pub fn new(x: Vec<f64>, limit: PartialXLimit) -> Self {
         let order = x.len();
         let previous = if limit == PartialXLimit::AtMost(0) { Vec::new() } else { x };
-        Self { previous, order, limit, is_in_sync: false }
+        Self { previous, order, limit, is_in_sync: false, relabeled: BTreeSet::new() }
+    }
+
+    /// Includes `positions`, whose nodes have changed, in the next complete result.
+    pub fn relabel(&mut self, positions: &[u32]) {
+        self.relabeled.extend(positions);
+    }
+
+    /// Returns whether subscribers take `position` for another node than it now has.
+    pub fn is_relabeled(&self, position: u32) -> bool {
+        self.relabeled.contains(&position)
     }
 
     /// Changes the length of `x`. The next complete result has every entry.
@@ -59,6 +76,7 @@ impl ChangeTracker {
     /// Records that subscribers have received all of `x` by other means. O(n).
     pub fn mark_published(&mut self, x: &[f64]) {
         (self.previous, self.is_in_sync) = (x.to_vec(), true);
+        self.relabeled.clear();
     }
 
     /// Returns the number of entries in a preview, or `None` if it has room for all.
@@ -79,7 +97,13 @@ impl ChangeTracker {
         self.is_in_sync = false;
         let indices = largest.into_indices();
         let values = indices.iter().map(|&index| self.previous[index as usize]).collect();
-        ChangedEntries { indices, values, is_truncated: true, largest: None, examined: self.order }
+        ChangedEntries {
+            indices,
+            values,
+            is_truncated: true,
+            examined: self.order,
+            ..Default::default()
+        }
     }
 
     /// Returns every entry of `x` (length n) that subscribers do not have. O(n).
@@ -97,6 +121,7 @@ impl ChangeTracker {
         if !self.is_in_sync {
             return self.take_all((0..self.order).map(x));
         }
+        rows.extend(&self.relabeled);
         rows.sort_unstable();
         rows.dedup();
         self.compare(rows.into_iter().map(|row| (row as usize, x(row as usize))))
@@ -109,6 +134,9 @@ impl ChangeTracker {
         let (mut indices, mut values) = (Vec::new(), Vec::new());
         let was_in_sync = std::mem::replace(&mut self.is_in_sync, true);
         self.previous.resize(self.order, 0.0);
+        let mut relabeled = std::mem::take(&mut self.relabeled);
+        relabeled.split_off(&(self.order as u32));
+        relabeled.iter().for_each(|&position| self.previous[position as usize] = f64::NAN);
         for (index, current) in entries {
             let previous = &mut self.previous[index];
             examined += 1;
@@ -119,7 +147,15 @@ impl ChangeTracker {
             }
         }
         let largest = count.map(|_| largest.into_indices());
-        ChangedEntries { indices, values, is_truncated: false, largest, examined }
+        ChangedEntries {
+            indices,
+            values,
+            is_truncated: false,
+            largest,
+            examined,
+            is_whole: !was_in_sync,
+            relabeled,
+        }
     }
 }
 

@@ -26,8 +26,9 @@ pub use crate::driver::{
     Strategy, TrackedBounds, UpdateStats, WorkStats,
 };
 pub use crate::error::Diagnosis;
+pub use crate::network::labels::Labels;
 pub use crate::network::names::NoSuggestions;
-pub use crate::network::{ReplayError, replay};
+pub use crate::network::{Applied, ReplayError, replay};
 pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::system::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
 pub use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};

@@ -162,8 +162,9 @@ impl Error {
             Diagnosis::Update(_) => ErrorKind::InvalidUpdate,
             Diagnosis::Network(error) => match error.field {
                 NetworkField::Labels
+                | NetworkField::Ground
                 | NetworkField::Edges
-                | NetworkField::Injection
+                | NetworkField::B
                 | NetworkField::Outputs => ErrorKind::InvalidSystem,
                 NetworkField::Rhs
                 | NetworkField::Entries

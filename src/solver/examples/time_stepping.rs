@@ -26,14 +26,14 @@ fn main() -> Result<(), Error> {
 
     for step in 1..=100 {
         solver.settle()?;
-        let u = solver.x();
+        let u = solver.iterate();
         let heat: f64 = u.iter().sum();
         assert!((heat - 1_000.0).abs() < 1e-4, "total heat must be conserved");
         if step % 20 == 0 {
             let bound = solver.error_bound();
             println!("step {step:3}: center {:.6} ± {bound}, total heat {heat:.6}", u[center]);
         }
-        solver.apply(&Update::new().set_rhs_range(0, &u))?;
+        solver.apply(Update::new().set_rhs_range(0, &u))?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::array::from_fn;
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -13,11 +13,13 @@ use crate::accuracy::rounding::{add_up, div_up, sum_slack};
 use crate::sparse::kernel::vectorized;
 use crate::sparse::system::CsrMatrix;
 
-/// The weight and offset of an edge.
-#[derive(Debug, Clone, Copy, PartialEq)]
+/// The parameters of an edge's flow.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct EdgeValues {
     pub weight: f64,
     pub offset: f64,
+    /// Includes the potentials of grounded ends.
+    pub shift: f64,
 }
 
 impl EdgeValues {
@@ -28,7 +30,18 @@ impl EdgeValues {
 
     #[inline(always)]
     pub fn active_offset(self) -> f64 {
-        if self.is_in_service() { self.offset } else { 0.0 }
+        if self.is_in_service() { self.offset - self.weight * self.shift } else { 0.0 }
+    }
+
+    /// Returns the magnitude of the terms of the offset, for bounds on rounding errors.
+    #[inline(always)]
+    pub fn offset_scale(self) -> f64 {
+        self.active_offset().abs() + (self.weight * self.shift).abs()
+    }
+
+    #[inline(always)]
+    fn terms(self) -> [f64; 3] {
+        [self.weight, self.active_offset(), self.offset_scale()]
     }
 
     #[inline(always)]
@@ -37,39 +50,72 @@ impl EdgeValues {
     }
 }
 
+/// The ends and the shift of an edge as they were given.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) struct Terminals {
+    /// `u32::MAX` is an end without a node.
+    pub nodes: [u32; 2],
+    pub shift: f64,
+}
+
 /// The part of the edges that only structural updates change. Ground is node n.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Topology {
     pub(super) names: Names,
+    /// Ground takes the place of a grounded node here.
     pub ends: Vec<[u32; 2]>,
+    pub(super) terminals: Vec<Terminals>,
+    /// The grounded nodes.
+    pub(super) potentials: BTreeMap<u32, f64>,
     /// For each node, its neighbors with the edges that lead to them, in ascending order. A list that
     /// grows moves to the end, and leaves a gap.
     adjacent: Vec<(u32, u32)>,
     ranges: Vec<Range<u32>>,
-    /// For each position and ground, whether it has no node.
-    pub(super) is_vacant: Vec<bool>,
+    /// For each position and ground, whether it is vacant or grounded, and has a row of the identity.
+    pub is_fixed: Vec<bool>,
     max_degree: usize,
 }
 
 impl PartialEq for Topology {
     fn eq(&self, other: &Self) -> bool {
-        (&self.names, &self.ends, &self.is_vacant) == (&other.names, &other.ends, &other.is_vacant)
+        (&self.names, &self.terminals, &self.potentials)
+            == (&other.names, &other.terminals, &other.potentials)
     }
 }
 
 impl Topology {
-    /// `is_vacant` has an element for each position.
-    pub(super) fn new(mut is_vacant: Vec<bool>, names: Names, ends: Vec<[u32; 2]>) -> Self {
-        is_vacant.push(false);
-        let mut topology =
-            Self { names, ends, adjacent: vec![], ranges: vec![], is_vacant, max_degree: 0 };
-        topology.build_lists();
-        topology
+    /// Returns the value of `x` at a grounded node.
+    pub fn potential(&self, node: u32) -> Option<f64> {
+        self.potentials.get(&node).copied()
+    }
+
+    /// Returns the node that stands for `terminal` in `ends`.
+    pub(super) fn end(&self, terminal: u32) -> u32 {
+        let is_free = self.is_fixed.get(terminal as usize) == Some(&false);
+        if is_free { terminal } else { self.is_fixed.len() as u32 - 1 }
+    }
+
+    /// Iterates over the edges that were given with `node` as an end. Some may repeat.
+    pub(super) fn incident(&self, node: u32) -> impl Iterator<Item = u32> {
+        let edges = self.adjacent(self.end(node)).iter().map(|it| it.1);
+        edges.filter(move |&edge| self.terminals[edge as usize].nodes.contains(&node))
+    }
+
+    /// Returns the edges that were given from one of `nodes` to the other.
+    pub(super) fn between(&self, nodes: [u32; 2]) -> Vec<u32> {
+        let (list, to) = (self.adjacent(self.end(nodes[0])), self.end(nodes[1]));
+        let parallel =
+            list[list.partition_point(|it| it.0 < to)..].iter().take_while(|it| it.0 == to);
+        let mut edges = Vec::from_iter(parallel.map(|it| it.1));
+        edges.retain(|&edge| self.terminals[edge as usize].nodes == nodes);
+        edges.dedup();
+        edges
     }
 
     /// Builds the lists of all nodes, without gaps.
-    fn build_lists(&mut self) {
-        let (mut degrees, mut end) = (vec![0; self.is_vacant.len()], 0);
+    pub(super) fn build_lists(&mut self) {
+        self.ends = self.terminals.iter().map(|it| it.nodes.map(|node| self.end(node))).collect();
+        let (mut degrees, mut end) = (vec![0; self.is_fixed.len()], 0);
         self.ends.iter().flatten().for_each(|&node| degrees[node as usize] += 1);
         let empty_range = |degree: u32| {
             end += degree;
@@ -184,8 +230,8 @@ impl Edges {
     /// Returns the resistance `Σ 1/|weight|` of the best path to ground from the most remote node.
     /// Without negative weights, no entry of `A⁻¹` is larger. Dijkstra's algorithm.
     pub fn max_resistance(&self) -> f64 {
-        let initial = |&is_vacant: &bool| if is_vacant { 0.0 } else { f64::INFINITY };
-        let mut resistances = Vec::from_iter(self.topology.is_vacant.iter().map(initial));
+        let initial = |&is_fixed: &bool| if is_fixed { 0.0 } else { f64::INFINITY };
+        let mut resistances = Vec::from_iter(self.topology.is_fixed.iter().map(initial));
         resistances[self.injection.len()] = 0.0;
         // The bits of non-negative numbers have the same order as their values.
         let mut queue = BinaryHeap::from([Reverse((0, self.ground()))]);
@@ -211,8 +257,11 @@ impl Edges {
     /// would leave a remainder on the diagonal, which would hide islands.
     pub fn row(&self, changes: &Changes, node: u32, row: &mut Vec<(u32, f64)>) -> f64 {
         row.clear();
-        let mut diagonal = f64::from(self.topology.is_vacant[node as usize]);
-        let mut rhs = self.injection_after(changes, node);
+        if self.topology.is_fixed[node as usize] {
+            row.push((node, 1.0));
+            return self.topology.potential(node).unwrap_or(0.0);
+        }
+        let (mut diagonal, mut rhs) = (0.0, self.injection_after(changes, node));
         for &(neighbor, edge) in self.topology.adjacent(node).iter().filter(|it| it.0 != node) {
             let values = self.values_after(changes, edge);
             let is_outgoing = self.topology.ends[edge as usize][0] == node;
@@ -267,10 +316,11 @@ impl Edges {
                 for &stop in &changed {
                     let unchanged = ends[start..stop].iter().zip(&self.values[start..stop]);
                     for (edge, (&ends, &values)) in (start..).zip(unchanged) {
-                        visit(edge, &subtract_flows(ends, [values; K], x, r, &mut scale));
+                        visit(edge, &subtract_flows(ends, [values.terms(); K], x, r, &mut scale));
                     }
                     if let Some(&ends) = ends.get(stop) {
-                        let values = cases.map(|(it, _)| self.values_after(it, stop as u32));
+                        let values =
+                            cases.map(|(it, _)| self.values_after(it, stop as u32).terms());
                         visit(stop, &subtract_flows(ends, values, x, r, &mut scale));
                     }
                     start = stop + 1;
@@ -294,7 +344,8 @@ impl Edges {
 
     pub fn memory_bytes(&self) -> u64 {
         self.topology.names.memory_bytes()
-            + (24 * self.values.len()
+            + (48 * self.values.len()
+                + 24 * self.topology.potentials.len()
                 + 8 * self.topology.adjacent.len()
                 + 17 * self.injection.len()) as u64
     }
@@ -303,15 +354,19 @@ impl Edges {
 #[inline(always)]
 fn subtract_flows<const K: usize>(
     [from, to]: [u32; 2],
-    values: [EdgeValues; K],
+    terms: [[f64; 3]; K],
     x: &[[f64; K]],
     r: &mut [[f64; K]],
     scale: &mut [f64; K],
 ) -> [f64; K] {
     let (from, to) = (from as usize, to as usize);
     let (x_from, x_to) = (x[from], x[to]);
-    let flows: [f64; K] = from_fn(|lane| values[lane].flow(x_from[lane], x_to[lane]));
-    *scale = from_fn(|it| scale[it] + (flows[it].abs() + values[it].active_offset().abs()));
+    let mut flows = [0.0; K];
+    for lane in 0..K {
+        let [weight, offset, offset_scale] = terms[lane];
+        flows[lane] = weight * (x_from[lane] - x_to[lane]) + offset;
+        scale[lane] += flows[lane].abs() + offset_scale;
+    }
     let old = r[from];
     r[from] = from_fn(|lane| old[lane] - flows[lane]);
     let old = r[to];

@@ -8,26 +8,29 @@ use std::borrow::Cow;
 use super::Changes;
 use super::edges::{Edges, lookup};
 use crate::accuracy::rounding::sum_slack;
+use crate::types::network::Id;
 use crate::types::undetermined::MAX_LISTED_UNKNOWNS;
 
 /// A group of unknowns that is cut off from ground.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Island {
-    /// The indices of the first 100 unknowns, in ascending order.
-    pub unknowns: Vec<u32>,
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename = "Island"))]
+pub struct Island<Unknown = Id> {
+    /// The first 100 unknowns, by label or else by index.
+    pub unknowns: Vec<Unknown>,
     /// The number of unknowns.
     pub count: usize,
-    /// The sum of the injections.
+    /// The sum of its entries of `b`.
     pub imbalance: f64,
     /// Whether the imbalance is 0 up to rounding, so that the flows in the island are determined.
+    #[cfg_attr(feature = "serde", serde(rename = "balanced"))]
     pub is_balanced: bool,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Islands {
     /// The islands with their pins.
-    pub groups: Vec<(u32, Island)>,
+    pub groups: Vec<(u32, Island<u32>)>,
     /// The unknowns in islands, ascending, with their indices into `groups`.
     members: Vec<(u32, u32)>,
 }
@@ -36,7 +39,7 @@ impl Islands {
     /// Finds the islands after `changes`. O(n + edges).
     pub fn find(edges: &Edges, changes: &Changes) -> Self {
         let (ground, mut islands) = (edges.ground(), Self::default());
-        let (mut is_seen, mut queue) = (edges.topology.is_vacant.clone(), vec![]);
+        let (mut is_seen, mut queue) = (edges.topology.is_fixed.clone(), vec![]);
         for start in [ground].into_iter().chain(0..ground) {
             if std::mem::replace(&mut is_seen[start as usize], true) {
                 continue;
@@ -109,13 +112,13 @@ impl Islands {
     }
 
     /// Iterates over the pins that `other` does not have, with their islands.
-    pub fn pins_missing_from(&self, other: &Self) -> impl Iterator<Item = &(u32, Island)> {
+    pub fn pins_missing_from(&self, other: &Self) -> impl Iterator<Item = &(u32, Island<u32>)> {
         let is_shared = |pin| other.of(pin).is_some_and(|group| other.groups[group].0 == pin);
         self.groups.iter().filter(move |(pin, _)| !is_shared(*pin))
     }
 
     /// Iterates over the islands that `base` does not have with the same unknowns and imbalance.
-    pub fn new_since(&self, base: &Self) -> impl Iterator<Item = &Island> {
+    pub fn new_since(&self, base: &Self) -> impl Iterator<Item = &Island<u32>> {
         let islands = self.groups.iter().map(|(_, island)| island);
         islands.filter(|it| base.of(it.unknowns[0]).is_none_or(|old| base.groups[old].1 != **it))
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod edges;
 pub(crate) mod islands;
+pub(crate) mod labels;
 pub(crate) mod names;
 pub(crate) mod outputs;
 mod plan;
@@ -13,14 +14,14 @@ use std::sync::Arc;
 use crate::error::Error;
 use crate::sparse::system::LinearSystem;
 use crate::types::network::{
-    Edge, Id, Limits, NetworkDefinition, NetworkError, NetworkField, Output,
+    Edge, Ground, Id, Limits, NetworkDefinition, NetworkError, NetworkField, Output,
 };
 use crate::types::update::MAX_VALUE;
 
-use edges::{EdgeValues, Edges, Topology};
+use edges::{EdgeValues, Edges, Terminals, Topology};
 use names::Names;
+pub use plan::{Applied, ReplayError, replay};
 pub(crate) use plan::{Changes, matrix_edit_error};
-pub use plan::{ReplayError, replay};
 
 /// Labels for the unknowns of a system, named outputs, and optionally the edges that define it.
 ///
@@ -39,11 +40,11 @@ pub use plan::{ReplayError, replay};
 ///         Edge::new("L2", "north", "south", 5.0),
 ///         Edge::to_ground("G", "south", 20.0),
 ///     ]),
-///     injection: vec![1.0, -0.4],
-///     outputs: vec![],
+///     b: vec![1.0, -0.4],
+///     ..Default::default()
 /// })?;
 /// let mut grid = Solver::from_network(network, Options::default())?;
-/// grid.apply(&Update::new().set_edge("L1", 0.0))?;
+/// grid.apply(Update::new().set_edge("L1", 0.0))?;
 /// grid.settle()?;
 /// let flow = &grid.outputs(&OutputSelection::Listed(vec!["L2".into()]))?[0];
 /// assert!((flow.value.unwrap() - 1.0).abs() <= flow.error_bound);
@@ -59,6 +60,13 @@ pub struct Network {
     plain: Arc<PlainOutputs>,
     /// The limits of all outputs.
     pub(crate) limits: Vec<Limits>,
+}
+
+/// Whether a pair of labels also selects an edge from the second to the first.
+#[derive(Clone, Copy, PartialEq)]
+enum Direction {
+    Given,
+    Either,
 }
 
 /// The terms and the offset of an output.
@@ -95,9 +103,9 @@ impl Network {
     /// vacant position.
     ///
     /// # Errors
-    /// Fails like [`new`](Self::new), or if a vacant position has an edge or an injection.
+    /// Fails like [`new`](Self::new), or if a vacant position has an edge or a nonzero `b`.
     pub fn restore(definition: NetworkDefinition) -> Result<Self, Error> {
-        let NetworkDefinition { order, labels, edges, injection, outputs } = definition;
+        let NetworkDefinition { order, labels, edges, b, ground, outputs } = definition;
         let mut network = Self::empty(order);
         if let Some(labels) = labels {
             check_length(NetworkField::Labels, labels.len(), order)?;
@@ -105,13 +113,10 @@ impl Network {
                 .map_err(|error| in_field(error, NetworkField::Labels))?;
             network.labels = Some(Arc::new(names));
         }
-        check_length(
-            NetworkField::Injection,
-            injection.len(),
-            edges.as_ref().map_or(0, |_| order),
-        )?;
-        if let Some(edges) = edges {
-            network.set_edges(edges, injection)?;
+        check_length(NetworkField::B, b.len(), edges.as_ref().map_or(0, |_| order))?;
+        match edges {
+            Some(edges) => network.set_edges(edges, b, &ground)?,
+            None => network.ground_nodes(&ground, |_| true)?,
         }
         network.plain = Arc::new(network.index_outputs(&outputs, NetworkField::Outputs)?);
         network.limits.extend(outputs.iter().map(|output| output.limits));
@@ -122,34 +127,78 @@ impl Network {
         Self { order, labels: None, edges: None, plain: Arc::default(), limits: vec![] }
     }
 
-    fn set_edges(&mut self, edges: Vec<Edge>, injection: Vec<f64>) -> Result<(), NetworkError> {
+    fn set_edges(
+        &mut self,
+        edges: Vec<Edge>,
+        injection: Vec<f64>,
+        ground: &[Ground],
+    ) -> Result<(), NetworkError> {
         if self.order == 0 {
-            return Err(NetworkError::new("at least one node", 0).at(NetworkField::Injection, 0));
+            return Err(NetworkError::new("at least one node", 0).at(NetworkField::B, 0));
         }
         for (index, &value) in injection.iter().enumerate() {
-            check_value(value).map_err(|error| error.at(NetworkField::Injection, index))?;
+            check_value(value).map_err(|error| error.at(NetworkField::B, index))?;
         }
-        self.check_vacant_rhs(&injection).map_err(|it| in_field(it, NetworkField::Injection))?;
-        let (mut names, mut ends, mut values) = (vec![], vec![], vec![]);
+        self.check_vacant_rhs(&injection).map_err(|it| in_field(it, NetworkField::B))?;
+        let mut topology = Topology::default();
+        topology.is_fixed = (0..=self.order).map(|node| self.is_vacant(node)).collect();
+        self.edges = Some(Edges { topology: Arc::new(topology), values: vec![], injection });
+        self.ground_nodes(ground, |_| true)?;
+        let (mut names, mut columns) = (vec![], (vec![], vec![]));
         for (index, edge) in edges.into_iter().enumerate() {
-            ends.push(self.ends_of(&edge).map_err(|error| error.at(NetworkField::Edges, index))?);
-            values.push(EdgeValues { weight: edge.weight, offset: edge.offset });
+            columns.extend([self
+                .check_edge(&edge)
+                .map_err(|it| it.at(NetworkField::Edges, index))?]);
             self.limits.push(edge.limits);
             names.push(edge.name);
         }
-        let names = Names::new(names).map_err(|error| in_field(error, NetworkField::Edges))?;
-        let is_vacant = (0..self.order).map(|node| self.is_vacant(node)).collect();
-        let topology = Arc::new(Topology::new(is_vacant, names, ends));
-        self.edges = Some(Edges { topology, values, injection });
+        let edges = self.edges.as_mut().expect("they were just created");
+        let topology = Arc::make_mut(&mut edges.topology);
+        topology.names = Names::new(names).map_err(|error| in_field(error, NetworkField::Edges))?;
+        (topology.terminals, edges.values) = columns;
+        topology.build_lists();
         Ok(())
     }
 
-    /// Validates `edge`, and returns its nodes.
-    fn ends_of(&self, edge: &Edge) -> Result<[u32; 2], NetworkError> {
-        let node = |end: &Option<Id>| end.as_ref().map_or(Ok(self.order), |id| self.unknown(id));
-        let (from, to) = (node(&edge.from)?, node(&edge.to)?);
-        check_value(edge.weight).and(check_value(edge.offset)).and(check_limits(edge.limits))?;
-        Ok([from as u32, to as u32])
+    /// Grounds nodes. Each must be new, so that it has no edges yet.
+    fn ground_nodes(
+        &mut self,
+        ground: &[Ground],
+        is_new: impl Fn(u32) -> bool,
+    ) -> Result<(), NetworkError> {
+        let mut fix = |Ground { node: id, potential }: &Ground| {
+            let node = self.require_edges().and(check_value(*potential)).and(self.unknown(id))?;
+            if !is_new(node as u32) {
+                return Err(NetworkError::new("a node that this update adds", format!("`{id}`")));
+            }
+            let edges = self.edges.as_mut().expect("they were required");
+            let topology = Arc::make_mut(&mut edges.topology);
+            (topology.is_fixed[node], edges.injection[node]) = (true, 0.0);
+            match topology.potentials.insert(node as u32, *potential) {
+                Some(other) if other != *potential => Err(names::repeated(&id.to_string(), 0)),
+                Some(_) | None => Ok(()),
+            }
+        };
+        let located = |(index, it)| fix(it).map_err(|error| error.at(NetworkField::Ground, index));
+        ground.iter().enumerate().try_for_each(located)
+    }
+
+    /// Validates `edge`, and returns it in its stored form.
+    fn check_edge(&self, edge: &Edge) -> Result<(Terminals, EdgeValues), NetworkError> {
+        let Edge { weight, shift, offset, limits, .. } = *edge;
+        let node = |end: &Option<Id>| end.as_ref().map_or(Ok(usize::MAX), |id| self.unknown(id));
+        let nodes = [node(&edge.from)? as u32, node(&edge.to)? as u32];
+        check_value(weight)
+            .and(check_value(shift))
+            .and(check_value(offset))
+            .and(check_limits(limits))?;
+        let [from, to] = nodes.map(|node| self.potential(node).unwrap_or(0.0));
+        Ok((Terminals { nodes, shift }, EdgeValues { weight, offset, shift: shift - (from - to) }))
+    }
+
+    /// Returns the value of `x` at a grounded node.
+    pub(crate) fn potential(&self, node: u32) -> Option<f64> {
+        self.edges.as_ref()?.topology.potential(node)
     }
 
     fn index_outputs(
@@ -187,12 +236,12 @@ impl Network {
 
     /// Returns the definition of the current state, in which all references are indices.
     pub fn definition(&self) -> NetworkDefinition {
-        let end = |node: u32| (node as usize != self.order).then_some(Id::Index(node as usize));
+        let end = |node: u32| (node != u32::MAX).then_some(Id::Index(node as usize));
         let edge = |edges: &Edges, index: usize| {
-            let (EdgeValues { weight, offset }, [from, to]) =
-                (edges.values[index], edges.topology.ends[index]);
+            let (EdgeValues { weight, offset, .. }, Terminals { nodes: [from, to], shift }) =
+                (edges.values[index], edges.topology.terminals[index]);
             let (name, limits) = (self.output_name(index).to_owned(), self.limits[index]);
-            Edge { name, from: end(from), to: end(to), weight, offset, limits }
+            Edge { name, from: end(from), to: end(to), weight, shift, offset, limits }
         };
         let output = |(index, (terms, offset)): (usize, &LinearForm)| Output {
             name: self.output_name(index).to_owned(),
@@ -201,11 +250,14 @@ impl Network {
             limits: self.limits[index],
         };
         let count = self.edge_count();
+        let potentials = self.edges.iter().flat_map(|edges| &edges.topology.potentials);
+        let ground = |(&node, &potential)| Ground { node: Id::Index(node as usize), potential };
         NetworkDefinition {
             order: self.order,
             labels: self.labels().map(<[String]>::to_vec),
             edges: self.edges.as_ref().map(|it| (0..count).map(|index| edge(it, index)).collect()),
-            injection: self.injection().unwrap_or_default().to_vec(),
+            ground: potentials.map(ground).collect(),
+            b: self.b().unwrap_or_default().to_vec(),
             outputs: (count..).zip(&self.plain.forms).map(output).collect(),
         }
     }
@@ -241,9 +293,9 @@ impl Network {
         self.labels.as_ref().map(|names| &names.list[..])
     }
 
-    /// Returns the injections at the n unknowns, if edges define the system. They differ from `b`
-    /// by the offsets.
-    pub fn injection(&self) -> Option<&[f64]> {
+    /// Returns `b` as it was given, if edges define the system. [`Solver::rhs`](crate::Solver::rhs)
+    /// also includes the offsets, shifts and potentials.
+    pub fn b(&self) -> Option<&[f64]> {
         self.edges.as_ref().map(|edges| &edges.injection[..])
     }
 
@@ -257,14 +309,36 @@ impl Network {
     }
 
     /// Returns whether an edge has this name. O(log edges).
-    pub fn has_edge(&self, name: &str) -> bool {
+    fn has_edge(&self, name: &str) -> bool {
         self.edge_names().is_some_and(|names| names.find(name).is_some())
     }
 
     /// Returns the index of an edge.
-    fn edge(&self, id: &Id) -> Result<usize, NetworkError> {
-        let names = &self.require_edges()?.topology.names;
-        names::resolve(id, names.list.len(), &[names], "an edge's name")
+    fn edge(&self, id: &Id, direction: Direction) -> Result<usize, NetworkError> {
+        let topology = &self.require_edges()?.topology;
+        let Id::Pair(ends) = id else {
+            return names::resolve(id, self.edge_count(), &[&topology.names], "an edge's name");
+        };
+        let [from, to] = ends.each_ref().map(|label| {
+            let index = label.parse().ok().filter(|_| self.labels.is_none());
+            self.unknown(&index.map_or_else(|| label.as_str().into(), Id::Index))
+        });
+        let (from, to) = (from? as u32, to? as u32);
+        let (found, reversed) = (topology.between([from, to]), topology.between([to, from]));
+        let is_reversed = found.is_empty() && direction == Direction::Either;
+        let found = if is_reversed { &reversed } else { &found };
+        if let [edge] = found[..] {
+            return Ok(edge as usize);
+        }
+        let other = found.first().or(reversed.first());
+        Err(NetworkError {
+            is_unknown_name: true,
+            closest: other.map(|&edge| self.output_name(edge as usize).to_owned()),
+            ..NetworkError::new(
+                format!("one edge from `{}` to `{}`", ends[0], ends[1]),
+                found.len(),
+            )
+        })
     }
 
     fn require_edges(&self) -> Result<&Edges, NetworkError> {
@@ -279,6 +353,9 @@ impl Network {
     }
 
     fn output_among(&self, id: &Id, plain: &PlainOutputs) -> Result<usize, NetworkError> {
+        if let Id::Pair(_) = id {
+            return self.edge(id, Direction::Given);
+        }
         let lists = Vec::from_iter(self.edge_names().into_iter().chain([&plain.names]));
         let count = self.edge_count() + plain.forms.len();
         names::resolve(id, count, &lists, "the name of an edge or output")
@@ -288,7 +365,11 @@ impl Network {
         self.edges.as_ref().map(|edges| &edges.topology.names)
     }
 
-    pub(crate) fn output_name(&self, index: usize) -> &str {
+    /// Returns the name of an edge or another output.
+    ///
+    /// # Panics
+    /// Panics if `index` is out of range.
+    pub fn output_name(&self, index: usize) -> &str {
         let edge = self.edge_names().and_then(|names| names.list.get(index));
         edge.unwrap_or_else(|| &self.plain.names.list[index - self.edge_count()])
     }
@@ -300,8 +381,14 @@ impl Network {
     }
 
     /// Returns the label of an unknown or, without labels, its index.
-    pub(crate) fn label(&self, unknown: usize) -> String {
-        self.labels().map_or_else(|| unknown.to_string(), |labels| labels[unknown].clone())
+    pub(crate) fn label(&self, unknown: usize) -> Id {
+        self.labels().map_or(Id::Index(unknown), |labels| labels[unknown].as_str().into())
+    }
+
+    /// Returns the index of the edge or output `name`.
+    pub(crate) fn find_output(&self, name: &str) -> Option<usize> {
+        let plain = || Some(self.edge_count() + self.plain.names.find(name)?);
+        self.edge_names().and_then(|names| names.find(name)).or_else(plain)
     }
 
     /// Replaces the indices in phrases such as `x[3]`, `b[3]` and `row 3` by labels.
@@ -335,7 +422,7 @@ impl Network {
 impl Error {
     /// Words the message and the hint in terms of `network`.
     pub(crate) fn with_labels(self, network: Option<&Network>) -> Self {
-        const ISLAND_HINT: &str = "reconnect the island, or change its injections so that they \
+        const ISLAND_HINT: &str = "reconnect the island, or change its entries of `b` so that they \
                                    sum to 0; the outputs of the grounded part can still be read";
         let Some(network) = network else { return self };
         let hint = match network.has_edges() && !self.undetermined().is_empty() {

@@ -4,6 +4,7 @@ use super::Network;
 use crate::types::network::{Id, NetworkError};
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Bounds the search for a similar name, which a single misspelled edit triggers. Each comparison
 /// costs the product of the two lengths.
@@ -14,7 +15,7 @@ const MAX_BLOCK_LEN: usize = 512;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Names {
     /// The name at each position, which is empty if that is `vacant`.
-    pub list: Vec<String>,
+    pub list: Arc<Vec<String>>,
     pub vacant: BTreeSet<u32>,
     /// The other positions in the order of their names, in blocks that are not empty. A map would
     /// store each name twice.
@@ -48,7 +49,12 @@ impl Names {
             return Err(repeated(name(pair[1]), pair[1] as usize));
         }
         let sorted = sorted.chunks(MAX_BLOCK_LEN).map(<[u32]>::to_vec).collect();
-        Ok(Self { text_bytes: list.iter().map(String::len).sum(), list, vacant, sorted })
+        Ok(Self {
+            text_bytes: list.iter().map(String::len).sum(),
+            list: list.into(),
+            vacant,
+            sorted,
+        })
     }
 
     /// Returns the block in which `name` is or belongs, and its place there.
@@ -86,7 +92,7 @@ impl Names {
                 self.sorted.insert(block + 1, upper);
             }
         }
-        let old = &mut self.list[position as usize];
+        let old = &mut Arc::make_mut(&mut self.list)[position as usize];
         self.text_bytes = self.text_bytes + name.len() - old.len();
         std::mem::replace(old, name)
     }
@@ -95,7 +101,7 @@ impl Names {
     pub fn resize(&mut self, len: usize) {
         self.vacant.extend(self.list.len() as u32..len as u32);
         self.vacant.split_off(&(len as u32));
-        self.list.resize(len, String::new());
+        Arc::make_mut(&mut self.list).resize(len, String::new());
     }
 
     /// Returns the index of `name`. O(log n).
@@ -149,6 +155,7 @@ pub(super) fn resolve(
             return Err(NetworkError::new(format!("an index less than {count}"), index));
         }
         Id::Name(name) => name,
+        Id::Pair(_) => return Err(NetworkError::new(noun, format!("the pair {id}"))),
     };
     let mut first = 0;
     for names in lists {

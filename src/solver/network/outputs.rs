@@ -1,5 +1,6 @@
 //! The values of outputs, with their error bounds and limit states.
 
+use super::edges::lookup;
 use super::islands::Islands;
 use super::{Changes, Network};
 use crate::accuracy::rounding::{add_up, mul_up, sub_down, sum_slack};
@@ -46,39 +47,42 @@ impl LimitState {
     }
 }
 
-/// The value of an output.
+/// The value of an output, such as the flow on an edge, with its error bound and limits.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct OutputValue {
-    /// The index of the output or, for an entry of `x`, of the unknown.
-    pub index: usize,
     pub name: String,
-    /// `None` if the output depends on an unbalanced island, or on the level of `x` in any island.
+    /// Null if the output depends on an unbalanced island, or on the level of `x` in any island.
     pub value: Option<f64>,
-    /// Bound on the absolute error of `value`. Infinite if its kind is [`BoundKind::None`].
-    ///
-    /// For a flow it is proven if no weight is negative, and then refers to the exact solution for
-    /// the stored weights, offsets and injections.
+    /// Bound on the absolute error of `value`. Without one it is infinite, which is null in JSON.
+    /// For a flow it is proven if no weight is negative.
+    #[cfg_attr(feature = "schemars", schemars(with = "Option<f64>"))]
     pub error_bound: f64,
     pub error_bound_kind: BoundKind,
-    pub limits: Limits,
     pub state: LimitState,
-    /// In the result of a what-if case, the value without that case.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub min: Option<f64>,
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub max: Option<f64>,
+    /// `value` divided by the limit on its side of 0.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub loading: Option<f64>,
+    /// In a what-if case: the value without the case.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub base: Option<f64>,
 }
 
 impl OutputValue {
-    /// Returns the value divided by the limit on its side of 0, if there is one.
-    pub fn loading(&self) -> Option<f64> {
-        let value = self.value?;
-        let limit = if value < 0.0 { self.limits.min } else { self.limits.max }?;
-        Some(value / limit).filter(|loading| loading.is_finite() && *loading >= 0.0)
+    /// Returns what ends the alert of an output that was removed or has lost its limits.
+    pub fn cleared(name: String) -> Self {
+        Self { state: LimitState::Within, ..describe(name, Limits::default(), None) }
     }
 
     /// Returns the state with hysteresis: an output whose `previous` state was violated remains so
     /// until it is inside its limits by `dead_band`, in its own units.
     pub fn state_after(&self, previous: LimitState, dead_band: f64) -> LimitState {
-        let [min, max] = self.limits.range();
+        let [min, max] = Limits { min: self.min, max: self.max }.range();
         let is_near = |value: f64| value > max - dead_band || value < min + dead_band;
         match previous == LimitState::Violated && self.value.is_some_and(is_near) {
             true => LimitState::Violated,
@@ -113,6 +117,8 @@ pub(crate) struct Errors {
     /// The proven bound for any flow. It is `‖r‖₁`, because without negative weights a unit
     /// injection sends at most one unit through an edge.
     pub flow: Option<f64>,
+    /// The estimated bound for any flow otherwise, which may be infinite.
+    pub estimated_flow: f64,
     /// The bound for any entry of `x`.
     pub x: f64,
     pub x_kind: BoundKind,
@@ -146,12 +152,11 @@ impl Reading<'_> {
         let value = values.flow((self.x)(from), (self.x)(to));
         Some(match self.errors.flow {
             Some(bound) => estimate(value, bound, BoundKind::Proven),
-            None => self.propagate(
-                value,
-                2.0 * values.weight.abs(),
-                2,
-                value.abs() + values.offset.abs(),
-            ),
+            None => {
+                let magnitude = value.abs() + values.offset_scale();
+                let from_x = self.propagate(value, 2.0 * values.weight.abs(), 2, magnitude);
+                estimate(value, from_x.bound.min(self.errors.estimated_flow), self.errors.x_kind)
+            }
         })
     }
 
@@ -169,7 +174,7 @@ impl Reading<'_> {
         }
         let (mut value, mut magnitude, mut norm) = (offset, offset.abs(), 0.0);
         for &(node, coefficient) in terms {
-            let term = coefficient * (self.x)(node);
+            let term = coefficient * self.network.potential(node).unwrap_or_else(|| (self.x)(node));
             (value, magnitude) = (value + term, magnitude + term.abs());
             norm = add_up(norm, coefficient.abs());
         }
@@ -182,14 +187,17 @@ impl Reading<'_> {
         estimate(value, bound, self.errors.x_kind)
     }
 
+    pub fn limits(&self, index: usize) -> Limits {
+        lookup(&self.changes.limits, index as u32).unwrap_or(self.network.limits[index])
+    }
+
     pub fn value(&self, index: usize) -> OutputValue {
-        let (name, limits) = (self.network.output_name(index), self.network.limits[index]);
-        describe(index, name.to_owned(), limits, self.output(index))
+        describe(self.network.output_name(index).to_owned(), self.limits(index), self.output(index))
     }
 
     pub fn entry(&self, unknown: usize) -> OutputValue {
         let estimate = self.combination(&[(unknown as u32, 1.0)], 0.0);
-        describe(unknown, self.network.label(unknown), Limits::default(), estimate)
+        describe(self.network.label(unknown).to_string(), Limits::default(), estimate)
     }
 }
 
@@ -200,14 +208,17 @@ fn estimate(value: f64, bound: f64, kind: BoundKind) -> Estimate {
     }
 }
 
-fn describe(index: usize, name: String, limits: Limits, it: Option<Estimate>) -> OutputValue {
+fn describe(name: String, limits: Limits, it: Option<Estimate>) -> OutputValue {
+    let (Limits { min, max }, value) = (limits, it.map(|it| it.value + 0.0));
+    let loading = value.and_then(|value| Some(value / if value < 0.0 { min } else { max }?));
     OutputValue {
-        index,
         name,
-        value: it.map(|it| it.value + 0.0),
+        value,
         error_bound: it.map_or(f64::INFINITY, |it| it.bound),
         error_bound_kind: it.map_or(BoundKind::None, |it| it.kind),
-        limits,
+        min,
+        max,
+        loading: loading.filter(|loading| loading.is_finite() && *loading >= 0.0),
         state: it.map_or(LimitState::Undetermined, |it| it.state(limits)),
         base: None,
     }

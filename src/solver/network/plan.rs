@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::edges::{EdgeValues, Edges, lookup};
 use super::structure::Journal;
 use super::target::Target;
-use super::{Network, PlainOutputs, check_limits, check_value};
+use super::{Direction, Network, PlainOutputs, check_limits, check_value};
 use crate::error::{Diagnosis, Error};
 use crate::sparse::system::LinearSystem;
 use crate::system::Storage;
@@ -23,6 +23,18 @@ pub(crate) struct Changes {
     /// Entries of the injection or, without edges, of `b`.
     pub rhs: Vec<(u32, f64)>,
     pub entries: Vec<(EntryIndex, f64)>,
+    /// The limits of outputs, in a what-if case.
+    pub limits: Vec<(u32, Limits)>,
+}
+
+/// What an accepted update has changed.
+#[derive(Debug)]
+pub struct Applied<'u> {
+    /// The edits of `A` and `b` that it amounts to, for a replica that does not know the network. If
+    /// n has grown, they apply to the system that is padded with the identity.
+    pub edits: Cow<'u, Update>,
+    /// The positions that have gained or lost their node, in ascending order.
+    pub nodes: Vec<u32>,
 }
 
 /// What a validated update changes in the network itself.
@@ -93,7 +105,8 @@ impl Network {
             edits.edit_entry(row, col, Change::Set(value), None);
         }
         let rhs = removed.into_iter().map(|node| (node, 0.0)).chain(changes.rhs);
-        Ok(rhs.fold(edits, |edits, (row, value)| edits.set_rhs(row as usize, value)))
+        rhs.for_each(|(row, value)| _ = edits.set_rhs(row as usize, value));
+        Ok(edits)
     }
 
     fn commit(&mut self, plan: Plan) {
@@ -105,8 +118,9 @@ impl Network {
         plan.limits.into_iter().for_each(|(index, limits)| self.limits[index] = limits);
     }
 
-    /// Applies `changes` to the edges and the injection, if there are any.
+    /// Applies `changes` to the limits, the edges and the injection.
     pub(crate) fn assign(&mut self, changes: &Changes) {
+        changes.limits.iter().for_each(|&(output, limits)| self.limits[output as usize] = limits);
         if let Some(edges) = &mut self.edges {
             changes.edges.iter().for_each(|&(edge, values)| edges.values[edge as usize] = values);
             changes.rhs.iter().for_each(|&(node, value)| edges.injection[node as usize] = value);
@@ -138,15 +152,27 @@ impl Network {
         if !errors.is_empty() {
             return Err(Diagnosis::Update(errors).into());
         }
-        let rhs = rhs.iter().map(|edit| (edit.position.row as u32, edit.value)).collect();
+        let rhs = rhs.iter().map(|edit| (edit.position.row as u32, edit.value));
+        let rhs = rhs.filter(|it| self.potential(it.0).is_none()).collect();
         let entries = entries.iter().map(|edit| (edit.position, edit.value)).collect();
-        Ok(Changes { edges, rhs, entries })
+        Ok(Changes { edges, rhs, entries, limits: vec![] })
+    }
+
+    /// Validates the edits of limits in a what-if case.
+    pub(crate) fn limit_changes(&self, case: &Update) -> Result<Vec<(u32, Limits)>, NetworkError> {
+        let Plan { outputs: None, limits, .. } = self.plan_outputs(case)? else {
+            let error = NetworkError::new("edits of the system or of limits", "new outputs");
+            return Err(error.at(NetworkField::NewOutputs, 0));
+        };
+        let limits = BTreeMap::from_iter(limits).into_iter();
+        Ok(limits.map(|(output, limits)| (output as u32, limits)).collect())
     }
 
     fn edge_changes(&self, update: &Update) -> Result<Vec<(u32, EdgeValues)>, NetworkError> {
         let mut changed = BTreeMap::new();
         let mut edit = |(id, weight, offset): &(Id, Option<f64>, Option<f64>)| {
-            let (edges, edge) = (self.require_edges()?, self.edge(id)?);
+            let direction = offset.map_or(Direction::Either, |_| Direction::Given);
+            let (edges, edge) = (self.require_edges()?, self.edge(id, direction)?);
             let values: &mut EdgeValues = changed.entry(edge as u32).or_insert(edges.values[edge]);
             values.weight = weight.map_or(Ok(values.weight), check_value)?;
             values.offset = offset.map_or(Ok(values.offset), check_value)?;
@@ -162,7 +188,7 @@ impl Network {
     ///
     /// # Errors
     /// Fails if a label does not exist, or a position is vacant.
-    pub fn resolve_labels<'u>(&self, update: &'u Update) -> Result<Cow<'u, Update>, NetworkError> {
+    fn resolve_labels<'u>(&self, update: &'u Update) -> Result<Cow<'u, Update>, NetworkError> {
         if self.has_vacancies() {
             let edits = update.rhs().iter().enumerate();
             let nonzero =
@@ -176,6 +202,21 @@ impl Network {
                 checked.map_err(|error| error.at(NetworkField::Entries, index))?;
             }
         }
+        Self::map_labels(update, |label| self.unknown(&label.into()))
+    }
+
+    /// Returns the edits of `A` and `b` without validating them. A label that does not exist yet gets
+    /// an index that is out of range.
+    pub fn index_edits<'u>(&self, update: &'u Update) -> Cow<'u, Update> {
+        let find = |label: &str| self.labels.as_ref().and_then(|labels| labels.find(label));
+        let indexed = Self::map_labels(update, |label| Ok(find(label).unwrap_or(usize::MAX)));
+        indexed.unwrap_or(Cow::Borrowed(update))
+    }
+
+    fn map_labels(
+        update: &Update,
+        find: impl Fn(&str) -> Result<usize, NetworkError>,
+    ) -> Result<Cow<'_, Update>, NetworkError> {
         let Some(edits) = update.network_edits() else { return Ok(Cow::Borrowed(update)) };
         let (mut rhs, mut entries) = (update.rhs().to_vec(), update.entries().to_vec());
         for (coordinate, index, label) in &edits.labels {
@@ -189,7 +230,7 @@ impl Network {
             };
             let locate = |error: NetworkError| error.at(field, *index);
             *target.ok_or_else(|| locate(NetworkError::new("an edit", "only its label")))? =
-                self.unknown(&label.as_str().into()).map_err(locate)?;
+                find(label).map_err(locate)?;
         }
         Ok(Cow::Owned(Update::from_edits(rhs, entries)))
     }
@@ -288,23 +329,22 @@ pub fn replay<'a>(
 
 impl Network {
     /// Applies `update` atomically to `target` and to `network`, which it creates if necessary.
-    /// Returns the edits that `target` received.
     pub(crate) fn apply<'u>(
         network: &mut Option<Self>,
         update: &'u Update,
         target: &mut dyn Target,
-    ) -> Result<Cow<'u, Update>, Error> {
+    ) -> Result<Applied<'u>, Error> {
         let (order, is_new) = (target.rhs().len(), network.is_none());
         if is_new && update.network_edits().is_none() {
             target.apply(update, order).map_err(Diagnosis::Update)?;
-            return Ok(Cow::Borrowed(update));
+            return Ok(Applied { edits: Cow::Borrowed(update), nodes: vec![] });
         }
         let (this, mut journal) =
             (network.get_or_insert_with(|| Self::empty(order)), Journal::default());
         let result = this.plan(update, target, &mut journal).and_then(|(edits, plan)| {
             target.apply(&edits, this.order).map_err(Diagnosis::Update)?;
             this.commit(plan);
-            Ok(edits)
+            Ok(Applied { edits, nodes: journal.nodes() })
         });
         if result.is_err() {
             this.roll_back(journal);

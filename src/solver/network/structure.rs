@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::edges::{EdgeValues, Topology};
-use super::{Network, names};
+use super::edges::{EdgeValues, Terminals, Topology};
+use super::{Direction, Network, names};
 use crate::sparse::system::CsrMatrix;
 use crate::types::network::{Edge, Id, Limits, NetworkError, NetworkField, StructureEdits};
 
@@ -21,10 +21,13 @@ const GROWTH_DIVISOR: usize = 16;
 #[derive(Clone)]
 struct EdgeRecord {
     name: String,
-    ends: [u32; 2],
+    terminals: Terminals,
     values: EdgeValues,
     limits: Limits,
 }
+
+/// A position with its label, its entry of `b` and, if it is grounded, its potential.
+type NodeRecord = (u32, String, f64, Option<f64>);
 
 /// Edges to take out and to put in, by ascending index. Together they leave no gap.
 #[derive(Default)]
@@ -38,8 +41,8 @@ struct EdgeExchange {
 pub(super) struct Journal {
     /// The whole network, if it has grown.
     original: Option<Network>,
-    /// The earlier label and injection of each changed position.
-    nodes: Vec<(u32, String, f64)>,
+    /// The earlier state of each changed position.
+    nodes: Vec<NodeRecord>,
     /// The exchange that restores the edges.
     edges: EdgeExchange,
 }
@@ -54,7 +57,8 @@ impl Journal {
 
     /// Returns the pairs of nodes whose entries of `A` may have changed.
     pub fn pairs(&self, topology: &Topology) -> Vec<[u32; 2]> {
-        let old = self.edges.put.iter().map(|(_, edge)| edge.ends);
+        let ground = topology.end(u32::MAX);
+        let old = self.edges.put.iter().map(|(_, it)| it.terminals.nodes.map(|it| it.min(ground)));
         let new = self.edges.take.iter().map(|&edge| topology.ends[edge as usize]);
         old.chain(new).chain(self.nodes.iter().map(|it| [it.0; 2])).collect()
     }
@@ -68,27 +72,28 @@ impl Network {
         keeps_outputs: bool,
         journal: &mut Journal,
     ) -> Result<(), NetworkError> {
-        let mut edges =
-            distinct(&edits.remove_edges, NetworkField::RemoveEdges, |id| self.edge(id))?;
+        let mut edges = distinct(&edits.remove_edges, NetworkField::RemoveEdges, |id| {
+            self.edge(id, Direction::Either)
+        })?;
         let nodes = self.removable_nodes(&edits.remove_nodes, keeps_outputs)?;
         let count = edits.add_nodes.len();
         let mut positions = Vec::from_iter(self.vacant_positions().take(count));
         if positions.len() < count {
             self.require_labels().map_err(|error| error.at(NetworkField::AddNodes, 0))?;
             journal.original = Some(self.clone());
-            self.grow((count - positions.len()).max(self.order / GROWTH_DIVISOR));
+            self.grow(self.growth(count));
             positions = self.vacant_positions().take(count).collect();
         }
         for node in nodes {
-            edges
-                .extend(self.edges.iter().flat_map(|it| it.topology.adjacent(node)).map(|it| it.1));
-            journal.nodes.push(self.exchange_node((node, String::new(), 0.0)));
+            edges.extend(self.edges.iter().flat_map(|it| it.topology.incident(node)));
+            journal.nodes.push(self.exchange_node((node, String::new(), 0.0, None)));
         }
-        for (index, (label, node)) in edits.add_nodes.iter().zip(positions).enumerate() {
+        for (index, (label, &node)) in edits.add_nodes.iter().zip(&positions).enumerate() {
             let checked = self.require_labels()?.check_new(label);
             checked.map_err(|error| error.at(NetworkField::AddNodes, index))?;
-            journal.nodes.push(self.exchange_node((node, label.clone(), 0.0)));
+            journal.nodes.push(self.exchange_node((node, label.clone(), 0.0, None)));
         }
+        self.ground_nodes(&edits.ground, |node| positions.binary_search(&node).is_ok())?;
         let added = self.new_edges(&edits.add_edges, &edges)?;
         journal.edges = self.exchange_edges(self.fill_gaps(edges, added));
         Ok(())
@@ -98,8 +103,8 @@ impl Network {
         match original {
             Some(original) => *self = original,
             None => {
-                self.exchange_edges(edges);
                 nodes.into_iter().rev().for_each(|node| _ = self.exchange_node(node));
+                self.exchange_edges(edges);
             }
         }
     }
@@ -136,7 +141,7 @@ impl Network {
     ) -> Result<Vec<EdgeRecord>, NetworkError> {
         let mut seen = BTreeSet::new();
         let mut record = |edge: &Edge| {
-            let Edge { ref name, weight, offset, limits, .. } = *edge;
+            let Edge { ref name, limits, .. } = *edge;
             let existing = self.require_edges()?.topology.names.find(name);
             self.plain.names.check_new(name)?;
             if existing.is_some_and(|it| !removed.contains(&(it as u32)))
@@ -144,8 +149,8 @@ impl Network {
             {
                 return Err(names::repeated(name, 0));
             }
-            let (ends, values) = (self.ends_of(edge)?, EdgeValues { weight, offset });
-            Ok(EdgeRecord { name: name.clone(), ends, values, limits })
+            let (terminals, values) = self.check_edge(edge)?;
+            Ok(EdgeRecord { name: name.clone(), terminals, values, limits })
         };
         let located =
             |(index, edge)| record(edge).map_err(|it| it.at(NetworkField::AddEdges, index));
@@ -163,8 +168,8 @@ impl Network {
 
     fn record(&self, edge: u32) -> EdgeRecord {
         let (edges, edge) = (self.edges.as_ref().expect("the edge exists"), edge as usize);
-        let (name, ends) = (self.output_name(edge).to_owned(), edges.topology.ends[edge]);
-        EdgeRecord { name, ends, values: edges.values[edge], limits: self.limits[edge] }
+        let (name, terminals) = (self.output_name(edge).to_owned(), edges.topology.terminals[edge]);
+        EdgeRecord { name, terminals, values: edges.values[edge], limits: self.limits[edge] }
     }
 
     /// Performs an exchange, and returns its inverse.
@@ -182,40 +187,55 @@ impl Network {
         take.iter().for_each(|&edge| _ = topology.names.replace(edge, String::new()));
         topology.names.resize(count);
         topology.ends.resize(count, [0; 2]);
-        edges.values.resize(count, EdgeValues { weight: 0.0, offset: 0.0 });
+        edges.values.resize(count, EdgeValues::default());
+        topology.terminals.resize(count, Terminals::default());
         self.limits.splice(count.min(old)..old, (old..count).map(|_| Limits::default()));
-        for (edge, EdgeRecord { name, ends, values, limits }) in put {
+        for (edge, EdgeRecord { name, terminals, values, limits }) in put {
             topology.names.replace(edge, name);
             let edge = edge as usize;
-            (topology.ends[edge], edges.values[edge], self.limits[edge]) = (ends, values, limits);
+            topology.ends[edge] = terminals.nodes.map(|node| topology.end(node));
+            (topology.terminals[edge], edges.values[edge], self.limits[edge]) =
+                (terminals, values, limits);
         }
         topology.link(&inverse.take);
         inverse
     }
 
-    /// Sets the label and the injection of a position, and returns the earlier ones.
+    /// Sets the state of a position, and returns the earlier one.
     fn exchange_node(
         &mut self,
-        (node, label, mut injection): (u32, String, f64),
-    ) -> (u32, String, f64) {
+        (node, label, mut injection, mut potential): NodeRecord,
+    ) -> NodeRecord {
         if let Some(edges) = &mut self.edges {
-            Arc::make_mut(&mut edges.topology).is_vacant[node as usize] = label.is_empty();
+            let topology = Arc::make_mut(&mut edges.topology);
+            topology.is_fixed[node as usize] = label.is_empty() || potential.is_some();
+            potential = match potential {
+                Some(potential) => topology.potentials.insert(node, potential),
+                None => topology.potentials.remove(&node),
+            };
             std::mem::swap(&mut edges.injection[node as usize], &mut injection);
         }
         let labels = Arc::make_mut(self.labels.as_mut().expect("nodes require labels"));
-        (node, labels.replace(node, label), injection)
+        (node, labels.replace(node, label), injection, potential)
+    }
+
+    /// Returns the number of positions that are appended for `count` new nodes.
+    pub fn growth(&self, count: usize) -> usize {
+        match count.saturating_sub(self.labels.as_ref().map_or(count, |it| it.vacant.len())) {
+            0 => 0,
+            missing => missing.max(self.order / GROWTH_DIVISOR),
+        }
     }
 
     /// Appends `count` vacant positions. O(n + edges).
     fn grow(&mut self, count: usize) {
-        let (ground, order) = (self.order as u32, self.order + count);
+        let (old, order) = (self.order, self.order + count);
         self.order = order;
         self.labels.iter_mut().for_each(|labels| Arc::make_mut(labels).resize(order));
-        let is_vacant = (0..order).map(|node| self.is_vacant(node)).collect();
         if let Some(edges) = &mut self.edges {
-            let renumber = |node| if node == ground { order as u32 } else { node };
-            let ends = edges.topology.ends.iter().map(|ends| ends.map(renumber)).collect();
-            edges.topology = Arc::new(Topology::new(is_vacant, edges.topology.names.clone(), ends));
+            let topology = Arc::make_mut(&mut edges.topology);
+            topology.is_fixed.splice(old..old, vec![true; count]);
+            topology.build_lists();
             edges.injection.resize(order, 0.0);
         }
     }

@@ -167,7 +167,7 @@ impl Solver {
         system: LinearSystem,
         options: Options,
     ) -> Result<Self, Error> {
-        let mut x = self.x();
+        let mut x = self.iterate();
         x.resize(system.order(), 0.0);
         let mut next = Self::from_analysis(system, None, Some(x), options, Mode::Live)?;
         next.driver.start_at(self.version() + 1, self.iterations());
@@ -206,7 +206,7 @@ impl Solver {
     /// range, a value that is not finite or exceeds 1e100, a failed compare-and-set, or too many
     /// new entries for the memory limit. The system is then unchanged.
     pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
-        self.apply_and_translate(update).map(|(version, _)| version)
+        self.apply_and_translate(update).map(|_| self.version())
     }
 
     /// Replaces `A`, `b` or both atomically, and returns the new [`version`](Self::version).
@@ -253,10 +253,14 @@ impl Solver {
             b.iter().try_for_each(|b| network.check_vacant_rhs(b))?;
             a.iter().try_for_each(|a| network.check_vacant_entries(a))?;
         }
-        if let Some(injection) = self.network().and_then(Network::injection) {
+        if let Some(network) = self.network()
+            && let Some(injection) = network.b()
+        {
             let changed =
                 b.unwrap_or_default().iter().enumerate().filter(|it| *it.1 != injection[it.0]);
-            let update = changed.fold(Update::new(), |update, (row, &it)| update.set_rhs(row, it));
+            let changed = changed.filter(|it| network.potential(it.0 as u32).is_none());
+            let mut update = Update::new();
+            changed.for_each(|(row, &value)| _ = update.set_rhs(row, value));
             return self.apply(&update).map(|_| update.len());
         }
         let mut count = a.as_ref().map_or(0, CsrMatrix::nnz) + order;
@@ -414,8 +418,17 @@ impl Solver {
         self.driver.is_settled()
     }
 
-    /// Returns a copy of the current `x`, length n. O(n); [`entry`](Self::entry) reads one value.
-    pub fn x(&mut self) -> Vec<f64> {
+    /// [Settles](Self::settle) the system, and returns a copy of `x`, length n.
+    /// [`entry`](Self::entry) reads one value.
+    ///
+    /// # Errors
+    /// Same as [`step`](Self::step).
+    pub fn x(&mut self) -> Result<Vec<f64>, Error> {
+        self.settle().map(|()| self.iterate())
+    }
+
+    /// Returns a copy of the current approximation of `x`, length n, without solving. O(n).
+    pub fn iterate(&mut self) -> Vec<f64> {
         self.driver.x().to_vec()
     }
 
@@ -425,7 +438,7 @@ impl Solver {
     pub fn entry(&mut self, unknown: impl Into<Id>) -> Option<(f64, ErrorBound)> {
         let index = match unknown.into() {
             Id::Index(index) => index,
-            label @ Id::Name(_) => self.network()?.unknown(&label).ok()?,
+            label @ (Id::Name(_) | Id::Pair(_)) => self.network()?.unknown(&label).ok()?,
         };
         (index < self.order()).then(|| self.driver.read(index))
     }
@@ -450,7 +463,7 @@ impl Solver {
     pub fn solution(&mut self) -> Solution {
         let (residual_norm, accuracy) = (self.residual_norm(), self.driver.accuracy());
         let (method, iterations) = (self.selection().method, self.iterations());
-        Solution { x: self.x(), residual_norm, accuracy, method, iterations }
+        Solution { x: self.iterate(), residual_norm, accuracy, method, iterations }
     }
 
     /// Returns the error bound and accuracy warnings for `x`, or `None` while the initial solve

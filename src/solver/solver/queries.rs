@@ -1,12 +1,10 @@
 //! The methods of [`Solver`] for networks, outputs and what-if queries.
 
-use std::borrow::Cow;
-
 use crate::accuracy::rounding::mul_up;
 use crate::error::{Error, ErrorKind};
 use crate::network::islands::Islands;
 use crate::network::outputs::{Errors, OutputSelection, OutputValue, Reading};
-use crate::network::{Changes, Network, check_length};
+use crate::network::{Applied, Changes, Network, check_length};
 use crate::solver::Solver;
 use crate::sparse::system::CsrMatrix;
 use crate::types::accuracy::{BoundKind, ErrorBound};
@@ -57,22 +55,17 @@ impl Solver {
         self.network.as_ref()
     }
 
-    /// Works like [`apply`](Self::apply), and also returns the edits of `A` and `b` that `update`
-    /// amounts to, for a replica that does not know the network. If n has grown, the replica must
-    /// first be padded with the identity.
+    /// Works like [`apply`](Self::apply), and returns what `update` has changed.
     ///
     /// # Errors
     /// Same as [`apply`](Self::apply).
-    pub fn apply_and_translate<'u>(
-        &mut self,
-        update: &'u Update,
-    ) -> Result<(u64, Cow<'u, Update>), Error> {
+    pub fn apply_and_translate<'u>(&mut self, update: &'u Update) -> Result<Applied<'u>, Error> {
         self.live_driver()?;
-        let edits = Network::apply(&mut self.network, update, &mut self.driver)?;
-        if !edits.entries().is_empty() {
+        let applied = Network::apply(&mut self.network, update, &mut self.driver)?;
+        if !applied.edits.entries().is_empty() {
             self.matrix_changed();
         }
-        Ok((self.version(), edits))
+        Ok(applied)
     }
 
     /// Returns the selected outputs of the current `x`, so call [`settle`](Self::settle) first.
@@ -81,7 +74,7 @@ impl Solver {
     /// If edges define the system and it has islands, or the solver has failed, the outputs come
     /// from the factorization of [`what_if`](Self::what_if) instead. Those of the grounded part are
     /// therefore accurate even after `settle` has failed. The same holds if a weight is negative
-    /// and the solver guarantees fewer than three digits.
+    /// and the solver has a factor or guarantees fewer than three digits.
     ///
     /// # Errors
     /// Fails if a listed output does not exist, or if that factorization is cancelled.
@@ -101,7 +94,9 @@ impl Solver {
         let (has_edges, is_provable) =
             (edges.is_some(), edges.is_some_and(|it| it.negative_count() == 0));
         let bound = if is_provable { ErrorBound::NONE } else { self.error_bound() };
-        let is_vague = !is_provable && self.is_settled() && !bound.is_tight();
+        let is_vague = !is_provable
+            && self.is_settled()
+            && (self.driver.last_factor().is_some() || !bound.is_tight());
         if has_edges && (!islands.groups.is_empty() || is_vague || self.driver.failure().is_some())
         {
             match self.what_if_within(max_bytes) {
@@ -111,11 +106,13 @@ impl Solver {
                 Err(_) => {}
             }
         }
-        let mut x = self.x();
+        let mut x = self.iterate();
         let is_reliable = self.is_settled() || bound.kind == BoundKind::Proven;
         let ErrorBound { kind, absolute, .. } = if is_reliable { bound } else { ErrorBound::NONE };
-        let (network, mut errors) =
-            (self.network().unwrap_or(&empty), Errors { flow: None, x: absolute, x_kind: kind });
+        let (network, mut errors) = (
+            self.network().unwrap_or(&empty),
+            Errors { flow: None, estimated_flow: f64::INFINITY, x: absolute, x_kind: kind },
+        );
         x.push(0.0);
         if let Some(edges) = &network.edges {
             let (x, r) = (x.as_chunks().0, &mut vec![[0.0]; x.len()]);
@@ -126,10 +123,10 @@ impl Solver {
                 true => {
                     let needs_x = indices.iter().any(|&index| index >= edges.values.len());
                     let x = if needs_x { x_error() } else { f64::INFINITY };
-                    Errors { flow: Some(residual), x, x_kind: BoundKind::Proven }
+                    Errors { flow: Some(residual), x, x_kind: BoundKind::Proven, ..errors }
                 }
                 false => {
-                    Errors { flow: None, x: absolute.max(x_error()), x_kind: BoundKind::Estimated }
+                    Errors { x: absolute.max(x_error()), x_kind: BoundKind::Estimated, ..errors }
                 }
             };
         }

@@ -87,7 +87,7 @@ fn onto_pattern<'a>(a: Rows<'a>, stored: Rows, outside: &mut Update) -> Cow<'a, 
         for (col, value) in a.entries(row).filter(|(_, value)| *value != 0.0) {
             match stored.cols(row).binary_search(&col) {
                 Ok(index) => values[stored.pointers[row] as usize + index] = value,
-                Err(_) => outside.edit_entry(row, col as usize, Change::Set(value), None),
+                Err(_) => _ = outside.edit_entry(row, col as usize, Change::Set(value), None),
             }
         }
     }

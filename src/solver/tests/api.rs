@@ -25,7 +25,8 @@ fn poisson(side: usize, method: MethodName) -> Solver {
 
 /// Checks `x` and every kind of bound against Gaussian elimination.
 fn assert_within_bound(solver: &mut Solver, a: &Dense, b: &[f64]) {
-    let (expected, x, bound) = (dense_solution(a, b).unwrap(), solver.x(), solver.error_bound());
+    let (expected, x, bound) =
+        (dense_solution(a, b).unwrap(), solver.iterate(), solver.error_bound());
     for (i, expected) in expected.iter().enumerate() {
         let (value, entry_bound) = solver.entry(i).unwrap();
         let error = (x[i] - expected).abs() - 1e-13 * expected.abs().max(1.0);
@@ -93,11 +94,11 @@ fn extreme_magnitudes_are_solved_once_but_cannot_be_updated() {
 fn rejected_update_changes_nothing() {
     let mut solver = poisson(4, MethodName::Hybrid);
     let before = (solver.matrix(), solver.rhs().to_vec());
-    let mut stale = Update::new().add_entry(0, 0, 1.0);
+    let mut stale = Update::new().add_entry(0, 0, 1.0).clone();
     stale.edit_rhs(1, Change::Set(1.0), Some(123.0));
-    let valid = || Update::new().add_rhs(0, 1.0);
-    for update in [valid().set_rhs(16, 1.0), valid().add_entry(0, 1, f64::NAN), stale] {
-        assert_eq!(solver.apply(&update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
+    let valid = || Update::new().add_rhs(0, 1.0).clone();
+    for update in [valid().set_rhs(16, 1.0), valid().add_entry(0, 1, f64::NAN), &mut stale] {
+        assert_eq!(solver.apply(update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
     }
     assert_eq!((solver.matrix(), solver.rhs().to_vec()), before);
     assert_eq!(solver.apply(&valid()), Ok(1));
@@ -109,7 +110,12 @@ fn island_is_diagnosed_and_solver_recovers() {
     let a = vec![vec![2.0, -1.0, 0.0], vec![-1.0, 2.0, -1.0], vec![0.0, -1.0, 1.0]];
     let b = [0.0, 0.0, 1.5];
     let line = |g: f64| {
-        Update::new().add_entry(0, 0, g).add_entry(1, 1, g).add_entry(0, 1, -g).add_entry(1, 0, -g)
+        Update::new()
+            .add_entry(0, 0, g)
+            .add_entry(1, 1, g)
+            .add_entry(0, 1, -g)
+            .add_entry(1, 0, -g)
+            .clone()
     };
     let mut solver = Solver::new(triplets(&a), b, Options::default()).unwrap();
     solver.settle().unwrap();
@@ -133,11 +139,11 @@ fn island_is_diagnosed_and_solver_recovers() {
 fn update_fixes_system_at_any_stage_of_failing_solve() {
     for steps in 0..12 {
         let mut solver = Solver::new(sprs::CsMat::eye(3), [1.0; 3], Options::default()).unwrap();
-        solver.apply(&Update::new().set_entry(0, 0, 0.0)).unwrap();
+        solver.apply(Update::new().set_entry(0, 0, 0.0)).unwrap();
         (0..steps).for_each(|_| drop(solver.step(0)));
-        solver.apply(&Update::new().set_entry(0, 0, 2.0)).unwrap();
+        solver.apply(Update::new().set_entry(0, 0, 2.0)).unwrap();
         solver.settle().unwrap();
-        assert!((solver.x()[0] - 0.5).abs() < 1e-8, "after {steps} steps");
+        assert!((solver.iterate()[0] - 0.5).abs() < 1e-8, "after {steps} steps");
     }
 }
 
@@ -164,7 +170,7 @@ fn stepping_across_threads_is_bit_identical_to_settle() {
                 calls += 1;
             }
             assert_eq!(unsliced.solution(), sliced.solution());
-            let update = Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25);
+            let update = Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25).clone();
             unsliced.apply(&update).unwrap();
             let apply = move || sliced.apply(&update).map(|_| sliced);
             sliced = std::thread::scope(|scope| scope.spawn(apply).join()).unwrap().unwrap();
@@ -202,7 +208,7 @@ fn solve_resumes_after_cancellation_at_any_point() {
             if token.is_cancelled() {
                 break;
             }
-            solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
+            solver.apply(Update::new().add_rhs(row, 1.0)).unwrap();
         }
         assert!(token.is_cancelled(), "{laps} laps");
         // If the token was cancelled during the last unit of work, `settle` succeeds.
@@ -211,7 +217,7 @@ fn solve_resumes_after_cancellation_at_any_point() {
         }
         token.reset();
         solver.settle().unwrap();
-        assert!(residual_norm(&current_system(&solver), &solver.x()) < 1e-6, "{laps} laps");
+        assert!(residual_norm(&current_system(&solver), &solver.iterate()) < 1e-6, "{laps} laps");
     }
 }
 
@@ -240,12 +246,12 @@ fn cancelled_solver_accepts_reads_updates_and_new_token() {
     token.reset();
     solver.set_cancel_token(token.clone());
     solver.settle().unwrap();
-    solver.apply(&Update::new().set_rhs_range(0, &[2.0, -2.0])).unwrap();
+    solver.apply(Update::new().set_rhs_range(0, &[2.0, -2.0])).unwrap();
     assert_eq!(solver.step(0), Ok(Status::Solving));
     token.cancel();
     solver.set_cancel_token(CancelToken::new());
     solver.settle().unwrap();
-    assert_eq!(solver.x(), [1.0, -1.0]);
+    assert_eq!(solver.iterate(), [1.0, -1.0]);
 }
 
 #[test]
@@ -275,7 +281,7 @@ fn no_bound_for_nearly_singular_update_or_failed_solve() {
     let a = triplets(&vec![vec![1.0, 2.0], vec![2.0, 1.0]]);
     let mut solver = Solver::new(a, [1.0, 1.0], Options::default()).unwrap();
     solver.settle().unwrap();
-    solver.apply(&Update::new().set_entry(1, 1, 4.000001)).unwrap();
+    solver.apply(Update::new().set_entry(1, 1, 4.000001)).unwrap();
     assert_eq!(solver.error_bound().kind, BoundKind::None, "A is now nearly singular");
 
     let (a, b) = gallery::poisson_2d(40, 1).unwrap().into_parts();
@@ -291,23 +297,23 @@ fn near_underflow_causes_no_livelock_or_false_bound() {
     let options = Options { max_memory_bytes: 1, update_tolerance: 1e-300, ..Options::default() };
     let mut solver = Solver::new(scalar(0.01), [0.0], options).unwrap();
     solver.settle().unwrap();
-    solver.apply(&Update::new().set_rhs(0, 1e-170).set_entry(0, 0, -1e-320)).unwrap();
+    solver.apply(Update::new().set_rhs(0, 1e-170).set_entry(0, 0, -1e-320)).unwrap();
     assert_ne!(solver.step(100_000), Ok(Status::Solving));
 
     let mut solver = Solver::new(scalar(1.0), [1.0], Options::default()).unwrap();
     for (a, b) in [(0.0, 1.0), (1e-170, 1.0), (1.0, 0.0)] {
-        solver.apply(&Update::new().set_entry(0, 0, a).set_rhs(0, b)).unwrap();
+        solver.apply(Update::new().set_entry(0, 0, a).set_rhs(0, b)).unwrap();
         assert_eq!(solver.settle().is_ok(), a != 0.0);
     }
-    solver.apply(&Update::new().set_rhs(0, 1e-170)).unwrap();
-    assert!(solver.error_bound().absolute >= (solver.x()[0] - 1e-170).abs());
+    solver.apply(Update::new().set_rhs(0, 1e-170)).unwrap();
+    assert!(solver.error_bound().absolute >= (solver.iterate()[0] - 1e-170).abs());
 }
 
 #[test]
 fn noop_update_stays_settled_at_rounding_floor() {
     let a = triplets(&vec![vec![1.000001, -1.0], vec![-1.0, 1.0]]);
     let mut solver = Solver::new(a, [1.0, 0.3], Options::default()).unwrap();
-    for update in [Update::new(), Update::new().add_rhs(1, 0.0)] {
+    for update in [Update::new(), Update::new().add_rhs(1, 0.0).clone()] {
         solver.settle().unwrap();
         solver.apply(&update).unwrap();
         solver.settle().unwrap();
@@ -336,13 +342,13 @@ proptest! {
             b[row] += value;
             a[row][row] += diagonal;
             a[row][col] += value;
-            let update = Update::new().add_rhs(row, value).add_entry(row, row, diagonal);
-            prop_assert_eq!(solver.apply(&update.add_entry(row, col, value)), Ok(version));
+            let mut update = Update::new().add_rhs(row, value).add_entry(row, row, diagonal).clone();
+            prop_assert_eq!(solver.apply(update.add_entry(row, col, value)), Ok(version));
         }
         solver.settle().unwrap();
         assert_within_bound(&mut solver, &a, &b);
         // A row with tiny entries can make `x` as large as 1e5.
-        let limit = solver.x().iter().fold(1e-5, |limit: f64, x| limit.max(1e-6 * x.abs()));
+        let limit = solver.iterate().iter().fold(1e-5, |limit: f64, x| limit.max(1e-6 * x.abs()));
         prop_assert!(solver.is_settled() && solver.error_bound().absolute < limit);
     }
 }
@@ -363,10 +369,10 @@ fn small_update_next_to_a_large_row_is_resolved_without_a_correction_solve() {
     solver.settle().unwrap();
     for row in 1..50 {
         b[row] += 1e-5;
-        solver.apply(&Update::new().set_rhs(row, b[row])).unwrap();
+        solver.apply(Update::new().set_rhs(row, b[row])).unwrap();
         solver.settle().unwrap();
         assert!(take_work(&mut solver).strategy.is_some(), "row {row}");
-        let (x, mut residual) = (solver.x(), b.clone());
+        let (x, mut residual) = (solver.iterate(), b.clone());
         entries.iter().for_each(|&(row, col, a)| residual[row] -= a * x[col]);
         assert!(residual.iter().all(|r| r.abs() <= 1e-11), "row {row}");
     }

@@ -105,7 +105,7 @@ fn corrupted_x_causes_residual_gap_that_restart_closes() {
             "{} iterations after the restart",
             cold.iterations() - iteration
         );
-        assert!(residual_norm(&system, &cold.x()) <= 1e-10 * cold.state().rhs_norm);
+        assert!(residual_norm(&system, &cold.iterate()) <= 1e-10 * cold.state().rhs_norm);
     }
 }
 
@@ -119,7 +119,7 @@ fn correction_recovers_from_nan_in_x() {
         cold.correct(correction).unwrap().unwrap();
         let result = finish(&mut cold);
         assert!(matches!(result, Outcome::Converged { .. }), "{result:?}");
-        assert!(residual_norm(&system, &cold.x()) <= 1e-10 * cold.state().rhs_norm);
+        assert!(residual_norm(&system, &cold.iterate()) <= 1e-10 * cold.state().rhs_norm);
     }
 }
 
@@ -144,7 +144,7 @@ fn overrelaxed_jacobi_converges_after_correction() {
         assert_eq!(cold.selection().method, method);
         let result = finish(&mut cold);
         assert!(matches!(result, Outcome::Converged { .. }), "{correction:?}: {result:?}");
-        assert!(residual_norm(&system, &cold.x()) <= 1e-8 * cold.state().rhs_norm);
+        assert!(residual_norm(&system, &cold.iterate()) <= 1e-8 * cold.state().rhs_norm);
     }
 }
 
@@ -183,7 +183,7 @@ fn requested_method_switches_only_with_auto_correction() {
     let result = find_outcome(&reports).unwrap();
     assert!(matches!(cause, Some(StopReason::Stagnated { .. })), "{cause:?}");
     assert!(matches!(result, Outcome::Converged { .. }), "{result:?}");
-    assert_eq!(residual_norm(&system, &corrected.x()), 0.0);
+    assert_eq!(residual_norm(&system, &corrected.iterate()), 0.0);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn live_solve(system: &LinearSystem) -> Solver {
 }
 
 fn add_rhs(live: &mut Solver, row: usize, delta: f64) {
-    live.apply(&Update::new().add_rhs(row, delta)).unwrap();
+    live.apply(Update::new().add_rhs(row, delta)).unwrap();
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn every_correction_repairs_corrupted_live_state() {
         settle(&mut live).unwrap();
         let changed = current_system(&live);
         assert_eq!(changed.matrix(), system.matrix(), "the matrix must be restored exactly");
-        let norm = residual_norm(&changed, &live.x());
+        let norm = residual_norm(&changed, &live.iterate());
         assert!(norm <= 1e-8 * live.state().rhs_norm, "{correction:?}: {norm:e}");
         // The solver must still handle updates after the repair.
         add_rhs(&mut live, 9, 1.0);

@@ -7,6 +7,7 @@ use crate::advanced::{LinearSystem, Strategy};
 use crate::factor::{Factor, FactorOptions};
 use crate::sparse::system::Rows;
 use crate::system::{Edits, System};
+use crate::tests::support::update_for;
 use crate::{
     BoundKind, CancelToken, ErrorBound, Factorization, Matrix, MethodName, Options, Orientation,
     Solver, Update, gallery,
@@ -21,7 +22,7 @@ fn assert_exactly_within(system: &LinearSystem, x: &[f64], bound: ErrorBound, co
 }
 
 fn assert_proven_bound_holds(solver: &mut Solver, context: &str) {
-    let (system, x, bound) = (current_system(solver), solver.x(), solver.error_bound());
+    let (system, x, bound) = (current_system(solver), solver.iterate(), solver.error_bound());
     assert_eq!(bound.kind, BoundKind::Proven, "{context}");
     assert!(bound.absolute < 1e-4 * max_abs(&x), "{context}: {bound}");
     if system.order() <= 32 {
@@ -48,9 +49,10 @@ fn column_dominance_proves_a_bound_from_the_first_solve() {
             // Replace the links of one page.
             let page = rng.below(n);
             let others = (0..n).filter(|row| *row != page);
-            let mut update = others.fold(Update::new(), |it, row| it.set_entry(row, page, 0.0));
+            let mut update =
+                others.fold(&mut Update::new(), |it, row| it.set_entry(row, page, 0.0)).clone();
             for _ in 0..4 {
-                update = update.add_entry((page + 1 + rng.below(n - 1)) % n, page, -0.85 / 4.0);
+                update.add_entry((page + 1 + rng.below(n - 1)) % n, page, -0.85 / 4.0);
             }
             solver.apply(&update).unwrap();
         }
@@ -65,7 +67,7 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
     let mut reports = run(&mut solver);
     let before = solver.memory_bytes();
     for row in [7, 4_000, 7_999] {
-        solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
+        solver.apply(Update::new().add_rhs(row, 1.0)).unwrap();
         reports.extend(run(&mut solver));
         assert!(solver.is_settled());
         let block = solver.solve_block(system.rhs(), Orientation::Normal).unwrap();
@@ -136,7 +138,7 @@ fn block_solve_is_accurate_after_an_entry_has_grown() {
     let system = gallery::poisson_2d(20, 1).unwrap();
     for penalty in [1.1e9, 1.1e12] {
         let mut solver = live_solver(&system, options_for(MethodName::Direct));
-        solver.apply(&Update::new().set_entry(210, 210, penalty)).unwrap();
+        solver.apply(Update::new().set_entry(210, 210, penalty)).unwrap();
         solver.settle().unwrap();
         let block = solver.solve_block(system.rhs(), Orientation::Normal).unwrap();
         assert!(residual_norm(&current_system(&solver), &block.x) < 1e-11, "{penalty:e}");
@@ -150,7 +152,7 @@ fn stored_zero_that_becomes_nonzero_joins_its_components() {
     let mut system = System::new(system, vec![0.0; 3]);
     assert_eq!([0, 1, 2].map(|row| system.component(row)), [0, 1, 2]);
     let entry = |row, col| system.storage().get(row, col);
-    let update = Update::new().set_entry(0, 1, 0.5);
+    let update = Update::new().set_entry(0, 1, 0.5).clone();
     let edits = Edits::plan(&update, &[1.0; 3], entry, (5, 5)).unwrap();
     system.write(&edits);
     assert_eq!([0, 1, 2].map(|row| system.component(row)), [0, 0, 2]);
@@ -165,12 +167,12 @@ fn small_link_changes_in_a_large_graph_are_solved_by_sweeps() {
     let mut solver = live_solver(&system, Options::default());
     for step in 0..8 {
         // Page 0 is a hub, so that the change reaches most rows.
-        let update = Update::new().add_entry(1 + rng.below(n - 1), 0, -1e-4);
+        let update = Update::new().add_entry(1 + rng.below(n - 1), 0, -1e-4).clone();
         solver.apply(&update).unwrap();
         settle(&mut solver).unwrap();
         assert_eq!(take_work(&mut solver).strategy, Some(Strategy::Relaxation), "step {step}");
         let b_norm = system.rhs().iter().map(|b| b * b).sum::<f64>().sqrt();
-        assert!(residual_norm(&current_system(&solver), &solver.x()) <= 1e-8 * b_norm);
+        assert!(residual_norm(&current_system(&solver), &solver.iterate()) <= 1e-8 * b_norm);
     }
 }
 
@@ -212,8 +214,8 @@ fn assert_updates_stay_local(system: &LinearSystem) {
     for step in 0..=2_000 {
         let (row, size) = (rng.below(n), 10f64.powf(3.0 * rng.number() - 3.0));
         let update = match rng.below(2) {
-            0 => Update::new().add_rhs(row, size.copysign(rng.number())),
-            _ => Update::new().add_entry(row, row, size),
+            0 => Update::new().add_rhs(row, size.copysign(rng.number())).clone(),
+            _ => Update::new().add_entry(row, row, size).clone(),
         };
         solver.apply(&update).unwrap();
         settle(&mut solver).unwrap();
@@ -226,7 +228,7 @@ fn assert_updates_stay_local(system: &LinearSystem) {
     }
     let options = Options { tolerance: 1e-13, ..Options::default() };
     let fresh = crate::solve(solver.matrix(), solver.rhs(), options).unwrap();
-    let (error, bound) = (max_difference(&solver.x(), &fresh.x), solver.error_bound());
+    let (error, bound) = (max_difference(&solver.iterate(), &fresh.x), solver.error_bound());
     assert!(error <= bound.absolute + fresh.error_bound().absolute, "{error:e} > {bound}");
     assert!(error <= 1e-6 * max_abs(&fresh.x), "{error:e}");
 }
@@ -237,14 +239,14 @@ fn pushes_use_most_of_the_tolerance_and_stay_local_after_covering_the_system() {
     let mut solver = unsolved(&system, Options::default());
     solver.settle().unwrap();
     for step in 0..=10_000 {
-        solver.apply(&Update::new().add_rhs(rng.below(system.order()), rng.number())).unwrap();
+        solver.apply(Update::new().add_rhs(rng.below(system.order()), rng.number())).unwrap();
         settle(&mut solver).unwrap();
         let touched = take_work(&mut solver).touched_entries;
         assert!(step == 0 || touched < system.order() as u64 / 2, "step {step}: {touched} entries");
     }
     let system = current_system(&solver);
     let norm = |x: &[f64]| residual_norm(&system, x);
-    let used = norm(&solver.x()) / norm(&[0.0; 10_000]) / Options::default().tolerance;
+    let used = norm(&solver.iterate()) / norm(&[0.0; 10_000]) / Options::default().tolerance;
     assert!((0.6..=1.0).contains(&used), "{used}");
 }
 
@@ -266,7 +268,7 @@ fn estimate_covers_the_displacement_of_a_weakly_coupled_group() {
         let exact = dense_solution(&a, &b).unwrap();
         let mut solver = cold_solver(&system_from_dense(&a, b), options_for(MethodName::Cg));
         finish(&mut solver);
-        let (error, bound) = (max_difference(&solver.x(), &exact), solver.error_bound());
+        let (error, bound) = (max_difference(&solver.iterate(), &exact), solver.error_bound());
         // The oracle loses as many digits as the coupling is weak.
         let noise = f64::EPSILON * 10_f64.powi(exponent + 1);
         assert!(error <= bound.absolute + noise, "1e-{exponent}: {error:e} > {bound}");
@@ -294,7 +296,7 @@ fn numerically_singular_matrix_gets_no_false_bound() {
         let is_solved = settle(solver).is_ok();
         let bound = solver.error_bound();
         if bound.kind == BoundKind::Proven || (is_solved && bound.kind == BoundKind::Estimated) {
-            assert_exactly_within(&current_system(solver), &solver.x(), bound, &context);
+            assert_exactly_within(&current_system(solver), &solver.iterate(), bound, &context);
         }
     };
     for (name, a) in numerically_singular_matrices() {
@@ -309,11 +311,12 @@ fn numerically_singular_matrix_gets_no_false_bound() {
             );
             let mut solver =
                 live_solver(&system_from_dense(&shifted, b.clone()), options_for(method));
-            let restore = |update: Update, row: usize| update.set_entry(row, row, a[row][row]);
-            solver.apply(&(0..n).fold(Update::new(), restore)).unwrap();
+            let restore =
+                |update: &mut Update, row: usize| _ = update.set_entry(row, row, a[row][row]);
+            solver.apply(&update_for(0..n, restore)).unwrap();
             check(&mut solver, format!("{name}, {method}, new A"));
-            let add_column = |update: Update, row: usize| update.add_rhs(row, a[row][1]);
-            solver.apply(&(0..n).fold(Update::new(), add_column)).unwrap();
+            let add_column = |update: &mut Update, row: usize| _ = update.add_rhs(row, a[row][1]);
+            solver.apply(&update_for(0..n, add_column)).unwrap();
             check(&mut solver, format!("{name}, {method}, new b"));
         }
     }
@@ -435,7 +438,7 @@ fn relaxation_and_refinement_count_as_iterations() {
         let mut solver = live_solver(&system.unwrap(), options_for(method));
         for row in [5, 400, 777] {
             let before = solver.iterations();
-            solver.apply(&Update::new().add_rhs(row, 1.0)).unwrap();
+            solver.apply(Update::new().add_rhs(row, 1.0)).unwrap();
             settle(&mut solver).unwrap();
             assert!(solver.iterations() > before, "{method}, row {row}");
         }
@@ -450,15 +453,15 @@ fn live_system_accepts_a_huge_penalty() {
     let (mut a, mut b) = (to_dense(&system), system.rhs().to_vec());
     (a[100], b[100]) = ((0..256).map(|col| f64::from(col == 100)).collect(), 2.5);
     let mut updated = live_solver(&system, Options::default());
-    updated.apply(&Update::new().add_entry(100, 100, 1e40).set_rhs(100, 2.5e40)).unwrap();
+    updated.apply(Update::new().add_entry(100, 100, 1e40).set_rhs(100, 2.5e40)).unwrap();
     let created = Solver::new(updated.matrix(), updated.rhs(), Options::default()).unwrap();
     for mut solver in [updated, created] {
         for load in [0.0, 1.0] {
             b[7] = system.rhs()[7] + load;
-            solver.apply(&Update::new().set_rhs(7, b[7])).unwrap();
+            solver.apply(Update::new().set_rhs(7, b[7])).unwrap();
             settle(&mut solver).unwrap();
             let expected = dense_solution(&a, &b).unwrap();
-            let error = max_difference(&solver.x(), &expected);
+            let error = max_difference(&solver.iterate(), &expected);
             assert!(error <= 1e-6 * max_abs(&expected), "load {load}: {error:e}");
         }
     }

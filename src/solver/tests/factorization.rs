@@ -143,7 +143,7 @@ fn solver_solves_blocks_with_its_current_matrix() {
         let expected = dense_solution(&transpose(&dense), &b).unwrap();
         let x = solver.solve_block(&b, Orientation::Transposed).unwrap().x;
         assert!(x.iter().zip(expected).all(|(x, expected)| (x - expected).abs() < 1e-10));
-        solver.apply(&Update::new().add_entry(row, col, 0.5)).unwrap();
+        solver.apply(Update::new().add_entry(row, col, 0.5)).unwrap();
         dense[row][col] += 0.5;
     }
 }

@@ -27,7 +27,7 @@ pub fn solve(system: LinearSystem, options: Options) -> SolveResult {
     let mut solver = cold_solver(&system, options);
     let outcome = finish(&mut solver);
     let (error_bound, undetermined) = (solver.error_bound().absolute, undetermined(&mut solver));
-    SolveResult { outcome, x: solver.x(), error_bound, undetermined }
+    SolveResult { outcome, x: solver.iterate(), error_bound, undetermined }
 }
 
 /// Returns the undetermined parts that the solver reports with its error or with its solution.
@@ -619,5 +619,5 @@ fn direct_solve_fixes_small_row_missed_by_guess() {
     let mut cold = Solver::open(system, None, guess, options, Mode::Once).unwrap();
     let outcome = finish(&mut cold);
     assert!(matches!(outcome, Outcome::Converged { .. }), "{outcome:?}");
-    assert!((cold.x()[1] - 1.0).abs() < 1e-12);
+    assert!((cold.iterate()[1] - 1.0).abs() < 1e-12);
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::error_bounds::exact;
-use super::support::{TestRng, max_abs, max_difference, power_grid};
+use super::support::{TestRng, max_abs, max_difference, power_grid, update_for};
 use crate::factor::determinant::Field;
 use crate::factor::{EntryChange, Factor, FactorError, FactorOptions};
 use crate::sparse::system::Rows;
@@ -230,13 +230,13 @@ fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
             let index = rng.below(case.entries.len());
             let (&(i, j), a) = case.entries.iter_mut().nth(index).unwrap();
             *a *= scale;
-            solver.apply(&Update::new().set_entry(i, j, *a)).unwrap();
+            solver.apply(Update::new().set_entry(i, j, *a)).unwrap();
             solver.settle().unwrap();
             let (dense, block) =
                 (case.dense(), solver.solve_block(&b, Orientation::Transposed).unwrap());
             let transposed = Vec::from_iter((0..n * n).map(|k| dense[k % n * n + k / n]));
             for (a, x, bound) in [
-                (dense, solver.x(), solver.error_bound()),
+                (dense, solver.iterate(), solver.error_bound()),
                 (transposed, block.x, block.error_bounds[0]),
             ] {
                 let limit = bound.absolute.min(1e-6 * max_abs(&x));
@@ -397,18 +397,18 @@ fn hundred_thousand_outages_and_restorations_do_not_drift() {
     let options = Options { method: MethodName::Direct, ..Options::default() };
     let mut solver = Solver::new(&a, b, options).unwrap();
     solver.settle().unwrap();
-    let first = solver.x();
+    let first = solver.iterate();
     for _ in 0..100_000 {
         let (i, j) = lines[rng.below(lines.len())];
         for change in [get(i, j), 0.0] {
             let edits = [(i, i, change), (j, j, change), (i, j, -change), (j, i, -change)];
-            let set = |update: Update, (i, j, change): (u32, u32, f64)| {
-                update.set_entry(i as usize, j as usize, get(i, j) + change)
+            let set = |update: &mut Update, (i, j, change): (u32, u32, f64)| {
+                _ = update.set_entry(i as usize, j as usize, get(i, j) + change)
             };
-            solver.apply(&edits.into_iter().fold(Update::new(), set)).unwrap();
+            solver.apply(&update_for(edits, set)).unwrap();
             solver.settle().unwrap();
         }
-        assert!(max_difference(&solver.x(), &first) <= 1e-12 * max_abs(&first));
+        assert!(max_difference(&solver.iterate(), &first) <= 1e-12 * max_abs(&first));
     }
 }
 

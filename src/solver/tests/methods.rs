@@ -467,7 +467,7 @@ fn reported_residual_matches_measured_at_every_step() {
         let mut cold = cold_solver(&system, options_for(method));
         loop {
             let report = step(&mut cold);
-            let x = cold.x();
+            let x = cold.iterate();
             let measured = residual_norm(&system, &x);
             let reported = cold.residual_norm();
             let slack = 1e-12 * cold.state().rhs_norm;
@@ -499,7 +499,7 @@ fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options
     let mut last = None;
     loop {
         let norm = cold.residual_norm();
-        let x = cold.x();
+        let x = cold.iterate();
         assert!(x.iter().all(|x| x.is_finite()) && norm.is_finite(), "{name}: {norm} {last:?}");
         let rhs_norm = cold.state().rhs_norm;
         let relative = if rhs_norm > 0.0 { norm / rhs_norm } else { norm };
@@ -560,7 +560,7 @@ fn overflowing_guess_is_replaced_by_zero_and_reported() {
                 Mode::Once,
             )
             .unwrap();
-            assert_eq!(cold.x(), vec![0.0; guess.len()], "{method}");
+            assert_eq!(cold.iterate(), vec![0.0; guess.len()], "{method}");
             assert_eq!(cold.residual_norm(), cold.state().rhs_norm, "{method}");
             let reasons = &cold.selection().reasons;
             let is_reported =
@@ -598,7 +598,7 @@ fn residual_of_out_of_range_solution_matches_clamped_x() {
     let system = system_from_dense(&vec![vec![1e-300]], vec![1e300]);
     let mut cold = cold_solver(&system, options_for(Direct));
     run(&mut cold);
-    assert_eq!(cold.x(), [f64::MAX]);
+    assert_eq!(cold.iterate(), [f64::MAX]);
     assert!((cold.residual_norm() / cold.state().rhs_norm - 1.0).abs() < 1e-12);
 }
 

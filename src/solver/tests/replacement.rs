@@ -64,7 +64,7 @@ fn random_replacements_are_solved_within_their_bounds() {
             let size = exact.iter().fold(0.0, |max: f64, x| max.max(x.abs()));
             let allowed =
                 if bound.kind == BoundKind::Proven { bound.absolute } else { 1e-5 * size };
-            for (x, exact) in solver.x().iter().zip(&exact) {
+            for (x, exact) in solver.iterate().iter().zip(&exact) {
                 assert!((x - exact).abs() <= allowed + 1e-13 * size, "seed {seed}, {version}");
             }
             assert!(bound.absolute < 1e-3 * size, "seed {seed}, version {version}: {bound}");
@@ -131,9 +131,9 @@ fn newton_step_refactorizes_once_with_the_same_symbolic_analysis() {
         solver.settle().unwrap();
         for step in 1..6 {
             let system = gallery::convection_diffusion(30, 0.5 + step as f64, step).unwrap();
-            let mut update = Update::new().set_rhs_range(0, system.rhs());
+            let mut update = Update::new().set_rhs_range(0, system.rhs()).clone();
             for (value, (row, col)) in system.matrix() {
-                update = update.set_entry(row as usize, col as usize, *value);
+                update.set_entry(row as usize, col as usize, *value);
             }
             match as_edits {
                 true => solver.apply(&update).unwrap(),
@@ -145,7 +145,7 @@ fn newton_step_refactorizes_once_with_the_same_symbolic_analysis() {
                 let counts = (setups(&reports).count(), count_factorizations(&reports));
                 assert_eq!(counts, (1, 1), "step {step}: {reports:?}");
             }
-            assert!(residual_norm(&system, &solver.x()) < 1e-11);
+            assert!(residual_norm(&system, &solver.iterate()) < 1e-11);
         }
     }
 }
@@ -156,7 +156,7 @@ fn time_steps_of_a_dominant_system_end_up_on_a_factorization() {
     let mut solver = Solver::new(a, b, Options::default()).unwrap();
     solver.settle().unwrap();
     let time_step = |_| {
-        let x = solver.x();
+        let x = solver.iterate();
         solver.replace(None, Some(&x)).unwrap();
         settle(&mut solver).1
     };
@@ -186,7 +186,7 @@ fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
     let mut solver = Solver::new(a, b, Options::default()).unwrap();
     for step in 0..200 {
         let row = step * 7_919 % solver.order();
-        solver.apply(&Update::new().add_rhs(row, [0.005, 0.5][step % 2])).unwrap();
+        solver.apply(Update::new().add_rhs(row, [0.005, 0.5][step % 2])).unwrap();
         let (.., touched) = settle(&mut solver);
         assert!(step < 4 || touched < 5_000, "step {step}: {touched}");
         assert_eq!(solver.entry(row).unwrap().1.kind, BoundKind::Proven);
@@ -197,7 +197,7 @@ fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
 fn update_before_the_first_solution_leaves_no_small_component_unsolved() {
     let a = Matrix::from_triplets(2, [(0, 0, 2.0), (1, 1, 2.0)]);
     let mut solver = Solver::new(a, [1e9, 1.0], Options::default()).unwrap();
-    solver.apply(&Update::new().add_rhs(0, 1e9)).unwrap();
+    solver.apply(Update::new().add_rhs(0, 1e9)).unwrap();
     solver.settle().unwrap();
-    assert_eq!(solver.x(), [1e9, 0.5]);
+    assert_eq!(solver.iterate(), [1e9, 0.5]);
 }

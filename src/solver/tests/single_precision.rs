@@ -52,16 +52,20 @@ impl Case {
     fn change_to(&mut self, next: Self, solver: &mut Solver) -> usize {
         let removed = self.entries.keys().map(|at| (at, &0.0));
         let entries = removed.chain(&next.entries);
-        let update = entries.fold(Update::new(), |update, (&(i, j), &a)| update.set_entry(i, j, a));
+        let mut update = entries
+            .fold(&mut Update::new(), |update, (&(i, j), &a)| update.set_entry(i, j, a))
+            .clone();
         let rhs = (0..).zip(next.system().rhs().to_vec());
-        solver.apply(&rhs.fold(update, |update, (i, b)| update.set_rhs(i, b))).unwrap();
+        solver
+            .apply(&rhs.fold(&mut update, |update, (i, b)| update.set_rhs(i, b)).clone())
+            .unwrap();
         *self = next;
         setups(&run(solver)).filter(|it| it.contains("sorted copy")).count()
     }
 
     fn check(&self, solver: &mut Solver, max_error: f64) -> BoundKind {
         solver.settle().unwrap();
-        let (error, bound) = (max_difference(&solver.x(), &self.x), solver.error_bound());
+        let (error, bound) = (max_difference(&solver.iterate(), &self.x), solver.error_bound());
         assert!(error <= bound.absolute.min(max_error), "{error:e}, {bound:?}");
         bound.kind
     }
@@ -210,7 +214,7 @@ fn thread_count_changes_no_bit() {
     {
         let [one, three] = [1, 3].map(|threads| {
             let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
-            pool.install(|| live_solver(&system, Options::default()).x())
+            pool.install(|| live_solver(&system, Options::default()).iterate())
         });
         assert!(one == three);
     }

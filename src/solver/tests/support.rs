@@ -162,7 +162,7 @@ pub fn solve(
     let steps = run(&mut solver);
     assert!(steps.len() as u64 <= max_steps, "the solve took {} steps", steps.len());
     let outcome = find_outcome(&steps).expect("the solve reports its outcome");
-    Ok(SolveResult { outcome, x: solver.x(), iterations: solver.iterations(), steps })
+    Ok(SolveResult { outcome, x: solver.iterate(), iterations: solver.iterations(), steps })
 }
 
 /// Returns a solver for a system that will be updated, before its first step.
@@ -194,4 +194,14 @@ pub fn current_system(solver: &Solver) -> LinearSystem {
 /// Returns the work spent on updates since the last call.
 pub fn take_work(solver: &mut Solver) -> WorkStats {
     std::mem::take(&mut solver.activity().work)
+}
+
+/// Returns the update that `edit` builds from `items`.
+pub fn update_for<T>(
+    items: impl IntoIterator<Item = T>,
+    mut edit: impl FnMut(&mut crate::Update, T),
+) -> crate::Update {
+    let mut update = crate::Update::new();
+    items.into_iter().for_each(|item| edit(&mut update, item));
+    update
 }

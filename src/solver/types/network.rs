@@ -4,10 +4,77 @@ use std::fmt;
 
 /// Identifies an unknown, an edge or an output, by its zero-based index or by its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(untagged, inline))]
 pub enum Id {
     Index(usize),
     Name(String),
+    /// The only edge from the first of these labels to the second. Where the direction does not
+    /// matter, as for a weight or a removal, it may also be the only one in the other direction.
+    #[cfg_attr(feature = "schemars", schemars(skip))]
+    Pair(Box<[String; 2]>),
+}
+
+/// In JSON, an ID is a number, a string or an array of two strings. Binary formats need a tag.
+#[cfg(feature = "serde")]
+const _: () = {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(remote = "Id")]
+    enum Tagged {
+        Index(usize),
+        Name(String),
+        Pair(Box<[String; 2]>),
+    }
+
+    impl Serialize for Id {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            match self {
+                _ if !serializer.is_human_readable() => Tagged::serialize(self, serializer),
+                Self::Index(index) => index.serialize(serializer),
+                Self::Name(name) => name.serialize(serializer),
+                Self::Pair(ends) => ends.serialize(serializer),
+            }
+        }
+    }
+
+    /// An untagged enum would format an error for each variant that does not match.
+    struct Untagged;
+
+    impl<'de> de::Visitor<'de> for Untagged {
+        type Value = Id;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an index, a name or a pair of labels")
+        }
+
+        fn visit_u64<E: de::Error>(self, index: u64) -> Result<Id, E> {
+            usize::try_from(index).map(Id::Index).map_err(E::custom)
+        }
+
+        fn visit_str<E>(self, name: &str) -> Result<Id, E> {
+            Ok(name.into())
+        }
+
+        fn visit_seq<A: de::SeqAccess<'de>>(self, ends: A) -> Result<Id, A::Error> {
+            Deserialize::deserialize(de::value::SeqAccessDeserializer::new(ends)).map(Id::Pair)
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Id {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            match deserializer.is_human_readable() {
+                true => deserializer.deserialize_any(Untagged),
+                false => Tagged::deserialize(deserializer),
+            }
+        }
+    }
+};
+
+impl From<(&str, &str)> for Id {
+    fn from((from, to): (&str, &str)) -> Self {
+        Self::Pair(Box::new([from.to_owned(), to.to_owned()]))
+    }
 }
 
 impl From<usize> for Id {
@@ -33,6 +100,7 @@ impl fmt::Display for Id {
         match self {
             Self::Index(index) => index.fmt(f),
             Self::Name(name) => name.fmt(f),
+            Self::Pair(ends) => write!(f, "({}, {})", ends[0], ends[1]),
         }
     }
 }
@@ -61,7 +129,7 @@ impl Limits {
     }
 }
 
-/// A connection that carries the flow `weight · (x[from] − x[to]) + offset`.
+/// A connection that carries the flow `weight · (x[from] − x[to] − shift) + offset`.
 ///
 /// An end that is `None` is ground, where `x` is 0. A weight of 0 takes the edge out of service,
 /// offset included. An edge with the same node at both ends does not affect the system.
@@ -72,6 +140,8 @@ pub struct Edge {
     pub from: Option<Id>,
     pub to: Option<Id>,
     pub weight: f64,
+    /// In the units of `x`, such as the voltage of a source in series. It cannot be edited.
+    pub shift: f64,
     pub offset: f64,
     pub limits: Limits,
 }
@@ -85,13 +155,28 @@ impl Edge {
     /// Creates an edge from an unknown to ground, without an offset or limits.
     pub fn to_ground(name: &str, from: impl Into<Id>, weight: f64) -> Self {
         let (name, from, limits) = (name.to_owned(), Some(from.into()), Limits::default());
-        Self { name, from, to: None, weight, offset: 0.0, limits }
+        Self { name, from, to: None, weight, shift: 0.0, offset: 0.0, limits }
     }
 
     /// Sets the limits of the flow.
     #[must_use]
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
+    }
+}
+
+/// A node whose entry of `x` is fixed. It absorbs any flow, so its entry of `b` is ignored.
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct Ground {
+    pub node: Id,
+    pub potential: f64,
+}
+
+impl<T: Into<Id>> From<T> for Ground {
+    fn from(node: T) -> Self {
+        Self { node: node.into(), potential: 0.0 }
     }
 }
 
@@ -114,10 +199,12 @@ pub struct NetworkDefinition {
     pub order: usize,
     /// A distinct name for each unknown.
     pub labels: Option<Vec<String>>,
-    /// The edges that define `A`. At each unknown, the flows that leave it sum to its injection.
+    /// The edges that define `A`. At each unknown, the flows that leave it sum to its entry of `b`.
     pub edges: Option<Vec<Edge>>,
     /// One value per unknown if there are edges, and otherwise empty.
-    pub injection: Vec<f64>,
+    pub b: Vec<f64>,
+    /// The grounded nodes, if there are edges.
+    pub ground: Vec<Ground>,
     /// Outputs in addition to the flows of the edges. Edges and outputs have distinct names.
     pub outputs: Vec<Output>,
 }
@@ -142,16 +229,19 @@ pub(crate) struct StructureEdits {
     pub remove_edges: Vec<Id>,
     pub remove_nodes: Vec<Id>,
     pub add_nodes: Vec<String>,
+    /// The grounded nodes among the new ones.
+    pub ground: Vec<Ground>,
     pub add_edges: Vec<Edge>,
 }
 
 impl StructureEdits {
     /// Returns the length of each list.
-    pub fn counts(&self) -> [(NetworkField, usize); 4] {
+    pub fn counts(&self) -> [(NetworkField, usize); 5] {
         [
             (NetworkField::RemoveEdges, self.remove_edges.len()),
             (NetworkField::RemoveNodes, self.remove_nodes.len()),
             (NetworkField::AddNodes, self.add_nodes.len()),
+            (NetworkField::Ground, self.ground.len()),
             (NetworkField::AddEdges, self.add_edges.len()),
         ]
     }
@@ -165,19 +255,31 @@ impl StructureEdits {
         self.remove_edges.extend(later.remove_edges);
         self.remove_nodes.extend(later.remove_nodes);
         self.add_nodes.extend(later.add_nodes);
+        self.ground.extend(later.ground);
         self.add_edges.extend(later.add_edges);
     }
 }
 
 impl NetworkEdits {
-    /// Returns an upper bound on what the new outputs add to
-    /// [`Network::memory_bytes`](crate::Network::memory_bytes).
-    pub fn output_bytes(&self) -> u64 {
+    /// Returns the labels of the nodes that are added.
+    pub fn added_nodes(&self) -> &[String] {
+        &self.structure.add_nodes
+    }
+
+    pub fn removed_nodes(&self) -> &[Id] {
+        &self.structure.remove_nodes
+    }
+
+    /// Estimates the memory for the new labels, outputs and edges, with the entries of the edges.
+    pub fn added_bytes(&self) -> u64 {
+        let labels = self.added_nodes().iter().map(String::len);
+        let edges = self.structure.add_edges.iter().map(|edge| 164 + edge.name.len());
         let outputs = self.outputs.iter().flat_map(|edit| match edit {
             OutputEdit::Replace(outputs) => &outputs[..],
             OutputEdit::Limits(..) => &[],
         });
-        outputs.map(|output| (112 + output.name.len() + 16 * output.terms.len()) as u64).sum()
+        let outputs = outputs.map(|output| 112 + output.name.len() + 16 * output.terms.len());
+        labels.chain(edges).chain(outputs).sum::<usize>() as u64
     }
 }
 
@@ -217,13 +319,16 @@ pub struct NetworkError {
 }
 
 impl NetworkError {
-    pub(crate) fn new(expected: impl ToString, found: impl ToString) -> Self {
+    /// Creates an error for the first item of a selection.
+    pub fn new(expected: impl ToString, found: impl ToString) -> Self {
         let (field, expected, found) =
             (NetworkField::Selection, expected.to_string(), found.to_string());
         Self { field, index: 0, expected, found, is_unknown_name: false, closest: None }
     }
 
-    pub(crate) fn at(self, field: NetworkField, index: usize) -> Self {
+    /// Locates the error.
+    #[must_use]
+    pub fn at(self, field: NetworkField, index: usize) -> Self {
         Self { field, index, ..self }
     }
 }
@@ -236,8 +341,10 @@ pub enum NetworkField {
     Labels,
     /// The edges of a definition.
     Edges,
-    /// The injection of a definition.
-    Injection,
+    /// The `b` of a definition.
+    B,
+    /// The grounded nodes of a definition or an update.
+    Ground,
     /// The outputs of a definition.
     Outputs,
     /// An update's edits of `b`.
@@ -268,7 +375,8 @@ impl NetworkField {
         match self {
             Self::Labels => "labels",
             Self::Edges => "edges",
-            Self::Injection => "injection",
+            Self::B => "b",
+            Self::Ground => "ground",
             Self::Outputs | Self::NewOutputs => "outputs",
             Self::Rhs => "rhs",
             Self::Entries => "entries",

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use crate::types::network::{Coordinate, Edge, Id, Limits, NetworkEdits, Output, OutputEdit};
+use crate::types::network::{
+    Coordinate, Edge, Ground, Id, Limits, NetworkEdits, Output, OutputEdit,
+};
 
 /// Maximum number of errors reported for one update. Further errors are omitted.
 pub const MAX_ERRORS: usize = 64;
@@ -54,6 +56,8 @@ pub struct RhsIndex {
 
 /// Edits of `b` and of entries of `A` that are applied atomically. Indices count from 0.
 ///
+/// Every method that adds an edit takes indices or labels, and returns `&mut Self` for chaining.
+///
 /// Edits of the same value take effect in order. Setting an entry of `A` to 0 deletes it, and
 /// editing one that is not stored creates it. To keep `A` symmetric, edit both `(i, j)` and
 /// `(j, i)` in one update.
@@ -68,9 +72,12 @@ pub struct RhsIndex {
 /// ```
 /// use weir_solver::Update;
 ///
-/// let update = Update::new().add_rhs(7, 0.5).set_entry(2, 3, -1.0).set_entry(3, 2, -1.0);
-/// let loads = (0..100).fold(Update::new(), |update, row| update.set_rhs(row, 1.0));
-/// assert_eq!((update.len(), loads.len()), (3, 100));
+/// let mut update = Update::new();
+/// update.set_entry(2, 3, -1.0).set_entry(3, 2, -1.0);
+/// for row in 0..100 {
+///     update.add_rhs(row, 0.5);
+/// }
+/// assert_eq!(update.len(), 102);
 /// ```
 #[derive(Debug, Clone, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -161,22 +168,17 @@ impl Update {
     }
 
     /// Sets `b[row]` to `value`.
-    #[must_use]
-    pub fn set_rhs(mut self, row: impl Into<Id>, value: f64) -> Self {
-        self.edit_rhs_at(row.into(), Change::Set(value), None);
-        self
+    pub fn set_rhs(&mut self, row: impl Into<Id>, value: f64) -> &mut Self {
+        self.edit_rhs(row, Change::Set(value), None)
     }
 
     /// Adds `value` to `b[row]`.
-    #[must_use]
-    pub fn add_rhs(mut self, row: impl Into<Id>, value: f64) -> Self {
-        self.edit_rhs_at(row.into(), Change::Add(value), None);
-        self
+    pub fn add_rhs(&mut self, row: impl Into<Id>, value: f64) -> &mut Self {
+        self.edit_rhs(row, Change::Add(value), None)
     }
 
     /// Sets consecutive entries: `b[first_row + i]` becomes `values[i]`.
-    #[must_use]
-    pub fn set_rhs_range(mut self, first_row: usize, values: &[f64]) -> Self {
+    pub fn set_rhs_range(&mut self, first_row: usize, values: &[f64]) -> &mut Self {
         for (i, value) in values.iter().enumerate() {
             self.edit_rhs(first_row.saturating_add(i), Change::Set(*value), None);
         }
@@ -184,10 +186,8 @@ impl Update {
     }
 
     /// Sets `A[row, col]` to `value`. The entry need not be stored yet.
-    #[must_use]
-    pub fn set_entry(mut self, row: impl Into<Id>, col: impl Into<Id>, value: f64) -> Self {
-        self.edit_entry_at(row.into(), col.into(), Change::Set(value), None);
-        self
+    pub fn set_entry(&mut self, row: impl Into<Id>, col: impl Into<Id>, value: f64) -> &mut Self {
+        self.edit_entry(row, col, Change::Set(value), None)
     }
 
     /// Adds `value` to `A[row, col]`. The entry need not be stored yet.
@@ -196,28 +196,42 @@ impl Update {
     /// (about 2e-13) times that of the entry before the addition. Otherwise, subtracting all edges
     /// of a node would leave it attached by a rounding residue. To remove a term that is over 10¹²
     /// times the rest of the entry, such as a penalty, use [`set_entry`](Self::set_entry).
-    #[must_use]
-    pub fn add_entry(mut self, row: impl Into<Id>, col: impl Into<Id>, value: f64) -> Self {
-        self.edit_entry_at(row.into(), col.into(), Change::Add(value), None);
-        self
+    pub fn add_entry(&mut self, row: impl Into<Id>, col: impl Into<Id>, value: f64) -> &mut Self {
+        self.edit_entry(row, col, Change::Add(value), None)
     }
 
     /// Appends an edit of `b[row]`. With `old_value` it is a compare-and-set: the update is
     /// rejected unless the entry has exactly that value.
-    pub fn edit_rhs(&mut self, row: usize, change: Change, old_value: Option<f64>) {
+    #[inline]
+    pub fn edit_rhs(
+        &mut self,
+        row: impl Into<Id>,
+        change: Change,
+        old_value: Option<f64>,
+    ) -> &mut Self {
+        let row = self.index_of(row.into(), Coordinate::Rhs, self.rhs.len());
         self.rhs.push(Edit { position: RhsIndex { row }, change, old_value });
+        self
     }
 
     /// Appends an edit of `A[row, col]`. `old_value` is as in [`edit_rhs`](Self::edit_rhs).
-    pub fn edit_entry(&mut self, row: usize, col: usize, change: Change, old_value: Option<f64>) {
+    #[inline]
+    pub fn edit_entry(
+        &mut self,
+        row: impl Into<Id>,
+        col: impl Into<Id>,
+        change: Change,
+        old_value: Option<f64>,
+    ) -> &mut Self {
+        let row = self.index_of(row.into(), Coordinate::Row, self.entries.len());
+        let col = self.index_of(col.into(), Coordinate::Col, self.entries.len());
         self.entries.push(Edit { position: EntryIndex { row, col }, change, old_value });
+        self
     }
 
     /// Sets the weight of an edge. A weight of 0 takes it out of service.
-    #[must_use]
-    pub fn set_edge(mut self, edge: impl Into<Id>, weight: f64) -> Self {
-        self.edit_edge(edge.into(), Some(weight), None);
-        self
+    pub fn set_edge(&mut self, edge: impl Into<Id>, weight: f64) -> &mut Self {
+        self.edit_edge(edge, Some(weight), None)
     }
 
     /// Adds a node to a system with labels. Its row, its column and its entry of `b` are 0, so
@@ -234,85 +248,83 @@ impl Update {
     ///     order: 1,
     ///     labels: Some(vec!["a".into()]),
     ///     edges: Some(vec![Edge::to_ground("earth", "a", 1.0)]),
-    ///     injection: vec![0.0],
-    ///     outputs: vec![],
+    ///     b: vec![0.0],
+    ///     ..Default::default()
     /// })?;
     /// let mut solver = Solver::from_network(network, Options::default())?;
     /// let edge = Edge::new("a-z", "a", "z", 1.0);
-    /// solver.apply(&Update::new().add_node("z").add_edge(edge).set_rhs("z", 1.0))?;
+    /// solver.apply(Update::new().add_node("z").add_edge(edge).set_rhs("z", 1.0))?;
     /// solver.settle()?;
     /// let (value, bound) = solver.entry("z").unwrap();
     /// assert!((value - 2.0).abs() <= bound.absolute);
     /// # Ok::<(), weir_solver::Error>(())
     /// ```
-    #[must_use]
-    pub fn add_node(mut self, label: impl Into<String>) -> Self {
+    pub fn add_node(&mut self, label: impl Into<String>) -> &mut Self {
         self.network.get_or_insert_default().structure.add_nodes.push(label.into());
+        self
+    }
+
+    /// Grounds a node that this update adds.
+    pub fn ground(&mut self, node: impl Into<Ground>) -> &mut Self {
+        self.network.get_or_insert_default().structure.ground.push(node.into());
         self
     }
 
     /// Removes a node with its edges, or with its row and column. No output may refer to it, unless
     /// this update replaces the outputs.
-    #[must_use]
-    pub fn remove_node(mut self, node: impl Into<Id>) -> Self {
+    pub fn remove_node(&mut self, node: impl Into<Id>) -> &mut Self {
         self.network.get_or_insert_default().structure.remove_nodes.push(node.into());
         self
     }
 
     /// Adds an edge to a system that edges define. Both of its ends must exist.
-    #[must_use]
-    pub fn add_edge(mut self, edge: Edge) -> Self {
+    pub fn add_edge(&mut self, edge: Edge) -> &mut Self {
         self.network.get_or_insert_default().structure.add_edges.push(edge);
         self
     }
 
     /// Removes an edge. Its index passes to another edge, so refer to edges and outputs by name.
-    #[must_use]
-    pub fn remove_edge(mut self, edge: impl Into<Id>) -> Self {
+    pub fn remove_edge(&mut self, edge: impl Into<Id>) -> &mut Self {
         self.network.get_or_insert_default().structure.remove_edges.push(edge.into());
         self
     }
 
     /// Appends an edit of the weight of an edge, of its offset, or of both.
-    pub fn edit_edge(&mut self, edge: Id, weight: Option<f64>, offset: Option<f64>) {
-        self.network.get_or_insert_default().edges.push((edge, weight, offset));
-    }
-
-    /// Works like [`edit_rhs`](Self::edit_rhs), but also accepts a label.
-    #[inline]
-    pub fn edit_rhs_at(&mut self, row: Id, change: Change, old_value: Option<f64>) {
-        let row = self.index_of(row, Coordinate::Rhs, self.rhs.len());
-        self.edit_rhs(row, change, old_value);
-    }
-
-    /// Works like [`edit_entry`](Self::edit_entry), but also accepts labels.
-    #[inline]
-    pub fn edit_entry_at(&mut self, row: Id, col: Id, change: Change, old_value: Option<f64>) {
-        let row = self.index_of(row, Coordinate::Row, self.entries.len());
-        let col = self.index_of(col, Coordinate::Col, self.entries.len());
-        self.edit_entry(row, col, change, old_value);
+    pub fn edit_edge(
+        &mut self,
+        edge: impl Into<Id>,
+        weight: Option<f64>,
+        offset: Option<f64>,
+    ) -> &mut Self {
+        self.network.get_or_insert_default().edges.push((edge.into(), weight, offset));
+        self
     }
 
     /// Returns the index of `id`, or records its label and returns a placeholder.
     #[inline]
     fn index_of(&mut self, id: Id, coordinate: Coordinate, edit: usize) -> usize {
-        match id {
-            Id::Index(index) => index,
-            Id::Name(label) => {
-                self.network.get_or_insert_default().labels.push((coordinate, edit, label));
-                usize::MAX
-            }
-        }
+        let label = match id {
+            Id::Index(index) => return index,
+            Id::Name(label) => label,
+            Id::Pair(_) => id.to_string(),
+        };
+        self.network.get_or_insert_default().labels.push((coordinate, edit, label));
+        usize::MAX
     }
 
     /// Replaces all outputs that are not edges.
-    pub fn replace_outputs(&mut self, outputs: Vec<Output>) {
+    pub fn replace_outputs(&mut self, outputs: Vec<Output>) -> &mut Self {
         self.network.get_or_insert_default().outputs.push(OutputEdit::Replace(outputs));
+        self
     }
 
     /// Replaces both limits of an edge or another output.
-    pub fn edit_limits(&mut self, output: Id, limits: Limits) {
-        self.network.get_or_insert_default().outputs.push(OutputEdit::Limits(output, limits));
+    pub fn set_limits(&mut self, output: impl Into<Id>, limits: Limits) -> &mut Self {
+        self.network
+            .get_or_insert_default()
+            .outputs
+            .push(OutputEdit::Limits(output.into(), limits));
+        self
     }
 
     /// Creates an update from the [`rhs`](Self::rhs) and [`entries`](Self::entries) of another.
@@ -642,7 +654,10 @@ mod tests {
     }
 
     fn additions(terms: impl IntoIterator<Item = f64>) -> Update {
-        terms.into_iter().fold(Update::new(), |update, term| update.add_entry(0, 0, term))
+        terms
+            .into_iter()
+            .fold(&mut Update::new(), |update, term| update.add_entry(0, 0, term))
+            .clone()
     }
 
     #[test]
@@ -660,7 +675,7 @@ mod tests {
 
     #[test]
     fn merged_edits_of_an_entry_cancel_like_sequential_ones() {
-        let set = Update::new().set_entry(0, 0, 0.1 + 0.2).add_entry(0, 0, -0.3);
+        let set = Update::new().set_entry(0, 0, 0.1 + 0.2).add_entry(0, 0, -0.3).clone();
         assert_eq!(entry_after(&Update::merged([set]), 7.0), 0.0);
         assert_eq!(entry_after(&Update::merged([additions([-0.3, 1e-20])]), 0.1 + 0.2), 1e-20);
         let mut checked = Update::new();

@@ -2,19 +2,22 @@
 
 use std::sync::Arc;
 
-use crate::error::Error;
+use super::flow_gain::FlowGain;
+use crate::error::{Diagnosis, Error};
 use crate::factor::{Factor, InverseNorm, subtract_scaled};
 use crate::factorization::Factorization;
 use crate::network::edges::Residual;
 use crate::network::islands::Islands;
 use crate::network::outputs::{Errors, Reading};
 use crate::network::{Changes, Network};
-use crate::sparse::system::{CsrMatrix, Rows};
+use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::{convergence, kernel};
+use crate::system::Storage;
 use crate::types::accuracy::BoundKind;
 use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
 use crate::types::orientation::Orientation;
+use crate::types::update::Update;
 
 /// A residual counts as converged at this fraction of the sum of its terms.
 pub(super) const TOLERANCE: f64 = 1e-13;
@@ -98,6 +101,7 @@ pub(super) struct Base {
     pub islands: Islands,
     pub pin_weight: f64,
     pub negative_count: usize,
+    pub flow_gain: FlowGain,
     /// The solution, followed by 0 for ground.
     pub x: Vec<f64>,
     pub residual: Residual,
@@ -124,9 +128,21 @@ impl Base {
         let inverse = Inverse::new(a, network.has_edges(), previous, shared, options, cancel)?;
         let mut x = inverse.factorization.solve(&b, Orientation::Normal, cancel)?.x;
         x.push(0.0);
-        let (rhs, residual) = (network.injection().map_or(b, <[f64]>::to_vec), Residual::default());
-        let mut base =
-            Self { network, rhs, inverse, islands, pin_weight, negative_count, x, residual };
+        let (rhs, residual) = (network.b().map_or(b, <[f64]>::to_vec), Residual::default());
+        let negative = network.edges.as_ref().filter(|_| negative_count > 0);
+        let flow_gain = negative.map(|edges| FlowGain::new(edges, &inverse.factorization, cancel));
+        let flow_gain = flow_gain.transpose()?.unwrap_or_default();
+        let mut base = Self {
+            network,
+            rhs,
+            inverse,
+            islands,
+            pin_weight,
+            negative_count,
+            flow_gain,
+            x,
+            residual,
+        };
         base.refine(cancel)?;
         Ok(base)
     }
@@ -217,23 +233,43 @@ impl Base {
             .chain(edited.iter().map(|&(position, value)| (position.col, value)))
     }
 
-    /// Returns the error bounds of a solution after `changes`, whose inverse has the given `gain`.
-    pub fn errors(&self, changes: &Changes, residual: Residual, gain: f64) -> Errors {
+    /// Returns the error bounds of a solution after `changes`, given the gains from its residual to `x`
+    /// and to the flows.
+    pub fn errors(&self, changes: &Changes, residual: Residual, gains: [f64; 2]) -> Errors {
+        let sets_negative = changes.edges.iter().any(|(_, values)| values.weight < 0.0);
         let flow = self.network.edges.as_ref().and_then(|edges| {
             let was_negative =
                 changes.edges.iter().filter(|it| edges.values[it.0 as usize].weight < 0.0);
-            let is_proven = was_negative.count() == self.negative_count
-                && changes.edges.iter().all(|(_, values)| values.weight >= 0.0);
+            let is_proven = was_negative.count() == self.negative_count && !sets_negative;
             is_proven.then_some(residual.bound)
         });
-        Errors { flow, x: SAFETY_FACTOR * gain * residual.bound, x_kind: BoundKind::Estimated }
+        let [x, estimate] = gains.map(|gain| SAFETY_FACTOR * gain * residual.bound);
+        let estimated_flow = if sets_negative { f64::INFINITY } else { estimate };
+        Errors { flow, estimated_flow, x, x_kind: BoundKind::Estimated }
     }
 
     /// Calls `read` with the solution of this system.
     pub fn read<T>(&self, read: impl FnOnce(&Reading) -> T) -> T {
         let (changes, x) = (&Changes::default(), &|node| self.x[node as usize]);
-        let errors = self.errors(changes, self.residual, self.inverse.gain);
+        let errors = self.errors(changes, self.residual, [self.inverse.gain, self.flow_gain.value]);
         read(&Reading { network: &self.network, changes, islands: &self.islands, x, errors })
+    }
+
+    /// Factorizes and solves the system after a `case` that adds or removes nodes or edges.
+    pub fn restructured(
+        &self,
+        case: &Update,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Self, Error> {
+        let a = self.inverse.factorization.matrix().clone();
+        let system = LinearSystem::new(a, self.rhs.clone()).map_err(Diagnosis::System)?;
+        let (mut network, mut storage) = (Some(self.network.clone()), Storage::new(system));
+        Network::apply(&mut network, case, &mut storage)?;
+        let network = network.expect("an update does not remove the network");
+        let system = network.system().unwrap_or_else(|| storage.into_system()).into_parts();
+        let changed = Self::new(system, network.clone(), None, |_| Ok(None), options, cancel);
+        changed.map_err(|error| error.with_labels(Some(&network)))
     }
 
     /// Factorizes and solves the system after `changes`.
@@ -256,6 +292,7 @@ impl Base {
             |edges| edges.system(),
         );
         Self::new(system, network, Some(Arc::clone(&self.inverse)), |_| Ok(None), options, cancel)
+            .map_err(|error| error.with_labels(Some(&self.network)))
     }
 }
 

@@ -25,8 +25,8 @@ pub(super) struct Compensation {
     inverse: Vec<f64>,
     /// The entries of `g`. Those of one unknown add up.
     pub source: Vec<(u32, f64)>,
-    /// The estimate of the largest entry of the changed `A⁻¹`.
-    pub gain: f64,
+    /// The estimates of the largest entry of the changed `A⁻¹`, and of its largest flow.
+    pub gains: [f64; 2],
 }
 
 impl Compensation {
@@ -74,7 +74,8 @@ impl Compensation {
             let weight = |index: usize| base.inverse.row_weights[unknowns[index / size] as usize];
             gain = old + old * old * core.map(|(index, it)| weight(index) * it.abs()).sum::<f64>();
         }
-        Some(Self { unknowns, delta, inverse, source, gain })
+        let gains = [gain, base.flow_gain.after(&unknowns, &inverse)];
+        Some(Self { unknowns, delta, inverse, source, gains })
     }
 
     /// Adds the solution of the changed system for the right-hand side `r` to `x`, and overwrites

@@ -2,6 +2,7 @@
 
 mod base;
 mod compensation;
+mod flow_gain;
 pub(crate) mod report;
 pub(crate) mod sensitivities;
 
@@ -18,7 +19,7 @@ use crate::network::{Changes, Network, check_length};
 use crate::sparse::kernel::vectorized;
 use crate::sparse::system::{CsrMatrix, LinearSystem};
 use crate::types::cancel::CancelToken;
-use crate::types::network::{NetworkError, NetworkField};
+use crate::types::network::NetworkField;
 use crate::types::options::Options;
 use crate::types::update::Update;
 
@@ -44,8 +45,8 @@ const MAX_RESIDUAL_GROWTH: f64 = 4.0;
 ///
 /// let line = |name| Edge { limits: Limits::symmetric(0.8), ..Edge::new(name, 0, 1, 10.0) };
 /// let edges = Some(vec![line("L1"), line("L2"), Edge::to_ground("G", 1, 20.0)]);
-/// let injection = vec![1.0, -0.4];
-/// let definition = NetworkDefinition { order: 2, edges, injection, ..Default::default() };
+/// let b = vec![1.0, -0.4];
+/// let definition = NetworkDefinition { order: 2, edges, b, ..Default::default() };
 /// let what_if = Solver::from_network(Network::new(definition)?, Default::default())?.what_if()?;
 ///
 /// let outages = Vec::from_iter(what_if.each_edge().map(|(_name, outage)| outage));
@@ -68,6 +69,28 @@ struct Lane<'a> {
     changes: Changes,
     islands: Cow<'a, Islands>,
     compensation: Compensation,
+}
+
+/// The solution of a case.
+struct Solved<'a> {
+    reading: &'a Reading<'a>,
+    /// The edges whose flows left their ranges, if those were checked.
+    suspects: Option<&'a [usize]>,
+    method: CaseMethod,
+    /// Whether the case has its own nodes and edges, and therefore other indices.
+    is_restructured: bool,
+}
+
+/// Receives the position and the outcome of each case, in any order.
+type Visitor<'a> = dyn FnMut(usize, Result<Solved, Error>) + 'a;
+
+/// The result of one case of [`WhatIf::flows_outside`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct CaseFlows {
+    /// The index of each selected edge, with its flow in the case.
+    pub flows: Vec<(usize, f64)>,
+    /// The number of islands that the case creates or changes.
+    pub island_count: usize,
 }
 
 #[derive(Default)]
@@ -155,7 +178,8 @@ impl WhatIf {
         let (n, outputs) = (self.network().order(), self.network().output_count());
         self.base.inverse.memory_bytes()
             + self.network().memory_bytes()
-            + (192 * n + 40 * outputs) as u64
+            + self.base.flow_gain.memory_bytes()
+            + (192 * n + 72 * outputs) as u64
     }
 
     /// Iterates over the edges in service, each with its name and its outage. These are the cases
@@ -163,8 +187,9 @@ impl WhatIf {
     pub fn each_edge(&self) -> impl Iterator<Item = (&str, Update)> {
         let values = self.network().edges.iter().flat_map(|edges| &edges.values);
         let in_service = values.enumerate().filter(|(_, values)| values.is_in_service());
-        in_service
-            .map(|(edge, _)| (self.network().output_name(edge), Update::new().set_edge(edge, 0.0)))
+        in_service.map(|(edge, _)| {
+            (self.network().output_name(edge), std::mem::take(Update::new().set_edge(edge, 0.0)))
+        })
     }
 
     /// Returns the selected outputs without any change.
@@ -194,8 +219,8 @@ impl WhatIf {
     /// Evaluates `cases`, each on its own, and returns their results in order.
     ///
     /// Eight cases share one pass over the factor and one over the edges or `A`. A case that
-    /// changes `A` at more than 32 unknowns, or makes it nearly singular, costs a factorization.
-    /// Pass at least 64 cases per call for full speed.
+    /// changes `A` at more than 32 unknowns, makes it nearly singular, or adds or removes nodes or
+    /// edges costs a factorization. Pass at least 64 cases per call for full speed.
     ///
     /// # Errors
     /// Fails if `report` is invalid or `cancel` is triggered. A case that is invalid or has no
@@ -207,22 +232,93 @@ impl WhatIf {
         cancel: &CancelToken,
     ) -> Result<Vec<Result<CaseResult, Error>>, Error> {
         let selected = Selected::new(report, self.network())?;
-        let (mut results, mut lanes, workspace) = (vec![], vec![], &mut Workspace::default());
+        let mut results = vec![Ok(CaseResult::default()); cases.len()];
+        let describe = |case: Solved| match case.is_restructured {
+            true => {
+                let screen = self.screen.reindexed(self.network(), case.reading.network);
+                Ok(screen.report(
+                    &self.base,
+                    &case,
+                    &selected.reindexed(self.network(), case.reading.network)?,
+                ))
+            }
+            false => Ok(self.screen.report(&self.base, &case, &selected)),
+        };
+        let visit: &mut Visitor = &mut |index, case| results[index] = case.and_then(describe);
+        self.solve_cases(cases, &self.screen.quiet_ranges, cancel, visit)?;
+        Ok(results)
+    }
+
+    /// Works like [`evaluate`](Self::evaluate), but returns the flows that are not strictly inside
+    /// their `ranges`. Flows in islands and new edges are left out.
+    ///
+    /// To find the extremes of all flows in O(edges) memory, pass the extremes of the earlier cases.
+    ///
+    /// # Errors
+    /// Fails unless there is one range for each edge, and otherwise like `evaluate`.
+    pub fn flows_outside(
+        &self,
+        cases: &[Update],
+        ranges: &[[f64; 2]],
+        cancel: &CancelToken,
+    ) -> Result<Vec<Result<CaseFlows, Error>>, Error> {
+        check_length(NetworkField::Selection, ranges.len(), self.network().edge_count())?;
+        let mut results = vec![Ok(CaseFlows::default()); cases.len()];
+        let select = |Solved { reading, suspects, is_restructured, .. }: Solved| {
+            let flow = |index: usize| {
+                let edge = match is_restructured {
+                    true => self.network().find_output(reading.network.output_name(index))?,
+                    false => index,
+                };
+                let ([low, high], value) = (*ranges.get(edge)?, reading.output(index)?.value);
+                let edges = reading.network.edges.as_ref()?;
+                let is_cut_off = reading.islands.of(edges.topology.ends[index][0]).is_some()
+                    && edges.values_after(reading.changes, index as u32).is_in_service();
+                (!is_cut_off && (value <= low || value >= high)).then_some((edge, value))
+            };
+            let edges = report::candidates(suspects, reading)
+                .into_iter()
+                .filter(|&it| it < reading.network.edge_count());
+            let island_count = reading.islands.new_since(&self.base.islands).count();
+            CaseFlows { flows: edges.filter_map(flow).collect(), island_count }
+        };
+        self.solve_cases(cases, ranges, cancel, &mut |index, it| results[index] = it.map(select))?;
+        Ok(results)
+    }
+
+    fn solve_cases(
+        &self,
+        cases: &[Update],
+        ranges: &[[f64; 2]],
+        cancel: &CancelToken,
+        visit: &mut Visitor,
+    ) -> Result<(), Error> {
+        let (mut lanes, workspace) = (vec![], &mut Workspace::default());
+        let is_structural = |index: usize| {
+            cases[index].network_edits().is_some_and(|it| it.structure.first_field().is_some())
+        };
+        let visit_base = |index, changed: Result<Base, Error>, visit: &mut Visitor| match changed {
+            Ok(changed) => changed.read(|reading| {
+                let (method, is_restructured) = (CaseMethod::FromScratch, is_structural(index));
+                visit(index, Ok(Solved { reading, suspects: None, method, is_restructured }));
+            }),
+            Err(error) => visit(index, Err(error)),
+        };
+        let from_scratch =
+            |changes: &Changes| self.base.with_changes(changes, &self.options, cancel);
         for (index, case) in cases.iter().enumerate() {
-            results.push(match self.changes(case).map(|it| self.lane(index, it, workspace)) {
-                Ok(Ok(lane)) => {
-                    lanes.push(lane);
-                    None
+            if is_structural(index) {
+                visit_base(index, self.base.restructured(case, &self.options, cancel), visit);
+            } else {
+                match self.changes(case).map(|it| self.lane(index, it, workspace)) {
+                    Ok(Ok(lane)) => lanes.push(lane),
+                    Ok(Err(changes)) => visit_base(index, from_scratch(&changes), visit),
+                    Err(error) => visit(index, Err(error)),
                 }
-                Ok(Err(changes)) => Some(self.solve_from_scratch(&changes, &selected, cancel)),
-                Err(error) => Some(Err(error)),
-            });
+            }
             if lanes.len() == BLOCK_WIDTH || (index + 1 == cases.len() && !lanes.is_empty()) {
-                for (lane, result) in
-                    lanes.iter().zip(self.solve_block(&lanes, &selected, workspace))
-                {
-                    let from_scratch = || self.solve_from_scratch(&lane.changes, &selected, cancel);
-                    results[lane.index] = Some(result.map_or_else(from_scratch, Ok));
+                for lane in self.solve_block(&lanes, ranges, workspace, visit) {
+                    visit_base(lane.index, from_scratch(&lane.changes), visit);
                 }
                 lanes.clear();
             }
@@ -230,22 +326,14 @@ impl WhatIf {
                 return Err(Diagnosis::Cancelled.into());
             }
         }
-        Ok(results.into_iter().map(|it| it.expect("the last case ends the last block")).collect())
+        Ok(())
     }
 
     fn changes(&self, case: &Update) -> Result<Changes, Error> {
-        if case.network_edits().is_some_and(|edits| !edits.outputs.is_empty()) {
-            let error = NetworkError::new("edits of the system", "an edit of outputs or limits");
-            return Err(error.at(NetworkField::NewOutputs, 0).into());
-        }
-        if let Some(field) = case.network_edits().and_then(|it| it.structure.first_field()) {
-            let expected = "edits of values, such as a weight of 0";
-            return Err(NetworkError::new(expected, "a change of the structure")
-                .at(field, 0)
-                .into());
-        }
         let (rows, rhs) = (self.base.rows(), |row| self.base.rhs[row]);
-        self.network().changes(case, rhs, |it| rows.value_at(it.row, it.col as u32))
+        let changes =
+            self.network().changes(case, rhs, |it| rows.value_at(it.row, it.col as u32))?;
+        Ok(Changes { limits: self.network().limit_changes(case)?, ..changes })
     }
 
     /// Prepares the compensation of a case, or returns its changes if there is none.
@@ -265,13 +353,14 @@ impl WhatIf {
         }
     }
 
-    /// Solves up to eight cases together. A case that does not converge has no result.
-    fn solve_block(
+    /// Solves up to eight cases together, and returns those that do not converge.
+    fn solve_block<'a>(
         &self,
-        lanes: &[Lane],
-        selected: &Selected,
+        lanes: &'a [Lane],
+        ranges: &[[f64; 2]],
         workspace: &mut Workspace,
-    ) -> Vec<Option<CaseResult>> {
+        visit: &mut Visitor,
+    ) -> Vec<&'a Lane<'a>> {
         let (base, n) = (&self.base, self.network().order());
         let x = aligned_block::<BLOCK_WIDTH>(&mut workspace.x, n + 1);
         let r = aligned_block::<BLOCK_WIDTH>(&mut workspace.r, n + 1);
@@ -294,7 +383,6 @@ impl WhatIf {
             },
         );
         let mut suspects: [Vec<usize>; BLOCK_WIDTH] = Default::default();
-        let ranges = &self.screen.quiet_ranges;
         let residuals = base.measure(
             block.map(|lane| (&lane.changes, &*lane.islands)),
             x,
@@ -306,18 +394,24 @@ impl WhatIf {
                 }
             },
         );
-        let result = |(it, lane): (usize, &Lane)| match self.has_converged(residuals[it]) {
-            true => {
-                let (x, method) = (&|node| x[node as usize][it], CaseMethod::Compensation);
-                Some(self.report(lane, x, selected, Some(&suspects[it]), residuals[it], method))
+        let mut unconverged = vec![];
+        for (it, lane) in lanes.iter().enumerate() {
+            let column = |block: &[[f64; BLOCK_WIDTH]]| block.iter().map(|row| [row[it]]).collect();
+            if self.has_converged(residuals[it]) {
+                self.visit_lane(
+                    lane,
+                    &|node| x[node as usize][it],
+                    Some(&suspects[it]),
+                    residuals[it],
+                    visit,
+                );
+            } else if let Some((x, residual)) = self.refine(lane, column(x), column(r)) {
+                self.visit_lane(lane, &|node| x[node as usize][0], None, residual, visit);
+            } else {
+                unconverged.push(lane);
             }
-            false => {
-                let column =
-                    |block: &[[f64; BLOCK_WIDTH]]| block.iter().map(|row| [row[it]]).collect();
-                self.refine(lane, column(x), column(r), selected)
-            }
-        };
-        lanes.iter().enumerate().map(result).collect()
+        }
+        unconverged
     }
 
     fn has_converged(&self, Residual { norm, scale, .. }: Residual) -> bool {
@@ -331,42 +425,29 @@ impl WhatIf {
         lane: &Lane,
         mut x: Vec<[f64; 1]>,
         mut r: Vec<[f64; 1]>,
-        selected: &Selected,
-    ) -> Option<CaseResult> {
+    ) -> Option<(Vec<[f64; 1]>, Residual)> {
         let (n, case) = (self.network().order(), [(&lane.changes, &*lane.islands)]);
         let residual = (0..MAX_REFINEMENTS).find_map(|_| {
             lane.compensation.correct(&self.base, &mut r[..n], &mut x[..n]);
             let [residual] = self.base.measure(case, &x, &mut r, |_, _| {});
             self.has_converged(residual).then_some(residual)
         })?;
-        let x = &|node| x[node as usize][0];
-        Some(self.report(lane, x, selected, None, residual, CaseMethod::Refinement))
+        Some((x, residual))
     }
 
-    fn report(
+    /// Passes on the solution `x` of a lane. It has no `suspects` if it was refined.
+    fn visit_lane(
         &self,
-        Lane { changes, islands, compensation, .. }: &Lane,
+        Lane { index, changes, islands, compensation }: &Lane,
         x: &dyn Fn(u32) -> f64,
-        selected: &Selected,
         suspects: Option<&[usize]>,
         residual: Residual,
-        method: CaseMethod,
-    ) -> CaseResult {
-        let errors = self.base.errors(changes, residual, compensation.gain);
-        let case = Reading { network: self.network(), changes, islands, x, errors };
-        self.screen.report(&self.base, &case, selected, suspects, (residual.norm, method))
-    }
-
-    fn solve_from_scratch(
-        &self,
-        changes: &Changes,
-        selected: &Selected,
-        cancel: &CancelToken,
-    ) -> Result<CaseResult, Error> {
-        let changed = self.base.with_changes(changes, &self.options, cancel);
-        let changed = changed.map_err(|error| error.with_labels(Some(self.network())))?;
-        let outcome = (changed.residual.norm, CaseMethod::FromScratch);
-        Ok(changed.read(|case| self.screen.report(&self.base, case, selected, None, outcome)))
+        visit: &mut Visitor,
+    ) {
+        let errors = self.base.errors(changes, residual, compensation.gains);
+        let reading = &Reading { network: self.network(), changes, islands, x, errors };
+        let method = suspects.map_or(CaseMethod::Refinement, |_| CaseMethod::Compensation);
+        visit(*index, Ok(Solved { reading, suspects, method, is_restructured: false }));
     }
 }
 

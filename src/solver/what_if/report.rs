@@ -1,12 +1,13 @@
 //! What is reported for a case.
 
+use super::Solved;
 use super::base::Base;
+use crate::network::Network;
 use crate::network::islands::Island;
 use crate::network::outputs::{
     Errors, Estimate, LimitState, OutputSelection, OutputValue, Reading, resolve_all,
 };
-use crate::network::{Changes, Network};
-use crate::types::network::{Id, NetworkError};
+use crate::types::network::{Id, Limits, NetworkError};
 
 /// Maximum number of violations, and of islands, that are listed for one case.
 const MAX_LISTED: usize = 20;
@@ -31,12 +32,13 @@ pub enum Report {
 }
 
 /// How a case was solved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum CaseMethod {
     /// A low-rank correction of the base solution.
+    #[default]
     Compensation,
     /// That correction, followed by iterative refinement.
     Refinement,
@@ -44,38 +46,61 @@ pub enum CaseMethod {
     FromScratch,
 }
 
-impl CaseMethod {
-    /// Returns the name used in JSON, such as `from_scratch`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Compensation => "compensation",
-            Self::Refinement => "refinement",
-            Self::FromScratch => "from_scratch",
-        }
+/// The result of one what-if case. In JSON, fields that would be empty or 0 are omitted.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct CaseResult {
+    /// The values that the report selects. Violations and moves are sorted, largest first.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "is_default"))]
+    pub values: Vec<OutputValue>,
+    /// For a report of limits, the number of violations that are new or worse.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "is_default"))]
+    pub violations: usize,
+    /// For a report of limits, how the violations compare with those without the case.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "is_default"))]
+    pub violation_counts: ViolationCounts,
+    /// The first 20 islands that the case creates or changes.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "is_default"))]
+    pub islands: Vec<Island>,
+    /// The number of such islands.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "is_default"))]
+    pub island_count: usize,
+    /// Omitted in JSON for `compensation`, the usual method.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "is_default"))]
+    pub method: CaseMethod,
+}
+
+/// The violations of limits in a case, compared with those without it.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct ViolationCounts {
+    pub new: usize,
+    /// Existing ones that have grown by at least 1 % of the limit.
+    pub worse: usize,
+    /// Existing ones that are neither worse nor relieved.
+    pub remaining: usize,
+    /// Existing ones whose output is now within its limits, or was removed.
+    pub relieved: usize,
+}
+
+impl std::fmt::Display for ViolationCounts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { new, worse, remaining, relieved } = self;
+        write!(f, "new: {new}, worse: {worse}, remaining: {remaining}, relieved: {relieved}")
     }
 }
 
-/// The result of one what-if case.
-#[derive(Debug, Clone, PartialEq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct CaseResult {
-    /// The values that the [`Report`] asks for. Violations and moves are sorted, largest first.
-    pub values: Vec<OutputValue>,
-    /// The number of new or worse violations with [`Report::Limits`], and otherwise 0.
-    pub violations: usize,
-    /// The first 20 islands that the case creates or changes.
-    pub islands: Vec<Island>,
-    /// The number of such islands.
-    pub island_count: usize,
-    /// `‖b − A x‖₁` of the changed system. Without edges, each row is divided by its 1-norm.
-    pub residual_norm: f64,
-    pub method: CaseMethod,
+#[cfg(feature = "serde")]
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// A [`Report`] with indices in place of names.
 pub(super) enum Selected {
     Limits,
-    Outputs(Vec<usize>),
+    Outputs(Vec<usize>, OutputSelection),
     Entries(Vec<usize>),
     LargestMoves(usize),
 }
@@ -84,17 +109,37 @@ impl Selected {
     pub fn new(report: &Report, network: &Network) -> Result<Self, NetworkError> {
         Ok(match report {
             Report::Limits => Self::Limits,
-            Report::Outputs(selection) => Self::Outputs(network.select(selection)?),
+            Report::Outputs(selection) => {
+                Self::Outputs(network.select(selection)?, selection.clone())
+            }
             Report::Entries(ids) => Self::Entries(resolve_all(ids, |id| network.unknown(id))?),
             Report::LargestMoves(count) => Self::LargestMoves(*count),
         })
+    }
+
+    /// Returns the same selection in a `changed` network, whose indices differ from those of `base`.
+    pub fn reindexed(&self, base: &Network, changed: &Network) -> Result<Self, NetworkError> {
+        let report = match self {
+            Self::Limits => Report::Limits,
+            Self::Outputs(indices, OutputSelection::Listed(_)) => {
+                Report::Outputs(OutputSelection::Listed(
+                    indices.iter().map(|&it| base.output_name(it).into()).collect(),
+                ))
+            }
+            Self::Outputs(_, selection) => Report::Outputs(selection.clone()),
+            Self::Entries(indices) => {
+                Report::Entries(indices.iter().map(|&it| base.label(it)).collect())
+            }
+            Self::LargestMoves(count) => Report::LargestMoves(*count),
+        };
+        Self::new(&report, changed)
     }
 
     /// Returns the largest number of values per case.
     pub fn len(&self, network: &Network) -> usize {
         match self {
             Self::Limits => MAX_LISTED.min(network.output_count()),
-            Self::Outputs(indices) | Self::Entries(indices) => indices.len(),
+            Self::Outputs(indices, _) | Self::Entries(indices) => indices.len(),
             Self::LargestMoves(count) if network.output_count() == 0 => network.order().min(*count),
             Self::LargestMoves(count) => network.output_count().min(*count),
         }
@@ -102,9 +147,12 @@ impl Selected {
 }
 
 /// The outputs of the base case, and the ranges within which a flow need not be examined.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Screen {
     before: Vec<Option<Estimate>>,
+    limits: Vec<Limits>,
+    /// The counts of a case that changes no value.
+    counts: ViolationCounts,
     pub quiet_ranges: Vec<[f64; 2]>,
     /// The errors of a flow and of `x` that the ranges allow for.
     margins: [f64; 2],
@@ -118,9 +166,16 @@ impl Screen {
         });
         let margins = [ERROR_MARGIN * base.residual.bound, ERROR_MARGIN * x_error];
         let values = network.edges.iter().flat_map(|edges| &edges.values);
-        let mut screen = Self { before, quiet_ranges: vec![], margins };
+        let mut screen = Self { margins, ..Self::unchecked(before, network.limits.clone()) };
         let ranges = values.enumerate().map(|(index, values)| {
-            let [low, high] = screen.accepted_range(network, index);
+            let ([min, max], [low, high]) =
+                (screen.limits[index].range(), screen.accepted_range(index, screen.limits[index]));
+            // A violation must also be examined if it may be relieved.
+            let [low, high] = match screen.violation(index) {
+                Some(it) if it.value > max => [max, high],
+                Some(_) => [low, min],
+                None => [low, high],
+            };
             let margin = 2.0 * (margins[0] + 2.0 * values.weight.abs() * margins[1]);
             [low + margin, high - margin]
         });
@@ -128,26 +183,56 @@ impl Screen {
         screen
     }
 
-    /// Returns the limits of an output, widened to an existing violation and its tolerance.
-    fn accepted_range(&self, network: &Network, index: usize) -> [f64; 2] {
-        let (limits, before) = (network.limits[index], self.before[index]);
-        let [min, max] = limits.range();
-        match before.filter(|it| it.state(limits) == LimitState::Violated) {
-            Some(it) if it.value > max => [min, it.value + (WORSENING * max.abs()).max(it.bound)],
-            Some(it) => [it.value - (WORSENING * min.abs()).max(it.bound), max],
-            None => [min, max],
+    /// Returns a screen without ranges.
+    fn unchecked(before: Vec<Option<Estimate>>, limits: Vec<Limits>) -> Self {
+        let mut screen = Self { before, limits, ..Self::default() };
+        screen.counts.remaining =
+            (0..screen.before.len()).filter_map(|it| screen.violation(it)).count();
+        screen
+    }
+
+    /// Returns the screen for the outputs of `changed`, which are matched by name with those of `base`.
+    pub fn reindexed(&self, base: &Network, changed: &Network) -> Self {
+        let old = (0..changed.output_count()).map(|it| base.find_output(changed.output_name(it)));
+        let old = old.map(|it| it.map(|it| (self.before[it], self.limits[it])).unwrap_or_default());
+        let (before, limits) = old.unzip();
+        let mut screen = Self::unchecked(before, limits);
+        screen.counts.relieved = self.counts.remaining - screen.counts.remaining;
+        screen
+    }
+
+    /// Returns the value of an output that violates its limits without any case.
+    fn violation(&self, index: usize) -> Option<Estimate> {
+        self.before[index].filter(|it| it.state(self.limits[index]) == LimitState::Violated)
+    }
+
+    /// Returns the `limits` of an output, widened to the loading of an existing violation and its
+    /// tolerance.
+    fn accepted_range(&self, index: usize, limits: Limits) -> [f64; 2] {
+        let ([min, max], [old_min, old_max]) = (limits.range(), self.limits[index].range());
+        let Some(Estimate { value, bound, .. }) = self.violation(index) else { return [min, max] };
+        let widen = |value: f64, old: f64, new: f64| {
+            let scaled = if old * new > 0.0 { value * (new / old) } else { value + (new - old) };
+            scaled + (WORSENING * new.abs()).max(bound)
+        };
+        match value > old_max {
+            true => [min, widen(value, old_max, max)],
+            false => [-widen(-value, -old_min, -min), max],
         }
     }
 
     fn covers(&self, errors: Errors) -> bool {
-        errors.flow.map_or(errors.x <= self.margins[1], |error| error <= self.margins[0])
+        errors.flow.map_or(
+            errors.x <= self.margins[1] || errors.estimated_flow <= self.margins[0],
+            |error| error <= self.margins[0],
+        )
     }
 
     /// Returns how far beyond its limit an output is, relative to that limit, if it is reported.
     fn severity(&self, case: &Reading, index: usize) -> Option<f64> {
-        let limits = Some(case.network.limits[index]).filter(|limits| limits.is_set())?;
+        let limits = Some(case.limits(index)).filter(|limits| limits.is_set())?;
         let after = case.output(index)?;
-        let ([min, max], [low, high]) = (limits.range(), self.accepted_range(case.network, index));
+        let ([min, max], [low, high]) = (limits.range(), self.accepted_range(index, limits));
         let severity = |value: f64| {
             let (above, below) = (value - max, min - value);
             let (excess, limit) = if above > below { (above, max) } else { (below, min) };
@@ -173,41 +258,55 @@ impl Screen {
         is_new.then(|| severity(after.value))
     }
 
-    /// Builds the result of a case. `suspects` are the edges whose flows left their quiet ranges,
-    /// if they were checked.
-    pub fn report(
+    /// Returns the outputs with new or worse violations, each with its severity, and the counts.
+    fn violations(
         &self,
-        base: &Base,
         case: &Reading,
-        selected: &Selected,
         suspects: Option<&[usize]>,
-        (residual_norm, method): (f64, CaseMethod),
-    ) -> CaseResult {
+    ) -> (Vec<(usize, f64)>, ViolationCounts) {
+        let (mut found, mut counts) = (vec![], self.counts);
+        for index in candidates(suspects.filter(|_| self.covers(case.errors)), case) {
+            let severity = self.severity(case, index);
+            let is_within = |it: Estimate| it.state(case.limits(index)) == LimitState::Within;
+            match (severity, self.violation(index)) {
+                (Some(_), None) => counts.new += 1,
+                (Some(_), Some(_)) => counts.worse += 1,
+                (None, Some(_)) => {
+                    counts.relieved += usize::from(case.output(index).is_some_and(is_within))
+                }
+                (None, None) => {}
+            }
+            found.extend(severity.map(|severity| (index, severity)));
+        }
+        counts.remaining -= counts.worse + counts.relieved - self.counts.relieved;
+        (found, counts)
+    }
+
+    /// Builds the result of a case.
+    pub fn report(&self, base: &Base, solved: &Solved, selected: &Selected) -> CaseResult {
+        let Solved { reading: case, suspects, method, is_restructured } = *solved;
         let output = |&index: &usize| OutputValue {
             base: self.before[index].map(|it| it.value),
             ..case.value(index)
         };
-        let entry_before =
-            |index: usize| base.islands.of(index as u32).is_none().then(|| base.x[index]);
+        let entry_before = |index: usize| {
+            let label = |network: &'_ Network| network.labels().map(|it| it.get(index).cloned());
+            let is_same_node = !is_restructured || label(&base.network) == label(case.network);
+            (is_same_node && base.islands.of(index as u32).is_none()).then(|| base.x[index])
+        };
         let entry = |&index: &usize| OutputValue { base: entry_before(index), ..case.entry(index) };
-        let (network, mut violations) = (case.network, 0);
+        let (network, mut violation_counts) = (case.network, ViolationCounts::default());
         let values = match selected {
-            Selected::Outputs(indices) => indices.iter().map(output).collect(),
+            Selected::Outputs(indices, _) => indices.iter().map(output).collect(),
             Selected::Entries(indices) => indices.iter().map(entry).collect(),
             Selected::Limits => {
-                let candidates = match suspects.filter(|_| self.covers(case.errors)) {
-                    Some(suspects) => with_other_outputs(suspects, case.changes, network),
-                    None => Vec::from_iter(0..network.output_count()),
-                };
-                let found =
-                    candidates.into_iter().filter_map(|it| Some((it, self.severity(case, it)?)));
-                let found = Vec::from_iter(found);
-                violations = found.len();
+                let found;
+                (found, violation_counts) = self.violations(case, suspects);
                 largest(found, MAX_LISTED).iter().map(output).collect()
             }
             Selected::LargestMoves(count) if network.output_count() == 0 => {
-                let moves =
-                    (0..network.order()).map(|it| (it, ((case.x)(it as u32) - base.x[it]).abs()));
+                let moves = (0..network.order())
+                    .filter_map(|it| Some((it, ((case.x)(it as u32) - entry_before(it)?).abs())));
                 largest(moves.collect(), *count).iter().map(entry).collect()
             }
             Selected::LargestMoves(count) => {
@@ -218,18 +317,30 @@ impl Screen {
             }
         };
         let new_islands = || case.islands.new_since(&base.islands);
+        let labeled = |island: &Island<u32>| {
+            let Island { count, imbalance, is_balanced, .. } = *island;
+            let unknowns = island.unknowns.iter().map(|&it| network.label(it as usize)).collect();
+            Island { unknowns, count, imbalance, is_balanced }
+        };
         let (islands, island_count) =
-            (new_islands().take(MAX_LISTED).cloned().collect(), new_islands().count());
-        CaseResult { values, violations, islands, island_count, residual_norm, method }
+            (new_islands().take(MAX_LISTED).map(labeled).collect(), new_islands().count());
+        let violations = violation_counts.new + violation_counts.worse;
+        CaseResult { values, violations, violation_counts, islands, island_count, method }
     }
 }
 
-/// Adds the outputs that have no valid quiet range to `suspects`.
-fn with_other_outputs(suspects: &[usize], changes: &Changes, network: &Network) -> Vec<usize> {
-    let changed = changes.edges.iter().map(|it| it.0 as usize);
-    let changed = changed.filter(|edge| suspects.binary_search(edge).is_err());
-    let plain = network.edge_count()..network.output_count();
-    suspects.iter().copied().chain(changed).chain(plain).collect()
+/// Returns `suspects` and the outputs that have no valid range or, without `suspects`, all outputs.
+pub(super) fn candidates(
+    suspects: Option<&[usize]>,
+    Reading { network, changes, .. }: &Reading,
+) -> Vec<usize> {
+    let Some(suspects) = suspects else { return Vec::from_iter(0..network.output_count()) };
+    let changed = changes.edges.iter().map(|it| it.0).chain(changes.limits.iter().map(|it| it.0));
+    let others = changed.map(|it| it as usize).chain(network.edge_count()..network.output_count());
+    let mut all = Vec::from_iter(suspects.iter().copied().chain(others));
+    all.sort();
+    all.dedup();
+    all
 }
 
 /// Returns the keys of the `count` largest scores, in descending order of score.

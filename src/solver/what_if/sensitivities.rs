@@ -12,32 +12,42 @@ use crate::types::orientation::Orientation;
 /// no error bounds, and the lists are empty if `y` is undetermined.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Sensitivities {
     pub output: OutputValue,
     /// `∂y/∂bᵢ`, where ground balances the change. Unknowns in islands are omitted.
-    pub rhs: Vec<Sensitivity>,
+    pub rhs: Vec<RhsSensitivity>,
     /// `∂y/∂t` when the weight and offset of an edge are multiplied by `1 + t`.
-    pub edges: Vec<Sensitivity>,
+    pub edges: Vec<EdgeSensitivity>,
     /// `∂y/∂Aᵢⱼ` for the stored entries of a system without edges.
     pub entries: Vec<EntrySensitivity>,
 }
 
-/// The derivative of an output with respect to an entry of `b` or to an edge.
+/// The derivative of an output with respect to an entry of `b`.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Sensitivity {
-    pub index: usize,
-    /// The name of the edge, or the label of the unknown. Without labels it is the index.
-    pub name: String,
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct RhsSensitivity {
+    pub unknown: Id,
+    pub derivative: f64,
+}
+
+/// The derivative of an output with respect to the scale of an edge.
+#[derive(Debug, Clone, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+pub struct EdgeSensitivity {
+    pub edge: String,
     pub derivative: f64,
 }
 
 /// The derivative of an output with respect to an entry of `A`.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct EntrySensitivity {
-    pub row: usize,
-    pub col: usize,
+    pub row: Id,
+    pub col: Id,
     pub derivative: f64,
 }
 
@@ -66,9 +76,8 @@ impl WhatIf {
         let nodes = || (0..n).filter(|&node| !network.is_vacant(node));
         let grounded = nodes().filter(|&node| base.islands.of(node as u32).is_none());
         let rhs = top(grounded, count, |node| z[node]);
-        let rhs = rhs.map(|(index, derivative)| Sensitivity {
-            index,
-            name: network.label(index),
+        let rhs = rhs.map(|(index, derivative)| RhsSensitivity {
+            unknown: network.label(index),
             derivative,
         });
         let mut result =
@@ -80,14 +89,15 @@ impl WhatIf {
                 (f64::from(edge == index) - (z[from] - z[to])) * flow
             };
             for (index, derivative) in top(0..network.edge_count(), count, derivative) {
-                let name = network.output_name(index).to_owned();
-                result.edges.push(Sensitivity { index, name, derivative });
+                let edge = network.output_name(index).to_owned();
+                result.edges.push(EdgeSensitivity { edge, derivative });
             }
         } else {
             let rows = base.rows();
             let stored =
                 nodes().flat_map(|row| rows.cols(row).iter().map(move |&col| (row, col as usize)));
             for ((row, col), derivative) in top(stored, count, |(row, col)| -z[row] * base.x[col]) {
+                let (row, col) = (network.label(row), network.label(col));
                 result.entries.push(EntrySensitivity { row, col, derivative });
             }
         }
@@ -98,7 +108,10 @@ impl WhatIf {
     fn gradient(&self, index: usize) -> Vec<f64> {
         let network = self.network();
         let mut c = vec![0.0; network.order() + 1];
-        let mut add = |terms: &[(u32, f64)]| terms.iter().for_each(|it| c[it.0 as usize] += it.1);
+        let is_free = |term: &&(u32, f64)| network.potential(term.0).is_none();
+        let mut add = |terms: &[(u32, f64)]| {
+            terms.iter().filter(is_free).for_each(|it| c[it.0 as usize] += it.1)
+        };
         match network.edges.as_ref().filter(|edges| index < edges.values.len()) {
             Some(edges) => {
                 let ([from, to], weight) = (edges.topology.ends[index], edges.values[index].weight);

@@ -331,7 +331,7 @@ fn record_of_empty_labels_stays_within_the_maximum_expansion() {
 
 #[test]
 fn session_that_exceeds_the_body_limit_is_restored_under_the_same_limits() {
-    const NODES: usize = 80_000;
+    const NODES: usize = 76_000;
     let [source, target] =
         [(); 2].map(|()| Process::start(&["--store", "none", "--memory-limit", "200MiB"]));
     let to = Vec::from_iter((0..NODES).map(|node| node.checked_sub(1)));

@@ -25,7 +25,8 @@ const OTHER_DOCUMENTS: [&str; 7] = [
     "deploy/README.md",
 ];
 /// Pages that need pandapower, scikit-fem or Matplotlib, which only `.ci/run system` installs.
-const HEAVY_PAGES: [&str; 4] = [
+const HEAVY_PAGES: [&str; 5] = [
+    "docs/how-to/pandapower.md",
     "docs/how-to/power-grids.md",
     "docs/tutorials/heat-equation.md",
     "docs/tutorials/pagerank.md",

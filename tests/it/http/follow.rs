@@ -144,7 +144,7 @@ fn websocket_subscriber_follows_a_list() {
 fn invalid_follow_is_rejected() {
     let server = TestServer::start();
     open(server.address, "direct");
-    for (follow, status) in [("some", 400), ("1,-2", 400), ("", 400), ("144", 422)] {
+    for (follow, status) in [("some", 422), ("1,-2", 400), ("", 400), ("144", 422)] {
         assert_eq!(
             get(server.address, &format!("{PATH}/stream?follow={follow}")).status,
             status,

@@ -247,7 +247,7 @@ fn invalid_networks_and_updates_are_located() {
         ("/edges/to/0", json!(2), "invalid-system", "/edges"),
         ("/edges/weight", json!([1, 2]), "invalid-request", "/edges/weight"),
         ("/edges/name/1", json!("L1"), "invalid-system", "/edges"),
-        ("/labels/0", json!(""), "invalid-request", "/labels/0"),
+        ("/labels/0", json!(""), "invalid-system", "/vector/0"),
         ("/outputs/0/indices/0", json!("east"), "unknown-name", "/outputs/0"),
         ("/outputs/0/values", json!([1]), "invalid-request", "/outputs/0/values"),
         ("/edges", Value::Null, "invalid-request", "/matrix"),

@@ -4,7 +4,7 @@ use weir::ids::{SessionId, SystemVersion};
 use weir::node::{NewSession, Node};
 use weir::protocol::follow::Follow;
 use weir::protocol::frame::FrameBody;
-use weir::session::messages::Challenge;
+use weir::session::messages::{Challenge, Unknowns};
 use weir::session::solve::SourcedUpdate;
 use weir::simulation::runner::with_nodes;
 use weir::simulation::scenario::Scenario;
@@ -37,7 +37,7 @@ async fn slowest_request(node: &Node, session: SessionId) -> f64 {
         let start = now().await;
         match request % 2 {
             0 => drop(node.verify(session, Challenge::Rows(vec![0])).await.unwrap()),
-            _ => drop(node.read(session, None, Some(&[0])).await.unwrap()),
+            _ => drop(node.read(session, None, Unknowns::NONE).await.unwrap()),
         }
         slowest = f64::max(slowest, now().await - start);
     }
@@ -105,7 +105,7 @@ fn followed_entries_are_estimated_within_their_bounds_before_x_is_settled() {
         }
         let system = LinearSystem::new(a.to_csr(), vec![0.0; N]).unwrap();
         let session = open(&node, system, MethodName::Jacobi).await;
-        node.read(session, Some(SystemVersion(0)), None).await.unwrap();
+        node.read(session, Some(SystemVersion(0)), Unknowns::ALL).await.unwrap();
         let subscribe = async |follow| {
             node.subscribe(session, follow, None, &ClientSocket::default()).await.unwrap()
         };
@@ -143,12 +143,16 @@ fn estimates_change_no_bit_of_the_solution() {
         let solve = async |follow| {
             let system = gallery::diagonally_dominant(80_000, 400_000, 1).unwrap();
             let session = open(&node, system, MethodName::Hybrid).await;
-            let read = async |version| node.read(session, Some(SystemVersion(version)), None).await;
+            let read = async |version| {
+                node.read(session, Some(SystemVersion(version)), Unknowns::ALL).await
+            };
             read(0).await.unwrap();
             let _frames = node.subscribe(session, follow, None, &ClientSocket::default()).await;
             for version in 1..=4 {
                 let rows = 0..6usize.pow(version);
-                let update = rows.fold(Update::new(), |it, k| it.set_rhs(37 * k, version.into()));
+                let update = rows
+                    .fold(&mut Update::new(), |it, k| it.set_rhs(37 * k, version.into()))
+                    .clone();
                 node.apply_updates(session, vec![SourcedUpdate::new(update, None)]).await.unwrap();
                 read(version.into()).await.unwrap();
             }

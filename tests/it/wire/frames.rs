@@ -17,7 +17,6 @@ use weir::protocol::frame::{
 };
 use weir::protocol::frame_encoder::{FrameEncoder, shared_text};
 use weir::protocol::ndjson;
-use weir::protocol::outputs::OutputJson;
 use weir::protocol::problem::ProblemKind;
 use weir::protocol::published_frames::PublishedFrames;
 use weir::protocol::stream_format::StreamFormat;
@@ -30,7 +29,8 @@ use weir_solver::advanced::Claim;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
 use weir_solver::{
-    Accuracy, BoundKind, ErrorBound, Freedom, MethodName, PreconditionerName, Undetermined,
+    Accuracy, BoundKind, ErrorBound, Freedom, MethodName, OutputValue, PreconditionerName,
+    Undetermined,
 };
 
 use crate::http::contract::check_frame;
@@ -74,7 +74,7 @@ pub fn update(entries: u32) -> FrameBody {
             indices: (0..entries).map(|index| 613 * index).collect(),
             values: (0..entries).map(|index| 1.0 / f64::from(index + 3)).collect(),
             truncated: true,
-            largest: None,
+            ..XPartial::default()
         },
         residual_norm: 0.001,
         relative_residual: 4.4e-4,
@@ -209,6 +209,7 @@ fn bodies() -> Vec<FrameBody> {
             converged: true,
             unknowns: 4,
             indices: None,
+            labels: None,
             x: Arc::new(vec![0.08333333333333333, 0.6666666666666666, -0.0, 1e300]),
         }),
         FrameBody::Snapshot(Solution {
@@ -221,6 +222,7 @@ fn bodies() -> Vec<FrameBody> {
             converged: false,
             unknowns: 0,
             indices: None,
+            labels: None,
             x: Arc::new(vec![]),
         }),
         FrameBody::Heartbeat(Heartbeat { iteration: 55, uptime_ms: 15_000, outdated_ms: None }),
@@ -248,10 +250,10 @@ fn bodies() -> Vec<FrameBody> {
         FrameBody::Estimates(Box::new([(3, 0.25, 1e-6)].into_iter().collect())),
         FrameBody::Outputs(WatchedOutputs {
             memory: None,
-            outputs: vec![OutputJson {
+            outputs: vec![OutputValue {
                 name: "L2".to_owned(),
                 value: Some(1.0),
-                error_bound: Some(1e-12),
+                error_bound: 1e-12,
                 error_bound_kind: BoundKind::Proven,
                 state: weir_solver::LimitState::Violated,
                 min: Some(-0.8),
@@ -292,6 +294,7 @@ fn unusual_bodies() -> Vec<FrameBody> {
         unknowns: 2,
         indices: None,
         accuracy: Some(accuracy.into()),
+        labels: None,
         x: Arc::new(vec![1.0, 2.0]),
     };
     vec![
@@ -490,6 +493,7 @@ fn solution(entries: u32) -> FrameBody {
         converged: true,
         unknowns: entries,
         indices: None,
+        labels: None,
         x: Arc::new((0..entries).map(|entry| 1.0 / f64::from(entry + 1)).collect()),
     })
 }
@@ -579,5 +583,31 @@ fn every_frame_round_trips_between_nodes() {
     for body in all_bodies() {
         let sent = Message::Reply(CallId(1), Ok(Response::Frames(vec![Arc::new(frame(7, body))])));
         assert_eq!(Message::from_bytes(&sent.to_bytes(usize::MAX).unwrap()), Ok(sent));
+    }
+}
+
+#[test]
+fn chunked_labels_equal_the_whole_line() {
+    let labels = Vec::from_iter((0..900).map(|index| format!("\"{index}")));
+    for mut body in [solution(900), update(900)] {
+        match &mut body {
+            FrameBody::Solution(it) => it.labels = Some(Arc::new(labels.clone())),
+            FrameBody::IterationUpdate(it) => {
+                (it.x_partial.unknowns, it.x_partial.labels) =
+                    (Some(900), (0..).zip(labels.clone()).collect())
+            }
+            _ => unreachable!(),
+        }
+        let mut whole = vec![];
+        weir::protocol::ndjson::write_line(&mut whole, &frame(7, body.clone()));
+        assert!(
+            serde_json::from_slice::<serde_json::Value>(&whole)
+                .unwrap()
+                .to_string()
+                .contains(r#""\"899""#)
+        );
+        for chunk_bytes in [1, 1_000] {
+            assert_eq!(encode(body.clone(), StreamFormat::Ndjson, chunk_bytes), whole);
+        }
     }
 }

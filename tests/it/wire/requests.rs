@@ -70,7 +70,7 @@ fn problem(body: &str) -> Problem {
 
 fn solve(mut solver: Solver) -> Vec<f64> {
     solver.settle().unwrap();
-    solver.x()
+    solver.iterate()
 }
 
 #[test]

@@ -7,7 +7,12 @@ export function randomId() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, '0')).join('');
 }
 
-const EDGE_FIELDS = ['name', 'from', 'to', 'weight', 'offset', 'min', 'max'];
+const EDGE_FIELDS = ['name', 'from', 'to', 'weight', 'shift', 'offset', 'min', 'max'];
+
+function encodeEdges(edges) {
+  const fields = EDGE_FIELDS.filter(field => field !== 'shift' || edges.some(edge => edge.shift));
+  return Object.fromEntries(fields.map(field => [field, edges.map(edge => edge[field] ?? null)]));
+}
 
 function encodeMatrix({ size, layout, first, second, values }) {
   const [firstName, secondName] = LAYOUTS[layout].map(toSnakeCase);
@@ -16,10 +21,11 @@ function encodeMatrix({ size, layout, first, second, values }) {
 }
 
 export function encodeSystem(system, x0) {
-  const { labels, edges, outputs } = system.network ?? {};
+  const { labels, edges, ground, outputs } = system.network ?? {};
   return {
     matrix: edges ? undefined : encodeMatrix(system),
-    edges: edges && Object.fromEntries(EDGE_FIELDS.map(field => [field, edges.map(edge => edge[field] ?? null)])),
+    edges: edges && encodeEdges(edges),
+    ground,
     vector: [...system.b],
     labels,
     outputs,
@@ -28,26 +34,27 @@ export function encodeSystem(system, x0) {
 }
 
 /** Returns the network of a system, with an object for each edge, and with `min` and `max` in place of `limit`. */
-export function readNetworkFields({ labels, edges, vector, outputs }) {
+export function readNetworkFields({ labels, edges, vector, ground, outputs }) {
   const expand = ({ limit, ...rest }) => limit == null ? rest : { ...rest, min: -limit, max: limit };
   const columns = Object.entries(edges ?? {});
   const edgeAt = (_, k) => expand(Object.fromEntries(columns.map(([field, column]) => [field, column[k]])));
-  return { labels, edges: edges?.weight.map(edgeAt), injection: vector, outputs: outputs?.map(expand) };
+  return { labels, edges: edges?.weight.map(edgeAt), b: vector, ground, outputs: outputs?.map(expand) };
 }
 
-/** Merges the edits of a what-if case into one update. */
-export function encodeCase({ name, edits }) {
+/** Merges edits into one update. */
+export function encodeEdits(edits) {
   const append = (earlier, later) => {
     if (Array.isArray(later)) later.forEach(item => earlier.push(item));
     else for (const [field, value] of Object.entries(later)) earlier[field] = earlier[field] ? append(earlier[field], value) : value;
     return earlier;
   };
-  return edits.map(encodeEdits).reduce(append, { name });
+  const { add_edges, ...update } = edits.map(encodeEdit).reduce(append, {});
+  return { ...update, add_edges: add_edges && encodeEdges(add_edges) };
 }
 
-export function encodeEdits(edits) {
-  const { change, rows, cols, values } = edits;
-  if (!change) return { edge_updates: [edits] };
+function encodeEdit(edit) {
+  const { change, rows, cols, values } = edit;
+  if (!change) return edit;
   if (change === 'add') {
     return cols
       ? { delta_matrix: { rows: [...rows], cols: [...cols], values: [...values] } }
@@ -73,6 +80,7 @@ export const decodeAccuracy = ({ error_bound: bound, residual_norm }) => ({
 
 export const decodeSolution = solution => ({
   x: Float64Array.from(solution.x),
+  ...solution.labels && { labels: solution.labels },
   version: solution.settled_version ?? solution.system_version,
   ...decodeAccuracy(solution),
   roundingLimited: solution.rounding_limited ?? false,

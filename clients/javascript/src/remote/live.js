@@ -1,11 +1,11 @@
 // A live system on a server.
 
 import { closedError } from '../errors.js';
-import { toEdits, toFollowed, toSystem } from '../input.js';
+import { toFollowed, toSystem } from '../input.js';
 import { latest } from '../latest.js';
 import {
-  decodeNetwork, decodeSensitivities, hasEdgesError, networkReplacementError, toEdgeEdit, toOutputQuery, toSensitivityQuery,
-  toWatch, toWhatIf,
+  awaitable, decodeNetwork, decodeSensitivities, hasEdgesError, networkReplacementError, toOutputQuery, toSensitivityQuery,
+  toUpdate, toWatch, toWhatIf,
 } from '../network.js';
 import { decodeSystem, readNetworkFields } from './encoding.js';
 import { readOutputs, startWhatIf, watchOutputs } from './queries.js';
@@ -36,15 +36,19 @@ export class RemoteLive {
 
   get size() { return this.#session.size; }
 
-  add(...edit) { return this.#edit('add', ...edit); }
+  add(...call) { return this.#edit('add', call); }
 
-  set(...edit) { return this.#edit('set', ...edit); }
+  set(...call) { return this.#edit('set', call); }
 
-  async setEdge(edge, change) {
-    const edit = toEdgeEdit(edge, change);
-    this.#checkOpen();
-    await this.#queue.edit(edit);
-  }
+  setEdge(...call) { return this.#edit('setEdge', call); }
+
+  addNode(...call) { return this.#edit('addNode', call); }
+
+  removeNode(...call) { return this.#edit('removeNode', call); }
+
+  addEdge(...call) { return this.#edit('addEdge', call); }
+
+  removeEdge(...call) { return this.#edit('removeEdge', call); }
 
   async replace(A, b) {
     if (this.#session.hasNetwork) throw networkReplacementError();
@@ -80,7 +84,9 @@ export class RemoteLive {
     return decodeSensitivities(await this.#request('POST', '/sensitivities', { body, signal }));
   }
 
-  async *whatIf(...given) {
+  whatIf(...given) { return awaitable(this.#whatIf(...given)); }
+
+  async *#whatIf(...given) {
     const query = toWhatIf(...given);
     for await (const result of await this.#inOrder(() => startWhatIf(this.#session, query), query.signal)) {
       query.signal?.throwIfAborted();
@@ -99,7 +105,7 @@ export class RemoteLive {
     yield* this.#follow((publish, stop) => new Subscription(this.#session, options, publish, stop).run(), signal);
   }
 
-  /** Yields the latest of what `subscribe(publish, stop)` publishes, until `close`. */
+  /** Yields the latest of what `subscribe(publish, stop)` publishes, except `undefined`, until `close`. */
   async *#follow(subscribe, signal) {
     this.#checkOpen();
     const follow = async (publish, stop) => {
@@ -108,7 +114,7 @@ export class RemoteLive {
     };
     for await (const state of latest(follow, signal)) {
       if (this.#isClosed) return;
-      yield state;
+      if (state) yield state;
     }
   }
 
@@ -124,8 +130,8 @@ export class RemoteLive {
     if (this.#closing) throw closedError();
   }
 
-  async #edit(...edit) {
-    const edits = toEdits(...edit);
+  async #edit(method, call) {
+    const edits = toUpdate(method, call);
     this.#checkOpen();
     await this.#queue.edit(edits);
   }

@@ -1,8 +1,8 @@
 // What-if queries, outputs and watches of a session.
 
 import { ServerError } from '../errors.js';
-import { decodeCase, decodeOutputs, decodeValue } from '../network.js';
-import { encodeCase } from './encoding.js';
+import { decodeCase, decodeOutputs, recordAlerts } from '../network.js';
+import { encodeEdits } from './encoding.js';
 import { problemError } from './problems.js';
 import { maxWaitMs } from './solution.js';
 import { Subscription } from './subscription.js';
@@ -23,7 +23,7 @@ export async function readOutputs(session, { names, signal }) {
 
 /** Starts a what-if query, and returns its results. A broken response is not retried, as the system may have changed. */
 export async function startWhatIf(session, { cases, report, signal }) {
-  const body = { cases: Array.isArray(cases) ? cases.map(encodeCase) : cases, report };
+  const body = { cases: Array.isArray(cases) ? cases.map(({ name, edits }) => ({ name, ...encodeEdits(edits) })) : cases, report };
   return decodeWhatIf(await session.http.retry(() => session.frames({ body, signal }, '/what-if'), signal), report);
 }
 
@@ -39,22 +39,47 @@ async function* decodeWhatIf(lines, report) {
   throw new ServerError('incomplete-response', 'the response ended before its last case', { hint: 'repeat the query', retryAfterMs: 0 });
 }
 
-/** Publishes the named outputs, or those that are not within their limits, whenever the server reports them. */
+/** Returns what ends the alerts `names`. An output that was removed, or has left its limits again since, gets no value. */
+async function readCleared(session, names, signal) {
+  if (!names.length) return [];
+  const { outputs } = await session.request('GET', '/outputs', { query: { settled: 1, wait_ms: maxWaitMs(session) }, signal });
+  const within = new Map(outputs.filter(({ state }) => state === 'within').map(output => [output.name, output]));
+  return names.map(name => within.get(name) ?? { name, value: null, error_bound_kind: 'none', state: 'within' });
+}
+
+/** Publishes the named outputs, or those whose state differs from the one that the consumer has last taken. */
 export function watchOutputs(session, { names, deadBand }, publish, signal) {
-  /** Each connection starts with all of these, and then reports only the changes. */
-  const current = new Map();
-  const onOutputs = ({ system_version: version, outputs: reported }) => {
-    for (const output of reported) {
-      if (names || output.state !== 'within') current.set(output.name, output);
-      else current.delete(output.name);
-    }
-    const outputs = [...current.values()];
-    publish(() => ({ version, outputs: outputs.map(decodeValue) }));
+  const received = new Map(), taken = new Map(), pending = new Map();
+  let hasStarted = false, isNewConnection;
+  const takeChanges = system_version => {
+    const outputs = [...pending.values()];
+    if (hasStarted && !outputs.length) return undefined;
+    hasStarted = true;
+    pending.clear();
+    recordAlerts(taken, outputs);
+    return decodeOutputs({ system_version, outputs });
   };
+  const onOutputs = async ({ system_version, outputs }) => {
+    if (names) return publish(() => decodeOutputs({ system_version, outputs }));
+    if (isNewConnection) {
+      // A connection starts with all alerts instead of the changes.
+      const current = new Set(outputs.map(({ name }) => name));
+      outputs = outputs.concat(await readCleared(session, [...received.keys()].filter(name => !current.has(name)), signal));
+      isNewConnection = false;
+    }
+    recordAlerts(received, outputs);
+    for (const output of outputs) {
+      if (output.state === (taken.get(output.name) ?? 'within')) pending.delete(output.name);
+      else pending.set(output.name, output);
+    }
+    publish(() => takeChanges(system_version));
+  };
+  const onConnection = () => { isNewConnection = true; };
   const onFrame = ({ problem }) => {
+    if (problem?.type === '/problems/unknown-name') throw problemError(problem);
     if (problem?.type !== '/problems/insufficient-memory') return;
     console.warn(`weir: the watch is paused until the server has enough memory: ${problem.detail}`);
   };
   const query = { outputs: encodeNames(names) ?? 'limits', dead_band: deadBand };
-  return new Subscription(session, { indices: [], query, onOutputs, onFrame, onConnection: () => current.clear() }, () => {}, signal).run();
+  return new Subscription(session, { indices: [], query, onOutputs, onFrame, onConnection }, () => {}, signal).run();
 }

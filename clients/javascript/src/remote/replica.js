@@ -1,17 +1,14 @@
 // A subscriber's copy of a session's state, which is built from its frames.
 
-import { errorFor } from '../errors.js';
+import { checkIndices } from '../input.js';
+import { Labels } from '../network.js';
 import { decodeAccuracy } from './encoding.js';
 import { solverError } from './problems.js';
 
-export function checkIndices(indices, size) {
-  const unknown = indices?.find(index => index >= size);
-  if (unknown !== undefined) throw errorFor('unknown-index', `indices: expected less than ${size}, found ${unknown}`);
-}
-
 export class Replica {
-  /** Only frames that produce a new state change this in place, because a state copies it lazily. */
+  /** Only frames that produce a new state change these two in place, because a state copies them lazily. */
   #x = new Float64Array(0);
+  #labels = new Labels();
   #indices;
   /** The last frame with a residual. */
   #progress = {};
@@ -32,17 +29,17 @@ export class Replica {
     const settledVersion = frame.settled_version ?? (frame.converged ? frame.system_version : -1);
     this.#settledVersion = Math.max(this.#settledVersion, settledVersion);
     switch (frame.type) {
-      case 'session_opened': return this.#resize(frame.analysis.order);
+      case 'session_opened': return this.#restart(frame.analysis.order);
       case 'system_replaced':
         this.#progress = {};
         this.#strategy = this.#failure = undefined;
-        return this.#resize(frame.unknowns);
+        return this.#restart(frame.unknowns);
       case 'snapshot': return this.#overwrite(frame);
       case 'solution':
         this.#overwrite(frame);
         return this.#state(frame);
       case 'iteration_update':
-        this.#write(frame.x_partial.indices, frame.x_partial.values);
+        this.#patch(frame.x_partial);
         [this.#progress, this.#strategy] = [frame, frame.strategy ?? this.#strategy];
         return this.#state(frame);
       case 'error': return this.#fail(frame);
@@ -59,8 +56,22 @@ export class Replica {
     for (let i = 0; i < values.length; i++) this.#x[indices ? indices[i] : i] = values[i];
   }
 
+  #restart(size) {
+    this.#resize(size);
+    this.#labels = new Labels();
+  }
+
+  #patch({ indices, values, unknowns, labels = [] }) {
+    if (unknowns !== undefined) {
+      if (unknowns !== this.size) this.#resize(unknowns);
+      this.#labels.update(unknowns, labels);
+    }
+    this.#write(indices, values);
+  }
+
   #overwrite(frame) {
-    this.#resize(frame.unknowns);
+    this.#restart(frame.unknowns);
+    if (frame.labels) this.#labels.update(frame.unknowns, frame.labels.map((label, i) => [frame.indices?.[i] ?? i, label]));
     this.#write(frame.indices, frame.x);
     this.#progress = frame;
   }
@@ -73,12 +84,14 @@ export class Replica {
   }
 
   #state(frame) {
-    const x = this.#x, indices = this.#indices, strategy = this.#strategy, { error } = this;
+    const x = this.#x, labels = this.#labels, indices = this.#indices, strategy = this.#strategy, { error } = this;
     const { system_version: version, converged = false } = frame;
     return () => {
       checkIndices(indices, x.length);
+      const positions = indices && labels.locate(indices);
       return {
-        x: indices ? Float64Array.from(indices, index => x[index]) : x.slice(),
+        x: positions ? Float64Array.from(positions, position => x[position] ?? NaN) : x.slice(),
+        ...labels.field(positions),
         size: x.length,
         version,
         converged,

@@ -1,12 +1,11 @@
 // Follows a session's stream through lost connections, drains and failover.
 
 import { SolveError } from '../errors.js';
+import { MAX_FOLLOWED_ENTRIES, checkIndices } from '../input.js';
 import { connectionError, endError, isTransient } from './problems.js';
-import { Replica, checkIndices } from './replica.js';
+import { Replica } from './replica.js';
 import { sleep } from '../signals.js';
 
-/** The server's limit. Beyond it, the client follows all entries. */
-const MAX_FOLLOWED_ENTRIES = 10_000;
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [20, 1000];
 const FRAMES_WITH_X = ['iteration_update', 'snapshot', 'solution'];
 
@@ -76,7 +75,7 @@ export class Subscription {
       this.#emptySince = undefined;
       await this.#confirmUpdates(frame.system_version);
       this.#signal.throwIfAborted();
-      if (frame.type === 'outputs') this.#options.onOutputs?.(frame);
+      if (frame.type === 'outputs') await this.#options.onOutputs?.(frame);
       this.#apply(frame);
       this.#report(frame);
       if (frame.type === 'end') return this.#end(frame);

@@ -37,7 +37,7 @@ export class UpdateQueue {
   drained() { return this.#tail; }
 
   async edit(edits) {
-    const batch = this.#batchFor(edits.values?.length ?? 1);
+    const batch = this.#batchFor(edits.reduce((count, edit) => count + (edit.values ?? Object.values(edit)[0]).length, 0));
     const position = batch.updates.push({ ...this.#nextKey(), ...encodeEdits(edits) }) - 1;
     const { problem, error } = (await batch.results)[position];
     if (problem ?? error) throw error ?? problemError(problem);

@@ -9,7 +9,7 @@
 #![cfg(target_arch = "wasm32")]
 
 mod arrays;
-mod network;
+mod edits;
 mod queries;
 mod rejection;
 mod request;

@@ -1,15 +1,17 @@
 //! The requests of `src/local.js`.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use weir_solver::{Change, Matrix, Options, Update};
+use weir_solver::{
+    Change, Id, LimitState, Matrix, NetworkDefinition, Options, OutputSelection, Report, Update,
+};
 
 use crate::arrays::Arrays;
-use crate::network::{Edit, IdJson, NetworkJson};
-use crate::queries::{Case, ReportJson};
+use crate::edits::Edit;
+use crate::queries::Case;
 use crate::rejection::Rejection;
 
 #[derive(Deserialize)]
@@ -21,7 +23,7 @@ pub enum Request {
     Open {
         size: usize,
         layout: Option<Layout>,
-        network: Option<NetworkJson>,
+        network: Option<NetworkDefinition>,
         free_bytes: u64,
         options: Value,
         is_live: bool,
@@ -37,6 +39,7 @@ pub enum Request {
         id: u64,
         change: ChangeKind,
     },
+    /// Returns the size, and the positions and labels that have changed.
     Edit {
         id: u64,
         edits: Vec<Edit>,
@@ -56,30 +59,29 @@ pub enum Request {
     System {
         id: u64,
     },
-    /// Returns the network, and its injection as an array.
     Network {
         id: u64,
     },
     Outputs {
         id: u64,
-        names: Option<Vec<IdJson>>,
+        selection: OutputSelection,
     },
-    /// Returns the outputs that are not within their limits, given those that were `violated`.
+    /// Returns the outputs whose state is not the `reported` one, which by default is `within`.
     Alerts {
         id: u64,
-        violated: BTreeSet<String>,
+        reported: BTreeMap<String, LimitState>,
         dead_band: f64,
     },
     Sensitivities {
         id: u64,
-        output: IdJson,
+        output: Id,
         largest: usize,
     },
     /// Takes a snapshot for a what-if query, and returns the number of the query.
     StartQuery {
         id: u64,
         cases: Option<Vec<Case>>,
-        report: ReportJson,
+        report: Report,
     },
     ContinueQuery {
         id: u64,
@@ -145,7 +147,7 @@ impl ChangeKind {
             match &cols {
                 Some(cols) => update.edit_entry(row as usize, cols[k] as usize, change, None),
                 None => update.edit_rhs(row as usize, change, None),
-            }
+            };
         }
         update
     }

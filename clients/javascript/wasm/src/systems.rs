@@ -1,16 +1,18 @@
 //! The open systems of an instance.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
-use weir_solver::{Error, LimitState, Network, OutputSelection, Solver, Status};
+use weir_solver::{
+    CancelToken, Error, LimitState, Network, OutputSelection, OutputValue, Solver, Status, Update,
+};
 
 use crate::arrays::Arrays;
 use crate::clock;
-use crate::network::{NetworkJson, into_update};
-use crate::queries::{Screening, selection, sensitivities, value_json};
+use crate::edits::into_update;
+use crate::queries::Screening;
 use crate::rejection::Rejection;
 use crate::request::{Goal, Request, parse_options};
 
@@ -42,7 +44,7 @@ impl Systems {
             Request::Open { size, layout, network, free_bytes, options, is_live } => {
                 let matrix = layout.map(|layout| layout.take_matrix(size, &mut input));
                 let (b, options) = (input.take_floats(), parse_options(&options)?);
-                let network = network.map(|network| network.into_network(&b)).transpose()?;
+                let network = network.map(Network::restore).transpose()?;
                 let system = match matrix {
                     Some(matrix) => matrix.into_system(b),
                     None => Ok(network.as_ref().and_then(Network::system).expect("it has edges")),
@@ -71,11 +73,7 @@ impl Systems {
                 system.solver.apply(&change.take_update(&mut input))?;
                 system.strategy = None;
             }
-            Request::Edit { id, edits } => {
-                let system = self.get(id);
-                system.solver.apply(&into_update(edits))?;
-                system.strategy = None;
-            }
+            Request::Edit { id, edits } => return Ok(self.get(id).edit(&into_update(edits))?),
             Request::Run { id, milliseconds, until } => {
                 return Ok(self.get(id).run(Duration::from_millis(milliseconds), &until));
             }
@@ -91,22 +89,23 @@ impl Systems {
             }
             Request::Network { id } => {
                 let network = self.get(id).solver.network().map(Network::definition);
-                let mut network = network.unwrap_or_default();
-                output.floats.push_back(std::mem::take(&mut network.injection));
-                return Ok(json!(NetworkJson::from(network)));
+                return Ok(json!(network.unwrap_or_default()));
             }
-            Request::Outputs { id, names } => {
+            Request::Outputs { id, selection } => {
                 let solver = &mut self.get(id).solver;
-                let outputs: Value =
-                    solver.outputs(&selection(names))?.iter().map(value_json).collect();
+                let outputs = solver.outputs(&selection)?;
                 return Ok(json!({"system_version": solver.version(), "outputs": outputs}));
             }
-            Request::Alerts { id, violated, dead_band } => {
-                return Ok(self.get(id).alerts(&violated, dead_band)?);
+            Request::Alerts { id, reported, dead_band } => {
+                return Ok(self.get(id).alerts(reported, dead_band)?);
             }
             Request::Sensitivities { id, output, largest } => {
                 let solver = &mut self.get(id).solver;
-                let mut result = sensitivities(&solver.what_if()?, &output.0, largest)?;
+                let mut result = json!(solver.what_if()?.sensitivities(
+                    &output,
+                    largest,
+                    &CancelToken::new()
+                )?);
                 result["system_version"] = json!(solver.version());
                 return Ok(result);
             }
@@ -144,13 +143,26 @@ impl System {
         self.solver.memory_bytes() + snapshots.sum::<u64>()
     }
 
-    fn alerts(&mut self, violated: &BTreeSet<String>, dead_band: f64) -> Result<Value, Error> {
+    fn edit(&mut self, update: &Update) -> Result<Value, Error> {
+        let nodes = self.solver.apply_and_translate(update)?.nodes;
+        self.strategy = None;
+        let all = self.solver.network().and_then(Network::labels).unwrap_or_default();
+        let labels = Vec::from_iter(nodes.into_iter().map(|node| (node, &all[node as usize])));
+        Ok(json!({"size": self.solver.order(), "labels": labels}))
+    }
+
+    fn alerts(
+        &mut self,
+        mut reported: BTreeMap<String, LimitState>,
+        dead_band: f64,
+    ) -> Result<Value, Error> {
         let mut outputs = self.solver.outputs(&OutputSelection::Limited)?;
-        for output in outputs.iter_mut().filter(|output| violated.contains(&output.name)) {
-            output.state = output.state_after(LimitState::Violated, dead_band);
-        }
-        outputs.retain(|output| output.state != LimitState::Within);
-        let outputs: Value = outputs.iter().map(value_json).collect();
+        outputs.retain_mut(|output| {
+            let before = reported.remove(&output.name).unwrap_or(LimitState::Within);
+            output.state = output.state_after(before, dead_band);
+            output.state != before
+        });
+        outputs.extend(reported.into_keys().map(OutputValue::cleared));
         Ok(json!({"system_version": self.solver.version(), "outputs": outputs}))
     }
 
@@ -200,7 +212,7 @@ impl System {
             (solver.residual_norm(), solver.error_bound(), solver.state().rhs_norm);
         output.floats.push_back(match indices {
             Some(indices) => solver.x_at(&indices),
-            None => solver.x(),
+            None => solver.iterate(),
         });
         let has_failed = !solver.is_settled() && solver.next().is_none();
         json!({

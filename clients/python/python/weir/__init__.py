@@ -21,7 +21,7 @@ The computation runs in this process, without holding the GIL, and Ctrl-C interr
 import importlib as _importlib
 import typing as _typing
 
-from weir._adapters import from_networkx, from_pandapower
+from weir._adapters import from_networkx
 from weir._api import live, network, solve
 from weir._cache import CacheInfo, cache_info, clear_cache, set_cache_limit
 from weir._certificates import Certificate
@@ -44,6 +44,9 @@ from weir._errors import (
     WeirWarning,
 )
 from weir._feeds import Feed, FeedCursor, FeedInfo
+from weir._grid.contingency import Contingency
+from weir._grid.grid import Grid, from_pandapower
+from weir._grid.results import LoadingSeries, plot_loadings
 from weir._live import Entries, Live, Subscription, Verification
 from weir._network import Outputs
 from weir._outputs import Edge, Output, OutputValue, OutputValues, Sensitivities, Watch
@@ -55,7 +58,7 @@ from weir._scipy import Factorization, SingularMatrix, factorized, slogdet, splu
 from weir._server import Server, connect
 from weir._solve import Method, Preconditioner, Solution, Undetermined
 from weir._states import State
-from weir._what_if import Case, CaseResult, Island, WhatIfResults
+from weir._what_if import Case, CaseResult, Island, ViolationCounts, WhatIfResults
 
 __all__ = [
     "Aggregation",
@@ -66,16 +69,19 @@ __all__ = [
     "CaseResult",
     "Certificate",
     "Closed",
+    "Contingency",
     "Edge",
     "Entries",
     "Factorization",
     "Feed",
     "FeedCursor",
     "FeedInfo",
+    "Grid",
     "InvalidOption",
     "InvalidSystem",
     "Island",
     "Live",
+    "LoadingSeries",
     "Method",
     "Output",
     "OutputValue",
@@ -104,6 +110,7 @@ __all__ = [
     "UnknownName",
     "UpdateLost",
     "Verification",
+    "ViolationCounts",
     "Watch",
     "WeirError",
     "WeirWarning",
@@ -118,6 +125,7 @@ __all__ = [
     "network",
     "pagerank",
     "patch_scipy",
+    "plot_loadings",
     "set_cache_limit",
     "slogdet",
     "solve",

@@ -176,9 +176,10 @@ def network(
     from_: Any,
     to: Any,
     weight: Any,
-    injection: Any,
+    b: Any,
     *,
     ground: Any = None,
+    shift: Any = 0.0,
     offset: Any = 0.0,
     limit: Any = None,
     min: Any = None,
@@ -196,8 +197,8 @@ def network(
 ) -> Live:
     """Open a live system for a network, such as a DC power flow, a resistor circuit or a heat conduction model.
 
-    The flow in an edge is ``weight * (x[from_] - x[to]) + offset``. At each node, the flows that leave it add up to its
-    injection. The unknowns ``x`` are the potentials of the nodes.
+    The flow in an edge is ``weight * (x[from_] - x[to] - shift) + offset``. At each node, the flows that leave it add
+    up to its entry of ``b``. The unknowns ``x`` are the potentials of the nodes.
 
     Parameters
     ----------
@@ -205,12 +206,15 @@ def network(
         The ends of each edge: the index or label of a node, or None for ground. Edges may be parallel.
     weight : float or array_like, shape (m,)
         The conductance of each edge. An edge of weight 0 is out of service.
-    injection : array_like, shape (n,)
-        What enters the network at each node. ``add``, ``set`` and ``update`` change it, in place of ``b``.
-    ground : int, str, or array_like of these, optional
-        Nodes whose potential is 0, such as the slack bus. They absorb any imbalance, and their injection is ignored.
+    b : array_like, shape (n,)
+        What enters the network at each node.
+    ground : int, str, array_like of these, or dict, optional
+        Nodes whose potential is fixed, such as the slack bus: at 0, or at their values in a dict. They absorb any
+        imbalance, and their entries of ``b`` are ignored.
+    shift : float or array_like, shape (m,), optional
+        A difference of potential in series with each edge, as from a battery or a phase shifter. Default is 0.
     offset : float or array_like, shape (m,), optional
-        The flow in each edge when both ends have the same potential, as from a phase shifter. Default is 0.
+        A flow in each edge that does not depend on its weight, as from a current source. Default is 0.
     limit, min, max : float or array_like, shape (m,), optional
         Limits of the flows. ``limit=L`` means ``min=-L, max=L``. None, NaN and infinity mean no limit.
     edge_names : array_like of str, shape (m,), optional
@@ -228,11 +232,6 @@ def network(
     InvalidSystem, InvalidOption, UnknownName
         If an argument is invalid.
 
-    Notes
-    -----
-    A node in `ground` keeps its index. Its edges lead to ground instead, and an additional edge ``"ground:<node>"``
-    holds it at 0. An injection that is later assigned to it flows into that edge, and changes only its own potential.
-
     Examples
     --------
     >>> import weir
@@ -247,6 +246,6 @@ def network(
     options = build_options(method, preconditioner, tolerance, max_iterations, None, None, None, max_memory)
     options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
     definition, b = edge_definition(
-        (from_, to), weight, injection, ground, offset, (limit, min, max), edge_names, labels, outputs
+        (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, outputs
     )
     return Live(InProcessBackend(None, b, None, options, definition))

@@ -193,6 +193,15 @@ class ComplexBackend:
     def rhs(self) -> Array:
         return self.read_system()[1]
 
+    def read_b(self) -> Array:
+        return self.read_system()[1]
+
+    def method(self) -> str:
+        return self._real.method()
+
+    def version(self) -> int:
+        return self._real.version()
+
     def read(self) -> Snapshot:
         with _complex_errors():
             snapshot = self._real.read()

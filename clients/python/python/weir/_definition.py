@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import numpy as np
 from weir._arrays import Vector, as_floats, is_complex
 from weir._errors import InvalidSystem
-from weir._names import Id, aligned, as_edge_ids, as_id, as_ids, as_list, as_names, broadcast, per_item, unknown_name
+from weir._names import aligned, as_edge_ids, as_id, as_ids, as_list, as_names, broadcast, per_item
 from weir._outputs import Document, Output
-
-GROUND_PREFIX = "ground:"
-"""Starts the name of the edge that holds a grounded node at 0."""
 
 
 def complex_network_error() -> InvalidSystem:
@@ -41,25 +38,27 @@ def _names_and_outputs(labels: Any, outputs: Iterable[Output] | None) -> Documen
 def edge_definition(
     ends: tuple[Any, Any],
     weight: Any,
-    injection: Any,
+    b: Any,
     ground: Any,
-    offset: Any,
+    sources: tuple[Any, Any],
     limits: tuple[Any, Any, Any],
     edge_names: Any,
     labels: Any,
     outputs: Iterable[Output] | None,
 ) -> tuple[Document, Vector]:
-    """Return the definition and the injection for the arguments of :func:`weir.network`."""
+    """Return the definition and `b` for the arguments of :func:`weir.network`."""
     definition = _names_and_outputs(labels, outputs)
-    vector = as_floats(aligned(injection, definition.get("labels"), "injection"), "injection", 1).copy()
-    edges = edge_columns(ends, weight, offset, limits, edge_names)
-    if ground is not None:
-        _ground(as_ids(ground, "ground"), edges, vector, definition.get("labels", []))
-    return definition | {"edges": edges}, vector
+    vector = as_floats(aligned(b, definition.get("labels"), "b"), "b", 1).copy()
+    edges = edge_columns(ends, weight, *sources, limits, edge_names)
+    if not isinstance(ground, Mapping):
+        ground = dict.fromkeys(as_ids([] if ground is None else ground, "ground"), 0.0)
+    potentials = zip(as_ids(ground.keys(), "ground"), per_item(list(ground.values()), len(ground), "ground"))
+    grounded = [{"node": node, "potential": potential} for node, potential in potentials]
+    return definition | {"edges": edges, "ground": grounded}, vector
 
 
 def edge_columns(
-    ends: tuple[Any, Any], weight: Any, offset: Any, limits: tuple[Any, Any, Any], edge_names: Any
+    ends: tuple[Any, Any], weight: Any, shift: Any, offset: Any, limits: tuple[Any, Any, Any], edge_names: Any
 ) -> Document:
     """Validate a table of edges, and return its columns."""
     sources, targets = (
@@ -72,35 +71,11 @@ def edge_columns(
         if len(items) != count:
             detail = f"{name}: expected {count:,} items, as in from_, found {len(items):,}"
             raise InvalidSystem(detail, "invalid_system")
-    if reserved := next((name for name in names if name.startswith(GROUND_PREFIX)), None):
-        detail = f"edge_names: the prefix {GROUND_PREFIX!r} is reserved, found {reserved!r}"
-        raise InvalidSystem(detail, "invalid_system", "rename the edge")
     labels = None if edge_names is None else names
-    weight, offset, limit, low, high = (aligned(column, labels, "edges") for column in (weight, offset, *limits))
+    limit, low, high = (aligned(column, labels, "edges") for column in limits)
     edges: Document = {"name": names, "from": sources, "to": targets, **limit_columns(limit, low, high, count)}
-    return edges | {"weight": per_item(weight, count, "weight"), "offset": per_item(offset, count, "offset")}
-
-
-def _ground(nodes: list[Id], edges: Document, injection: Vector, labels: list[str]) -> None:
-    """Redirect the edges of `nodes` to ground. Each node keeps its index, and an edge of its own holds it at 0."""
-    positions = {label: index for index, label in enumerate(labels[: len(injection)])}
-    grounded: dict[int, Id] = {}
-    for node in nodes:
-        if isinstance(node, str) and node not in positions:
-            raise unknown_name("a label as ground", node, positions)
-        index = positions[node] if isinstance(node, str) else node
-        if index >= len(injection):
-            raise InvalidSystem(f"ground: expected an index below {len(injection)}, found {index}", "invalid_system")
-        grounded[index] = labels[index] if index < len(labels) else index
-    aliases = {*grounded, *grounded.values()}
-    for end in ("from", "to"):
-        edges[end] = [None if node in aliases else node for node in edges[end]]
-    weight = max(map(abs, edges["weight"]), default=0.0) or 1.0
-    for index, node in grounded.items():
-        injection[index] = 0.0
-        edge = {"name": f"{GROUND_PREFIX}{node}", "from": index, "weight": weight, "offset": 0.0}
-        for field, column in edges.items():
-            column.append(edge.get(field))
+    numbers = {"weight": weight, "shift": shift, "offset": offset}
+    return edges | {name: per_item(aligned(column, labels, name), count, name) for name, column in numbers.items()}
 
 
 def limit_columns(limit: Any, low: Any, high: Any, count: int) -> dict[str, list[float | None]]:

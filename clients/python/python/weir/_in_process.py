@@ -13,10 +13,9 @@ from scipy import sparse
 from weir import _native, _notebook
 from weir._arrays import Array, Vector
 from weir._client import reset_after_fork
-from weir._definition import GROUND_PREFIX
-from weir._errors import Closed, InvalidSystem, SolveError, network_replacement_error, warn
+from weir._errors import Closed, SolveError, network_replacement_error, warn
 from weir._live import INACCURATE, Entries, Snapshot, Verification, warn_about_block
-from weir._names import Id
+from weir._names import EdgeId, Id, unknown_name
 from weir._outputs import Document, OutputValues
 from weir._solve import LIMIT_HINTS, Solution, Undetermined, accuracy_warnings
 from weir._states import State
@@ -84,7 +83,7 @@ class InProcessBackend:
     def __init__(
         self, A: Any, b: Vector, x0: Vector | None, options: dict[str, Any], definition: Document | None
     ) -> None:
-        """`A` is None if the `definition` has edges, and `b` is then the injection."""
+        """`A` is None if the `definition` has edges."""
         self._solver: _native.Solver | None
         if A is None:
             self._solver = _native.Solver.from_edges(definition, b, options)
@@ -107,8 +106,8 @@ class InProcessBackend:
         """Describe the current system, which a copy solves again."""
         with self.lock:
             solver = self._open_solver()
-            definition, injection = solver.definition() or (None, None)
-            A, b = self.read_system() if injection is None else (None, injection)
+            definition, b = solver.definition(), solver.network_b()
+            A, b = self.read_system() if b is None else (None, b)
             arguments = A, b, solver.iterate(), self._options, definition
             return InProcessBackend, arguments, (solver.version, self._updates)
 
@@ -191,6 +190,19 @@ class InProcessBackend:
     def rhs(self) -> Vector:
         return self._open_solver().rhs()
 
+    def read_b(self) -> Vector:
+        with self.lock:
+            b = self._open_solver().network_b()
+            return self.rhs() if b is None else b
+
+    def method(self) -> str:
+        with self.lock:
+            return self._open_solver().status().method
+
+    def version(self) -> int:
+        with self.lock:
+            return self._open_solver().version
+
     def read(self) -> Snapshot:
         with self.lock:
             if self._snapshot is None:
@@ -254,53 +266,46 @@ class InProcessBackend:
     def fixed_positions(self) -> threading.RLock:
         return self.lock
 
-    def restructure(self, document: Document) -> None:
-        with self.lock:
-            if grounded := next(filter(self._is_grounded, document.get("remove_nodes", ())), None):
-                raise InvalidSystem(f"`{grounded}` is in ground, and cannot be removed", "invalid_system")
-            if edges := document.get("add_edges"):
-                for end in ("from", "to"):
-                    edges[end] = [None if node is None or self._is_grounded(node) else node for node in edges[end]]
-            self.edit(document)
+    def locate(self, ids: list[Id]) -> Array:
+        positions = [self.position(item) if isinstance(item, str) else item for item in ids]
+        if None in positions:
+            labels = self.labels() or ()
+            expected = "a label" if labels else "an index, because the system has no labels"
+            raise unknown_name(expected, str(ids[positions.index(None)]), labels)
+        return np.array(positions)
 
-    def _is_grounded(self, node: Id) -> bool:
-        solver = self._open_solver()
-        if isinstance(node, int) and node < self.size and (labels := solver.labels([node])):
-            node = labels[0]
-        return solver.has_edge(f"{GROUND_PREFIX}{node}")
-
-    def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
+    def definition(self) -> Document:
         with self.lock:
-            return self._open_solver().edges(), self.labels()
+            return self._open_solver().definition() or {}
 
     def edit(self, document: Document) -> None:
         with self.lock:
             solver = self._begin_update()
             try:
-                solver.edit({"name": None} | document)
+                solver.edit(document)
             finally:
                 self.size = solver.order
             self._updates += 1
 
-    def outputs(self, ids: list[Id] | None) -> OutputValues:
+    def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         with self.lock:
             solver = self._open_solver()
             return OutputValues(solver.outputs(ids), solver.version)
 
-    def _queries(self) -> tuple[_native.WhatIf, int]:
+    def queries(self) -> tuple[_native.WhatIf, int]:
         """Return a snapshot that answers queries without the lock, and its version."""
         with self.lock:
             solver = self._open_solver()
             return solver.what_if(), solver.version
 
     def what_if(self, cases: str | list[Document], report: str | Document) -> RawResults:
-        queries, version = self._queries()
-        listed = None if isinstance(cases, str) else [{"name": None} | case for case in cases]
-        results = queries.evaluate(listed, None if isinstance(report, str) else report)
+        queries, version = self.queries()
+        selection = {"outputs": None} if report == {"outputs": "all"} else report
+        results = queries.evaluate(None if isinstance(cases, str) else cases, selection)
         return RawResults(version, results.base_violations, results.totals(), results.case, results.base_undetermined)
 
-    def sensitivities(self, output: Id, largest: int) -> Document:
-        queries, version = self._queries()
+    def sensitivities(self, output: EdgeId, largest: int) -> Document:
+        queries, version = self.queries()
         return queries.sensitivities(output, largest) | {"system_version": version}
 
     def watch(self, names: list[str] | None, dead_band: float) -> InProcessSubscription[OutputValues]:
@@ -313,9 +318,7 @@ class InProcessBackend:
         return InProcessSubscription(self, observe)
 
     def follow(self, indices: Array | None) -> InProcessSubscription[State]:
-        with self.lock:
-            labels = None if indices is None or self._solver is None else self._solver.labels(indices.tolist())
-        return InProcessSubscription(self, lambda solver: _state(solver, indices, labels))
+        return InProcessSubscription(self, lambda solver: _state(solver, indices))
 
     def observations(
         self, observe: Callable[[_native.Solver], T | None], wake: threading.Event, is_stopped: Callable[[], bool]
@@ -377,16 +380,21 @@ class InProcessSubscription(Generic[T]):
         self._wake.set()
 
 
-def _state(solver: _native.Solver, indices: Array | None, labels: list[str] | None) -> State:
+def _state(solver: _native.Solver, indices: Array | None) -> State:
     """Solve the current version, and return its final state. A followed node that was removed has the value NaN."""
     try:
         x, unsolvable_reason = solver.read()[0], None
     except SolveError as error:
         x, unsolvable_reason = solver.iterate(), str(error.args[0])
-    if labels is not None:
-        x = np.array([np.nan if position is None else x[position] for position in map(solver.position, labels)])
-    elif indices is not None:
-        x = np.where(indices < len(x), x.take(indices, mode="clip"), np.nan)
+    if indices is None:
+        labels = solver.labels()
+    else:
+        ids = indices.tolist()
+        found = [solver.position(item) if isinstance(item, str) else item for item in ids]
+        positions = np.array([len(x) if position is None else position for position in found], int)
+        labels = solver.labels(np.minimum(positions, len(x) - 1).tolist())
+        labels = labels and [item if isinstance(item, str) else label for item, label in zip(ids, labels)]
+        x = np.where(positions < len(x), x.take(positions, mode="clip"), np.nan)
     x.setflags(write=False)
     status = solver.status()
     return State(
@@ -402,4 +410,5 @@ def _state(solver: _native.Solver, indices: Array | None, labels: list[str] | No
         error_bound_kind=status.error_bound_kind,
         strategy=solver.take_strategy(),
         unsolvable_reason=unsolvable_reason,
+        labels=None if labels is None else tuple(labels),
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import math
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from html import escape
@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 import numpy as np
 from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, as_indices, as_vector
 from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
-from weir._names import aligned, as_list, has_index, has_labels
+from weir._names import aligned, as_list, has_index, has_labels, reject_mapping
 from weir._network import NetworkBackend, NetworkMethods
 from weir._solve import Undetermined, as_finite_float
 from weir._states import State
@@ -115,6 +115,7 @@ class Backend(Protocol):
     """Where a :class:`Live` is solved: in this process or on a server.
 
     Arguments are validated: indices are non-negative and in range, values are finite, and a matrix is CSR or CSC.
+    An array of indices can also be a result of `NetworkBackend.locate`.
     Arrays may belong to the caller, so a backend copies those that it retains.
     """
 
@@ -152,6 +153,13 @@ class Backend(Protocol):
 
     def rhs(self) -> Vector:
         """Like `matrix`, for `b`."""
+
+    def read_b(self) -> Vector:
+        """Return a copy of the current `b`, without the offsets of edges."""
+
+    def method(self) -> str: ...
+
+    def version(self) -> int: ...
 
     def read(self) -> Snapshot:
         """Return the solution of the current version, and warn once if it is inaccurate or not unique."""
@@ -275,7 +283,7 @@ class Live(NetworkMethods):
             New matrix, which may have a different sparsity pattern. By default the matrix is unchanged. If it has
             more unknowns than the system, `b` is required, and the call is equivalent to :meth:`replace`.
         b : array_like, shape (n,) or (n, 1), optional
-            New right-hand side, or the injections of a system with edges. By default it is unchanged.
+            New right-hand side. By default it is unchanged.
 
         Returns
         -------
@@ -368,19 +376,21 @@ class Live(NetworkMethods):
         """Order a pandas Series by the labels of `rows`, or of all unknowns."""
         if not has_index(values) or self._dtype is not np.float64 or (labels := self.labels) is None:
             return values
-        return aligned(values, labels if rows is None else [labels[row] for row in rows.flat], name)
+        return aligned(
+            values,
+            labels if rows is None else [row if isinstance(row, str) else labels[row] for row in rows.flat],
+            name,
+        )
 
     def _resolve_entries(self, index: Any, value: Any) -> tuple[Coords, Vector]:
         """Convert a NumPy-style index and its values to one-dimensional arrays of equal length."""
         coords: Coords
         if isinstance(index, tuple):
-            index = tuple(map(self._without_labels, index))
-            coords = _resolve_pair(index, self._backend.size_for(*index))
+            coords = _resolve_pair(index, self._indices)
         else:
             if has_index(value) and all(isinstance(item, str) for item in as_list(index)):
                 value = np.asarray(aligned(value, as_list(index), "value"))
-            index = self._without_labels(index)
-            coords = (as_indices(index, self._backend.size_for(index), "entry of b"),)
+            coords = (self._indices(index, "entry of b"),)
             value = self._aligned(value, "value", coords[0])
         shape = coords[0].shape
         if shape == (1,) and isinstance(value, float) and math.isfinite(value):
@@ -409,6 +419,23 @@ class Live(NetworkMethods):
             If its session on a server has ended.
         """
         return self._backend.read().x
+
+    @property
+    def b(self) -> Array:
+        """The current right-hand side, as a read-only array. In a network, it does not include shifts and offsets."""
+        b = self._backend.read_b()
+        b.setflags(write=False)
+        return b
+
+    @property
+    def method(self) -> str:
+        """The method in use, such as ``"direct"``. If ``"hybrid"`` was requested, it can change with the system."""
+        return self._backend.method()
+
+    @property
+    def version(self) -> int:
+        """The version of the system. It starts at 0, and every update increases it."""
+        return self._backend.version()
 
     @property
     def residual_norm(self) -> float:
@@ -526,15 +553,27 @@ class Live(NetworkMethods):
             Its ``states()`` method behaves like :meth:`states`, and its ``stop()`` method ends the iteration.
         """
         with self._fixed_positions(indices):
-            return self._backend.follow(None if indices is None else self._select(indices, "entry of x"))
+            selected = None if indices is None else self._select(indices, "entry of x")
+            if selected is not None and selected.dtype != object and has_labels(indices):
+                labels, items = self.labels or (), zip(as_list(indices), selected.tolist())
+                selected = np.array([labels[row] if isinstance(item, str) else row for item, row in items], object)
+            return self._backend.follow(selected)
 
     def _fixed_positions(self, indices: Any) -> AbstractContextManager[Any]:
         """Keep other threads from giving the positions of labels to other nodes."""
         return self._network.fixed_positions() if has_labels(indices) else nullcontext()
 
     def _select(self, indices: Any, name: str) -> Array:
-        indices = self._without_labels(indices)
-        return as_indices(indices, self._backend.size_for(indices), name).ravel()
+        return self._indices(indices, name).ravel()
+
+    def _indices(self, index: Any, name: str) -> Array:
+        """Convert a NumPy-style index, which may contain labels, to an array for the backend."""
+        if isinstance(index, dict):
+            reject_mapping(index, "index")
+        if not has_labels(index):
+            return as_indices(index, self._backend.size_for(index), name)
+        ids = [str(item) if isinstance(item, str) else self._indices(item, name).item() for item in as_list(index)]
+        return self._network.locate(ids)
 
     def entries(
         self,
@@ -625,14 +664,14 @@ def warn_about_block(*, is_inaccurate: bool, is_iterative: bool = False) -> None
         warn("A is ill-conditioned: the solution may have fewer than three correct digits")
 
 
-def _resolve_pair(index: tuple[Any, ...], size: int) -> Coords:
+def _resolve_pair(index: tuple[Any, ...], resolve: Callable[[Any, str], Array]) -> Coords:
     """Convert an index of `A` to rows and columns of equal shape."""
     if len(index) != 2:
         raise IndexError(
             f"expected a pair (row, column) as the index of A, found a tuple of length {len(index)}; "
             "to select entries of b, pass a list"
         )
-    parts: Coords = as_indices(index[0], size, "row of A"), as_indices(index[1], size, "column of A")
+    parts: Coords = resolve(index[0], "row of A"), resolve(index[1], "column of A")
     if isinstance(index[0], slice) or isinstance(index[1], slice):
         parts = np.ix_(*parts)
     return parts if parts[0].shape == parts[1].shape else tuple(np.broadcast_arrays(*parts))

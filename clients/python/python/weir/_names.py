@@ -7,6 +7,7 @@ import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
+from urllib.parse import quote
 
 import numpy as np
 from weir._arrays import as_floats
@@ -14,6 +15,8 @@ from weir._errors import InvalidSystem, UnknownName
 
 Id = int | str
 """An index, or a label or name."""
+EdgeId = Id | tuple[str, str]
+"""Also the labels of the two ends of an edge."""
 
 MAX_INDEX = 2**31 - 1
 
@@ -54,7 +57,7 @@ def as_ids(items: Any, name: str) -> list[Id]:
 
 def edge_name(ends: Iterable[Any]) -> str:
     """Return the default name of the edge ``(u, v)``, or ``(u, v, key)`` in a multigraph."""
-    return "-".join(map(str, ends))
+    return "-".join("ground" if end is None else str(end) for end in ends)
 
 
 def by_name(item: Any) -> Any:
@@ -62,11 +65,28 @@ def by_name(item: Any) -> Any:
     return edge_name(item) if isinstance(item, tuple) else item
 
 
-def as_edge_ids(items: Any, name: str) -> list[Id]:
+def as_edge_ids(items: Any, name: str) -> list[EdgeId]:
     """Like `as_ids`, but a tuple is one edge, given by its ends."""
     reject_mapping(items, name)
     listed = [items] if isinstance(items, tuple) else as_list(items)
-    return [as_id(by_name(item), name) for item in listed]
+    return [(_text(item[0]), _text(item[1])) if _is_pair(item) else as_id(by_name(item), name) for item in listed]
+
+
+class Converted(str):
+    """The text of a number or another object."""
+
+
+def _text(item: Any) -> str:
+    return str(item) if isinstance(item, str) else Converted(item)
+
+
+def _is_pair(item: Any) -> bool:
+    return isinstance(item, tuple) and len(item) == 2 and None not in item
+
+
+def name_list(names: Iterable[str]) -> str:
+    """Encode names for a query string. The server decodes it, splits it at commas, and decodes each name again."""
+    return ",".join(quote(name.replace("%", "%25").replace(",", "%2C"), safe="") for name in names)
 
 
 def has_index(values: Any) -> bool:
@@ -82,10 +102,11 @@ def aligned(values: Any, labels: Sequence[Any] | None, name: str) -> Any:
     """
     if not has_index(values) or labels is None:
         return values
+    labels = list(map(by_name, labels))
     wanted = set(labels) - {""}
     keys = [str(key) if str(key) in wanted else str(by_name(key)) for key in values.index]
     rows, is_numbered = {key: row for row, key in enumerate(keys)}, values.index.dtype.kind in "iu"
-    if keys == list(labels) or (is_numbered and wanted.isdisjoint(keys)):
+    if keys == labels or (is_numbered and wanted.isdisjoint(keys)):
         return values
     if isinstance(values.index, sys.modules["pandas"].RangeIndex) and len(keys) == len(labels):
         problem = "could mean positions or labels"

@@ -6,20 +6,19 @@ from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager
 from typing import Any, Literal, Protocol
 
-from weir._definition import GROUND_PREFIX, edge_columns, edge_updates, limit_documents, output_documents
-from weir._errors import InvalidOption, InvalidSystem
+from weir._arrays import Array
+from weir._definition import edge_columns, edge_updates, limit_documents, output_documents
+from weir._errors import InvalidOption
 from weir._names import (
+    EdgeId,
     Id,
     aligned,
     as_edge_ids,
     as_list,
     as_names,
     edge_name,
-    has_labels,
     is_single,
     per_item,
-    reject_mapping,
-    unknown_name,
 )
 from weir._outputs import (
     Document,
@@ -30,6 +29,7 @@ from weir._outputs import (
     Sensitivities,
     Watch,
     WatchSource,
+    edge_rows,
     parse_sensitivities,
 )
 from weir._solve import as_finite_float
@@ -41,26 +41,24 @@ class NetworkBackend(Protocol):
 
     def labels(self) -> list[str] | None: ...
 
-    def position(self, label: str) -> int | None: ...
+    def locate(self, ids: list[Id]) -> Array:
+        """Return the positions of unknowns or, if other clients can move them, an array of the `ids` themselves."""
 
     def fixed_positions(self) -> AbstractContextManager[Any]:
         """Return a context in which no node is added or removed."""
 
-    def restructure(self, document: Document) -> None:
-        """Apply one update that adds or removes nodes or edges, by label."""
-
-    def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
-        """Return the fields of each :class:`Edge`, with indices as its ends, and the labels."""
+    def definition(self) -> Document:
+        """Return the ``labels``, ``edges`` and ``ground`` of the system, as far as it has them."""
 
     def edit(self, document: Document) -> None:
-        """Apply one update, which has either ``edge_updates``, ``outputs`` or ``limits``."""
+        """Apply one update, which has the fields of a cost update, or else ``outputs``."""
 
-    def outputs(self, ids: list[Id] | None) -> OutputValues:
+    def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         """Solve as far as possible, and return the listed outputs or all of them."""
 
     def what_if(self, cases: str | list[Document], report: str | Document) -> RawResults: ...
 
-    def sensitivities(self, output: Id, largest: int) -> Document: ...
+    def sensitivities(self, output: EdgeId, largest: int) -> Document: ...
 
     def watch(self, names: list[str] | None, dead_band: float) -> WatchSource:
         """Watch the values of the listed outputs, or the states of all limits."""
@@ -106,22 +104,8 @@ class NetworkMethods:
         labels = self._network.labels()
         return None if labels is None else tuple(labels)
 
-    def _without_labels(self, index: Any) -> Any:
-        """Replace the labels in a NumPy-style index with their indices."""
-        if isinstance(index, dict):
-            reject_mapping(index, "index")
-        if not has_labels(index):
-            return index
-        return [self._position(item) if isinstance(item, str) else item for item in as_list(index)]
-
-    def _position(self, label: str) -> int:
-        if (position := self._network.position(label)) is None:
-            labels = self.labels or ()
-            raise unknown_name("a label" if labels else "an index, because the system has no labels", label, labels)
-        return position
-
     def add_node(self, label: Any, b: Any = 0.0) -> None:
-        """Add nodes to a system with labels, in one atomic update. Not available on a server.
+        """Add nodes to a system with labels, in one atomic update.
 
         A new node is isolated. Connect it with :meth:`add_edge`, or set its entries of ``A`` if there are no edges.
 
@@ -130,7 +114,7 @@ class NetworkMethods:
         label : str or array_like of str
             The labels of the new nodes.
         b : float or array_like, optional
-            Their entries of ``b``, which in a network are their injections. Default is 0.
+            Their entries of ``b``. Default is 0.
 
         Raises
         ------
@@ -152,10 +136,10 @@ class NetworkMethods:
         """
         labels = as_names(label, "label")
         costs = {"indices": labels, "values": per_item(aligned(b, labels, "b"), len(labels), "b")}
-        self._network.restructure({"add_nodes": labels, "delta_costs": costs})
+        self._network.edit({"add_nodes": labels, "delta_costs": costs})
 
     def remove_node(self, label: Any) -> None:
-        """Remove nodes with their edges, or their rows and columns, in one atomic update. Not available on a server.
+        """Remove nodes with their edges, or their rows and columns, in one atomic update.
 
         Parameters
         ----------
@@ -165,9 +149,9 @@ class NetworkMethods:
         Raises
         ------
         UnknownName, InvalidSystem
-            If a node does not exist, is in ``ground``, or is used by an output. Nothing is applied.
+            If a node does not exist, or an output or an agent's report uses it. Nothing is applied.
         """
-        self._network.restructure({"remove_nodes": as_names(label, "label")})
+        self._network.edit({"remove_nodes": as_names(label, "label")})
 
     def add_edge(
         self,
@@ -176,22 +160,23 @@ class NetworkMethods:
         weight: Any = 1.0,
         *,
         name: Any = None,
+        shift: Any = 0.0,
         offset: Any = 0.0,
         limit: Any = None,
         min: Any = None,
         max: Any = None,
     ) -> None:
-        """Add edges to a network, in one atomic update. Not available on a server.
+        """Add edges to a network, in one atomic update.
 
         Parameters
         ----------
         from_, to : str, int, None, or list of these
             The ends: existing nodes, or None for ground. A single node is the end of all edges. A tuple is one node
             of NetworkX.
-        weight, offset, limit, min, max : float or array_like, optional
+        weight, shift, offset, limit, min, max : float or array_like, optional
             As in :func:`weir.network`. The default weight is 1.
         name : str or array_like of str, optional
-            A unique name for each edge. Default is ``"u-v"``, which the pair ``(u, v)`` also selects.
+            A unique name for each edge. Default is ``"u-v"``.
 
         Raises
         ------
@@ -205,11 +190,11 @@ class NetworkMethods:
         elif is_single(to):
             targets *= len(sources)
         names = list(map(edge_name, zip(sources, targets))) if name is None else name
-        edges = edge_columns((sources, targets), weight, offset, (limit, min, max), names)
-        self._network.restructure({"add_edges": edges})
+        edges = edge_columns((sources, targets), weight, shift, offset, (limit, min, max), names)
+        self._network.edit({"add_edges": edges})
 
     def remove_edge(self, edge: Any) -> None:
-        """Remove edges, in one atomic update. Their indices pass to other edges. Not available on a server.
+        """Remove edges, in one atomic update. Their indices pass to other edges.
 
         Parameters
         ----------
@@ -221,10 +206,7 @@ class NetworkMethods:
         UnknownName
             If an edge does not exist. Nothing is applied.
         """
-        names = as_names(as_edge_ids(edge, "edge"), "edge")
-        if reserved := next((name for name in names if name.startswith(GROUND_PREFIX)), None):
-            raise InvalidSystem(f"`{reserved}` holds a node in ground, and cannot be removed", "invalid_system")
-        self._network.restructure({"remove_edges": names})
+        self._network.edit({"remove_edges": as_edge_ids(edge, "edge")})
 
     def set_edge(self, edge: Any, *, weight: Any = None, offset: Any = None) -> None:
         """Change the weight or the offset of edges, in one atomic update.
@@ -232,7 +214,8 @@ class NetworkMethods:
         Parameters
         ----------
         edge : str, int, tuple, or list of these
-            Names or indices of the edges. The pair ``(u, v)`` stands for the name ``"u-v"``.
+            Names or indices of the edges. The pair ``(u, v)`` is the only edge from ``u`` to ``v`` or, unless the
+            offset is set, the only one in the other direction.
         weight, offset : float or array_like, optional
             New values: one for all edges, or one for each. A weight of 0 takes an edge out of service, including its
             offset. By default the value is unchanged.
@@ -250,13 +233,7 @@ class NetworkMethods:
 
         An edge that is out of service has weight 0, so read its weight before the outage to restore it later.
         """
-        rows, labels = self._network.edges()
-        nodes: dict[int | None, str] = dict(enumerate(labels or ()))
-        return {
-            name: Edge(name, nodes.get(source, source), nodes.get(target, target), *numbers)
-            for name, source, target, *numbers in rows
-            if not name.startswith(GROUND_PREFIX)
-        }
+        return {edge.name: edge for edge in edge_rows(self._network.definition())}
 
     def set_outputs(self, outputs: Iterable[Output]) -> None:
         """Replace all outputs that are not edges. Any real system can have outputs."""
@@ -340,9 +317,9 @@ class NetworkMethods:
         """
         documents, selection = case_documents(cases), report_document(report)
         raw = self._network.what_if(documents, selection)
-        return WhatIfResults(raw, is_each_edge=isinstance(documents, str), is_counted=selection == "limits")
+        return WhatIfResults(raw, is_counted=selection == "limits")
 
-    def sensitivities(self, output: Id, *, largest: int = 10) -> Sensitivities:
+    def sensitivities(self, output: EdgeId, *, largest: int = 10) -> Sensitivities:
         """Compute the derivatives of an output with respect to ``b``, and to the edges or else the entries of ``A``.
 
         Parameters
@@ -380,7 +357,9 @@ class NetworkMethods:
         """
         if as_finite_float("dead_band", dead_band) < 0:
             raise InvalidOption(f"dead_band: expected 0 or more, found {dead_band}", "invalid_request")
-        listed = None if names is None else as_names(as_edge_ids(names, "names"), "names")
+        ids = None if names is None else as_edge_ids(names, "names")
+        has_pairs = any(isinstance(item, tuple) for item in ids or ())
+        listed = None if ids is None else as_names(list(self.read_outputs(ids)) if has_pairs else ids, "names")
         if listed == []:
             raise InvalidOption("names: expected at least one", "invalid_request", "omit names to watch all limits")
         if listed and dead_band:

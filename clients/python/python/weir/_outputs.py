@@ -7,6 +7,7 @@ import math
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, fields
 from itertools import islice
+from itertools import repeat
 from typing import Any, Literal, NamedTuple, Protocol, TypeVar
 
 from weir._errors import UnknownName
@@ -55,8 +56,8 @@ class Edge(NamedTuple):
         The name of the edge and of its flow.
     from_, to : str, int or None
         The ends. Each is a label, or else an index, or None for ground.
-    weight, offset : float
-        The flow is ``weight * (x[from_] - x[to]) + offset``.
+    weight, shift, offset : float
+        The flow is ``weight * (x[from_] - x[to] - shift) + offset``.
     min, max : float or None
         The limits of the flow.
     """
@@ -65,6 +66,7 @@ class Edge(NamedTuple):
     from_: Id | None
     to: Id | None
     weight: float
+    shift: float
     offset: float
     min: float | None
     max: float | None
@@ -117,6 +119,15 @@ class OutputValue:
 
 
 VALUE_COLUMNS = [field.name for field in fields(OutputValue)]
+
+
+def edge_rows(definition: Document) -> Iterator[Edge]:
+    """Iterate over the edges of a system, with labels as their ends if it has any."""
+    if columns := definition.get("edges"):
+        nodes: dict[int | None, str] = dict(enumerate(definition.get("labels") or ()))
+        ends = ([nodes.get(node, node) for node in columns[end]] for end in ("from", "to"))
+        numbers = (columns.get(field, repeat(0.0)) for field in Edge._fields[3:])
+        yield from map(Edge._make, zip(columns["name"], *ends, *numbers))
 
 
 def value_row(value: Document) -> tuple[Any, ...]:
@@ -214,8 +225,8 @@ class Sensitivities:
     ----------
     output : OutputValue
         The output and its current value.
-    rhs : dict of int or str to float
-        Derivatives with respect to entries of ``b``, or injections, by label or else by index.
+    b : dict of int or str to float
+        Derivatives with respect to entries of ``b``, by label or else by index.
     edges : dict of str to float
         Derivatives with respect to ``t`` when the weight and offset of an edge are scaled by ``1 + t``.
     entries : dict of tuple to float
@@ -225,13 +236,13 @@ class Sensitivities:
     """
 
     output: OutputValue
-    rhs: dict[Id, float]
+    b: dict[Id, float]
     edges: dict[str, float]
     entries: dict[tuple[Id, Id], float]
     version: int
 
     def _rows(self) -> list[tuple[str, Any, float]]:
-        kinds = "rhs", "edges", "entries"
+        kinds = "b", "edges", "entries"
         return [(kind, name, value) for kind in kinds for name, value in getattr(self, kind).items()]
 
     def __repr__(self) -> str:
@@ -239,14 +250,14 @@ class Sensitivities:
         return f"<weir.Sensitivities of {self.output}{lines}>"
 
     def to_pandas(self) -> Any:
-        """Return a ``pandas.Series`` of the derivatives, indexed by their kind, such as ``"rhs"``, and by name."""
+        """Return a ``pandas.Series`` of the derivatives, indexed by their kind, such as ``"b"``, and by name."""
         return table(self._rows(), ["kind", "name", "derivative"]).set_index(["kind", "name"])["derivative"]
 
 
 def parse_sensitivities(result: Document) -> Sensitivities:
     return Sensitivities(
         output=OutputValue(*value_row(result["output"])),
-        rhs=_Largest({item["unknown"]: item["derivative"] for item in result["rhs"]}),
+        b=_Largest({item["unknown"]: item["derivative"] for item in result["rhs"]}),
         edges=_Largest({item["edge"]: item["derivative"] for item in result["edges"]}),
         entries=_Largest({(item["row"], item["col"]): item["derivative"] for item in result["entries"]}),
         version=result["system_version"],

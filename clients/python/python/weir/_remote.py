@@ -6,6 +6,7 @@ import io
 import math
 from dataclasses import dataclass
 from functools import partial
+from itertools import groupby
 from typing import Any, Protocol, cast
 
 import numpy as np
@@ -15,16 +16,17 @@ from weir._certificates import Certificate, request_certificate
 from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
 from weir._feeds import FeedCursor, warn_about_missed_updates
 from weir._live import INACCURATE, Entries, Live, Snapshot, Verification, warn_about_block
+from weir._names import name_list
 from weir._npy import NPZ, npz
 from weir._remote_network import RemoteNetwork
 from weir._reports import Signer, send_report
 from weir._session import WAIT_MS, Session, raise_if_ended
 from weir._solve import Undetermined, as_finite_float, parse_undetermined, solution_warnings
-from weir._states import Subscription, latest_problem
+from weir._states import MAX_INDEX_LIST_LENGTH, Subscription, latest_problem
 from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_group
+from weir._what_if import Case
 
 MAX_ENTRIES_PER_REQUEST = 600
-"""Their indices must fit in a URL, which proxies limit to about 8 KiB."""
 STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
 """Two responses that agree in these headers have the same `x`."""
 
@@ -105,13 +107,13 @@ class RemoteLive(Live):
             raise IndexError("expected entries of b, found a tuple; agents cannot report entries of A")
         self._require_real("have agent reports")
         coords, values = self._resolve_entries(index, value)
-        (indices,), values = merge_duplicates(coords, values, self._session.size, last_per_group)
-        send_report(self._session, agent, indices, values, as_finite_float("confidence", confidence), sign=sign)
+        costs = dict(zip(coords[0].tolist(), values.tolist()))
+        send_report(self._session, agent, costs, as_finite_float("confidence", confidence), sign=sign)
 
     def withdraw(self, agent: str, *, sign: Signer | None = None) -> None:
         """Remove all values that `agent` has reported. An entry that is no longer reported keeps its value."""
         self._require_real("have agent reports")
-        send_report(self._session, agent, np.empty(0, np.int64), np.empty(0), 1.0, sign=sign, withdraw=True)
+        send_report(self._session, agent, {}, 1.0, sign=sign, withdraw=True)
 
     def certificate(self, nonce: str | None = None) -> Certificate:
         """Wait for the solution, and have the server's validators verify and sign it.
@@ -193,9 +195,13 @@ class RemoteBackend:
         return size
 
     def add(self, coords: Coords, values: Vector) -> None:
+        if _has_labels(coords):
+            return self.network.edit(Case().add(coords if len(coords) == 2 else coords[0], values)._document())
         self._session.add(*merge_duplicates(coords, values, self.size, sum_per_group))
 
     def set(self, coords: Coords, values: Vector) -> None:
+        if _has_labels(coords):
+            return self.network.edit(Case().set(coords if len(coords) == 2 else coords[0], values)._document())
         self._session.set(*merge_duplicates(coords, values, self.size, last_per_group))
 
     def update(self, A: Any, b: Vector | None) -> int:
@@ -213,6 +219,16 @@ class RemoteBackend:
 
     def rhs(self) -> Vector:
         return self._session.local_copy().b
+
+    def read_b(self) -> Vector:
+        has_edges = self._session.synchronize()[0].get("network", {}).get("edges")
+        return np.array(self.network.definition()["vector"], float) if has_edges else self.read_system()[1]
+
+    def method(self) -> str:
+        return str(self._session.synchronize()[0]["method"])
+
+    def version(self) -> int:
+        return int(self._session.synchronize()[0]["system_version"])
 
     def read(self) -> Snapshot:
         return self._read().snapshot
@@ -247,7 +263,7 @@ class RemoteBackend:
             results += self._solved_entries(query)
         bounds = [entry["error_bound"] for entry in results]
         return Entries(
-            indices=indices,
+            indices=np.array([entry["entry"] for entry in results], np.int64),
             values=np.array([_or_default(entry["value"], math.nan) for entry in results]),
             error_bounds=np.array([_or_default(bound.get("absolute"), math.inf) for bound in bounds]),
             error_bound_kinds=tuple(bound["kind"] for bound in bounds),
@@ -259,13 +275,24 @@ class RemoteBackend:
         # Only a wait for the solution includes the updates of feeds, so a shared system always waits.
         if not self._needs_server() and (results := self._final_entries(query)):
             return results
-        selection = f"&indices={','.join(map(str, query['entries']))}"
-        x, headers = self._session.execute(partial(self._wait_for_solution, selection))
-        if results := self._final_entries(query):
-            return results
-        # Another update has arrived since. Waiting again might never end, so use the solution that was just read.
-        bound, kind = _error_bound(headers)
-        return [{"value": value, "error_bound": {"absolute": bound, "kind": kind}, "method": "read"} for value in x]
+        self._session.execute(partial(self._wait_for_solution, "&indices=0"))
+        # If another update has arrived since, waiting again might never end.
+        return self._final_entries(query) or self._read_entries(query["entries"])
+
+    def _read_entries(self, ids: list[Any]) -> list[dict[str, Any]]:
+        """Return entries of the next solution, in the form of the results of a query."""
+        if len(selection := _selection(ids)) > MAX_INDEX_LIST_LENGTH and (half := len(ids) // 2):
+            return self._read_entries(ids[:half]) + self._read_entries(ids[half:])
+
+        def request(session: str, version: int) -> Any:
+            target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}{selection}"
+            while not (state := self._session.server.request_json("GET", target))["settled"]:
+                self._raise_if_unsolvable(session, version)
+            return state
+
+        state = self._session.execute(request)
+        common = {"error_bound": state["error_bound"], "method": "read"}
+        return [{"entry": index, "value": value, **common} for index, value in zip(state["indices"], state["x"])]
 
     def _final_entries(self, query: dict[str, Any]) -> list[dict[str, Any]] | None:
         """Return the results of a query for entries, if the system is solved or they are proven to be accurate."""
@@ -394,3 +421,13 @@ def _error_bound(headers: dict[str, str]) -> tuple[float, str]:
 
 def _or_default(value: float | None, default: float) -> float:
     return default if value is None else value
+
+
+def _has_labels(coords: Coords) -> bool:
+    return any(part.dtype == object for part in coords)
+
+
+def _selection(ids: list[Any]) -> str:
+    """Return the query parameters that select entries of `x`, in this order."""
+    runs = groupby(ids, lambda item: "labels" if isinstance(item, str) else "indices")
+    return "".join(f"&{parameter}={name_list(map(str, items))}" for parameter, items in runs)

@@ -8,9 +8,11 @@ from contextlib import nullcontext
 from typing import Any
 from urllib.parse import quote
 
-from weir._errors import Closed, InvalidOption, InvalidSystem, error_from_problem, warn
+import numpy as np
+from weir._arrays import Array
+from weir._errors import Closed, InvalidOption, error_from_problem, warn
 from weir._http import ConnectionLost
-from weir._names import Id, unknown_name
+from weir._names import EdgeId, Id, name_list, unknown_name
 from weir._outputs import Document, OutputValues
 from weir._session import WAIT_MS, Session
 from weir._states import MAX_INDEX_LIST_LENGTH, FrameStream
@@ -22,46 +24,36 @@ class RemoteNetwork:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._positions: dict[str, int] = {}
 
     def labels(self) -> list[str] | None:
-        labels: list[str] | None = None
-        if self._session.synchronize()[0].get("network", {}).get("labels"):
-            labels = self._session.execute(self._session.download_definition).get("labels")
-        self._positions = {label: position for position, label in enumerate(labels or ())}
-        return labels
+        has_labels = self._session.synchronize()[0].get("network", {}).get("labels")
+        return self.definition().get("labels") if has_labels else None
 
-    def position(self, label: str) -> int | None:
-        if label not in self._positions:
-            self.labels()
-        return self._positions.get(label)
+    def locate(self, ids: list[Id]) -> Array:
+        return np.array(ids, object)
 
     def fixed_positions(self) -> nullcontext[None]:
         return nullcontext()
 
-    def restructure(self, document: Document) -> None:
-        hint = "open the system in this process, or include planned edges with weight 0"
-        raise InvalidSystem("a system on a server cannot gain or lose nodes or edges", "invalid_system", hint)
-
-    def edges(self) -> tuple[list[tuple[Any, ...]], list[str] | None]:
-        definition = self._session.execute(self._session.download_definition)
-        fields = "name", "from", "to", "weight", "offset", "min", "max"
-        columns = [definition["edges"][field] for field in fields] if "edges" in definition else []
-        return list(zip(*columns)), definition.get("labels")
+    def definition(self) -> Document:
+        return dict(self._session.execute(self._session.download_definition))
 
     def edit(self, document: Document) -> None:
         self._session.edit_network(document)
 
-    def outputs(self, ids: list[Id] | None) -> OutputValues:
+    def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
+        if ids and any(isinstance(item, tuple) for item in ids):
+            # A URL cannot hold a pair, but the report of an empty case can.
+            ids = [value["name"] for value in self.what_if([{}], {"outputs": ids}).case(0)["values"]]
         names = [item for item in ids or () if isinstance(item, str)]
-        if names and names == ids and len(listed := _name_list(names)) <= MAX_INDEX_LIST_LENGTH:
+        if names and names == ids and len(listed := name_list(names)) <= MAX_INDEX_LIST_LENGTH:
             result = self._solved_outputs(f"&names={listed}")
             return OutputValues(result["outputs"], result["system_version"])
         result = self._solved_outputs("")
         values = result["outputs"]
         if ids is not None:
             by_name = {value["name"]: value for value in values}
-            known: dict[Id, Document] = {**dict(enumerate(values)), **by_name}
+            known: dict[EdgeId, Document] = {**dict(enumerate(values)), **by_name}
             if missing := [item for item in ids if item not in known]:
                 if isinstance(missing[0], str):
                     raise unknown_name("an edge or output", missing[0], by_name)
@@ -95,7 +87,7 @@ class RemoteNetwork:
             server.close_connection()  # After Ctrl-C, this stops the query on the server.
             raise
 
-    def sensitivities(self, output: Id, largest: int) -> Document:
+    def sensitivities(self, output: EdgeId, largest: int) -> Document:
         query = {"output": output, "largest": largest}
         result: Document = self._session.execute(
             lambda session, version: self._session.server.request_json(
@@ -120,19 +112,14 @@ def parse_what_if(lines: list[bytes]) -> RawResults:
     return RawResults(version, violations, last, lambda index: json.loads(lines[index + 1]), undetermined)
 
 
-def _name_list(names: list[str]) -> str:
-    """Encode names for a query string. The server decodes it, splits it at commas, and decodes each name again."""
-    return ",".join(quote(name.replace("%", "%25").replace(",", "%2C"), safe="") for name in names)
-
-
 class RemoteWatch(FrameStream):
     """Streams the `outputs` frames of a session."""
 
     def __init__(self, session: Session, network: RemoteNetwork, names: list[str] | None, dead_band: float) -> None:
-        selection = "limits" if names is None else _name_list(names)
+        selection = "limits" if names is None else name_list(names)
         # An output that is named "limits" is escaped, so that it is not taken for the keyword.
         selection = "%256Cimits" if names == ["limits"] else selection
-        super().__init__(session, f"follow=progress&outputs={selection}&dead_band={quote(repr(dead_band))}")
+        super().__init__(session, "progress", f"&outputs={selection}&dead_band={quote(repr(dead_band))}")
         self._network, self._names = network, names
         self._alerts: dict[str, str] | None = None
         """The last reported state of each output that is not within its limits."""
@@ -164,7 +151,9 @@ class RemoteWatch(FrameStream):
         is_start, alerts = self._alerts is None, self._alerts or {}
         if is_first and (cleared := alerts.keys() - {value["name"] for value in values}):
             current = self._network._solved_outputs("")["outputs"]
-            values = values + [value for value in current if value["name"] in cleared]
+            removed = {"value": None, "error_bound": None, "error_bound_kind": "none", "state": "within"}
+            by_name = {value["name"]: value for value in current}
+            values = values + [by_name.get(name, removed | {"name": name}) for name in sorted(cleared)]
         changed = [value for value in values if value["state"] != alerts.get(value["name"], "within")]
         alerts |= {value["name"]: value["state"] for value in changed}
         self._alerts = {name: state for name, state in alerts.items() if state != "within"}

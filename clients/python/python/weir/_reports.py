@@ -8,8 +8,8 @@ import uuid
 from collections.abc import Callable
 from typing import Any, Literal
 
-from weir._arrays import Array, Vector
 from weir._errors import PermissionDenied
+from weir._names import Id
 from weir._session import Session
 
 Aggregation = Literal["weighted_average", "sum", "median", "trimmed_mean", "last"]
@@ -20,8 +20,7 @@ Signer = Callable[[bytes], bytes]
 def send_report(
     session: Session,
     agent: str,
-    indices: Array,
-    values: Vector,
+    costs: dict[Id, float],
     confidence: float,
     *,
     sign: Signer | None,
@@ -38,18 +37,24 @@ def send_report(
             "timestamp": microseconds / 1e3,
             "computation_confidence": confidence,
             "withdraw": withdraw,
-            "local_costs": {"indices": indices.tolist(), "values": values.tolist()},
+            "local_costs": {"indices": list(costs), "values": list(costs.values())},
         }
 
         def send(internal_id: str, version: int) -> None:
             if sign is not None:
-                head = struct.pack("<qd?I", microseconds, confidence, withdraw, len(indices))
-                costs = indices.astype("<u4").tobytes() + values.astype("<f8").tobytes()
-                message = b"weir cost report 1" + _id_bytes(internal_id) + head + costs + agent.encode()
+                head = struct.pack("<qd?I", microseconds, confidence, withdraw, len(costs))
+                message = b"weir cost report 1" + _id_bytes(internal_id) + head + _signed_costs(costs) + agent.encode()
                 report["signature"] = sign(message).hex()
             session.server.request_json("POST", f"sessions/{internal_id}/costs?at_least={version}", report)
 
         session.execute(send)
+
+
+def _signed_costs(costs: dict[Id, float]) -> bytes:
+    indices = [2**32 - 1 if isinstance(item, str) else item for item in costs]
+    labels = [item.encode() for item in costs if isinstance(item, str)]
+    numbers = struct.pack(f"<{len(costs)}I{len(costs)}d", *indices, *costs.values())
+    return numbers + b"".join(struct.pack("<I", len(label)) + label for label in labels)
 
 
 def _id_bytes(internal_id: str) -> bytes:

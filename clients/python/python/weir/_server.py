@@ -127,9 +127,10 @@ class Server(Client):
         from_: Any,
         to: Any,
         weight: Any,
-        injection: Any,
+        b: Any,
         *,
         ground: Any = None,
+        shift: Any = 0.0,
         offset: Any = 0.0,
         limit: Any = None,
         min: Any = None,
@@ -154,7 +155,7 @@ class Server(Client):
         options = build_options(method, preconditioner, tolerance, max_iterations, None, None, None, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
         definition, b = edge_definition(
-            (from_, to), weight, injection, ground, offset, (limit, min, max), edge_names, labels, outputs
+            (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, outputs
         )
         return create(self, name, None, b, None, options | _sharing_options(feeds, aggregation, certified), definition)
 

@@ -30,7 +30,7 @@ from typing import Any, NoReturn, TypeVar
 
 import numpy as np
 from scipy import sparse
-from weir._arrays import Vector
+from weir._arrays import Vector, as_vector
 from weir._client import Client, reset_after_fork
 from weir._errors import (
     Closed,
@@ -173,11 +173,11 @@ class Session:
         self._edit(len(values), edit)
 
     def edit_network(self, document: dict[str, Any]) -> None:
-        """Apply edits of edges, outputs or limits."""
+        """Apply an update that may refer to names. The local copy cannot follow it."""
         with self.lock:
             if "outputs" in document:
                 self.share()
-            self._apply(lambda copy: (Update({}, document), copy))
+            self._apply(lambda _: (Update({}, document), None))
             self.has_network = True
 
     def _edit(self, count: int, edit: Callable[[LocalCopy | None], Update]) -> None:
@@ -220,7 +220,10 @@ class Session:
             raise InvalidSystem("a system with edges does not accept changes of A", "invalid_costs", "call set_edge")
         if b is None:
             return 0
-        indices = np.flatnonzero(b != np.array(self.execute(self.download_definition)["vector"]))
+        definition = self.execute(self.download_definition)
+        is_changed = as_vector(b, len(definition["vector"])) != definition["vector"]
+        is_changed[[grounded["node"] for grounded in definition.get("ground", ())]] = False
+        indices = np.flatnonzero(is_changed)
         self.set((indices,), b[indices])
         return len(indices)
 

@@ -18,6 +18,7 @@ from weir._http import Connection, ConnectionLost, Response
 from weir._session import Session, raise_if_ended
 from weir._solve import BoundKind
 
+MAX_FOLLOWED_ENTRIES = 10_000
 MAX_INDEX_LIST_LENGTH = 7_000
 """Maximum number of characters of the indices in a URL. Proxies limit the request line to about 8 KiB."""
 
@@ -30,7 +31,7 @@ class State:
     ----------
     x : ndarray
         The followed entries of the solution, as a read-only array. If `converged` is set, they are the server's values
-        bit for bit. Otherwise they are only a preview. An entry that a replacement has removed is NaN.
+        bit for bit. Otherwise they are only a preview. An entry that has been removed is NaN.
     version : int
         The version of the system. Every update increases it.
     time : datetime.datetime
@@ -53,6 +54,8 @@ class State:
         The strategy that updated the solution, or None if none was needed.
     unsolvable_reason : str or None
         Why this version cannot be solved, for example because it is singular. A later update may fix it.
+    labels : tuple of str or None
+        The label of each entry of `x`, if the system has labels.
     """
 
     x: Array
@@ -67,13 +70,14 @@ class State:
     error_bound_kind: BoundKind
     strategy: str | None
     unsolvable_reason: str | None = None
+    labels: tuple[str, ...] | None = None
 
 
 def parse_time(timestamp: str) -> datetime:
     return datetime.fromisoformat(timestamp.replace("Z", "+00:00"))
 
 
-def parse_state(frame: dict[str, Any], x: Vector) -> State:
+def parse_state(frame: dict[str, Any], x: Vector, labels: tuple[str, ...] | None = None) -> State:
     """Parse an `iteration_update` or `solution` frame."""
     bound = frame.get("error_bound", {"kind": "none"})
     return State(
@@ -88,6 +92,7 @@ def parse_state(frame: dict[str, Any], x: Vector) -> State:
         error_bound=bound.get("absolute", math.inf),
         error_bound_kind=bound["kind"],
         strategy=frame.get("strategy", {}).get("name"),
+        labels=labels,
     )
 
 
@@ -120,35 +125,45 @@ class FollowedEntries:
     def __init__(self, indices: Array | None) -> None:
         self._indices = indices
         self._x: Vector = np.zeros(0)
+        self._labels: dict[int, str] = {}
 
-    def parameter(self) -> str:
-        """Return the value of the `follow` parameter."""
-        if self._indices is None:
+    def selection(self) -> str | list[Any]:
+        """Return the value of `follow`."""
+        if self._indices is None or len(self._indices) > MAX_FOLLOWED_ENTRIES:
             return "all"
         # `progress` would omit the `solution` frame, which is the converged state of the initial solve.
-        listed = ",".join(map(str, self._indices.tolist())) or "0"
-        return listed if len(listed) <= MAX_INDEX_LIST_LENGTH else "all"
+        return self._indices.tolist() or [0]
 
     def apply(self, frame: dict[str, Any]) -> None:
         match frame["type"]:
-            case "session_opened":
-                self._resize(frame["analysis"]["order"])
-            case "system_replaced":
-                self._resize(frame["unknowns"])
+            case "session_opened" | "system_replaced":
+                self._resize(frame.get("unknowns") or frame["analysis"]["order"])
+                self._labels = {}
             case "solution" | "snapshot":
                 self._resize(frame["unknowns"])
                 self._x[frame.get("indices", slice(None))] = frame["x"]
+                self._labels = dict(zip(frame.get("indices", range(len(self._x))), frame.get("labels", ())))
             case "iteration_update":
-                self._x[frame["x_partial"]["indices"]] = frame["x_partial"]["values"]
+                changes = frame["x_partial"]
+                self._resize(changes.get("unknowns", len(self._x)))
+                self._x[changes["indices"]] = changes["values"]
+                self._labels.update(changes.get("labels", ()))
 
     def values(self) -> Vector:
         """Return a read-only copy of the followed entries."""
-        if self._indices is None:
+        if (indices := self._indices) is None:
             values = self._x.copy()
         else:
-            values = np.where(self._indices < len(self._x), self._x.take(self._indices, mode="clip"), np.nan)
+            if indices.dtype == object:
+                known = {label: index for index, label in self._labels.items()}
+                indices = np.array([known.get(it, len(self._x)) if isinstance(it, str) else it for it in indices])
+            values = np.where(indices < len(self._x), self._x.take(indices, mode="clip"), np.nan)
         values.setflags(write=False)
         return values
+
+    def labels(self) -> tuple[str, ...] | None:
+        ids = range(len(self._x)) if self._indices is None else self._indices
+        return tuple(it if isinstance(it, str) else self._labels.get(it, "") for it in ids) if self._labels else None
 
     def _resize(self, size: int) -> None:
         if size != len(self._x):
@@ -159,8 +174,8 @@ class FollowedEntries:
 class FrameStream:
     """Streams a session's frames over a dedicated connection, which another thread can interrupt."""
 
-    def __init__(self, session: Session, query: str) -> None:
-        self._session, self._query = session, query
+    def __init__(self, session: Session, follow: str | list[Any], query: str = "") -> None:
+        self._session, self._follow, self._query = session, [json.dumps(follow).encode()], query
         self._connection: Connection | None = None
         self._is_stopped = False
         self._subscribed_id = ""
@@ -199,7 +214,7 @@ class FrameStream:
         server = self._session.server
         if self._connection is not None:
             self._connection.close()
-        target = f"sessions/{session}/stream?{self._query}&at_least={version}"
+        target = f"sessions/{session}/stream?at_least={version}{self._query}"
         if session != self._subscribed_id:
             # The stream of a session that has ended would begin with its last `x`.
             self._session.fetch_status(session, version)
@@ -209,7 +224,9 @@ class FrameStream:
         elif self._next_sequence:
             target += f"&from_sequence={self._next_sequence}"
         self._connection = server.connect()
-        response = server.request("GET", target, accept="application/x-ndjson", via=self._connection)
+        response = server.request(
+            "POST", target, self._follow, "application/json", "application/x-ndjson", via=self._connection
+        )
         if response.status == 204:
             raise_if_ended(self._end_reason)
         if session != self._subscribed_id:
@@ -222,7 +239,7 @@ class Subscription(FrameStream):
 
     def __init__(self, session: Session, indices: Array | None) -> None:
         self._entries = FollowedEntries(indices)
-        super().__init__(session, f"follow={self._entries.parameter()}")
+        super().__init__(session, self._entries.selection())
 
     def states(self) -> Generator[State]:
         """Yield the current state and then each new one, until the session is closed."""
@@ -243,7 +260,7 @@ class Subscription(FrameStream):
                             if is_marked and not was_marked:
                                 warn_about_missed_updates()
                             was_marked = is_marked
-                            state = parse_state(frame, self._entries.values())
+                            state = parse_state(frame, self._entries.values(), self._entries.labels())
                             yield state
                     elif is_solver_error(frame) and state is not None:
                         reason, version = frame["problem"]["detail"], frame["system_version"]

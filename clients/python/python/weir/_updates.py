@@ -25,7 +25,7 @@ class Update:
     arrays : mapping of str to ndarray
         The contents of the ``.npz`` archive to send.
     document : dict or None
-        Edits of edges, outputs or limits, which are sent as JSON instead of `arrays`.
+        Edits that may refer to names, which are sent as JSON instead of `arrays`.
     is_replacement : bool
         Whether the arrays are a system instead of edits.
     sequence : int
@@ -59,7 +59,7 @@ class Update:
         if self.document is None:
             method, resource = ("PUT", "system") if self.is_replacement else ("POST", "costs")
             return method, f"{resource}?{query}", npz(self.arrays), NPZ
-        if "edge_updates" not in self.document:
+        if "outputs" in self.document:
             return "PUT", f"outputs?{query}", [json.dumps(self.document).encode()], "application/json"
         update = self.document | {"source_node": source, "sequence": self.sequence}
         return "POST", f"costs?at_least={at_least}", [json.dumps(update).encode()], "application/json"

@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Literal, NamedTuple
+from html import escape
+from typing import Any, Literal, NamedTuple, TypeVar
 
-from weir._definition import GROUND_PREFIX, edge_updates
+from weir._definition import edge_updates
 from weir._errors import InvalidOption, WeirError, error_from_problem, warn
 from weir._names import Id, aligned, as_edge_ids, as_ids, by_name, is_single, per_item, unknown_name
 from weir._outputs import Document, OutputValues, ReportedValues, listing, table, value_row, value_table
 
 Report = Literal["limits"] | Mapping[str, Any]
+CaseT = TypeVar("CaseT", bound="Case")
 
 
 class Case:
@@ -39,23 +41,26 @@ class Case:
         self._assigned: dict[tuple[Id, ...], float] = {}
 
     def __repr__(self) -> str:
-        count = len(self._edges) + len(self._added) + len(self._assigned)
-        return f"<weir.Case {'' if self.name is None else f'{self.name!r} '}with {count:,} changes>"
+        name = "" if self.name is None else f"{self.name!r} "
+        return f"<weir.{type(self).__name__} {name}with {self._count():,} changes>"
 
-    def set_edge(self, edge: Any, *, weight: Any = None, offset: Any = None) -> Case:
+    def _count(self) -> int:
+        return len(self._edges) + len(self._added) + len(self._assigned)
+
+    def set_edge(self: CaseT, edge: Any, *, weight: Any = None, offset: Any = None) -> CaseT:
         """Change edges, as :meth:`Live.set_edge` does."""
         for update in edge_updates(edge, weight, offset):
             self._edges.setdefault(update["edge"], {}).update(update)
         return self
 
-    def add(self, index: Any, value: Any) -> Case:
+    def add(self: CaseT, index: Any, value: Any) -> CaseT:
         """Add to entries of ``b`` or ``A``, as :meth:`Live.add` does, but only by label or non-negative index."""
         for position, term in _entries(index, value):
             values = self._assigned if position in self._assigned else self._added
             values[position] = values.get(position, 0.0) + term
         return self
 
-    def set(self, index: Any, value: Any) -> Case:
+    def set(self: CaseT, index: Any, value: Any) -> CaseT:
         """Set entries of ``b`` or ``A``, which are selected as in :meth:`add`."""
         for position, new_value in _entries(index, value):
             self._added.pop(position, None)
@@ -130,7 +135,7 @@ class Island:
     count : int
         The number of its unknowns.
     imbalance : float
-        The sum of its injections.
+        The sum of its entries of ``b``.
     balanced : bool
         Whether that sum is negligible. Otherwise the flows in the island are undetermined.
     """
@@ -139,6 +144,30 @@ class Island:
     count: int
     imbalance: float
     balanced: bool
+
+
+class ViolationCounts(NamedTuple):
+    """The violations of limits in a case, compared with those without it.
+
+    Attributes
+    ----------
+    new : int
+        Violations that only the case has.
+    worse : int
+        Existing ones that have grown by at least 1% of the limit.
+    remaining : int
+        Existing ones that are neither worse nor relieved.
+    relieved : int
+        Existing ones whose output is now within its limits.
+    """
+
+    new: int = 0
+    worse: int = 0
+    remaining: int = 0
+    relieved: int = 0
+
+    def __str__(self) -> str:
+        return ", ".join(f"{kind}: {count:,}" for kind, count in self._asdict().items() if count or kind == "new")
 
 
 @dataclass(frozen=True, eq=False)
@@ -153,6 +182,8 @@ class CaseResult:
         The values that the report selects. For ``"limits"``, the 20 worst new or worse violations, worst first.
     violations : int or None
         The number of new or worse violations. None if the case failed, or the report is not ``"limits"``.
+    violation_counts : ViolationCounts or None
+        The numbers of new, worse, remaining and relieved violations. None if `violations` is.
     islands : tuple of Island
         The first 20 islands.
     island_count : int
@@ -166,6 +197,7 @@ class CaseResult:
     name: Id
     outputs: OutputValues
     violations: int | None
+    violation_counts: ViolationCounts | None
     islands: tuple[Island, ...]
     island_count: int
     method: str | None
@@ -178,7 +210,7 @@ class CaseResult:
         if self.error is not None:
             return f"{self.name}: failed: {self.error.args[0]}"
         first = next(iter(self.outputs.values()), None)
-        violations = "" if self.violations is None else f"violations {self.violations:,}, "
+        violations = "" if self.violations is None else f"violations {self.violation_counts}; "
         summary = f"{self.name}: {violations}islands {self.island_count:,}"
         return summary if first is None else f"{summary} ({first})"
 
@@ -214,20 +246,13 @@ class WhatIfResults:
         The numbers of cases that create islands, or failed.
     """
 
-    def __init__(self, raw: RawResults, *, is_each_edge: bool, is_counted: bool) -> None:
+    def __init__(self, raw: RawResults, *, is_counted: bool) -> None:
         self._case, self._count = raw.case, int(raw.totals["cases"])
         self.version, self.base_violations = raw.version, raw.base_violations
         self.base_undetermined = raw.base_undetermined
         self.with_violations: int | None = raw.totals["with_violations"] if is_counted else None
         self.with_islands: int = raw.totals["with_islands"]
         self.failed: int = raw.totals["failed"]
-        # The edges that hold grounded nodes at 0 come last, and are not the caller's.
-        while is_each_edge and self._count and str((last := self[-1]).name).startswith(GROUND_PREFIX):
-            self._count -= 1
-            if self.with_violations and last.violations:
-                self.with_violations -= 1
-            self.with_islands -= last.island_count > 0
-            self.failed -= last.error is not None
         if self.base_undetermined:
             warn(f"the base case has an unbalanced island; limits that cannot be checked: {self.base_undetermined:,}")
 
@@ -252,7 +277,8 @@ class WhatIfResults:
         )
         name, violations, island_count, method, error = self._summary(index, result)
         outputs = ReportedValues(result.get("values", ()), self.version)
-        return CaseResult(name, outputs, violations, islands, island_count, method, error)
+        counts = None if violations is None else ViolationCounts(**result.get("violation_counts", {}))
+        return CaseResult(name, outputs, violations, counts, islands, island_count, method, error)
 
     def _summary(self, index: int, case: Document) -> tuple[Id, int | None, int, str | None, WeirError | None]:
         problem = case.get("problem")
@@ -277,14 +303,23 @@ class WhatIfResults:
         )
         return [self[index] for _, index in ranked[:count]]
 
-    def __repr__(self) -> str:
+    def _totals(self) -> str:
         violations = self.with_violations
-        counts = "violations not counted" if violations is None else f"{violations:,} with violations"
+        counts = "violations not counted" if violations is None else f"{violations:,} with new or worse violations"
         counts += f", {self.with_islands:,} with islands, {self.failed:,} failed"
         if self.base_undetermined:
             counts += f"; {self.base_undetermined:,} limits not checked because of an island in the base case"
-        title = f"weir.WhatIfResults of {len(self):,} cases: {counts}"
-        return listing(title, self.worst(), self.with_violations) if self.with_violations else f"<{title}>"
+        if self.base_violations:
+            counts += f"; violations without any case: {self.base_violations:,}"
+        return f"{len(self):,} cases: {counts}"
+
+    def _shown(self) -> Sequence[CaseResult]:
+        """Return all of a few cases, or else the worst."""
+        return list(self) if len(self) <= 5 else self.worst() if self.with_violations else []
+
+    def __repr__(self) -> str:
+        title, shown = f"weir.WhatIfResults of {self._totals()}", self._shown()
+        return listing(title, shown, max(self.with_violations or 0, len(shown))) if shown else f"<{title}>"
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame`` with one row per reported value, indexed by case and output.
@@ -302,12 +337,37 @@ class WhatIfResults:
         """Return a ``pandas.DataFrame`` with one row per case, indexed by case.
 
         ``worst_loading`` is the largest among the reported values, and ``imbalance`` is that of the least balanced
-        island. Either is NaN if there is none. ``violations`` is NaN if they were not counted.
+        island. Either is NaN if there is none. The counts of violations are NaN if they were not counted.
         """
-        rows = ((*self._summary(index, case), _loading(case), _imbalance(case)) for index, case in self._documents())
-        columns = ["case", "violations", "island_count", "method", "error", "worst_loading", "imbalance"]
-        numbers = dict.fromkeys(("violations", "worst_loading", "imbalance"), float)
-        return table(rows, columns).astype(numbers).set_index("case")
+        rows = (
+            (
+                *self._summary(index, it),
+                _loading(it),
+                _imbalance(it),
+                *ViolationCounts(**it.get("violation_counts", {})),
+            )
+            for index, it in self._documents()
+        )
+        counts = list(ViolationCounts._fields)
+        columns = ["case", "violations", "island_count", "method", "error", "worst_loading", "imbalance", *counts]
+        numbers = dict.fromkeys(("violations", "worst_loading", "imbalance", *counts), float)
+        summary = table(rows, columns).astype(numbers)
+        summary.loc[summary.violations.isna(), counts] = float("nan")
+        return summary.set_index("case")
+
+    def _repr_html_(self) -> str:
+        """Render the totals and the worst cases in a Jupyter notebook."""
+        rows = [["case", "worst output", "value", "loading", *ViolationCounts._fields, "islands"]]
+        for case in self._shown():
+            first = next(iter(case.outputs.values()), None)
+            value = "" if first is None or first.value is None else f"{first.value:.4g}"
+            loading = "" if first is None or first.loading is None else f"{first.loading:.1%}"
+            name = case.error.args[0] if case.error else first.name if first else ""
+            counts = case.violation_counts or [""] * 4
+            rows.append([str(cell) for cell in (case.name, name, value, loading, *counts, case.island_count)])
+        head, *body = ("".join(f"<td>{escape(cell)}</td>" for cell in row) for row in rows)
+        lines = "".join(f"<tr>{row}</tr>" for row in body)
+        return f"<p>{self._totals()}</p><table><thead><tr>{head.replace('td>', 'th>')}</tr></thead>{lines}</table>"
 
 
 def _name(index: int, case: Document) -> Id:

@@ -129,6 +129,18 @@ class Live:
         """See :attr:`weir.Live.labels`."""
         return await _threads.run(self._server, lambda: self._system.labels)
 
+    async def b(self) -> Array:
+        """See :attr:`weir.Live.b`."""
+        return await _threads.run(self._server, lambda: self._system.b)
+
+    async def method(self) -> str:
+        """See :attr:`weir.Live.method`."""
+        return await _threads.run(self._server, lambda: self._system.method)
+
+    async def version(self) -> int:
+        """See :attr:`weir.Live.version`."""
+        return await _threads.run(self._server, lambda: self._system.version)
+
     async def x(self) -> Array:
         """See :attr:`weir.Live.x`."""
         return await _threads.run(self._server, lambda: self._system.x)

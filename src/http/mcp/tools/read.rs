@@ -3,6 +3,7 @@
 use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use weir_solver::Id;
 
 use crate::http::mcp::output::Output;
 use crate::http::mcp::pages::read_named;
@@ -27,15 +28,15 @@ pub const TOOL: Tool = Tool {
 #[serde(deny_unknown_fields)]
 struct Arguments {
     session_id: String,
-    /// Zero-based indices. By default, those of the largest entries.
+    /// Labels or zero-based indices. By default, those of the largest entries.
     #[schemars(length(max = MAX_ENTRIES))]
-    entries: Option<Vec<u32>>,
+    entries: Option<Vec<Id>>,
 }
 
 async fn run(mut call: Call) -> Outcome {
     let Arguments { session_id, entries } = call.parse()?;
     let (selection, name) = (Selection::new(entries)?, session_name(&session_id)?);
-    let read = read_named(&call.access, name, selection.indices()).await?;
+    let read = read_named(&call.access, name, &selection.0).await?;
     let summary = Summary::new(&read, &selection, &[])?;
     Ok(Output::new(summary.to_string(), &summary))
 }

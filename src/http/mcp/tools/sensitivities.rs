@@ -56,8 +56,8 @@ async fn run(mut call: Call) -> Outcome {
 }
 
 fn describe(response: &SensitivitiesResponse) -> String {
-    let SensitivitiesResponse { session_id, system_version, output, rhs, edges, entries } =
-        response;
+    let SensitivitiesResponse { session_id, system_version, sensitivities } = response;
+    let weir_solver::Sensitivities { output, rhs, edges, entries } = sensitivities;
     let (version, output) = (system_version.0, describe_value(output));
     let mut text = format!("Session `{session_id}`, version {version}: {output}.");
     let rhs = rhs.iter().map(|it| format!("b[{}]: {:.3e}", it.unknown, it.derivative));

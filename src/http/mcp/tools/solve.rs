@@ -91,7 +91,7 @@ async fn run(mut call: Call) -> Outcome {
     let (access, mut history) = (&call.access, History::default());
     let frames =
         access.node.subscribe(session, Follow::Progress, None, &ClientSocket::default()).await?;
-    let read = read_current(access, session, None, NO_TIMEOUT, selection.indices());
+    let read = read_current(access, session, None, NO_TIMEOUT, &selection.0);
     let read = history.follow(&call, frames, read).await?;
     let mut summary = Summary::new(&read, &selection, &history.warnings).map_err(|problem| {
         let hint = "no session was created; correct the system or the options, and solve again";

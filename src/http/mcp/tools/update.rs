@@ -6,10 +6,11 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weir_solver::{Id, LimitState, OutputSelection, OutputValue};
 
 use crate::http::api::costs::PendingUpdates;
 use crate::http::error::HttpProblem;
-use crate::http::mcp::output::Output;
+use crate::http::mcp::output::{Output, describe_value};
 use crate::http::mcp::schema;
 use crate::http::mcp::summary::{MAX_ENTRIES, Selection, Summary};
 use crate::http::mcp::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
@@ -18,17 +19,19 @@ use crate::ids::{SessionName, SystemVersion};
 use crate::policy::access::Permission;
 use crate::protocol::costs::{CostOutcome, read_line};
 use crate::protocol::problem::Problem;
-use crate::protocol::request::{MatrixUpdate, RhsUpdate, SparseMatrix, SparseVector};
+use crate::protocol::request::{SparseMatrix, SparseVector};
 use crate::protocol::warning::Warning;
 
 /// How long an update is retried while its session's queue is full.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_VIOLATIONS: usize = 5;
 
 pub const TOOL: Tool = Tool {
     name: "update_session",
     title: "Change a system",
-    description: "Changes entries of b or A, or edges, in a live session, atomically, and returns \
-        the new solution. Other clients see the change. A symmetric change needs both triangles.",
+    description: "Changes entries of b or A, edges or nodes in a live session, atomically, and \
+        returns the new solution and its violations of limits. Other clients see the change. \
+        A symmetric change needs both triangles.",
     permission: Permission::Change,
     is_rate_limited: false,
     effect: Effect::Destructive,
@@ -44,21 +47,34 @@ struct Arguments {
     /// Values to add to entries of `b`.
     #[schemars(with = "Option<SparseVector>")]
     delta_costs: Option<Value>,
-    #[schemars(with = "Option<Vec<RhsUpdate>>")]
+    /// Each is {"index", "new_value", "old_value"?}, and sets an entry of `b`.
+    #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     rhs_updates: Option<Value>,
     /// Values to add to entries of `A`.
     #[schemars(with = "Option<SparseMatrix>")]
     delta_matrix: Option<Value>,
-    #[schemars(with = "Option<Vec<MatrixUpdate>>")]
+    /// Each is {"row", "col", "new_value", "old_value"?}, and sets an entry of `A`.
+    #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     matrix_updates: Option<Value>,
     /// Each is {"edge": name, "weight"?, "offset"?}. Weight 0 is an outage.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     edge_updates: Option<Value>,
+    #[schemars(with = "Option<Vec<String>>")]
+    remove_edges: Option<Value>,
+    /// Their edges are removed too.
+    #[schemars(with = "Option<Vec<String>>")]
+    remove_nodes: Option<Value>,
+    /// New labels, which the other fields can use.
+    #[schemars(with = "Option<Vec<String>>")]
+    add_nodes: Option<Value>,
+    /// The arrays `from`, `to`, `weight`, and optionally `name` and `limit`.
+    #[schemars(with = "Option<schema::AnyObject>")]
+    add_edges: Option<Value>,
     /// A unique ID that makes a retry safe: the update is applied only once.
     update_id: Option<String>,
-    /// Zero-based indices of the entries of `x` to return. By default, the largest ones.
+    /// Labels or zero-based indices of the entries of `x` to return. By default, the largest ones.
     #[schemars(length(max = MAX_ENTRIES))]
-    entries: Option<Vec<u32>>,
+    entries: Option<Vec<Id>>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -70,16 +86,21 @@ struct Updated {
     /// Absent if the caller may not read the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     solution: Option<Summary>,
+    /// The most loaded outputs that are not within their limits.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<schema::AnyObject>")]
+    violations: Vec<OutputValue>,
 }
 
 async fn run(mut call: Call) -> Outcome {
     let mut arguments: Arguments = call.parse()?;
     let (name, selection) =
         (session_name(&arguments.session_id)?, Selection::new(arguments.entries.take())?);
-    if selection.indices().is_some() {
-        // An invalid index must not fail the call after its update has been applied.
-        selection
-            .check(call.access.node.status(call.resolve(name.as_str()).await?).await?.unknowns)?;
+    if let Some(ids) = selection.0.ids.as_ref().filter(|_| arguments.add_nodes.is_none()) {
+        // An invalid entry must not fail the call after its update has been applied.
+        let session = call.resolve(name.as_str()).await?;
+        selection.check(call.access.node.status(session).await?.unknowns)?;
+        call.access.node.indices(session, ids).await?;
     }
     let (system_version, duplicate, warnings) = apply(&call, name, arguments).await?;
     let applied = match duplicate {
@@ -87,15 +108,26 @@ async fn run(mut call: Call) -> Outcome {
         false => format!("The update was applied as version {}.", system_version.0),
     };
     if call.access.node.require(Permission::Read).is_err() {
-        return Ok(Output::new(applied, &Updated { system_version, duplicate, solution: None }));
+        return Ok(Output::new(
+            applied,
+            &Updated { system_version, duplicate, solution: None, violations: vec![] },
+        ));
     }
-    let summary =
+    let (summary, mut violations) =
         summarize(&call, (name, system_version), &selection, &warnings).await.map_err(|it| {
             let detail = format!("{applied} Do not send it again. But {}", it.0.detail);
             Problem { detail, retry_after: None, ..*it.0 }
         })?;
-    let text = format!("{applied}\n{summary}");
-    Ok(Output::new(text, &Updated { system_version, duplicate, solution: Some(summary) }))
+    let (mut text, count) = (format!("{applied}\n{summary}"), violations.len());
+    violations.truncate(MAX_VIOLATIONS);
+    if count > 0 {
+        let worst = Vec::from_iter(violations.iter().map(describe_value)).join("; ");
+        text += &format!("\nOutputs not within their limits: {count}. {worst}");
+    }
+    Ok(Output::new(
+        text,
+        &Updated { system_version, duplicate, solution: Some(summary), violations },
+    ))
 }
 
 async fn apply(
@@ -109,6 +141,10 @@ async fn apply(
         ("delta_matrix", arguments.delta_matrix),
         ("matrix_updates", arguments.matrix_updates),
         ("edge_updates", arguments.edge_updates),
+        ("remove_edges", arguments.remove_edges),
+        ("remove_nodes", arguments.remove_nodes),
+        ("add_nodes", arguments.add_nodes),
+        ("add_edges", arguments.add_edges),
         ("source_node", arguments.update_id.as_ref().map(|_| "mcp".into())),
         ("update_id", arguments.update_id.map(Value::from)),
     ]);
@@ -130,10 +166,22 @@ async fn summarize(
     (name, version): (SessionName, SystemVersion),
     selection: &Selection,
     warnings: &[Warning],
-) -> Result<Summary, HttpProblem> {
+) -> Result<(Summary, Vec<OutputValue>), HttpProblem> {
     let session = call.resolve(name.as_str()).await?;
-    let read =
-        call.access.node.read_solved(session, version, DEFAULT_WAIT, selection.indices()).await?;
+    let read = call.access.node.read_solved(session, version, DEFAULT_WAIT, &selection.0).await?;
     let is_settled = read.solves(Some(version));
-    Ok(Summary::new(&(read, is_settled), selection, warnings)?)
+    let has_outputs = is_settled && read.status.output_count() > 0;
+    let (summary, mut values) = (Summary::new(&(read, is_settled), selection, warnings)?, vec![]);
+    if has_outputs {
+        values = call
+            .access
+            .node
+            .reserved_outputs(session, OutputSelection::Limited, None)
+            .await?
+            .0
+            .values;
+        values.retain(|output| output.state != LimitState::Within);
+        values.sort_by(|a, b| b.loading.unwrap_or(1.0).total_cmp(&a.loading.unwrap_or(1.0)));
+    }
+    Ok((summary, values))
 }

@@ -105,12 +105,14 @@ async fn run(mut call: Call) -> Outcome {
 
 /// Truncates the lists of `case`, and appends a line about it to `text`.
 fn abridge(case: &mut CaseLine, max_values: usize, text: &mut String) {
-    let omitted = case.values.len().max(case.violations).saturating_sub(max_values);
-    case.values.truncate(max_values);
-    case.islands.truncate(MAX_ISLANDS);
-    let mut parts: Vec<String> = case.values.iter().map(describe_value).collect();
+    let omitted = case.result.values.len().max(case.result.violations).saturating_sub(max_values);
+    case.result.values.truncate(max_values);
+    case.result.islands.truncate(MAX_ISLANDS);
+    let mut parts: Vec<String> = case.result.values.iter().map(describe_value).collect();
     parts.extend((omitted > 0).then(|| format!("further values: {omitted}")));
-    for island in &mut case.islands {
+    let counts = Some(case.result.violation_counts).filter(|it| *it != Default::default());
+    parts.extend(counts.map(|counts| format!("violations {counts}")));
+    for island in &mut case.result.islands {
         island.unknowns.truncate(MAX_ISLAND_UNKNOWNS);
         let unknowns = Vec::from_iter(island.unknowns.iter().map(ToString::to_string)).join(", ");
         let (count, imbalance) = (island.count, island.imbalance);

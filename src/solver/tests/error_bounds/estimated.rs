@@ -68,7 +68,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
                 // The unsettled updates to `A` have grown so large that it could be singular.
                 break;
             }
-            let current = live.x();
+            let current = live.iterate();
             let error = x.iter().zip(&current).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
             states += 1;
             underestimates += u32::from(error > bound.absolute);
@@ -98,14 +98,14 @@ fn estimate_is_rarely_below_true_error() {
 fn indefinite_grid_gets_useful_estimate() {
     let system = power_grid("case9241pegase");
     let mut live = with_estimate(&system, MethodName::Hybrid).expect("the bound is an estimate");
-    let before = live.x();
+    let before = live.iterate();
     let mut update = Update::default();
     update.edit_rhs(100, Change::Add(1e-3), None);
     live.apply(&update).unwrap();
     let bound = live.error_bound();
     assert_eq!(bound.kind, BoundKind::Estimated);
     settle(&mut live).unwrap();
-    let settled = live.x();
+    let settled = live.iterate();
     let error = before.iter().zip(&settled).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
     assert!(error <= bound.absolute, "{error:e} {bound:?}");
     assert!(bound.absolute < 1e6 * error, "{error:e} {bound:?}");
@@ -129,6 +129,6 @@ fn failed_scaling_search_falls_back_to_estimate() {
     assert_eq!(bound.kind, BoundKind::Estimated);
     let options = Options { method: MethodName::Direct, tolerance: 1e-13, ..Options::default() };
     let x = solve(current_system(&live), None, options).unwrap().x;
-    let error = x.iter().zip(live.x()).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
+    let error = x.iter().zip(live.iterate()).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
     assert!(error > 1e-3 && error <= bound.absolute, "{error:e} {bound:?}");
 }

@@ -64,7 +64,7 @@ fn random_update(rng: &mut ChaCha8Rng, n: usize) -> Update {
     let mut update = Update::default();
     for _ in 0..1 + uniform_index(rng, 3) {
         match uniform_index(rng, 3) {
-            0 => update.edit_rhs(uniform_index(rng, n), Change::Add(uniform_signed(rng)), None),
+            0 => _ = update.edit_rhs(uniform_index(rng, n), Change::Add(uniform_signed(rng)), None),
             // This often adds a new entry, and sometimes destroys diagonal dominance.
             1 => {
                 let (row, col) = (uniform_index(rng, n), uniform_index(rng, n));

@@ -86,7 +86,7 @@ impl Model {
         let (n, row) = (self.n, uniform_index(rng, self.n));
         if uniform(rng) < 0.3 {
             self.rhs[row] *= 1.0 + uniform_signed(rng);
-            return Update::new().set_rhs(row, self.rhs[row]);
+            return Update::new().set_rhs(row, self.rhs[row]).clone();
         }
         let col = uniform_index(rng, n);
         let old = self.matrix[row * n + col];
@@ -98,7 +98,7 @@ impl Model {
             _ => size * (1.0 + 0.3 * uniform_signed(rng)),
         };
         self.matrix[row * n + col] = new;
-        Update::new().set_entry(row, col, new)
+        Update::new().set_entry(row, col, new).clone()
     }
 }
 
@@ -170,7 +170,7 @@ fn check_solver(solver: &mut Solver, model: &mut Model, coverage: &mut Coverage)
     let bound = solver.error_bound();
     if bound.kind == BoundKind::Proven {
         let entries = Vec::from_iter((0..model.n).map(|row| solver.entry(row).unwrap().1.absolute));
-        model.x = solver.x();
+        model.x = solver.iterate();
         coverage.check(model, bound.absolute, bound.relative, &entries);
     }
     bound.kind == BoundKind::Proven

@@ -123,7 +123,7 @@ fn compare_with_cold(live: &mut Solver, a: &Dense, b: &[f64], context: &str) -> 
             "missing error bound: {context}"
         );
         let bound = bound + cold.error_bound;
-        let x = live.x();
+        let x = live.iterate();
         assert_solved(a, b, &x, 1e-8, context);
         let error = x.iter().zip(&cold.x).map(|(x, cold)| (x - cold).abs()).fold(0.0, f64::max);
         assert!(error <= bound, "error {error:e} > bound {bound:e}: {context}");
@@ -231,7 +231,7 @@ fn factorization_is_reused_while_only_b_changes() {
             let setups = setups(&run(&mut live)).count();
             assert!(round == 0 || setups == 0, "{setups} setups, ground {ground:e}");
             assert!(live.is_settled());
-            assert_solved(&a, &b, &live.x(), 1e-8, "after moving a load");
+            assert_solved(&a, &b, &live.iterate(), 1e-8, "after moving a load");
         }
         a[0][0] -= ground;
     }

@@ -82,7 +82,7 @@ fn check(
             "{context}: a cold solve has bound {:e}",
             cold.error_bound
         );
-        let x = live.x();
+        let x = live.iterate();
         let Some(exact) = dense_solution(&a, &b) else { continue };
         let error = x.iter().zip(&exact).map(|(x, exact)| (x - exact).abs()).fold(0.0, f64::max);
         *states += 1;

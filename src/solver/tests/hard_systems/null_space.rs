@@ -136,7 +136,7 @@ fn cancelled_singular_solve_resumes_to_same_result() {
                     cancel.reset()
                 }
                 if let StepReport::Finished { outcome, .. } = step(&mut cold) {
-                    return (index, outcome, undetermined(&mut cold), cold.x());
+                    return (index, outcome, undetermined(&mut cold), cold.iterate());
                 }
             }
             panic!("the solve did not terminate");

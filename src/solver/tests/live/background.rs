@@ -2,6 +2,7 @@
 //! of an inline setup. Whatever has changed by the time a setup completes, a settled state solves
 //! the current system and all bounds hold.
 
+use crate::tests::support::update_for;
 use std::time::Duration;
 
 use MethodName::{Bicgstab, Cg, Direct, Gmres};
@@ -76,7 +77,7 @@ fn background_setup_gives_same_result_as_inline() {
         }
         assert!(solver.is_settled() && (jobs > 0 || method == MethodName::Hybrid), "{method}");
         assert_eq!(solver.iterations(), expected.iterations, "{method}");
-        assert!(solver.x() == expected.x, "{method}");
+        assert!(solver.iterate() == expected.x, "{method}");
     }
 }
 
@@ -93,7 +94,8 @@ fn setup_for_older_matrix_solves_current_one() {
             update_values(&mut solver, &mut model, &mut rng, 10);
             // Add entries to the sparsity pattern.
             let (row, col) = (rng.below(n / 2), n / 2 + rng.below(n / 2));
-            let link = Update::new().add_entry(row, col, -0.1).add_entry(col, row, -0.1);
+            let mut link =
+                Update::new().add_entry(row, col, -0.1).add_entry(col, row, -0.1).clone();
             model.update(&mut solver, link.add_entry(row, row, 0.1).add_entry(col, col, 0.1));
             assert!(next_job(&mut solver).is_none(), "{method}: only one setup may run at a time");
             install(&mut solver, *job, &mut ModeledTimer::default());
@@ -108,8 +110,8 @@ fn setup_is_outdated_by_an_update_of_every_row() {
     let (mut solver, mut model) = start(&system, options);
     for _ in 0..4 {
         let job = next_job(&mut solver);
-        let grow = |update: Update, row| update.add_entry(row, row, 0.5);
-        model.update(&mut solver, (0..system.order()).fold(Update::new(), grow));
+        let grow = |update: &mut Update, row| _ = update.add_entry(row, row, 0.5);
+        model.update(&mut solver, update_for(0..system.order(), grow));
         job.into_iter().for_each(|job| install(&mut solver, *job, &mut ModeledTimer::default()));
     }
     check_residual(&mut solver, &model, "after the burst of updates");
@@ -226,7 +228,7 @@ fn random_updates_are_solved_with_delayed_setups() {
                 assert!(condition > 1e7, "{context}: {error}, condition {condition:e}");
                 stopped += 1;
             } else {
-                let found = model.residual_norm(&session.solver.x());
+                let found = model.residual_norm(&session.solver.iterate());
                 assert!(found <= 1e-8 * norm(&model.b) * (1.0 + 1e-6), "{context}: {found:e}");
                 settled += 1;
             }

@@ -34,7 +34,8 @@ impl History {
         assert!(version >= self.version, "version {version} is settled after {}", self.version);
         self.updates[self.version..version].iter().for_each(|update| self.model.apply(update));
         self.version = version;
-        let (found, rhs_norm) = (self.model.residual_norm(&self.solver.x()), norm(&self.model.b));
+        let (found, rhs_norm) =
+            (self.model.residual_norm(&self.solver.iterate()), norm(&self.model.b));
         let context = format!("‖r‖ = {found:e}, ‖b‖ = {rhs_norm:e}, {settlement:?}");
         assert!(found <= 1e-8 * rhs_norm, "{context}");
         // The second term is the rounding error of the model's residual.
@@ -74,10 +75,12 @@ fn convection(side: usize, seed: u64) -> LinearSystem {
 fn mixed_update(rng: &mut TestRng, n: usize, method: MethodName, round: usize) -> Update {
     let row = rng.below(n);
     match round % 3 {
-        0 => Update::new().add_entry(row, row, 0.08 * rng.number()),
+        0 => Update::new().add_entry(row, row, 0.08 * rng.number()).clone(),
         // CG needs a symmetric matrix.
-        1 if method != Cg => Update::new().add_entry(row, rng.below(n), 1e-3 * rng.number()),
-        _ => Update::new().add_rhs(row, 0.1 * rng.number()),
+        1 if method != Cg => {
+            Update::new().add_entry(row, rng.below(n), 1e-3 * rng.number()).clone()
+        }
+        _ => Update::new().add_rhs(row, 0.1 * rng.number()).clone(),
     }
 }
 
@@ -92,7 +95,8 @@ fn started_version_is_solved_despite_rhs_updates() {
     ] {
         let (n, mut rng) = (system.order(), TestRng::seeded(7));
         let mut history = History::new(&system, preconditioned(method, preconditioner));
-        let solved = history.run(400, |_| Update::new().add_rhs(rng.below(n), 0.1 * rng.number()));
+        let solved =
+            history.run(400, |_| Update::new().add_rhs(rng.below(n), 0.1 * rng.number()).clone());
         assert!(
             solved.len() >= 8 && solved[solved.len() - 1].0 + 80 >= 400,
             "{method}: {solved:?}"
@@ -141,9 +145,10 @@ fn entries_inserted_during_a_solve_belong_to_later_version() {
             positions
                 .into_iter()
                 .filter(|(row, col)| row != col)
-                .fold(Update::new(), |it, (row, col)| {
+                .fold(&mut Update::new(), |it, (row, col)| {
                     it.set_entry(row, col, 1e-4 * (2.0 + rng.number()))
                 })
+                .clone()
         });
         assert!(solved.len() >= min_solved, "side {side}: {solved:?}");
     }
@@ -155,11 +160,11 @@ fn settlement_is_withdrawn_once_x_moves() {
     let mut history = History::new(&system, options_for(MethodName::GaussSeidel));
     settle(&mut history.solver).unwrap();
     assert_eq!(history.settled_version(), Some(0));
-    (0..900).for_each(|row| history.apply(Update::new().add_rhs(25 * row, 1.5)));
+    (0..900).for_each(|row| history.apply(Update::new().add_rhs(25 * row, 1.5).clone()));
     assert_eq!(history.settled_version(), Some(0), "x has not changed");
     history.solver.step(0).unwrap();
     history.settled_version();
-    history.apply(Update::new().add_rhs(3, 1.5));
+    history.apply(Update::new().add_rhs(3, 1.5).clone());
     while has_work(&history.solver) {
         history.settled_version();
         step(&mut history.solver);

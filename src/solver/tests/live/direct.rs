@@ -1,6 +1,7 @@
 //! Tests of the direct method under updates, against dense elimination with pivoting and against a
 //! solve from scratch.
 
+use crate::tests::support::update_for;
 use proptest::prelude::*;
 
 use super::*;
@@ -23,7 +24,7 @@ fn with_random_rhs(dense: &Dense, seed: u64) -> LinearSystem {
 /// Settles the solver, and asserts that `x` is within the relative `tolerance` of `expected`.
 fn check_close(solver: &mut Solver, expected: &[f64], tolerance: f64) {
     settle(solver).unwrap();
-    let error = max_difference(&solver.x(), expected) / max_abs(expected);
+    let error = max_difference(&solver.iterate(), expected) / max_abs(expected);
     assert!(error <= tolerance, "version {}: relative error {error:e}", solver.version());
 }
 
@@ -119,13 +120,13 @@ proptest! {
             } else if model.entry(row, col) != 0.0 {
                 // Preserve dominance, so that no pivot can vanish.
                 let growth = 0.05_f64.copysign(model.entry(row, row));
-                let widen = Update::new().add_entry(row, row, growth);
+                let mut widen = Update::new().add_entry(row, row, growth).clone();
                 model.update(&mut solver, widen.add_entry(row, col, delta));
             }
             settle(&mut solver).unwrap();
             let (read, _) = solver.entry(row).unwrap();
             check_close(&mut solver, &model.solution(), 1e-10);
-            prop_assert_eq!(solver.x()[row].to_bits(), read.to_bits());
+            prop_assert_eq!(solver.iterate()[row].to_bits(), read.to_bits());
         }
     }
 }
@@ -190,11 +191,11 @@ fn matrices_that_need_pivoting_are_solved() {
         let mut shifted = a.clone();
         (0..a.len()).for_each(|row| shifted[row][row] = 10.0);
         let (mut solver, mut model) = start_direct(&with_random_rhs(&shifted, 11));
-        let restore = |update: Update, row: usize| update.set_entry(row, row, a[row][row]);
+        let restore = |update: &mut Update, row: usize| _ = update.set_entry(row, row, a[row][row]);
         for update in [
-            Update::new().add_rhs(0, 1.0),
-            (0..a.len()).fold(Update::new(), restore),
-            Update::new().add_rhs(1, 1.0),
+            Update::new().add_rhs(0, 1.0).clone(),
+            update_for(0..a.len(), restore),
+            Update::new().add_rhs(1, 1.0).clone(),
         ] {
             model.update(&mut solver, update);
             check_close(&mut solver, &model.solution(), 1e-13);
@@ -212,7 +213,7 @@ fn update_that_cancels_a_pivot_can_be_reverted() {
         let fatal = -1.0 / dense_solution(&a, &unit).unwrap()[row];
         model.update(&mut solver, Update::new().add_entry(row, row, fatal));
         drop(settle(&mut solver));
-        assert!(solver.x().iter().all(|x| x.is_finite()));
+        assert!(solver.iterate().iter().all(|x| x.is_finite()));
         model.update(&mut solver, Update::new().set_entry(row, row, a[row][row]));
         check_close(&mut solver, &expected, 1e-10);
     }
@@ -227,7 +228,7 @@ fn change_of_every_entry_is_solved_to_full_accuracy() {
         let mut update = Update::new();
         for (index, (value, (row, col))) in system.matrix().iter().enumerate() {
             let factor = 1.0 + size + 1e-5 * (index as f64).sin();
-            update = update.set_entry(row as usize, col as usize, value * factor);
+            update.set_entry(row as usize, col as usize, value * factor);
         }
         model.update(&mut solver, update);
         check_close(&mut solver, &model.solution(), 1e-12);
@@ -241,13 +242,13 @@ fn same_updates_give_same_bits_regardless_of_reads() {
         let mut solver = live_solver(&system, options_for(MethodName::Direct));
         for step in 0..100 {
             let row = step * 37 % system.order();
-            solver.apply(&Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25)).unwrap();
+            solver.apply(Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25)).unwrap();
             settle(&mut solver).unwrap();
             if has_reads {
                 solver.entry(step).unwrap();
             }
         }
-        Vec::from_iter(solver.x().into_iter().map(f64::to_bits))
+        Vec::from_iter(solver.iterate().into_iter().map(f64::to_bits))
     };
     assert_eq!(run(true), run(false));
 }

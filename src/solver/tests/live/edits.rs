@@ -33,7 +33,7 @@ fn random_edits(
         match col == n {
             true => edit.edit_rhs(row, change, old),
             false => edit.edit_entry(row, col, change, old),
-        }
+        };
         model.apply(&edit);
         update.append(edit);
     }
@@ -50,7 +50,7 @@ fn assert_same_system(solver: &Solver, model: &Model) {
 
 /// Asserts that the reported residual norm is `‖b − A x‖₂`, up to the rounding of its terms.
 fn assert_true_residual(solver: &mut Solver, model: &Model) {
-    let (reported, x) = (solver.residual_norm(), solver.x());
+    let (reported, x) = (solver.residual_norm(), solver.iterate());
     let terms = model.rows.iter().zip(&model.b);
     let sizes =
         terms.map(|(row, b)| row.iter().fold(b.abs(), |sum, (col, a)| sum + (a * x[*col]).abs()));
@@ -103,7 +103,7 @@ fn invalid_update_changes_nothing() {
     let system = gallery::diagonally_dominant(50, 250, 5).unwrap();
     let (mut solver, mut model) = start(&system, Options::default());
     let before = solver.solution();
-    let mut update = Update::new().add_rhs(3, 1.0);
+    let mut update = Update::new().add_rhs(3, 1.0).clone();
     update.edit_entry(4, 4, Change::Set(9.0), Some(model.entry(4, 4)));
     update.edit_entry(7, 9, Change::Set(2.0), None);
     let valid = || update.clone();
@@ -118,8 +118,8 @@ fn invalid_update_changes_nothing() {
         (valid().set_entry(0, col, 0.0), Entries, 2, EditError::ColOutOfRange { col, order: 50 }),
         (valid().add_entry(0, 0, value), Entries, 2, EditError::NotFinite { value }),
         // The condition is compared with the value left by the earlier edit of the same entry.
-        (expecting(4, 4, 5.0), Entries, 2, EditError::Stale { current: 9.0, expected: 5.0 }),
-        (expecting(7, 9, -value), Entries, 2, EditError::OldValueNotFinite { value: -value }),
+        (&mut expecting(4, 4, 5.0), Entries, 2, EditError::Stale { current: 9.0, expected: 5.0 }),
+        (&mut expecting(7, 9, -value), Entries, 2, EditError::OldValueNotFinite { value: -value }),
         (
             valid().set_rhs(8, MAX_VALUE).add_rhs(8, MAX_VALUE),
             Rhs,
@@ -127,7 +127,7 @@ fn invalid_update_changes_nothing() {
             EditError::TooLarge { value: 2.0 * MAX_VALUE },
         ),
     ] {
-        let errors = rejection(&mut solver, &invalid).expect("the update is invalid");
+        let errors = rejection(&mut solver, invalid).expect("the update is invalid");
         assert_eq!(errors.len(), 1);
         assert_eq!((errors[0].field, errors[0].index, errors[0].error), (field, index, error));
         assert_same_system(&solver, &model);
@@ -147,12 +147,12 @@ fn matrix_grows_exactly_to_its_entry_limit() {
     let (position, errors) = (0..100 * 100)
         .map(|index| (index / 100, index % 100))
         .find_map(|(row, col)| {
-            Some(((row, col), rejection(&mut solver, &Update::new().add_entry(row, col, 1e-6))?))
+            Some(((row, col), rejection(&mut solver, Update::new().add_entry(row, col, 1e-6))?))
         })
         .expect("a dense matrix exceeds the limit");
     assert_eq!(errors[0].error, EditError::TooManyEntries { max_entries });
     // Setting a missing entry to zero does not insert it.
-    solver.apply(&Update::new().set_entry(position.0, position.1, 0.0)).unwrap();
+    solver.apply(Update::new().set_entry(position.0, position.1, 0.0)).unwrap();
     assert_eq!(solver.matrix().nnz(), max_entries);
 }
 

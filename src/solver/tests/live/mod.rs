@@ -64,9 +64,9 @@ impl Model {
     }
 
     /// Applies `update` to both the model and `solver`.
-    fn update(&mut self, solver: &mut Solver, update: Update) {
-        self.apply(&update);
-        solver.apply(&update).unwrap();
+    fn update(&mut self, solver: &mut Solver, update: impl std::borrow::Borrow<Update>) {
+        self.apply(update.borrow());
+        solver.apply(update.borrow()).unwrap();
     }
 
     /// Returns `b − A x`.
@@ -119,7 +119,7 @@ fn start(system: &LinearSystem, options: Options) -> (Solver, Model) {
 /// Settles the solver, and asserts that `x` solves the model's system to the default tolerance.
 fn check_residual(solver: &mut Solver, model: &Model, context: &str) {
     assert_eq!(settle(solver), Ok(()), "{context}");
-    let (found, allowed) = (model.residual_norm(&solver.x()), 1e-8 * norm(&model.b));
+    let (found, allowed) = (model.residual_norm(&solver.iterate()), 1e-8 * norm(&model.b));
     assert!(found <= allowed * (1.0 + 1e-9), "{context}: {found:e} > {allowed:e}");
 }
 
@@ -136,7 +136,7 @@ fn check_bound(solver: &mut Solver, model: &Model, context: &str) {
         // Estimated bounds are tested statistically in `error_bounds::estimated`.
         return;
     }
-    let (x, exact) = (solver.x(), model.solution());
+    let (x, exact) = (solver.iterate(), model.solution());
     // Allow for the rounding error of the dense solver.
     let (error, slack) = (max_difference(&x, &exact), 1e-12 * max_abs(&exact));
     assert!(error <= bound.absolute + slack, "{context}: error {error:e}, bound {bound}");

@@ -1,5 +1,6 @@
 //! Tests of updates that are solved one after another, with every method.
 
+use crate::tests::support::update_for;
 use MethodName::{Bicgstab, Cg, Direct, GaussSeidel, Gmres, Hybrid, Jacobi};
 
 use super::*;
@@ -46,11 +47,10 @@ fn dominant_systems_match_dense_elimination_with_every_method() {
                 let mut update = Update::new();
                 for _ in 0..rng.below(5) {
                     let (row, col, weight) = (rng.below(n), rng.below(n), rng.number());
-                    update = update.add_rhs(row, rng.number());
+                    update.add_rhs(row, rng.number());
                     if row != col {
                         // The row stays dominant.
-                        update =
-                            update.add_entry(row, col, weight).add_entry(row, row, weight.abs());
+                        update.add_entry(row, col, weight).add_entry(row, row, weight.abs());
                     }
                 }
                 model.update(&mut solver, update);
@@ -71,16 +71,16 @@ fn reported_residual_matches_x_at_every_step_of_wide_updates() {
         for round in 0..rounds {
             let mut update = Update::new();
             for row in 0..[n, n / 3, 1][round % 3] {
-                update = update.set_rhs(row, rng.number());
+                update.set_rhs(row, rng.number());
                 if round == 1 {
-                    update =
-                        update.add_entry(row, (row * 7 + 13) % n, 0.25).add_entry(row, row, 0.25);
+                    update.add_entry(row, (row * 7 + 13) % n, 0.25).add_entry(row, row, 0.25);
                 }
             }
             model.update(&mut solver, update);
             assert!(!solver.is_settled(), "round {round}");
             run_until(&mut solver, |solver| {
-                let (reported, found) = (solver.residual_norm(), model.residual_norm(&solver.x()));
+                let (reported, found) =
+                    (solver.residual_norm(), model.residual_norm(&solver.iterate()));
                 let slack = 1e-12 * norm(&model.b);
                 assert!(
                     (reported - found).abs() <= slack,
@@ -100,7 +100,7 @@ fn zero_rhs_gives_zero_solution_and_accepts_further_updates() {
     assert!(!solver.is_settled());
     settle(&mut solver).unwrap();
     assert_eq!((solver.state().rhs_norm, solver.state().residual_threshold), (0.0, 0.0));
-    assert_eq!(solver.x(), [0.0; 30]);
+    assert_eq!(solver.iterate(), [0.0; 30]);
     let exact = ErrorBound { kind: BoundKind::Proven, absolute: 0.0, relative: Some(0.0) };
     assert_eq!(solver.error_bound(), exact);
     model.update(&mut solver, Update::new().set_rhs(4, 1e-3));
@@ -114,7 +114,7 @@ fn tolerance_follows_rhs_scale() {
     for factor in [1e3, 1e-6, 0.97, 1e5, 1e-3] {
         let scaled = Vec::from_iter(model.b.iter().map(|b| b * factor));
         model.update(&mut solver, Update::new().set_rhs_range(0, &scaled));
-        let is_solved = model.residual_norm(&solver.x()) <= 1e-8 * norm(&model.b);
+        let is_solved = model.residual_norm(&solver.iterate()) <= 1e-8 * norm(&model.b);
         assert!(is_solved || !solver.is_settled(), "{factor}");
         check_solves(&mut solver, &model, "scaled");
     }
@@ -129,13 +129,13 @@ fn error_after_edit(
     value: f64,
 ) -> Option<crate::Error> {
     let (mut solver, mut model) = start(&gallery::poisson_2d(8, 1).unwrap(), options_for(method));
-    let revert = Update::new().set_entry(row, col, model.entry(row, col));
+    let revert = Update::new().set_entry(row, col, model.entry(row, col)).clone();
     model.update(&mut solver, Update::new().set_entry(row, col, value));
     let error = settle(&mut solver).err();
     if error.is_none() {
         check_solves(&mut solver, &model, "after the edit");
     }
-    assert!(solver.x().iter().all(|x| x.is_finite()));
+    assert!(solver.iterate().iter().all(|x| x.is_finite()));
     model.update(&mut solver, revert);
     check_solves(&mut solver, &model, "after reverting the edit");
     error
@@ -199,12 +199,12 @@ fn check_indefinite_grid(name: &str, steps: usize) {
     let mut by_factor = 0;
     for step in 0..steps {
         let row = rng.below(model.order());
-        let mut update = Update::new().add_rhs(row, 0.1 * rng.number());
+        let mut update = Update::new().add_rhs(row, 0.1 * rng.number()).clone();
         // Change the susceptance of a line: two diagonal and two off-diagonal entries.
         if let Some((&col, value)) = model.rows[row].iter().find(|(col, _)| **col != row) {
             let change = 0.05 * value * rng.number();
-            update = update.add_entry(row, col, change).add_entry(col, row, change);
-            update = update.add_entry(row, row, -change).add_entry(col, col, -change);
+            update.add_entry(row, col, change).add_entry(col, row, change);
+            update.add_entry(row, row, -change).add_entry(col, col, -change);
         }
         model.update(&mut solver, update);
         check_residual(&mut solver, &model, &format!("{name}, step {step}"));
@@ -239,14 +239,15 @@ fn singular_update_fails_and_later_fix_recovers() {
     for n in [12, 260] {
         let (mut solver, mut model) = start(&dominant(n, &mut rng), Options::default());
         let a = model.to_dense();
-        let set_row =
-            |row: &[f64]| (0..n).fold(Update::new(), |it, col| it.set_entry(4, col, row[col]));
+        let set_row = |row: &[f64]| {
+            (0..n).fold(&mut Update::new(), |it, col| it.set_entry(4, col, row[col])).clone()
+        };
         // Two equal rows with different right-hand sides, then a row of zeros.
         for row in [&a[3], &vec![0.0; n]] {
             model.update(&mut solver, set_row(row).set_rhs(3, 1.0).set_rhs(4, -1.0));
             let error = settle(&mut solver).expect_err("the system has no solution");
             assert_eq!(error.kind().code(), "singular", "{error}");
-            assert!(!has_work(&solver) && solver.x().iter().all(|x| x.is_finite()));
+            assert!(!has_work(&solver) && solver.iterate().iter().all(|x| x.is_finite()));
             assert_eq!(solver.error_bound().kind, BoundKind::None);
         }
         model.update(&mut solver, set_row(&a[4]));
@@ -300,8 +301,9 @@ fn preconditioner_is_rebuilt_at_once_after_edits_of_many_entries() {
         let (mut solver, mut model) = start(&system, preconditioned(Cg, preconditioner));
         settle(&mut solver).unwrap();
         let (first, mut rng) = (solver.iterations(), TestRng::seeded(1));
-        let grow = |update: Update, row| update.add_entry(row, row, 1e3 * rng.number().abs());
-        model.update(&mut solver, (0..system.order()).step_by(2).fold(Update::new(), grow));
+        let grow =
+            |update: &mut Update, row| _ = update.add_entry(row, row, 1e3 * rng.number().abs());
+        model.update(&mut solver, update_for((0..system.order()).step_by(2), grow));
         check_solves(&mut solver, &model, &format!("{preconditioner}"));
         // The larger diagonal makes the system easier, unless the preconditioner is that of the old one.
         let second = solver.iterations() - first;

@@ -77,8 +77,8 @@ fn invalid_definitions_name_their_element() {
     let damages: [(Damage, NetworkField, usize); 10] = [
         (|it| it.labels.as_mut().unwrap()[1] = "n0".into(), NetworkField::Labels, 1),
         (|it| it.labels.as_mut().unwrap().truncate(1), NetworkField::Labels, 1),
-        (|it| it.injection[1] = f64::NAN, NetworkField::Injection, 1),
-        (|it| it.injection.clear(), NetworkField::Injection, 0),
+        (|it| it.b[1] = f64::NAN, NetworkField::B, 1),
+        (|it| it.b.clear(), NetworkField::B, 0),
         (|it| edge(it).name.clear(), NetworkField::Edges, 1),
         (|it| it.labels.as_mut().unwrap()[1].clear(), NetworkField::Labels, 1),
         (|it| edge(it).to = Some(2.into()), NetworkField::Edges, 1),
@@ -96,15 +96,17 @@ fn invalid_definitions_name_their_element() {
 
 #[test]
 fn rejected_update_changes_nothing_and_suggests_the_closest_name() {
-    let (mut solver, valid) = (two_lines().solver(), Update::new().set_edge("e0", 0.0));
-    let error = network_error(solver.apply(&valid.clone().set_edge("E1", 1.0)));
+    let (mut solver, valid) = (two_lines().solver(), Update::new().set_edge("e0", 0.0).clone());
+    let error = network_error(solver.apply(valid.clone().set_edge("E1", 1.0)));
     assert_eq!((error.index, error.is_unknown_name, error.closest), (1, true, Some("e1".into())));
     let mut stale = valid.clone();
     stale.replace_outputs(vec![spread()]);
-    stale.edit_rhs_at("n0".into(), Change::Add(1.0), Some(7.0));
-    let overflowing = Update::new().set_edge(0, MAX_VALUE).set_edge(1, MAX_VALUE);
-    for update in [stale, overflowing, valid.clone().set_entry(0, 0, 1.0), valid.add_rhs(2, 1.0)] {
-        assert_eq!(solver.apply(&update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
+    stale.edit_rhs("n0", Change::Add(1.0), Some(7.0));
+    let overflowing = Update::new().set_edge(0, MAX_VALUE).set_edge(1, MAX_VALUE).clone();
+    for update in
+        [&stale, &overflowing, valid.clone().set_entry(0, 0, 1.0), valid.clone().add_rhs(2, 1.0)]
+    {
+        assert_eq!(solver.apply(update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
     }
     assert!(solver.replace(Some(solver.matrix().into()), None).is_err());
     assert_eq!((solver.version(), solver.network()), (0, two_lines().solver().network()));
@@ -125,18 +127,18 @@ fn matrix_system_takes_labels_outputs_and_limits() {
             Network::new(NetworkDefinition { order: 2, labels, ..Default::default() }).unwrap(),
         )
         .unwrap();
-    let (mut update, mut later) = (Update::new().set_rhs(1, 4.0), Update::new());
-    later.edit_rhs_at("n0".into(), Change::Add(4.0), None);
-    later.edit_entry_at("n1".into(), "n1".into(), Change::Set(2.0), None);
+    let (mut update, mut later) = (Update::new().set_rhs(1, 4.0).clone(), Update::new());
+    later.edit_rhs("n0", Change::Add(4.0), None);
+    later.edit_entry("n1", "n1", Change::Set(2.0), None);
     later.replace_outputs(vec![spread()]);
-    later.edit_limits("spread".into(), Limits { min: None, max: Some(0.5) });
+    later.set_limits("spread", Limits { min: None, max: Some(0.5) });
     update.merge(later);
     assert_eq!(solver.apply(&update), Ok(1));
     solver.settle().unwrap();
     let output = solver.outputs(&OutputSelection::Limited).unwrap().remove(0);
     assert!((output.value.unwrap() - 1.0).abs() <= output.error_bound && output.error_bound < 1e-6);
     assert_eq!((output.state, output.error_bound_kind), (LimitState::Violated, BoundKind::Proven));
-    assert!((output.loading().unwrap() - 2.0).abs() < 1e-6);
+    assert!((output.loading.unwrap() - 2.0).abs() < 1e-6);
     assert!(solver.set_network(two_lines().solver().network().unwrap().clone()).is_err());
 }
 
@@ -153,7 +155,7 @@ fn replacing_b_sets_the_injection_and_keeps_the_offsets() {
 #[test]
 fn diagnosis_of_an_island_uses_labels() {
     let mut solver = two_lines().solver();
-    solver.apply(&Update::new().set_edge("e2", 0.0)).unwrap();
+    solver.apply(Update::new().set_edge("e2", 0.0)).unwrap();
     let error = solver.settle().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Inconsistent);
     assert!(error.to_string().contains("x[n0], x[n1]"), "{error}");

@@ -33,20 +33,20 @@ fn case_equals_the_exact_solution_of_the_changed_system() {
             let (row, col) = (random.below(n), random.below(n));
             let change = b[row] * random.number();
             (a[row][col], b[col]) = (a[row][col] + change, 2.0 * b[col]);
-            case = case.add_entry(row, col, change).set_rhs(col, b[col]);
+            case.add_entry(row, col, change).set_rhs(col, b[col]);
         }
         let result = evaluate(&what_if, &[case], &Report::LargestMoves(n)).remove(0);
         let x = exact::solution(&a.concat(), &b).unwrap();
         assert!(result.method != CaseMethod::FromScratch && result.values.len() == n);
         for it in &result.values {
             exact::assert_within(
-                &exact::error(&x[it.index], it.value.unwrap()),
+                &exact::error(&x[number(&it.name)], it.value.unwrap()),
                 it.error_bound,
                 seed,
             );
             assert!(
                 it.error_bound < 1e-6
-                    && (it.base.unwrap() - before[it.index].to_f64()).abs() < 1e-12
+                    && (it.base.unwrap() - before[number(&it.name)].to_f64()).abs() < 1e-12
             );
         }
         assert!(result.values.is_sorted_by_key(|it| -(it.value.unwrap() - it.base.unwrap()).abs()));
@@ -59,11 +59,13 @@ fn bound_covers_a_case_that_changes_an_entry_by_orders_of_magnitude() {
     let what_if = snapshot(&a, &b, vec![]);
     for value in [1e-6, 1e3, 1e6, 1e9] {
         a[0][0] = value;
-        let (case, x) =
-            (Update::new().set_entry(0, 0, value), exact::solution(&a.concat(), &b).unwrap());
+        let (case, x) = (
+            Update::new().set_entry(0, 0, value).clone(),
+            exact::solution(&a.concat(), &b).unwrap(),
+        );
         for it in evaluate(&what_if, &[case], &Report::LargestMoves(2)).remove(0).values {
             exact::assert_within(
-                &exact::error(&x[it.index], it.value.unwrap()),
+                &exact::error(&x[number(&it.name)], it.value.unwrap()),
                 it.error_bound,
                 value,
             );
@@ -86,8 +88,11 @@ fn repeating_a_large_output_is_rejected() {
 #[test]
 fn case_that_makes_the_matrix_singular_is_an_error_in_its_place() {
     let what_if = snapshot(&vec![vec![0.3, 0.7], vec![0.6, 0.1]], &[1.0, 1.0], vec![]);
-    let cases =
-        [Update::new().set_entry(1, 1, 1.4), Update::new(), Update::new().set_entry(2, 0, 1.0)];
+    let cases = [
+        Update::new().set_entry(1, 1, 1.4).clone(),
+        Update::new(),
+        Update::new().set_entry(2, 0, 1.0).clone(),
+    ];
     let results = what_if.evaluate(&cases, &Report::Limits, &CancelToken::new()).unwrap();
     let codes =
         Vec::from_iter(results.iter().map(|it| it.as_ref().err().map(|it| it.kind().code())));
@@ -98,7 +103,8 @@ fn case_that_makes_the_matrix_singular_is_an_error_in_its_place() {
 fn cases_are_iterated_if_no_factor_fits_in_memory() {
     let (a, b) = gallery::poisson_3d(14, 1).unwrap().into_parts();
     let options = Options { max_memory_bytes: 1_500_000, ..Options::default() };
-    let (case, report) = ([Update::new().add_entry(7, 7, 3.0)], Report::Entries(vec![7.into()]));
+    let (case, report) =
+        ([Update::new().add_entry(7, 7, 3.0).clone()], Report::Entries(vec![7.into()]));
     let [iterated, factorized] = [options, Options::default()].map(|options| {
         let what_if =
             WhatIf::new(a.clone(), b.clone(), None, &options, &CancelToken::new()).unwrap();
@@ -124,7 +130,7 @@ fn sensitivities_to_entries_match_finite_differences() {
     assert!((found.output.value.unwrap() - y(&a)).abs() < 1e-14 && found.entries.len() == 5);
     for EntrySensitivity { row, col, derivative } in found.entries {
         let mut changed = a.clone();
-        changed[row][col] += 1e-7;
+        changed[number(&row)][number(&col)] += 1e-7;
         assert!(((y(&changed) - y(&a)) / 1e-7 - derivative).abs() < 1e-6);
     }
 }

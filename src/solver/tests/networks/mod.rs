@@ -2,6 +2,7 @@
 
 mod definition;
 mod general;
+mod ground;
 mod structure;
 mod what_if;
 
@@ -54,12 +55,12 @@ impl Table {
             self.weights[edge] = random_weight(random, decades) * random.below(2) as f64;
             let offset = (random.below(4) == 0).then(|| random.number());
             self.offsets[edge] = offset.unwrap_or(self.offsets[edge]);
-            update.edit_edge(format!("e{edge}").into(), Some(self.weights[edge]), offset);
+            update.edit_edge(format!("e{edge}"), Some(self.weights[edge]), offset);
         }
         for _ in 0..random.below(3) {
             let node = random.below(self.injection.len());
             self.injection[node] = random.integer(1) * 0.7;
-            update.edit_rhs_at(format!("n{node}").into(), Change::Set(self.injection[node]), None);
+            update.edit_rhs(format!("n{node}"), Change::Set(self.injection[node]), None);
         }
         update
     }
@@ -69,14 +70,22 @@ impl Table {
         let edge = |index: usize| {
             let [from, to] = self.ends[index].map(|node| (node < order).then_some(node.into()));
             let (weight, offset) = (self.weights[index], self.offsets[index]);
-            Edge { name: format!("e{index}"), from, to, weight, offset, limits: self.limits[index] }
+            Edge {
+                name: format!("e{index}"),
+                from,
+                to,
+                weight,
+                shift: 0.0,
+                offset,
+                limits: self.limits[index],
+            }
         };
         NetworkDefinition {
             order,
             labels: Some((0..order).map(|node| format!("n{node}")).collect()),
             edges: Some((0..self.ends.len()).map(edge).collect()),
-            injection: self.injection.clone(),
-            outputs: vec![],
+            b: self.injection.clone(),
+            ..Default::default()
         }
     }
 
@@ -151,8 +160,8 @@ impl Table {
             assert_eq!(output.value.is_none(), is_undetermined, "{output:?} of {self:?}");
             let Some(value) = output.value else { continue };
             exact::assert_within(&exact::error(&flow, value), output.error_bound, (output, self));
-            let is_provable =
-                self.weights.iter().all(|it| *it >= 0.0) || self.weights[output.index] == 0.0;
+            let is_provable = self.weights.iter().all(|it| *it >= 0.0)
+                || self.weights[number(&output.name)] == 0.0;
             assert_eq!(output.error_bound_kind == BoundKind::Proven, is_provable, "{self:?}");
         }
     }
@@ -174,4 +183,9 @@ fn network_error<T: std::fmt::Debug>(result: Result<T, Error>) -> NetworkError {
         advanced::Diagnosis::Network(error) => error.clone(),
         other => panic!("{other:?}"),
     }
+}
+
+/// Returns the index in a name such as `n3` or `e3`.
+fn number(name: &impl ToString) -> usize {
+    name.to_string().trim_start_matches(char::is_alphabetic).parse().unwrap()
 }

@@ -18,7 +18,7 @@ impl Graph {
     fn new(has_edges: bool, method: MethodName) -> (Self, Solver) {
         let mut definition = Table::new(&[1.0], &[(0, 1, 1.0)]).definition();
         if !has_edges {
-            (definition.edges, definition.injection) = (None, vec![]);
+            (definition.edges, definition.b) = (None, vec![]);
         }
         let a = Matrix::from_triplets(1, [(0, 0, 1.0)]);
         let mut solver = Solver::new(a, [1.0], support::options_for(method)).unwrap();
@@ -32,10 +32,10 @@ impl Graph {
         let mut update = Update::new();
         if let Some(name) = self.edges.keys().nth(random.below(8 * size)).cloned() {
             let (u, v, weight) = self.edges.remove(&name).unwrap();
-            update = if self.has_edges {
+            if self.has_edges {
                 update.remove_edge(name)
             } else {
-                couple(update, &u, &v, -weight)
+                couple(&mut update, &u, &v, -weight)
             };
         } else if self.injections.len() > 1 + random.below(4 * size) || self.injections.len() > size
         {
@@ -45,15 +45,15 @@ impl Graph {
                 self.edges.extract_if(.., |_, it| it.0 == node || it.1 == node)
             {
                 if let Some(other) = [u, v].into_iter().find(|it| *it != node && !self.has_edges) {
-                    update = update.add_entry(&*other, &*other, -weight);
+                    update.add_entry(&*other, &*other, -weight);
                 }
             }
-            update = update.remove_node(node);
+            update.remove_node(node);
         }
         let node = format!("n{}", random.below(2 * size));
         if !self.injections.contains_key(&node) {
             self.injections.insert(node.clone(), 0.0);
-            update = match self.has_edges {
+            match self.has_edges {
                 true => update.add_edge(Edge::to_ground(&node, &*node, 1.0)),
                 false => update.add_entry(&*node, &*node, 1.0),
             }
@@ -62,15 +62,16 @@ impl Graph {
         for name in (0..random.below(4)).map(|index| format!("{step}.{index}")) {
             let (u, v, weight) =
                 (self.node(random), self.node(random), 1.0 + random.below(4) as f64);
-            update = match self.has_edges {
+            match self.has_edges {
                 true => update.add_edge(Edge::new(&name, &*u, &*v, weight)),
-                false => couple(update, &u, &v, weight),
+                false => couple(&mut update, &u, &v, weight),
             };
             self.edges.insert(name, (u, v, weight));
         }
         let (node, value) = (self.node(random), random.eighths());
         *self.injections.get_mut(&node).unwrap() += value;
-        update.add_rhs(node, value)
+        update.add_rhs(node, value);
+        update
     }
 
     fn node(&self, random: &mut TestRng) -> String {
@@ -106,7 +107,7 @@ impl Graph {
     }
 }
 
-fn couple(update: Update, u: &str, v: &str, weight: f64) -> Update {
+fn couple<'a>(update: &'a mut Update, u: &str, v: &str, weight: f64) -> &'a mut Update {
     let diagonal = update.add_entry(u, u, weight).add_entry(v, v, weight);
     diagonal.add_entry(u, v, -weight).add_entry(v, u, -weight)
 }
@@ -167,7 +168,7 @@ fn memory_does_not_grow_under_constant_churn() {
 
 #[test]
 fn rejected_structural_update_names_its_cause_and_changes_nothing() {
-    type Damage = fn(Update) -> Update;
+    type Damage = fn(&mut Update) -> &mut Update;
     let damages: [(Damage, NetworkField); 7] = [
         (|it| it.remove_edge("?"), NetworkField::RemoveEdges),
         (|it| it.remove_node("?"), NetworkField::RemoveNodes),
@@ -185,7 +186,7 @@ fn rejected_structural_update_names_its_cause_and_changes_nothing() {
         for step in 0..300 {
             let (update, before) = (graph.change(random, step, 20), state(&solver));
             for (damage, field) in damages {
-                assert_eq!(network_error(solver.apply(&damage(update.clone()))).field, field);
+                assert_eq!(network_error(solver.apply(damage(&mut update.clone()))).field, field);
                 assert!(state(&solver) == before, "{field:?}");
             }
             solver.apply(&update).unwrap();
@@ -196,18 +197,18 @@ fn rejected_structural_update_names_its_cause_and_changes_nothing() {
 #[test]
 fn vacant_position_rejects_edits_and_is_reused() {
     let (_, mut solver) = Graph::new(false, MethodName::Hybrid);
-    solver.apply(&Update::new().add_node("a").set_entry("a", "a", 2.0).remove_node("n0")).unwrap();
+    solver.apply(Update::new().add_node("a").set_entry("a", "a", 2.0).remove_node("n0")).unwrap();
     assert_eq!(solver.network().unwrap().labels().unwrap(), ["", "a"]);
     for update in [
-        Update::new().add_rhs(0, 1.0),
-        Update::new().set_entry(1, 0, 1.0),
-        Update::new().remove_node(0),
+        Update::new().add_rhs(0, 1.0).clone(),
+        Update::new().set_entry(1, 0, 1.0).clone(),
+        Update::new().remove_node(0).clone(),
     ] {
         assert_eq!(solver.apply(&update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
     }
     assert!(solver.replace(None, Some(&[1.0, 1.0])).is_err());
     assert!(solver.replace(Some(Matrix::from_triplets(2, [(1, 1, 1.0)])), None).is_err());
-    solver.apply(&Update::new().add_node("b")).unwrap();
+    solver.apply(Update::new().add_node("b")).unwrap();
     assert_eq!(solver.network().unwrap().labels().unwrap(), ["b", "a"]);
 }
 
@@ -215,13 +216,13 @@ fn vacant_position_rejects_edits_and_is_reused() {
 fn node_that_loses_its_neighbor_is_an_island() {
     let mut solver =
         Table::new(&[0.0, 0.0, 1.0], &[(0, 3, 1.0), (0, 1, 1.0), (1, 2, 1.0)]).solver();
-    solver.apply(&Update::new().remove_node("n1")).unwrap();
+    solver.apply(Update::new().remove_node("n1")).unwrap();
     let error = solver.settle().unwrap_err();
     assert_eq!(
         (error.kind(), &error.undetermined()[0].unknowns[..]),
         (ErrorKind::Inconsistent, &[2][..])
     );
-    solver.apply(&Update::new().add_edge(Edge::new("e1", "n0", "n2", 1.0))).unwrap();
+    solver.apply(Update::new().add_edge(Edge::new("e1", "n0", "n2", 1.0))).unwrap();
     solver.settle().unwrap();
     assert!((solver.entry("n2").unwrap().0 - 2.0).abs() < 1e-8);
 }
@@ -230,7 +231,7 @@ fn node_that_loses_its_neighbor_is_an_island() {
 fn suggestion_never_has_another_number() {
     let mut solver = Table::new(&[0.0], &[(0, 1, 1.0)]).solver();
     let closest =
-        ["n9", "N00"].map(|it| network_error(solver.apply(&Update::new().remove_node(it))).closest);
+        ["n9", "N00"].map(|it| network_error(solver.apply(Update::new().remove_node(it))).closest);
     assert_eq!(closest, [None, Some("n0".into())]);
 }
 
@@ -246,7 +247,7 @@ fn parts_without_an_injection_stay_solvable_as_they_are_cut_up() {
         while !nodes.is_empty() {
             assert_eq!(solver.settle(), Ok(()), "seed {seed}");
             let node = nodes.swap_remove(random.below(nodes.len()));
-            solver.apply(&Update::new().remove_node(node)).unwrap();
+            solver.apply(Update::new().remove_node(node)).unwrap();
         }
     }
 }
@@ -255,12 +256,49 @@ fn parts_without_an_injection_stay_solvable_as_they_are_cut_up() {
 fn thousands_of_nodes_arrive_and_leave_in_one_update() {
     let (_, mut solver) = Graph::new(true, MethodName::Hybrid);
     let labels = Vec::from_iter((0..3_000).map(|index| format!("a{index}")));
-    solver.apply(&labels.iter().fold(Update::new(), Update::add_node)).unwrap();
+    solver.apply(&labels.iter().fold(&mut Update::new(), Update::add_node).clone()).unwrap();
     let leaving = labels.iter().filter(|it| it.starts_with("a1")).cloned();
-    solver.apply(&leaving.fold(Update::new(), Update::remove_node)).unwrap();
+    solver.apply(&leaving.fold(&mut Update::new(), Update::remove_node).clone()).unwrap();
     let _guard = crate::advanced::NoSuggestions::begin();
     for (position, label) in (1..).zip(labels) {
         let expected = (!label.starts_with("a1")).then_some(position);
         assert_eq!(solver.network().unwrap().unknown(&label.into()).ok(), expected);
+    }
+}
+
+#[test]
+fn structural_case_matches_the_applied_update() {
+    for has_edges in [true, false] {
+        let ((mut graph, mut solver), random) =
+            (Graph::new(has_edges, MethodName::Direct), &mut TestRng::seeded(4));
+        for step in 0..200 {
+            let (case, what_if) = (graph.change(random, step, 10), solver.what_if().unwrap());
+            let results = what_if.evaluate(
+                std::slice::from_ref(&case),
+                &Report::LargestMoves(99),
+                &CancelToken::new(),
+            );
+            let values = results.unwrap().remove(0).unwrap().values;
+            let read = |solver: &mut Solver, name: &str| match has_edges {
+                true => solver.outputs(&OutputSelection::Listed(vec![name.into()])).unwrap()[0]
+                    .value
+                    .unwrap(),
+                false => solver.entry(name).map_or(0.0, |it| it.0),
+            };
+            solver.settle().unwrap();
+            assert!(
+                values
+                    .iter()
+                    .all(|it| (read(&mut solver, &it.name) - it.base.unwrap()).abs() < 1e-6)
+            );
+            solver.apply(&case).unwrap();
+            graph.check(&mut solver);
+            assert!(
+                values
+                    .iter()
+                    .all(|it| (read(&mut solver, &it.name) - it.value.unwrap()).abs() < 1e-6)
+            );
+            assert!(!values.is_empty());
+        }
     }
 }

@@ -10,7 +10,7 @@ fn check_case(before: &Table, after: &Table, result: &CaseResult) {
     let mut expected = after.islands();
     expected.retain(|island| !before.islands().contains(island));
     expected.sort_by_key(|it| it.0[0]);
-    let indices = |it: &Island| it.unknowns.iter().map(|&node| node as usize).collect();
+    let indices = |it: &Island| it.unknowns.iter().map(number).collect();
     let mut found = Vec::from_iter(result.islands.iter().map(|it| (indices(it), it.imbalance)));
     found.sort_by_key(|it: &(Vec<usize>, f64)| it.0[0]);
     assert_eq!(found, expected, "{before:?} {after:?}");
@@ -60,7 +60,7 @@ fn proven_bounds_hold_for_weights_that_span_ten_decades() {
 fn limits_report_lists_exactly_the_new_or_worse_violations() {
     let mut reported = 0;
     for_random_cases(200, 2.0, |_, _, case, what_if, all| {
-        let excess = |it: &OutputValue, value: f64| value.abs() / it.limits.max.unwrap() - 1.0;
+        let excess = |it: &OutputValue, value: f64| value.abs() / it.max.unwrap() - 1.0;
         let is_reported = |it: &&OutputValue| {
             let Some(value) = it.value else { return false };
             let old = it.base.filter(|old| old * value > 0.0).map_or(0.0, |old| excess(it, old));
@@ -71,6 +71,16 @@ fn limits_report_lists_exactly_the_new_or_worse_violations() {
             .sort_by(|a, b| excess(b, b.value.unwrap()).total_cmp(&excess(a, a.value.unwrap())));
         let result = evaluate(what_if, std::slice::from_ref(case), &Report::Limits).remove(0);
         assert_eq!((result.violations, &result.values), (expected.len(), &expected));
+        let mut counts = crate::ViolationCounts::default();
+        for it in &all.values {
+            match (it.base.is_some_and(|old| excess(it, old) > 0.0), is_reported(&it)) {
+                (false, is_new) => counts.new += usize::from(is_new),
+                (true, true) => counts.worse += 1,
+                (true, false) if it.state == LimitState::Within => counts.relieved += 1,
+                (true, false) => counts.remaining += 1,
+            }
+        }
+        assert_eq!(result.violation_counts, counts);
         reported += result.violations;
     });
     assert!(reported > 500, "{reported}");
@@ -93,7 +103,8 @@ fn triangle() -> Table {
 fn with_weights(table: &Table, weights: &[(usize, f64)]) -> CaseResult {
     let (mut after, mut case) = (table.clone(), Update::new());
     for &(edge, weight) in weights {
-        (after.weights[edge], case) = (weight, case.set_edge(edge, weight));
+        after.weights[edge] = weight;
+        case.set_edge(edge, weight);
     }
     let result = evaluate(&table.solver().what_if().unwrap(), &[case], &ALL).remove(0);
     check_case(table, &after, &result);
@@ -141,8 +152,10 @@ fn output_that_is_already_uncertain_is_reported_when_it_worsens() {
     let mut stiff = Table::new(&[1.0, 0.0], &[(0, 1, 1e7), (0, 1, 1e7), (1, 2, 2.0), (1, 2, -1.0)]);
     stiff.limits[1] = Limits::symmetric(0.8);
     for table in [table, stiff] {
-        let (what_if, cases) =
-            (table.solver().what_if().unwrap(), [Update::new(), Update::new().set_edge(0, 0.0)]);
+        let (what_if, cases) = (
+            table.solver().what_if().unwrap(),
+            [Update::new(), Update::new().set_edge(0, 0.0).clone()],
+        );
         let results = evaluate(&what_if, &cases, &Report::Limits);
         assert_eq!([results[0].violations, results[1].violations], [0, 1]);
     }
@@ -166,7 +179,7 @@ fn level_of_a_balanced_island_is_undetermined_but_its_differences_are_not() {
     let outputs = vec![output("sum", 1.0), output("difference", -1.0)];
     let network = Network::new(NetworkDefinition { outputs, ..triangle().definition() }).unwrap();
     let what_if = Solver::from_network(network, Options::default()).unwrap().what_if().unwrap();
-    let case = [Update::new().set_edge(4, 0.0).set_edge(5, 0.0)];
+    let case = [Update::new().set_edge(4, 0.0).set_edge(5, 0.0).clone()];
     let values = evaluate(&what_if, &case, &ALL).remove(0).values;
     assert_eq!(values[7].state, LimitState::Undetermined);
     assert!((values[8].value.unwrap() - 0.25 / 1.3).abs() < 1e-14);
@@ -180,16 +193,17 @@ fn level_of_a_balanced_island_is_undetermined_but_its_differences_are_not() {
 fn query_changes_nothing_and_an_invalid_case_stops_no_other() {
     let mut solver = triangle().solver();
     solver.settle().unwrap();
-    let state = |it: &mut Solver| (it.version(), it.matrix(), it.rhs().to_vec(), it.x());
+    let state = |it: &mut Solver| (it.version(), it.matrix(), it.rhs().to_vec(), it.iterate());
     let (before, what_if, cancel) =
         (state(&mut solver), solver.what_if().unwrap(), CancelToken::new());
-    let cases = [Update::new().set_edge("e9", 0.0), Update::new().set_edge("e0", 0.0)];
+    let cases =
+        [Update::new().set_edge("e9", 0.0).clone(), Update::new().set_edge("e0", 0.0).clone()];
     let results = what_if.evaluate(&cases, &ALL, &cancel).unwrap();
     assert!(network_error(results[0].clone()).is_unknown_name && results[1].is_ok());
     assert_eq!(state(&mut solver), before);
     // The snapshot outlives updates, and the result does not depend on the solver's history.
     for weight in [0.0, 8.0, 5.0] {
-        solver.apply(&Update::new().set_edge(1, weight)).unwrap();
+        solver.apply(Update::new().set_edge(1, weight)).unwrap();
         let again = solver.what_if().unwrap().evaluate(&cases, &ALL, &cancel).unwrap();
         assert_eq!(again == results, weight == 5.0);
     }
@@ -211,10 +225,10 @@ fn sensitivities_match_finite_differences() {
     };
     assert_eq!((found.rhs.len(), found.edges.len()), (5, 7));
     assert!(found.edges.is_sorted_by(|a, b| a.derivative.abs() >= b.derivative.abs()));
-    for &Sensitivity { index, derivative, .. } in &found.rhs {
+    for (index, derivative) in found.rhs.iter().map(|it| (number(&it.unknown), it.derivative)) {
         assert!((slope(&|it| it.injection[index] += 1e-7) - derivative).abs() < 1e-6);
     }
-    for &Sensitivity { index, derivative, .. } in &found.edges {
+    for (index, derivative) in found.edges.iter().map(|it| (number(&it.edge), it.derivative)) {
         let scale = |it: &mut Table| {
             it.weights[index] *= 1.0 + 1e-7;
             it.offsets[index] *= 1.0 + 1e-7;
@@ -282,10 +296,14 @@ fn large_cases_are_refined_or_factorized() {
     loads.weights[20] = 0.0;
     loads.injection.iter_mut().for_each(|it| *it *= 1.1);
     lines.weights.iter_mut().step_by(2).for_each(|it| *it *= 2.0);
-    let scaled = Update::new().set_rhs_range(0, &loads.injection);
-    let reinforced =
-        lines.weights.iter().enumerate().fold(Update::new(), |it, (edge, &w)| it.set_edge(edge, w));
-    let cases = [scaled.clone().set_edge(20, 0.0), reinforced, scaled];
+    let scaled = Update::new().set_rhs_range(0, &loads.injection).clone();
+    let reinforced = lines
+        .weights
+        .iter()
+        .enumerate()
+        .fold(&mut Update::new(), |it, (edge, &w)| it.set_edge(edge, w))
+        .clone();
+    let cases = [scaled.clone().set_edge(20, 0.0).clone(), reinforced, scaled];
     let results = evaluate(&table.solver().what_if().unwrap(), &cases, &ALL);
     let methods = Vec::from_iter(results.iter().map(|it| it.method));
     assert_eq!(
@@ -305,4 +323,27 @@ mod heavy {
     fn all_outages_of_large_grids_match_a_factorization() {
         ["case1354pegase", "case2869pegase"].into_iter().for_each(super::check_all_outages);
     }
+}
+
+#[test]
+fn flows_outside_lists_every_flow_that_leaves_its_range() {
+    for_random_cases(100, 2.0, |_, after, case, what_if, all| {
+        let ranges = vec![[-0.3, 0.4]; all.values.len()];
+        let results =
+            what_if.flows_outside(std::slice::from_ref(case), &ranges, &CancelToken::new());
+        let expected = all.values.iter().enumerate().filter_map(|(edge, it)| {
+            after.islands().iter().all(|it| !it.0.contains(&after.ends[edge][0])).then_some(())?;
+            Some((edge, it.value.filter(|value| !(-0.3..0.4).contains(value))?))
+        });
+        assert_eq!(results.unwrap().remove(0).unwrap().flows, Vec::from_iter(expected));
+    });
+}
+
+#[test]
+fn report_of_a_structural_case_uses_the_indices_of_the_base_case() {
+    let (case, report) =
+        (Update::new().remove_edge(0).clone(), OutputSelection::Listed(vec![2.into()]));
+    let mut solver = Table::new(&[1.0], &[(0, 1, 1.0); 3]).solver();
+    let results = evaluate(&solver.what_if().unwrap(), &[case], &Report::Outputs(report));
+    assert_eq!((&results[0].values[0].name[..], results[0].values[0].value), ("e2", Some(0.5)));
 }

@@ -257,7 +257,7 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
     }
     client.fails(
         SOLVE,
-        json!({ "matrix_file": "sub/a.mtx", "vector_file": "../secret.txt" }),
+        json!({ "matrix_file": "sub/a.mtx", "rhs_file": "../secret.txt" }),
         &["is not a file below"],
     );
 }
@@ -283,4 +283,27 @@ fn results_stay_small_with_a_million_unknowns() {
     client.ok("solver_verification", json!({ "session_id": "s", "exhaustive": true }));
     client.ok("analyze_matrix", json!({ "session_id": "s" }));
     assert_eq!(client.read_x(&json!("weir://sessions/s/x?start=999000")).len(), 1_000);
+}
+
+#[test]
+fn graph_is_grounded_changed_and_read_by_label() {
+    let mut client = Client::stdio(ROOT);
+    let edges = json!({ "from": ["b"], "to": ["a"], "weight": [1], "limit": [2] });
+    client.ok(SOLVE, json!({ "session_id": "s", "labels": ["a", "b"], "vector": [0, 1], "edges": edges, "ground": ["a"] }));
+    let updated = client.ok(
+        "update_session",
+        json!({
+            "session_id": "s", "entries": ["z", "b"], "add_nodes": ["z"],
+            "add_edges": { "from": ["z"], "to": ["b"], "weight": [1] },
+            "delta_costs": { "indices": ["z"], "values": [2] },
+        }),
+    );
+    assert_solution(&updated["solution"], &[5.0, 3.0]);
+    assert_eq!(updated["violations"][0]["state"], "violated");
+    let updated = client.ok("update_session", json!({ "session_id": "s", "remove_nodes": ["z"] }));
+    assert_solution(&updated["solution"], &[0.0, 1.0]);
+    assert!(updated["violations"].is_null() && updated["solution"]["entries"][1]["label"] == "b");
+    client.fails("read_entries", json!({ "session_id": "s", "entries": ["z"] }), &["`z`"]);
+    let file = json!({ "matrix_file": "scenarios/systems/ieee118.json", "entries": ["bus59"] });
+    assert_eq!(client.ok(SOLVE, file)["entries"][0]["label"], "bus59");
 }

@@ -52,3 +52,22 @@ fn validators_certify_the_new_system_and_later_additions() {
         dir.assert_command(args, 0, &format!("version {version}"));
     }
 }
+
+#[test]
+fn validators_follow_nodes_that_arrive_and_leave() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
+    let system = json!({"matrix": [[2]], "vector": [4], "labels": ["a"], "options": {"swarm_enabled": true}});
+    let session = nodes[0].open(&system.to_string());
+    let arrival = |label| json!({"add_nodes": [label], "matrix_updates": [{"row": label, "col": label, "new_value": 3}]});
+    let steps =
+        [(arrival("b"), 2, 4), (json!({"remove_nodes": ["a"]}), 1, 0), (arrival("c"), 3, 0)];
+    for (version, (update, diagonal, rhs)) in (1..).zip(steps) {
+        post_json(nodes[2].address, &format!("{session}/costs"), &update.to_string());
+        dir.write("response.json", request_certificate(&nodes[3], &session, json!({"nonce": "1"})));
+        dir.write("system.json", json!({"matrix": [[diagonal, 0], [0, 3]], "vector": [rhs, 0]}));
+        let args = "verify-certificate response.json --validators validators.json \
+                    --matrix system.json --vector system.json";
+        dir.assert_command(args, 0, &format!("version {version}"));
+    }
+}

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use weir_solver::MethodName;
+use weir_solver::{Id, MethodName};
 
 use crate::http::error::HttpProblem;
 use crate::http::mcp::files::SystemFiles;
@@ -30,19 +30,17 @@ pub struct Arguments {
     labels: Option<Value>,
     /// Instead of `matrix`: the arrays `name`, `from`, `to` (null is ground), `weight`, and
     /// optionally `offset` and `limit`. An edge carries `weight·(x[from] − x[to]) + offset`.
-    /// `vector` is then the injection.
     #[schemars(with = "Option<schema::AnyObject>")]
     edges: Option<Value>,
     /// Linear functions of x, each {"name", "indices", "values", "min"?, "max"?}.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     outputs: Option<Value>,
-    /// Instead of `matrix`: the path of a Matrix Market, Harwell-Boeing, .npz or .npy file, or of a
-    /// .csv table of edges (from,to,weight or ohm), below the server's directory.
+    /// Instead of `matrix`: the path of a Matrix Market, Harwell-Boeing, .npz, .npy or .json file, or
+    /// of a .csv table of edges (from,to,weight or ohm), below the server's directory.
     matrix_file: Option<String>,
     /// The path of `b`. By default it is NAME_b.mtx next to NAME.mtx; without that, `b` is all ones.
-    vector_file: Option<String>,
-    /// For a .csv table: the nodes at potential 0. The others are the unknowns, in order of first
-    /// appearance.
+    rhs_file: Option<String>,
+    /// With `edges` or a .csv table: the labels of the nodes at potential 0.
     ground: Option<Vec<String>>,
     /// For a .csv table: the injections, each as NODE=AMOUNT.
     inject: Option<Vec<String>>,
@@ -53,9 +51,9 @@ pub struct Arguments {
     pub stream_options: StreamOptions,
     /// A short name for the new session or, without a system, the session to report on.
     session_id: Option<String>,
-    /// Zero-based indices of the entries of `x` to return. By default, the largest ones.
+    /// Labels or zero-based indices of the entries of `x` to return. By default, the largest ones.
     #[schemars(length(max = MAX_ENTRIES))]
-    pub entries: Option<Vec<u32>>,
+    pub entries: Option<Vec<Id>>,
     #[serde(default)]
     #[schemars(schema_with = "schema::solver_options")]
     options: Map<String, Value>,
@@ -119,13 +117,13 @@ impl Arguments {
     }
 
     fn system(&mut self, call: &Call) -> Result<Option<ReadSystem>, Problem> {
-        let has_file_options =
-            self.vector_file.is_some() || self.ground.is_some() || self.inject.is_some();
+        let has_file_options = self.rhs_file.is_some() || self.inject.is_some();
         let [labels, edges, outputs] =
             [&mut self.labels, &mut self.edges, &mut self.outputs].map(Option::take);
         let has_network = labels.is_some() || edges.is_some() || outputs.is_some();
+        let ground = self.ground.take();
         match (self.matrix.take(), self.vector.take(), self.matrix_file.take()) {
-            (None, None, None) if !has_file_options && !has_network => Ok(None),
+            (None, None, None) if !has_file_options && !has_network && ground.is_none() => Ok(None),
             (None, Some(_), None) if self.session_id.is_some() && !has_network => {
                 Err(invalid_arguments("`vector` was given without `matrix`")
                     .with_hint("to change `b` of an existing session, call `update_session`"))
@@ -136,22 +134,20 @@ impl Arguments {
                     ("vector", vector),
                     ("labels", labels),
                     ("edges", edges),
+                    ("ground", ground.map(Value::from)),
                     ("outputs", outputs),
                 ]);
                 SolveRequest::from_json_with_options(options, &body)?.assemble()
             }))),
             (None, None, Some(matrix)) if !has_network => {
-                let (root, vector) = (call.file_root()?, self.vector_file.take());
-                let [ground, inject] =
-                    [self.ground.take(), self.inject.take()].map(Option::unwrap_or_default);
+                let (root, vector) = (call.file_root()?, self.rhs_file.take());
+                let [ground, inject] = [ground, self.inject.take()].map(Option::unwrap_or_default);
                 let files = SystemFiles { matrix, vector, ground, inject };
                 Ok(Some(Box::new(move |options, memory| root.read(files, options, memory))))
             }
             _ => Err(call.file_root().err().unwrap_or_else(|| {
                 invalid_arguments("the system is given partly inline and partly as files")
-                    .with_hint(
-                        "pass either `matrix` and `vector`, or `matrix_file` and `vector_file`",
-                    )
+                    .with_hint("pass either `matrix` and `vector`, or `matrix_file` and `rhs_file`")
             })),
         }
     }

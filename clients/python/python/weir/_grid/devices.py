@@ -1,0 +1,274 @@
+"""The devices of a pandapower net, in service or not, and their DC parameters."""
+
+from __future__ import annotations
+
+import copy
+import inspect
+import math
+from functools import cached_property
+from importlib import import_module
+from types import SimpleNamespace
+from typing import Any
+
+import numpy as np
+from weir._arrays import Array, Vector
+from weir._errors import InvalidSystem, UnknownName, warn
+from weir._names import Converted, unknown_name
+
+BRANCHES = ("line", "trafo", "trafo3w", "impedance")
+POWER_SIGNS = {"gen": 1, "sgen": 1, "load": -1, "storage": -1}
+"""The tables with `p_mw` and `scaling`, and their sign as injections."""
+INJECTIONS = (*POWER_SIGNS, "ext_grid", "motor", "ward", "xward", "dcline")
+TABLES = ("bus", *BRANCHES, "switch", *INJECTIONS)
+UNSUPPORTED = ("bus_dc", "line_dc", "vsc", "vsc_stacked", "vsc_bipolar", "tcsc")
+"""They carry active power between buses, so the flows would be wrong without them."""
+IGNORED = ("svc", "ssc", "asymmetric_load", "asymmetric_sgen", "controller")
+SWITCHED = {"l": "line", "t": "trafo", "t3": "trafo3w", "b": "switch"}
+ROOT_3 = math.sqrt(3)
+
+
+class Devices:
+    """Columns of equal length for each kind of device. A bus is given by its row in `buses`.
+
+    Attributes
+    ----------
+    buses
+        The buses, followed by the star points of three-winding transformers.
+    edges
+        One row for each branch or winding, and for each bus coupler that has an impedance. `weight` and `rating` are
+        per circuit. `rating` has one row for each end, in MW at nominal voltage.
+    switches
+        `edge` is the edge that a switch interrupts, or -1 for an ideal coupler between `bus` and `other`.
+    injections
+        Each injects `factor * p` MW. `voltage` is its setpoint or NaN, and `angle` is finite for a slack.
+    """
+
+    def __init__(self, net: Any) -> None:
+        if not isinstance(net, import_module("pandapower").pandapowerNet):
+            found = type(net).__name__
+            raise TypeError(
+                f"net: expected a pandapowerNet, found {found}; read a file with pandapower.from_json(path)"
+            )
+        if listed := _in_service(net, UNSUPPORTED):
+            hint = "take them out of service, or replace them by dcline or impedance elements"
+            raise InvalidSystem(f"these elements are not modeled: {listed}", "invalid_system", hint)
+        if listed := _in_service(net, IGNORED):
+            warn(f"these elements are not modeled, and are ignored as in rundcpp: {listed}")
+        self.net = net = copy.deepcopy(net)
+        parameters, shunts = _branch_parameters(net)
+        self.buses = _stack(
+            {"device": _names("bus", net.bus), "on": net.bus.in_service, "shunt": shunts},
+            {"device": _names("trafo3w", net.trafo3w) + " star", "on": True, "shunt": 0.0},
+        )
+        self.edges = self._read_edges(parameters)
+        self.edge_rows = {name: row for row, name in enumerate(self.edges.name)}
+        self.switches, self.injections = self._read_switches(), self._read_injections()
+        if len(bad := self.injections.device[self.injections.on & ~np.isfinite(self.injections.p)]):
+            raise InvalidSystem(f"these elements have no finite power: {listing(bad)}", "invalid_system")
+
+    def _rows(self, buses: Any) -> Array:
+        if ((rows := self.net.bus.index.get_indexer(buses)) < 0).any():
+            raise InvalidSystem(f"an element refers to the missing bus {buses[rows < 0].iloc[0]}", "invalid_system")
+        return np.asarray(rows)
+
+    def _kv(self, buses: Any) -> Vector:
+        return np.asarray(self.net.bus.vn_kv.to_numpy(float)[self._rows(buses)])
+
+    def _read_edges(self, parameters: dict[str, Array]) -> Any:
+        net, kv, parts = self.net, self._kv, []
+
+        def add(kind: str, table: Any, ends: list[Array], rating: list[Any], winding: str = "") -> None:
+            count, names = len(table), _names(kind, table)
+            (weight, shift), parameters[kind] = np.split(parameters.get(kind, np.empty((2, 0))), [count], 1)
+            circuits = _column(table, "parallel", 1) if kind in ("line", "trafo") else 1.0
+            rating = [np.where(np.asarray(it, float) > 0, it * _column(table, "df", 1), np.inf) for it in rating]
+            parts.append(
+                {"device": names, "name": names + winding, "element": kind, "index": table.index}
+                | {"on": table.get("in_service", True), "ends": ends, "weight": weight, "shift": shift}
+                | {"circuits": circuits, "rating": rating, "share": _column(table, "max_loading_percent", 100) / 100}
+            )
+
+        ends = net.line.from_bus, net.line.to_bus
+        add("line", net.line, [*map(self._rows, ends)], [ROOT_3 * kv(end) * net.line.max_i_ka for end in ends])
+        ends, nominal = (net.trafo.hv_bus, net.trafo.lv_bus), (net.trafo.vn_hv_kv, net.trafo.vn_lv_kv)
+        add("trafo", net.trafo, [*map(self._rows, ends)], [net.trafo.sn_mva * kv(e) / v for e, v in zip(ends, nominal)])
+        stars = len(net.bus) + np.arange(len(net.trafo3w))
+        for side, order in (("hv", 1), ("mv", -1), ("lv", -1)):
+            bus, power, voltage = (net.trafo3w[column.format(side)] for column in ("{}_bus", "sn_{}_mva", "vn_{}_kv"))
+            rating = [power * kv(bus) / voltage, np.inf][::order]
+            add("trafo3w", net.trafo3w, [self._rows(bus), stars][::order], rating, f" {side}")
+        add(
+            "impedance", net.impedance, [*map(self._rows, (net.impedance.from_bus, net.impedance.to_bus))], [np.inf] * 2
+        )
+        couplers = _impedance_couplers(net)
+        ends = couplers.bus, couplers.element
+        add(
+            "switch", couplers, [*map(self._rows, ends)], [ROOT_3 * kv(e) * _column(couplers, "in_ka", 0) for e in ends]
+        )
+        return _stack(*parts)
+
+    def _read_switches(self) -> Any:
+        table, edges = self.net.switch, self.edges
+        buses, names = self._rows(table.bus), _names("switch", table)
+        terminals = {
+            it: row for end in edges.ends.tolist() if len(table) for row, it in enumerate(zip(edges.device, end))
+        }
+        is_coupler = (table.et == "b").to_numpy()
+        targets = np.where(
+            is_coupler, names, [f"{SWITCHED.get(et)} {it}" for et, it in zip(table.et, table.element.astype(int))]
+        )
+        edge = np.array([terminals.get(terminal, -1) for terminal in zip(targets, buses)], int)
+        if len(loose := names[(edge < 0) & ~is_coupler]):
+            raise InvalidSystem(
+                f"these switches are not at an end of their element: {listing(loose)}", "invalid_system"
+            )
+        rating = ROOT_3 * self._kv(table.bus) * _column(table, "in_ka", 0)
+        is_rated = (rating > 0) & np.isfinite(rating)
+        if len(ideal := names[(edge < 0) & is_rated]):
+            warn(f"the ratings of these bus couplers are not checked unless they have a z_ohm: {listing(ideal)}")
+        columns = {"device": names, "on": table.closed, "bus": buses, "edge": edge, "rating": rating}
+        other = self._rows(table.element.where(is_coupler, table.bus))
+        switches = _stack(columns | {"other": other})
+        switches.rated = np.flatnonzero(is_rated & ~is_coupler)
+        return switches
+
+    def _read_injections(self) -> Any:
+        net, parts = self.net, []
+
+        def add(kind: str, p: Any, factor: Any, bus: str = "bus", vm: str = "", angle: Any = np.inf) -> None:
+            table = net[kind]
+            weight = _column(table, "slack_weight", 0) * (kind in ("gen", "ext_grid"))
+            parts.append(
+                {"device": _names(kind, table), "on": table.in_service, "bus": self._rows(table[bus]), "angle": angle}
+                | {"p": np.asarray(p, float), "factor": factor * _column(table, "scaling", 1)}
+                | {"voltage": _column(table, vm, np.nan), "slack_weight": weight}
+            )
+
+        add("ext_grid", 0, 1, vm="vm_pu", angle=np.deg2rad(_column(net.ext_grid, "va_degree", 0)))
+        add("gen", net.gen.p_mw, 1, vm="vm_pu", angle=np.where(net.gen.slack, 0, np.inf))
+        for kind in ("sgen", "load", "storage"):
+            add(kind, net[kind].p_mw, POWER_SIGNS[kind])
+        add("motor", net.motor.pn_mech_mw * net.motor.loading_percent / net.motor.efficiency_percent, -1)
+        for kind in ("ward", "xward"):
+            add(kind, net[kind].ps_mw + net[kind].pz_mw, -1)
+        sent = net.dcline.p_mw.abs()
+        received = sent * (1 - net.dcline.loss_percent / 100) - net.dcline.loss_mw
+        for end, sends in (("from", net.dcline.p_mw > 0), ("to", net.dcline.p_mw <= 0)):
+            add("dcline", np.where(sends, -sent, received), 1, f"{end}_bus", f"vm_{end}_pu")
+        return _stack(*parts)
+
+    @cached_property
+    def rows(self) -> dict[str, tuple[str, list[int]]]:
+        """The kind and the rows of each device. A coupler with an impedance counts as a switch."""
+        rows: dict[str, tuple[str, list[int]]] = {}
+        for kind in ("buses", "switches", "edges", "injections"):
+            for row, device in enumerate(getattr(self, kind).device):
+                if (entry := rows.setdefault(device, (kind, [])))[0] == kind:
+                    entry[1].append(row)
+        return rows
+
+    @cached_property
+    def names(self) -> dict[str, Any]:
+        """The `name` of each device."""
+        return {device: name for it in TABLES for device, name in zip(_names(it, self.net[it]), self.net[it].name)}
+
+    @cached_property
+    def _by_name(self) -> dict[str, list[str]]:
+        devices: dict[str, list[str]] = {}
+        for device, name in self.names.items():
+            if isinstance(name, str | int) and name != "":
+                devices.setdefault(str(name), []).append(device)
+        return devices
+
+    def lookup(self, item: Any, tables: tuple[str, ...] = TABLES) -> str | None:
+        """Return the device in `tables` that `item` refers to, in the form ``"line 3"``, if there is one."""
+        if is_device_pair(item):
+            is_name = isinstance(item[1], str) and not isinstance(item[1], Converted)
+            exact, name = ("", item[1]) if is_name else (f"{item[0]} {item[1]}", "")
+            tables = tuple(table for table in tables if table == item[0])
+        elif isinstance(item, str):
+            exact = name = str(item)
+        else:
+            return None
+        found = [exact] if exact in self.rows else self._by_name.get(name, [])
+        if len(found := [device for device in found if device.split()[0] in tables]) > 1:
+            hint = "use the table and the index, or the pair (table, name)"
+            raise UnknownName(f"`{name}` is the name of several devices: {listing(found)}", "unknown_name", hint)
+        return found[0] if found else None
+
+    def find(self, item: Any, tables: tuple[str, ...] = TABLES) -> str:
+        """Like `lookup`, but raise :class:`UnknownName`."""
+        if (device := self.lookup(item, tables)) is None:
+            expected = 'a device, such as "line 3"' if tables == TABLES else f"a {' or '.join(tables)}"
+            if not isinstance(item, str | tuple):
+                raise UnknownName(f"expected {expected}, found {item!r}", "unknown_name", "give its table and index")
+            known = (str(it) for pair in self.names.items() if pair[0].split()[0] in tables for it in pair if it)
+            raise unknown_name(expected, f"{item[0]} {item[1]}" if is_device_pair(item) else item, known)
+        return device
+
+
+def is_device_pair(item: Any) -> bool:
+    return isinstance(item, tuple) and len(item) == 2 and isinstance(item[0], str) and item[0] in TABLES
+
+
+def listing(names: Any) -> str:
+    return ", ".join(names[:5]) + (f" and {len(names) - 5:,} more" if len(names) > 5 else "")
+
+
+def _in_service(net: Any, tables: tuple[str, ...]) -> str:
+    found = (_names(it, net[it][net[it].in_service.astype(bool)]) for it in tables if len(net.get(it, ())))
+    return "; ".join(filter(None, map(listing, found)))
+
+
+def _names(kind: str, table: Any) -> Array:
+    return np.array([f"{kind} {index}" for index in table.index], object)
+
+
+def _column(table: Any, name: str, default: float) -> Vector:
+    values = table[name].to_numpy(float, na_value=np.nan) if name in table else np.full(len(table), np.nan)
+    return np.where(np.isnan(values), default, values)
+
+
+def _stack(*parts: dict[str, Any]) -> Any:
+    """Concatenate the columns of `parts` along their last axis. A scalar applies to all rows of its part."""
+
+    def column(part: dict[str, Any], name: str) -> Array:
+        values = np.asarray(part[name], {"on": bool, "index": int}.get(name))
+        return values if values.ndim else np.full(len(part["device"]), values)
+
+    return SimpleNamespace(**{name: np.concatenate([column(it, name) for it in parts], -1) for name in parts[0]})
+
+
+def _impedance_couplers(net: Any) -> Any:
+    return net.switch[(net.switch.et == "b") & (_column(net.switch, "z_ohm", 0) > 0)]
+
+
+def _branch_parameters(net: Any) -> tuple[dict[str, Array], Vector]:
+    """Return the weights and shifts of the branches of each table, and the power of the shunts at each bus.
+
+    pandapower computes them, so that tap changers and characteristics are treated as in `rundcpp`. It has no public
+    function for elements that are out of service.
+    """
+    run, build = import_module("pandapower.run"), import_module("pandapower.pd2ppc")
+    buses, branches = (import_module(f"pandapower.pypower.idx_{table}") for table in ("bus", "brch"))
+    net = copy.copy(net)
+    net.bus, net.switch = net.bus.assign(in_service=True), _impedance_couplers(net).assign(closed=True)
+    net.line, net.trafo = net.line.assign(parallel=1), net.trafo.assign(parallel=1)
+    for table in ("ward", "xward", *UNSUPPORTED, *IGNORED):
+        if table in net:
+            net[table] = net[table].iloc[:0]
+    # Unlike `rundcpp`, these options do not log a warning about numba.
+    settings = {"check_connectivity": False, "numba": False, "calculate_voltage_angles": True, "init": "flat"}
+    defaults = {name: it.default for name, it in inspect.signature(run.runpp).parameters.items()}
+    net.user_pf_options = {}
+    run._init_runpp_options(**defaults | settings | {"net": net, "lightsim2grid": False, "voltage_depend_loads": False})
+    net._options["mode"] = "dc"
+    net._is_elements = build._select_is_elements_numba(net)
+    model = build._init_ppc(net, mode="dc")
+    for step in (build._build_bus_ppc, build._build_branch_ppc, build._calc_shunts_and_add_on_ppc):
+        step(net, model)
+    reactance, tap, shift = model["branch"].real[:, [branches.BR_X, branches.TAP, branches.SHIFT]].T
+    with np.errstate(divide="ignore"):
+        columns = np.array([model["baseMVA"] / (reactance * np.where(tap == 0, 1, tap)), np.deg2rad(shift)])
+    parameters = {table: columns[:, start:end] for table, (start, end) in net._pd2ppc_lookups["branch"].items()}
+    return parameters, model["bus"][net._pd2ppc_lookups["bus"][net.bus.index], buses.GS].real

@@ -1,0 +1,396 @@
+"""The public interface of a power grid."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from importlib import import_module
+from typing import Any, cast
+
+import numpy as np
+from weir._api import network
+from weir._arrays import Array, Vector, as_floats
+from weir._errors import InvalidOption, InvalidSystem, warn
+from weir._grid import contingency, envelope
+from weir._grid.contingency import Action, Contingency, DeviceMethods, as_case, as_cases, edge_name, node_label
+from weir._grid.devices import BRANCHES, POWER_SIGNS, TABLES, Devices, is_device_pair, listing
+from weir._grid.results import Branches, LoadingSeries, compare_with_ac, to_net
+from weir._grid.state import State, Topology
+from weir._grid.table import Table, difference
+from weir._in_process import InProcessBackend
+from weir._live import Live
+from weir._names import aligned, as_list, has_index, has_labels, per_item, unknown_name
+from weir._network import NetworkBackend
+from weir._outputs import Document
+from weir._remote import RemoteLive
+from weir._server import Server
+from weir._what_if import Case, Report, WhatIfResults, as_count, report_document
+
+VALUES_PER_CHUNK = 1 << 21
+"""Limits the number of steps times branches that are screened together."""
+
+
+def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -> Grid:
+    """Open the DC model of a pandapower grid, the one that ``pandapower.rundcpp`` solves.
+
+    The DC model tells nothing about voltage magnitudes, reactive power or losses; see :meth:`Grid.check_ac`.
+
+    Parameters
+    ----------
+    net : pandapower.pandapowerNet
+        The grid, which is copied.
+    server : Server, optional
+        Where to open the grid, which is then also a :class:`RemoteLive`. By default it is solved in this process.
+    **options
+        Other arguments of :func:`weir.network` or :meth:`Server.network`.
+
+    Raises
+    ------
+    TypeError
+        If `net` is not a pandapower grid.
+    InvalidSystem
+        If it has no slack, or has DC buses, converters or series compensators (``tcsc``) in service. Other elements
+        that are not modeled get a warning.
+    """
+    topology = Topology(State(Devices(net)))
+    grid = cast(Grid, topology.table.open(network if server is None else server.network, **options))
+    grid.__class__ = Grid if server is None else RemoteGrid
+    grid._topology, grid._known_version = topology, 0
+    grid._is_foreign = grid.version > 0 and bool(difference(grid._read_table(), topology.table))
+    return grid
+
+
+class Grid(DeviceMethods, Live):
+    """A :class:`Live` network with pandapower's devices, as returned by :func:`from_pandapower`.
+
+    A device is ``"line 3"`` or ``("line", 3)``, or else its ``name`` if that is unique. Results use the first form.
+    Flows and ``b`` are in MW, weights in MW per radian, and ``x`` has the voltage angles in radians.
+
+    Notes
+    -----
+    A flow is positive from the from-bus or the high-voltage side. A three-winding transformer has the flows
+    ``"trafo3w 0 hv"``, ``mv`` and ``lv``. The limit of a flow is the branch's rating times its ``max_loading_percent``,
+    or the rating of one of its switches if that is lower.
+
+    Buses that closed switches join are one node, to which each of them refers. A bus without supply has no node.
+    """
+
+    _topology: Topology
+    _known_version: int
+    """The version of the system that `_topology` describes."""
+    _is_foreign: bool
+    """Whether the session had been changed before it was opened, so that the state of its devices is unknown."""
+
+    @property
+    def _network(self) -> NetworkBackend:
+        return cast(NetworkBackend, _ByDevice(self._backend.network, self._topology))
+
+    def _indices(self, index: Any, name: str) -> Array:
+        if is_device_pair(index) or (isinstance(index, list) and any(map(is_device_pair, index))):
+            index = [self._topology.state.devices.find(bus, ("bus",)) for bus in contingency.as_devices(index)]
+        return super()._indices(index, name)
+
+    def _resolve_entries(self, index: Any, value: Any) -> Any:
+        return super()._resolve_entries([index] if is_device_pair(index) else index, value)
+
+    def _current(self) -> Topology:
+        """Return the topology, with the edits that were made without it, possibly by other clients."""
+        with self._backend.lock:
+            if self._is_foreign:
+                hint = "call update(net) with the current net, or use server.open(name) without devices"
+                raise InvalidSystem("the session already existed, and differs from the net", "invalid_system", hint)
+            if (version := self.version) != self._known_version:
+                self._topology, self._known_version = self._topology.with_values(self._read_table()), version
+            return self._topology
+
+    def _read_table(self) -> Table:
+        return Table.parse(self._backend.network.definition(), self.b)
+
+    def _act(self, actions: list[Action]) -> Grid:
+        with self._backend.lock:
+            old = self._current()
+            new = Topology(contingency.changed(old.state, actions))
+            self._move(old.table, new)
+        injections = new.state.devices.injections
+        if len(cut := injections.device[((old.node >= 0) & (new.node < 0))[injections.bus] & new.state.injections]):
+            warn(f"these devices have lost their supply: {listing(cut)}")
+        return self
+
+    def _move(self, old: Table, new: Topology) -> Document:
+        new.state.is_set[:] = False
+        if update := difference(old, new.table):
+            self._backend.network.edit(update)
+        self._topology, self._known_version = new, self._known_version + bool(update)
+        return update
+
+    def add(self, index: Any, value: Any) -> None:
+        """Add to the injections at buses, in MW. They stay with their buses when couplers open."""
+        self._inject(index, value, is_assigned=False)
+
+    def set(self, index: Any, value: Any) -> None:
+        """Set the injections at the nodes of buses, in MW. The differences stay with these buses when couplers open."""
+        self._inject(index, value, is_assigned=True)
+
+    def _inject(self, index: Any, value: Any, *, is_assigned: bool) -> None:
+        with self._backend.lock:
+            buses, edit = contingency.as_devices(index), super().set if is_assigned else super().add
+            devices = self._topology.state.devices
+            if not (devices.switches.edge < 0).any() or not (has_labels(buses) or any(map(is_device_pair, buses))):
+                return edit(index, value)
+            topology = self._current() if is_assigned else self._topology
+            edit(buses, values := per_item(aligned(value, buses, "value"), len(buses), "value"))
+            added, b = topology.state.added.copy(), topology.table.b.copy()
+            for bus, new in zip(buses, values):
+                if found := devices.lookup(bus, ("bus",)):
+                    node = topology.node[row := devices.rows[found][1]]
+                    added[row], b[node] = added[row] + new - is_assigned * b[node], new
+            self._topology = topology.with_added(added)
+
+    def update(self, A: Any = None, b: Any = None) -> int:
+        """Make the grid match an edited pandapower net, in one atomic update of what differs.
+
+        Parameters
+        ----------
+        A : pandapower.pandapowerNet, optional
+            The net, in which anything may have changed. Changes that were made through this object are overwritten.
+        b : array_like, optional
+            Instead of a net, the injections, as in :meth:`Live.update`.
+
+        Returns
+        -------
+        int
+            The number of edits of nodes and edges.
+        """
+        if A is None or b is not None:
+            return super().update(A, b)
+        new = Topology(State(Devices(A)))
+        with self._backend.lock:
+            is_known = self.version == self._known_version
+            update = self._move(self._topology.table if is_known else self._read_table(), new)
+            self._is_foreign = False
+        return sum(len(next(iter(it.values())) if isinstance(it, dict) else it) for it in update.values())
+
+    def to_pandapower(self, case: Any = None) -> Any:
+        """Return a copy of the net in its current state, or in one `case` of :meth:`what_if`.
+
+        Added and redistributed injections become static generators.
+        """
+        base = self._current()
+        return to_net(base if case is None else contingency.after(base, as_case(base.state.devices, case)))
+
+    def contingencies(self, *tables: str, slack: Any = "single", all_circuits: bool = False) -> list[Contingency]:
+        """Return the outage of each device in `tables` that is in service and no slack, by default of each branch.
+
+        For example, ``grid.contingencies("line", "gen", slack="distributed")``. See :meth:`outage` for the options.
+        """
+        for table in set(tables) - set(TABLES):
+            raise unknown_name("the name of a table", table, TABLES)
+        base = self._current()
+        state, devices, supplied = base.state, base.state.devices, base.node >= 0
+        is_running = state.injections & supplied[devices.injections.bus] & np.isinf(devices.injections.angle)
+        masks = {
+            "buses": supplied,
+            "edges": base.table.weight != 0,
+            "switches": state.switches,
+            "injections": is_running,
+        }
+        listed = dict.fromkeys(it for kind, mask in masks.items() for it in getattr(devices, kind).device[mask])
+        selected = (it for it in listed if it.rpartition(" ")[0] in (tables or BRANCHES))
+        return [Contingency(it).outage(it, slack=slack, all_circuits=all_circuits) for it in selected]
+
+    def what_if(self, cases: Any = "each_edge", *, report: Report = "limits") -> WhatIfResults:
+        """Evaluate cases without applying them, as :meth:`Live.what_if` does.
+
+        Parameters
+        ----------
+        cases : "each_edge", or one or a list of cases, optional
+            A case is a :class:`Contingency`, a :class:`Case`, a device that fails, or a list of devices that fail
+            together. The default is the outage of each branch: one circuit, or a whole three-winding transformer.
+        report : "limits" or dict, optional
+            See :meth:`Live.what_if`.
+
+        Raises
+        ------
+        UnknownName, InvalidSystem
+            If a case refers to a device that does not exist or cannot take the change.
+        """
+        selection = report_document(report)
+        with self._backend.lock:
+            base = self._current()
+            is_plain = (base.state.circuits == 1).all() and not len(base.state.devices.net.trafo3w)
+            if not (is_plain and isinstance(cases, str) and cases == "each_edge"):
+                cases = contingency.documents(base, as_cases(base, cases))
+                if "entries" in selection and any(case.keys() & {"add_nodes", "remove_nodes"} for case in cases):
+                    detail = "report: angles are not available for a case that splits or joins buses"
+                    raise InvalidOption(detail, "invalid_request", "apply the case to copy.copy(grid), and read them")
+            return WhatIfResults(self._network.what_if(cases, selection), is_counted=selection == "limits")
+
+    def _snapshot(self) -> tuple[Topology, envelope.Flows]:
+        with self._backend.lock:
+            base, backend = self._current(), self._backend
+            return base, envelope.Flows(
+                base.table, backend.queries()[0] if isinstance(backend, InProcessBackend) else None
+            )
+
+    def worst_loadings(self, cases: Any = "each_edge") -> Any:
+        """Find the worst loading of each branch and its cause, like pandapower's ``run_contingency`` with ``rundcpp``.
+
+        It runs in this process, also for a grid on a server, and needs O(branches) memory.
+
+        Parameters
+        ----------
+        cases : optional
+            As in :meth:`what_if`.
+
+        Returns
+        -------
+        pandas.DataFrame
+            One row for each branch and rated switch, indexed by ``element`` and ``index``, so that ``.loc["line"]``
+            lines up with ``net.line``. ``loading_percent`` is that of the base case, and ``max_loading_percent`` the
+            highest in any case. Both are NaN without a rating. ``cause`` is that case, or None if no case changes the
+            loading. ``causes_island`` is whether the branch's own outage was screened, and cuts off buses.
+        """
+        base, solver = self._snapshot()
+        devices, listed = base.state.devices, as_cases(base, cases)
+        (found, has_island), branches = envelope.of_state(base, solver, listed), Branches(base)
+        (percent, cause), names = branches.worst(found), _case_names(devices, listed)
+        islanding = set(names[:-1][has_island])
+        return branches.table(
+            loading_percent=branches.percent(found.base_loading)[:, 0],
+            max_loading_percent=percent[:, 0],
+            cause=names[cause[:, 0]],
+            cause_name=list(map(devices.names.get, names[cause[:, 0]])),
+            causes_island=[device in islanding for device in branches.devices],
+        )
+
+    def worst_loadings_over_time(self, p_mw: Any, cases: Any = "each_edge", *, progress: bool = True) -> LoadingSeries:
+        """Compute :meth:`worst_loadings` for every step of a time series. The grid does not change.
+
+        Parameters
+        ----------
+        p_mw : pandas.DataFrame, or dict of them
+            One row per step, and one column per load, generator, static generator or storage unit. A dict has one
+            frame per table, whose columns are its indices: ``{"load": frame}``, or ``{("load", "p_mw"): frame}`` as
+            SimBench returns it. Other devices keep their power.
+        cases : optional
+            As in :meth:`what_if`. Outages are solved once for many steps. A case that closes a switch, or splits or
+            removes a bus, is solved for each step.
+        progress : bool, optional
+            Whether to show a progress bar once the call has taken a second. Default is True.
+
+        Returns
+        -------
+        LoadingSeries
+        """
+        base, pandas = self._current(), import_module("pandas")
+        devices, listed = base.state.devices, as_cases(base, cases)
+        if any(isinstance(case, Case) and case._assigned for case in listed):
+            raise InvalidOption("cases: a time series cannot set a bus", "invalid_request", "use add or set_power")
+        (steps, rows, values), branches, parts = _profiles(devices, p_mw), Branches(base), []
+        size, names = max(VALUES_PER_CHUNK // max(len(base.rating), len(base.state.p)), 1), _case_names(devices, listed)
+        style = {"unit": " cases", "unit_scale": True, "delay": 1, "disable": not progress}
+        with import_module("tqdm.auto").tqdm(total=len(steps) * len(listed), **style) as bar:
+            for chunk in np.split(values, range(size, len(steps), size)):
+                p = np.repeat(base.state.p[:, None], len(chunk), 1)
+                p[rows] = chunk.T
+                parts.append(branches.worst(envelope.Series(base, p).screen(listed, bar.update)))
+        percent, cause = (np.hstack(part).T for part in zip(*parts))
+        return LoadingSeries(*(pandas.DataFrame(it, steps, branches.index, it.dtype) for it in (percent, names[cause])))
+
+    def check_ac(self, cases: Any = 5, **options: Any) -> Any:
+        """Run pandapower's AC power flow for some cases, and show the DC and AC loadings side by side.
+
+        Parameters
+        ----------
+        cases : int, or cases as in :meth:`what_if`, optional
+            A number selects that many causes of the worst loadings. Default is 5. ``weir.Case()`` is the base case.
+        **options
+            Arguments of ``pandapower.runpp``.
+
+        Returns
+        -------
+        pandas.DataFrame
+            Indexed by ``case``, ``element`` and ``index``: the branches that are overloaded or the most loaded in
+            either model, and the range of the case's voltages. If ``converged`` is False, the AC values are NaN, and
+            the case may be a voltage collapse.
+        """
+        if isinstance(cases, int | np.integer):
+            worst = self.worst_loadings()
+            ranking = np.argsort(-(worst.max_loading_percent / worst.limit_percent).to_numpy())
+            cases = list(worst.cause.iloc[ranking].dropna().unique()[: as_count("cases", cases)])
+        base, solver = self._snapshot()
+        devices, listed, tables = base.state.devices, as_cases(base, cases) or [Case("base")], []
+        branches = Branches(base)
+        for case in listed:
+            topology = contingency.after(base, as_case(devices, case))
+            dc = branches.percent(envelope.loadings(topology, solver.all([difference(base.table, topology.table)])))
+            tables.append(compare_with_ac(topology, branches, dc[:, 0], options))
+        return import_module("pandas").concat(tables, keys=list(_case_names(devices, listed)[:-1]), names=["case"])
+
+
+class RemoteGrid(Grid, RemoteLive):
+    """A grid on a server. Other clients see its nodes and edges, but not its devices, so only one may change those."""
+
+
+class _ByDevice:
+    """A :class:`NetworkBackend` that also accepts devices in place of labels and names."""
+
+    def __init__(self, network: NetworkBackend, topology: Topology) -> None:
+        self._network, self._topology = network, topology
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._network, name)
+
+    def _edges(self, ids: Any) -> Any:
+        return [edge_name(self._topology, item) for item in ids] if isinstance(ids, list) else ids
+
+    def _nodes(self, ids: list[Any]) -> list[Any]:
+        return [node_label(self._topology, item) for item in ids]
+
+    def locate(self, ids: list[Any]) -> Array:
+        return self._network.locate(self._nodes(ids))
+
+    def edit(self, document: Document) -> None:
+        if document.keys() - {"edge_updates", "limits", "outputs"}:
+            hint = "use outage, or edit the net and call update(net)"
+            raise InvalidOption("the nodes and edges of a grid follow from its devices", "invalid_request", hint)
+        for field, key in (("edge_updates", "edge"), ("limits", "output")):
+            for item in document.get(field, ()):
+                item[key] = edge_name(self._topology, item[key], item.get("weight"))
+        self._network.edit(document)
+
+    def outputs(self, ids: Any) -> Any:
+        return self._network.outputs(self._edges(ids))
+
+    def sensitivities(self, output: Any, largest: int) -> Document:
+        return self._network.sensitivities(edge_name(self._topology, output), largest)
+
+    def watch(self, names: Any, dead_band: float) -> Any:
+        return self._network.watch(self._edges(names), dead_band)
+
+    def what_if(self, cases: Any, report: Any) -> Any:
+        if isinstance(report, dict):
+            report = {kind: (self._nodes if kind == "entries" else self._edges)(ids) for kind, ids in report.items()}
+        return self._network.what_if(cases, report)
+
+
+def _case_names(devices: Devices, cases: list[Any]) -> Array:
+    """Return the name or else the position of each case, followed by None."""
+    names = (it if isinstance(it, str) and it in devices.edge_rows else as_case(devices, it).name for it in cases)
+    return np.array([*(index if name is None else name for index, name in enumerate(names)), None], object)
+
+
+def _profiles(devices: Devices, p_mw: Any) -> tuple[Any, list[int], Vector]:
+    """Return the steps, the rows of the injections, and their power with one row per step."""
+    frames = []
+    for key, frame in p_mw.items() if isinstance(p_mw, Mapping) else [(None, p_mw)]:
+        table, column = key if isinstance(key, tuple) else (key, "p_mw")
+        if not has_index(frame) or frame.ndim != 2 or column not in ("p_mw", "q_mvar", "vm_pu"):
+            raise InvalidOption("p_mw: expected a DataFrame, or a dict of them by table", "invalid_request")
+        if column == "p_mw" and frame.size:
+            frames.append((frame, [it if table is None else (table, it) for it in as_list(frame.columns)]))
+    if not frames or not all(frame.index.equals(frames[0][0].index) for frame, _ in frames):
+        raise InvalidOption("p_mw: expected at least one step, and the same steps in all frames", "invalid_request")
+    rows = [devices.rows[devices.find(it, tuple(POWER_SIGNS))][1][0] for _, columns in frames for it in columns]
+    if len(set(rows)) < len(rows):
+        raise InvalidOption("p_mw: a device has several columns", "invalid_request")
+    return frames[0][0].index, rows, as_floats(np.hstack([frame.to_numpy(float) for frame, _ in frames]), "p_mw")

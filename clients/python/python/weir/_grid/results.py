@@ -1,0 +1,157 @@
+"""Loadings as pandas tables, their AC counterparts, and their plot."""
+
+from __future__ import annotations
+
+import copy
+from importlib import import_module
+from typing import Any, NamedTuple
+
+import numpy as np
+from weir._arrays import Array, Vector
+from weir._errors import InvalidSystem
+from weir._grid.devices import POWER_SIGNS, TABLES, listing
+from weir._grid.envelope import RESOLUTION, Envelope
+from weir._grid.state import Topology
+
+
+class LoadingSeries(NamedTuple):
+    """The result of :meth:`Grid.worst_loadings_over_time`.
+
+    Attributes
+    ----------
+    max_loading_percent : pandas.DataFrame
+        The worst loadings, with one row per step, and one column per ``(element, index)``.
+    cause : pandas.DataFrame
+        The name of the case for each of them, or None if no case changes the loading.
+    """
+
+    max_loading_percent: Any
+    cause: Any
+
+
+class Branches:
+    """The rows of a table of loadings: the branches and the rated switches. Three windings make one row."""
+
+    def __init__(self, topology: Topology) -> None:
+        devices, given = topology.state.devices, np.fmin(*np.abs(topology.state.limits))
+        edges, rated = devices.edges, devices.switches.rated
+        self._windings = np.flatnonzero(edges.element == "trafo3w").reshape(3, -1)
+        self._first = rows = np.delete(np.arange(len(edges.name) + len(rated)), self._windings[1:].ravel())
+        levels = (
+            np.append(edges.element, ["switch"] * len(rated)),
+            np.append(edges.index, devices.net.switch.index[rated]),
+        )
+        self.index = import_module("pandas").MultiIndex.from_arrays(
+            [it[rows] for it in levels], names=["element", "index"]
+        )
+        self.devices = np.append(edges.device, devices.switches.device[rated])[rows]
+        rating = topology.rating[: len(given)]
+        is_given = ~np.isnan(given) & np.isfinite(rating)
+        share = np.divide(given, rating, out=edges.share.copy(), where=is_given)
+        self.limit = 100 * np.append(share, np.ones(len(rated)))[rows]
+        self._names = [devices.names[device] for device in self.devices]
+
+    def select(self, loading: Vector, values: Array) -> Array:
+        """Return `values`, which has the shape of `loading`, at the most loaded winding of each row."""
+        values, worst = values.copy(), np.nan_to_num(loading[self._windings]).argmax(0)
+        values[self._windings[0]] = np.take_along_axis(values[self._windings], worst[None], 0)[0]
+        return np.asarray(values[self._first])
+
+    def percent(self, loading: Vector) -> Vector:
+        return np.asarray(100 * self.select(loading, loading))
+
+    def worst(self, envelope: Envelope) -> tuple[Vector, Array]:
+        """Return the loadings in percent and the numbers of their cases, which are -1 if no case matters."""
+        percent = self.percent(
+            np.where((envelope.loading < 0) | envelope.is_unrated[:, None], np.nan, envelope.loading)
+        )
+        is_flat = np.isnan(percent) | (np.abs(percent - self.percent(envelope.base_loading)) < 200 * RESOLUTION)
+        return percent, np.where(is_flat, -1, self.select(envelope.loading, envelope.cause))
+
+    def table(self, **columns: Any) -> Any:
+        return import_module("pandas").DataFrame(
+            {"name": self._names, **columns, "limit_percent": self.limit}, self.index
+        )
+
+
+def to_net(topology: Topology) -> Any:
+    """Return a copy of the net in the state of `topology`."""
+    state, devices, pandapower = topology.state, topology.state.devices, import_module("pandapower")
+    is_scaled = ~np.isclose(state.weight, devices.edges.weight, 1e-12, 0, equal_nan=True)
+    is_cut = (state.weight == 0) & ~np.isin(devices.edges.element, ["trafo3w", "switch"])
+    if len(edited := devices.edges.name[(is_scaled & ~is_cut) | (state.offset != 0)]):
+        detail = f"pandapower has no equivalent of the weights or offsets that were set for {listing(edited)}"
+        raise InvalidSystem(detail, "invalid_system", "edit the net, and call update(net)")
+    net, on = copy.deepcopy(devices.net), vars(state) | {"edges": state.edges & ~is_cut}
+    for name in TABLES:
+        if found := [devices.rows[f"{name} {index}"] for index in net[name].index]:
+            rows = [rows[0] for _, rows in found]
+            net[name]["closed" if name == "switch" else "in_service"] = on[found[0][0]][rows]
+            if name in POWER_SIGNS:
+                net[name]["p_mw"] = state.p[rows]
+            elif name in ("line", "trafo"):
+                net[name]["parallel"] = state.circuits[rows].astype(int)
+    shared = np.bincount(devices.injections.bus, topology.redispatch(state.p[:, None])[:, 0], len(state.added))
+    if len(buses := np.flatnonzero(np.abs(added := state.added + shared) > 1e-9)):
+        pandapower.create_sgens(net, net.bus.index[buses], added[buses], name="added injection")
+    return net
+
+
+def compare_with_ac(topology: Topology, branches: Branches, dc: Vector, options: dict[str, Any]) -> Any:
+    """Return the branches that are overloaded or most loaded in either model."""
+    net, pandapower = to_net(topology), import_module("pandapower")
+    try:
+        if np.isinf(topology.table.potential).all():
+            raise pandapower.LoadflowNotConverged
+        pandapower.runpp(net, **options)
+    except pandapower.LoadflowNotConverged:
+        ac, voltages = np.nan, [np.nan, np.nan]
+    else:
+        results = {it: net[f"res_{it}"].reindex(columns=["loading_percent"]) for it in branches.index.unique("element")}
+        ac = import_module("pandas").concat(results).loading_percent.reindex(branches.index).to_numpy(float)
+        voltages = [net.res_bus.vm_pu.min(), net.res_bus.vm_pu.max()]
+    table = branches.table(dc_loading_percent=dc, ac_loading_percent=ac)
+    usage = table.filter(like="loading").div(table.limit_percent, axis=0)
+    is_shown = ((usage > 1) | (usage.fillna(-1).rank(method="first", ascending=False) == 1) & usage.notna()).any(axis=1)
+    shown = table[is_shown] if is_shown.any() else table[:1]
+    shown = shown.sort_values(["ac_loading_percent", "dc_loading_percent"], ascending=False)
+    return shown.assign(converged=not np.isnan(voltages[0]), min_vm_pu=voltages[0], max_vm_pu=voltages[1])
+
+
+def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
+    """Draw the most loaded branches with Matplotlib: their loading without and with their worst case.
+
+    Parameters
+    ----------
+    loadings : pandas.DataFrame
+        A result of :meth:`Grid.worst_loadings`.
+    count : int, optional
+        The number of branches. Default is 15.
+    ax : matplotlib.axes.Axes, optional
+        Where to draw. By default a new figure is created.
+
+    Returns
+    -------
+    matplotlib.axes.Axes
+    """
+    table = loadings.nlargest(count, "max_loading_percent")[::-1]
+    if ax is None:
+        ax = import_module("matplotlib.pyplot").subplots(figsize=(9, 1.3 + 0.3 * len(table)), layout="constrained")[1]
+    rows, worst = np.arange(len(table)), table.max_loading_percent.to_numpy()
+    is_over = worst > table.limit_percent.to_numpy()
+    for selected, color, label in ((is_over, "#d55e00", "worst case, overloaded"), (~is_over, "#9ecae1", "worst case")):
+        if selected.any():
+            ax.barh(rows[selected], worst[selected], color=color, label=label)
+    ax.barh(rows, table.loading_percent, 0.3, color="#1f3b57", label="base case")
+    ax.vlines(table.limit_percent, rows - 0.5, rows + 0.5, color="black", label="limit")
+    ax.set_yticks(rows, _titles(table.name, ["{} {}".format(*key) for key in table.index]))
+    causes = ax.secondary_yaxis("right")
+    causes.set_yticks(rows, _titles(table.cause_name, table.cause))
+    causes.set_ylabel("cause")
+    ax.set(xlabel="DC loading (%)", ymargin=0.01)
+    ax.legend(loc="lower center", bbox_to_anchor=(0.5, 1), ncols=4, frameon=False)
+    return ax
+
+
+def _titles(names: Any, defaults: Any) -> list[str]:
+    return [next((it for it in pair if isinstance(it, str) and it), "") for pair in zip(names, defaults)]

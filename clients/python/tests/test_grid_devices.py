@@ -1,0 +1,280 @@
+"""The devices of a grid, against pandapower's own power flows. `.ci/run system` installs pandapower and SimBench."""
+
+import copy
+import pickle
+import random
+from importlib import import_module
+from typing import Any
+
+import numpy as np
+import pandas as pd
+import pytest
+import weir
+from helpers import Backend
+from numpy.testing import assert_allclose
+from scipy.sparse.linalg import splu
+from test_power_grids import load, pandapower_flows
+
+pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore")]
+
+SIMBENCH = ["1-HV-urban--0-sw", "1-EHV-mixed--0-sw"]
+BRANCHES = ("line", "trafo", "trafo3w")
+
+
+@pytest.fixture
+def pp() -> Any:
+    return import_module("pandapower")
+
+
+def grid_data(name: str) -> Any:
+    """Load a grid. `mixed` has every kind of device that is modeled."""
+    if name != "mixed":
+        return import_module("simbench").get_simbench_net(name) if name in SIMBENCH else load(name)
+    pp, net = import_module("pandapower"), load("example_multivoltage")
+    a, b, c = net.line.to_bus[:3]
+    net.line.loc[3, "in_service"], net.line.loc[[0, 2], "parallel"], net.trafo["parallel"] = False, 2, 2
+    pp.create_ext_grid(net, b, vm_pu=1.03, va_degree=2)
+    pp.create_switch(net, a, c, "b", z_ohm=2, in_ka=0.3)
+    pp.create_switch(net, net.trafo3w.lv_bus[0], 0, "t3", in_ka=1)
+    pp.create_dcline(net, a, c, -7, 2, 0.1, 1.03, 1.03)
+    pp.create_storage(net, a, 3, 10, scaling=0.5)
+    pp.create_motor(net, a, 2, 0.9, efficiency_percent=90, loading_percent=80)
+    pp.create_ward(net, c, 1, 0, 2, 0)
+    pp.create_shunt(net, c, 0, p_mw=0.5)
+    net.switch.loc[net.switch.et == "l", "in_ka"] = 0.2
+    return net
+
+
+def assert_flows(outputs: weir.OutputValues, net: Any, context: Any) -> None:
+    expected = pandapower_flows(net)
+    found = [outputs[name].value or 0.0 for name in expected]
+    assert_allclose(found, np.nan_to_num([*expected.values()]), rtol=0, atol=1e-5, err_msg=str(context))
+
+
+def random_change(net: Any, rng: random.Random) -> tuple[Any, ...]:
+    """Edit `net`, and return the method of a grid that has the same effect, with its arguments."""
+    table = rng.choice([it for it in (*BRANCHES, "switch", "switch", "gen", "sgen", "load", "bus") if len(net[it])])
+    rows, column = net[table], "closed" if table == "switch" else "in_service"
+    off = list(rows.index[~rows[column].astype(bool)])
+    index = rng.choice(off if off and rng.random() < 0.6 else list(rows.index))
+    was_on, device = bool(rows.at[index, column]), rng.choice([f"{table} {index}", (table, index)])
+    # pandapower takes a bus for supplied if transformers connect it through one that is out of service.
+    if table == "bus" and index in {*net.ext_grid.bus, *net.trafo.hv_bus, *net.trafo.lv_bus}:
+        return random_change(net, rng)
+    if table == "load" and rng.random() < 0.5:
+        rows.at[index, "p_mw"] *= 1.5
+        return "set_power", device, rows.at[index, "p_mw"]
+    if "parallel" in rows:
+        rows["built"] = rows.get("built", rows.parallel)
+        if was_on and rows.at[index, "parallel"] > 1:
+            rows.at[index, "parallel"] -= 1
+            return "outage", device
+        rows.at[index, "parallel"] = rows.at[index, "built"]
+    rows.at[index, column] = not was_on
+    return (("close_switch", "open_switch") if table == "switch" else ("restore", "outage"))[was_on], device
+
+
+@pytest.mark.parametrize("name", ["mixed", "case39", "case300", "mv_oberrhein", *SIMBENCH])
+def test_random_changes_match_rundcpp_in_a_case_live_and_by_update(backend: Backend, name: str) -> None:
+    net, rng = grid_data(name), random.Random(1)
+    grid, mirror = (weir.from_pandapower(net, server=None if backend is weir else backend) for _ in range(2))
+    for _ in range(60 if name == "mixed" else 12):
+        case, changes = weir.Contingency(), [random_change(net, rng) for _ in range(rng.randint(1, 2))]
+        for method, *arguments in changes:
+            getattr(case, method)(*arguments)
+        assert_flows(grid.what_if(case, report={"outputs": "all"})[0].outputs, net, changes)
+        for method, *arguments in changes:
+            getattr(grid, method)(*arguments)
+        table, columns = rng.choice([("line", ["x_ohm_per_km"]), ("trafo", ["vk_percent", "vkr_percent"])])
+        index = rng.choice(net[table].index)
+        if weight := grid.read_edges()[f"{table} {index}"].weight:
+            net[table].loc[index, columns] *= 1.25
+            if table == "trafo":
+                net.trafo.loc[index, ["pfe_kw", "i0_percent"]] /= 1.25
+            grid.set_edge((table, index), weight=weight / 1.25)
+        mirror.update(net)
+        assert_flows(grid.read_outputs(), net, changes)
+        assert_flows(mirror.read_outputs(), net, changes)
+    angles = net.res_bus.va_degree.dropna()
+    assert_allclose(np.rad2deg(grid.entries([("bus", bus) for bus in angles.index], accuracy=1e-9)), angles, atol=1e-5)
+    assert mirror.update(net) == 0
+
+
+@pytest.mark.parametrize("name", ["mixed", "case39", "case118", *SIMBENCH])
+def test_worst_loadings_match_run_contingency(pp: Any, name: str) -> None:
+    net = grid_data(name)
+    tables = [table for table in BRANCHES if len(net[table])]
+    outages = {table: {"index": net[table].index[net[table].in_service][:100]} for table in tables}
+    for table in tables:
+        net[table]["max_loading_percent"] = 80.0
+    grid = weir.from_pandapower(net)
+    devices = [f"{table} {index}" for table in tables for index in outages[table]["index"]]
+    found = grid.worst_loadings([weir.Contingency(it).outage(it, all_circuits=True) for it in devices])
+    import_module("pandapower.contingency").run_contingency(net, outages, contingency_evaluation_function=pp.rundcpp)
+    for table in tables:
+        for column in ("loading_percent", "max_loading_percent"):
+            assert_allclose(found.loc[table][column].fillna(0), net[f"res_{table}"][column].fillna(0), atol=1e-5)
+    for (table, index), row in found.dropna(subset=["cause"]).groupby("element").head(4).iterrows():
+        pp.rundcpp(changed := grid.to_pandapower(weir.Contingency().outage(row.cause, all_circuits=True)))
+        assert changed[f"res_{table}"].loading_percent[index] == pytest.approx(row.max_loading_percent, abs=1e-5)
+
+
+@pytest.mark.parametrize("name", ["mixed", "case118", SIMBENCH[0]])
+def test_each_step_of_a_series_matches_its_own_screening(name: str) -> None:
+    net, rng = grid_data(name), np.random.default_rng(1)
+    net.gen["slack_weight"] = 1.0
+    grid = weir.from_pandapower(net)
+    profiles = {
+        it: pd.DataFrame([net[it].p_mw * rng.uniform(-1, 2, len(net[it])) for _ in range(3)]) for it in ("load", "gen")
+    }
+    others = grid.contingencies("gen", slack="distributed") + grid.contingencies("switch")[::9]
+    others += [["line 1", "line 2"], weir.Contingency().restore("line 3").set_power("load 0", 40)]
+    for cases in ("each_edge", others):
+        series = grid.worst_loadings_over_time(profiles, cases)
+        for step in range(3):
+            net.load["p_mw"], net.gen["p_mw"] = (frame.iloc[step] for frame in profiles.values())
+            expected = weir.from_pandapower(net).worst_loadings(cases)
+            assert_allclose(series.max_loading_percent.iloc[step], expected.max_loading_percent, atol=1e-5)
+            assert list(series.cause.iloc[step].isna()) == list(expected.cause.isna())
+
+
+def test_distributed_slack_shares_the_lost_generation(pp: Any) -> None:
+    net = load("case39")
+    with pytest.raises(weir.InvalidOption):
+        weir.from_pandapower(net).outage("gen 2", slack="distributed")
+    net.gen["slack_weight"], net.ext_grid["slack_weight"] = net.gen.max_p_mw, 500.0
+    grid = weir.from_pandapower(net).outage("gen 2", slack="distributed")
+    edited = copy.deepcopy(net)
+    edited.gen["p_mw"] += net.gen.p_mw[2] * net.gen.max_p_mw / (net.gen.max_p_mw.drop(2).sum() + 500)
+    edited.gen.loc[2, "in_service"] = False
+    assert_flows(grid.read_outputs(), edited, "outage")
+    assert_flows(grid.read_outputs(), grid.to_pandapower(), "export")
+    assert_flows(pickle.loads(pickle.dumps(grid)).restore("gen 2").read_outputs(), net, "restored")
+
+
+@pytest.fixture
+def substation(pp: Any) -> Any:
+    """A double line and a spare one feed two coupled busbars. One circuit can carry 89.5 MW."""
+    net = pp.create_empty_network()
+    pp.create_buses(net, 3, 110, name=["Source", "East", "West"])
+    pp.create_ext_grid(net, 0)
+    pp.create_load(net, 1, 120, name="East")
+    pp.create_lines(net, [0, 0], [1, 2], 10, "149-AL1/24-ST1A 110.0", parallel=[2, 1], name=["Double", "Spare"])
+    pp.create_switches(net, [1, 2], [2, 1], ["b", "l"], closed=[True, False], name=["Coupler", "Breaker"])
+    return net
+
+
+def test_report_separates_new_worse_remaining_and_relieved(backend: Backend, substation: Any) -> None:
+    grid = weir.from_pandapower(substation, server=None if backend is weir else backend)
+    (case,) = grid.what_if()
+    assert case.violation_counts == (1, 0, 0, 0) and case.outputs["line 0"].loading == pytest.approx(1.340, abs=1e-3)
+    actions = [weir.Case().add("West", -9), weir.Case().add("West", 0.01), weir.Contingency().close_switch("Breaker")]
+    results = grid.outage("Double").what_if(actions)
+    assert [case.violation_counts for case in results] == [(0, 1, 0, 0), (0, 0, 1, 0), (0, 0, 0, 1)]
+    assert "new: 0, remaining: 1" in repr(results) and "relieved" in results._repr_html_()
+
+
+def test_injection_stays_at_its_bus_and_switch_ratings_count(backend: Backend, substation: Any) -> None:
+    substation.switch.loc[1, "in_ka"] = 0.02
+    grid = weir.from_pandapower(substation, server=None if backend is weir else backend)
+    for error, call in [
+        (weir.InvalidSystem, lambda: grid.set_edge("Spare", weight=1)),
+        (weir.InvalidSystem, lambda: grid.add("load 0", 1)),
+        (weir.UnknownName, lambda: grid.outage(["Double", "East"])),
+        (weir.InvalidSystem, lambda: grid.outage("ext_grid 0")),
+        (weir.InvalidOption, lambda: grid.remove_node("bus 1")),
+    ]:
+        with pytest.raises(error):
+            call()
+    grid.add(["West", "Source"], -5)
+    assert grid.outputs["Double"].value == pytest.approx(125) and grid.x[0] == 0
+    spare = grid.close_switch("Breaker").open_switch("Coupler").outputs["line", 1]
+    assert spare.value == pytest.approx(5) and spare.state == "violated"
+
+
+def test_update_moves_the_slack_and_adds_devices(pp: Any, backend: Backend, substation: Any) -> None:
+    grid = weir.from_pandapower(net := substation, server=None if backend is weir else backend)
+    bus = pp.create_bus(net, 110)
+    pp.create_line(net, 2, bus, 20, "149-AL1/24-ST1A 110.0")
+    pp.create_ext_grid(net, bus, va_degree=1)
+    for column, value in (("va_degree", 0.0), ("va_degree", 3.0), ("in_service", False)):
+        net.ext_grid.loc[0, column] = value
+        assert grid.update(net) > 0
+        assert_flows(grid.read_outputs(), net, column)
+
+
+def test_elements_that_are_not_modeled_are_named(pp: Any, substation: Any) -> None:
+    pp.create_asymmetric_load(substation, 1, 1)
+    with pytest.warns(UserWarning, match="asymmetric_load 0"):
+        weir.from_pandapower(substation)
+    pp.create_bus_dc(substation, 320)
+    with pytest.raises(weir.InvalidSystem, match="bus_dc 0"):
+        weir.from_pandapower(substation)
+    with pytest.raises(TypeError):
+        weir.from_pandapower("case39.json")
+
+
+def test_ac_check_matches_runpp_and_reports_a_collapse(pp: Any) -> None:
+    grid = weir.from_pandapower(net := load("case39"))
+    table = grid.check_ac(2)
+    case, element, index = table.index[0]
+    assert table.dc_loading_percent.max() == pytest.approx(grid.worst_loadings().max_loading_percent.max())
+    net[case.split()[0]].loc[int(case.split()[1]), "in_service"] = False
+    pp.runpp(net)
+    assert table.ac_loading_percent.iloc[0] == pytest.approx(net[f"res_{element}"].loading_percent[index])
+    collapse = grid.check_ac(weir.Contingency().set_power("load 0", 1e5))
+    assert len(collapse) and not collapse.converged.any() and collapse.ac_loading_percent.isna().all()
+
+
+@pytest.mark.parametrize("name", ["case300", "case9241pegase"])
+def test_bounds_with_negative_reactances_are_small_and_hold(name: str) -> None:
+    grid = weir.from_pandapower(load(name))
+    edges, node = grid.read_edges(), {label: index for index, label in enumerate(grid.labels)}
+    sources, targets = np.array([(node[it.from_], node[it.to]) for it in edges.values()]).T
+    shift, slack = np.array([it.shift for it in edges.values()]), [f"bus {load(name).ext_grid.bus[0]}"]
+    cases = [name for name, edge in edges.items() if edge.weight < 0][:5] + list(edges)[:: len(edges) // 8]
+    for case in grid.what_if(cases, report={"outputs": "all"}):
+        if case.islands:
+            continue
+        changed = copy.deepcopy(grid).outage(case.name)
+        weight, x = np.array([it.weight for it in changed.read_edges().values()]), changed.x.astype(np.longdouble)
+        solve = splu(changed.read_system()[0].tocsc()).solve
+        for _ in range(3):  # Iterative refinement in extended precision.
+            flows, residual = weight * (x[sources] - x[targets] - shift), changed.b.astype(np.longdouble)
+            np.add.at(residual, np.append(sources, targets), np.append(-flows, flows))
+            residual[node[slack[0]]] = 0
+            x += solve(residual.astype(float))
+        for outputs in (case.outputs.to_pandas(), changed.outputs.to_pandas()):
+            errors = np.abs(outputs.value.to_numpy() - flows)
+            print(f"{case.name}: error {errors.max():.1e} MW, bound {outputs.error_bound.max():.1e} MW")
+            assert (errors <= outputs.error_bound).all() and outputs.error_bound.max() < 1e-4
+
+
+def test_reopened_grid_does_not_repeat_a_change(server: weir.Server, substation: Any) -> None:
+    weir.from_pandapower(substation, server=server, name="grid").set_power("load 0", 150)
+    grid = weir.from_pandapower(substation, server=server, name="grid")
+    with pytest.raises(weir.InvalidSystem):
+        grid.set_power("load 0", 150)
+    grid.update(substation)
+    assert grid.set_power("load 0", 150).outputs["Double"].value == pytest.approx(150)
+
+
+def test_numeric_name_is_not_an_index_and_redispatch_is_passed_on() -> None:
+    grid = weir.from_pandapower(net := load("case39"))
+    assert list(grid.entries([("bus", "5"), ("bus", 5)]).indices) == [4, 5]
+    grid.outage("gen 0", slack={"gen 1": 1}).outage("gen 1", slack={"gen 2": 1})
+    net.gen.loc[:2, "p_mw"] = [0, 0, net.gen.p_mw[:3].sum()]
+    assert_flows(grid.read_outputs(), net, "chain")
+
+
+def test_assignment_stays_at_its_bus_and_ambiguous_cases_are_rejected(substation: Any) -> None:
+    grid, split = weir.from_pandapower(substation), weir.Contingency().open_switch("Coupler")
+    for call in (
+        lambda: grid.what_if(split, report={"entries": ["West"]}),
+        lambda: grid.what_if(weir.Case().set("West", 1).add("East", 1)),
+        lambda: grid.worst_loadings_over_time(pd.DataFrame({"load 0": [1]}), weir.Case().set("West", 1)),
+    ):
+        with pytest.raises(weir.InvalidOption):
+            call()
+    grid.set("West", -130)
+    assert grid.close_switch("Breaker").open_switch("Coupler").outputs["Spare"].value == pytest.approx(10)

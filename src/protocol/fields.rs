@@ -1,0 +1,59 @@
+//! Helpers for reading the fields of requests.
+
+use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
+use crate::protocol::matrix::unknown_field_warning;
+use crate::protocol::warning::Warning;
+
+/// Maximum number of edits in one update, and in total in an array of updates.
+pub const MAX_EDITS: usize = 1 << 20;
+/// Maximum number of warnings, such as for unknown fields, that are returned for one update.
+pub const MAX_WARNINGS: usize = 16;
+
+/// Skips an unknown field and adds a warning, up to `MAX_WARNINGS` in total.
+pub fn skip_unknown_field(
+    warnings: &mut Vec<Warning>,
+    reader: &mut JsonReader<'_>,
+    name: &str,
+    known: &[&'static str],
+) -> Result<(), SyntaxError> {
+    if warnings.len() < MAX_WARNINGS {
+        warnings.push(unknown_field_warning(reader, name, known));
+    }
+    reader.skip()
+}
+
+/// Reads an array of edits, and records an error if there are more than `MAX_EDITS`.
+pub fn read_edits(
+    reader: &mut JsonReader<'_>,
+    mut read_edit: impl FnMut(&mut JsonReader<'_>) -> Result<(), SyntaxError>,
+) -> Result<(), SyntaxError> {
+    let mut excess = 0_usize;
+    reader.array("an array of edits", |reader, index| {
+        if index < MAX_EDITS {
+            return read_edit(reader);
+        }
+        excess += 1;
+        reader.skip()
+    })?;
+    if excess > 0 {
+        reader.push_error(format!("at most {MAX_EDITS} edits"), format!("{excess} more"));
+    }
+    Ok(())
+}
+
+/// Records an error for each missing field. `fields` holds `(name, is_missing, expected)`. Fields
+/// that already have an error, because they were present but invalid, are skipped.
+pub fn report_missing(reader: &mut JsonReader<'_>, fields: &[(&str, bool, &str)]) {
+    for (name, _, expected) in fields.iter().filter(|(_, is_missing, _)| *is_missing) {
+        let pointer = format!("{}/{name}", reader.pointer());
+        if reader.errors.list().iter().any(|error| error.pointer == pointer) {
+            continue;
+        }
+        let (expected, found) = ((*expected).to_owned(), "nothing".to_owned());
+        reader.errors.push(FieldError { pointer, expected, found });
+    }
+}
+
+pub fn read_optional_number(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
+    if reader.null()? { Ok(None) } else { reader.number() }
+}

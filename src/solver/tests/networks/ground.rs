@@ -1,0 +1,70 @@
+//! Grounded nodes, shifts, and edges that are named by their ends.
+
+use super::*;
+use crate::Ground;
+use crate::tests::support;
+
+/// A voltage divider from 6 V to 0 V, with a source of 1 V in its upper leg.
+fn divider() -> Solver {
+    let upper = Edge { shift: 1.0, ..Edge::new("upper", "top", "tap", 1.0) };
+    let definition = NetworkDefinition {
+        order: 3,
+        labels: Some(["top", "tap", "bottom"].map(String::from).to_vec()),
+        edges: Some(vec![upper, Edge::new("lower", "tap", "bottom", 1.0)]),
+        b: vec![7.0, 0.0, 7.0],
+        ground: vec![Ground { node: "top".into(), potential: 6.0 }, "bottom".into()],
+        outputs: vec![],
+    };
+    Solver::from_network(
+        Network::new(definition).unwrap(),
+        support::options_for(MethodName::Direct),
+    )
+    .unwrap()
+}
+
+#[track_caller]
+fn assert_potentials(solver: &mut Solver, expected: [f64; 3]) {
+    solver.settle().unwrap();
+    for (label, expected) in ["top", "tap", "bottom"].into_iter().zip(expected) {
+        assert!((solver.entry(label).unwrap().0 - expected).abs() < 1e-9, "{label}");
+    }
+    let network = solver.network().unwrap();
+    assert_eq!(&Network::restore(network.definition()).unwrap(), network);
+}
+
+#[test]
+fn potentials_and_shifts_survive_updates() {
+    let solver = &mut divider();
+    assert_potentials(solver, [6.0, 2.5, 0.0]);
+    solver.apply(Update::new().set_edge("upper", 4.0).add_rhs("bottom", 9.0)).unwrap();
+    assert_potentials(solver, [6.0, 4.0, 0.0]);
+    for potential in [10.0, 20.0, 30.0] {
+        let (mut update, before) = (Update::new(), solver.network().cloned());
+        update.remove_node("top").add_node("top").ground(Ground { node: "top".into(), potential });
+        update.add_edge(Edge::new("upper", "top", "tap", 1.0));
+        assert_eq!(
+            network_error(solver.apply(update.clone().ground("tap"))).field,
+            NetworkField::Ground
+        );
+        assert!(solver.apply(update.clone().add_rhs("?", 1.0)).is_err());
+        assert_eq!(solver.network(), before.as_ref());
+        solver.apply(&update).unwrap();
+        assert_potentials(solver, [potential, potential / 2.0, 0.0]);
+    }
+}
+
+#[test]
+fn pair_names_one_edge_and_never_reverses_a_flow() {
+    let solver = &mut divider();
+    solver.apply(Update::new().set_edge(("tap", "top"), 4.0)).unwrap();
+    assert_potentials(solver, [6.0, 4.0, 0.0]);
+    let mut read = |pair: (&str, &str)| solver.outputs(&OutputSelection::Listed(vec![pair.into()]));
+    assert_eq!(read(("tap", "bottom")).unwrap()[0].name, "lower");
+    assert_eq!(network_error(read(("bottom", "tap"))).closest, Some("lower".into()));
+    assert!(solver.apply(Update::new().edit_edge(("tap", "top"), None, Some(1.0))).is_err());
+    solver.apply(Update::new().add_edge(Edge::new("second", "tap", "bottom", 1.0))).unwrap();
+    assert_eq!(
+        network_error(solver.apply(Update::new().remove_edge(("tap", "bottom")))).found,
+        "2"
+    );
+}
