@@ -164,3 +164,12 @@ def test_growth_beyond_the_memory_limit_is_rejected(
             system.add_node(labels := [f"{step}.{index}" for index in range(10_000)])
             system.set((labels, labels), 1)
     assert step > 1 and system.x[0] == pytest.approx(1)
+
+
+def test_isolated_node_is_diagnosed_by_its_label(backend: Backend) -> None:
+    grid = backend.network(["a"], [None], 1, [0], labels=["a"])
+    grid.add_node((2, 2))
+    with pytest.warns(weir.WeirWarning, match=r"x\[\(2, 2\)\]"):
+        assert [part.labels for part in grid.undetermined] == [("(2, 2)",)]
+    with pytest.raises(weir.InvalidSystem, match="expected strings"):
+        grid.add_edge(1, 0)

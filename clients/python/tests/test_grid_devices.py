@@ -278,3 +278,11 @@ def test_assignment_stays_at_its_bus_and_ambiguous_cases_are_rejected(substation
             call()
     grid.set("West", -130)
     assert grid.close_switch("Breaker").open_switch("Coupler").outputs["Spare"].value == pytest.approx(10)
+
+
+def test_blackout_is_reported_and_one_table_can_be_plotted() -> None:
+    grid = weir.from_pandapower(load("case39"))
+    assert list(grid.check_ac(["trafo 1"]).lost_buses) == [38]
+    assert len(weir.plot_loadings(grid.worst_loadings().loc["line"], 3).get_yticks()) == 3
+    with pytest.raises(weir.UnknownName, match="no load has the name `0`"):
+        grid.set_power(("load", "0"), 1)

@@ -73,7 +73,10 @@ def _read(solver: _native.Solver) -> tuple[Snapshot, list[str]]:
     x, bound, kind, rounding_limited, parts, warning = _with_best_iterate(solver, solver.read)
     if not parts and warning is None:
         return Snapshot(x, bound, kind, rounding_limited, ()), []
-    undetermined = tuple(Undetermined(part[0], tuple(part[1]), *part[2:]) for part in parts)
+    undetermined = tuple(
+        Undetermined(freedom, tuple(unknowns), count, row, col, excess, tuple(solver.labels(unknowns) or ()))
+        for freedom, unknowns, count, row, col, excess in parts
+    )
     return Snapshot(x, bound, kind, rounding_limited, undetermined), accuracy_warnings(undetermined, warning)
 
 

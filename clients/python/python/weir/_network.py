@@ -112,7 +112,7 @@ class NetworkMethods:
         Parameters
         ----------
         label : str or array_like of str
-            The labels of the new nodes.
+            The labels of the new nodes. A tuple is one node of NetworkX.
         b : float or array_like, optional
             Their entries of ``b``. Default is 0.
 
@@ -134,7 +134,7 @@ class NetworkMethods:
         >>> round(grid.outputs["z", "a"].value, 6)
         3.0
         """
-        labels = as_names(label, "label")
+        labels = as_names(_node(label), "label")
         costs = {"indices": labels, "values": per_item(aligned(b, labels, "b"), len(labels), "b")}
         self._network.edit({"add_nodes": labels, "delta_costs": costs})
 
@@ -151,7 +151,7 @@ class NetworkMethods:
         UnknownName, InvalidSystem
             If a node does not exist, or an output or an agent's report uses it. Nothing is applied.
         """
-        self._network.edit({"remove_nodes": as_names(label, "label")})
+        self._network.edit({"remove_nodes": as_names(_node(label), "label")})
 
     def add_edge(
         self,
@@ -172,7 +172,7 @@ class NetworkMethods:
         ----------
         from_, to : str, int, None, or list of these
             The ends: existing nodes, or None for ground. A single node is the end of all edges. A tuple is one node
-            of NetworkX.
+            of NetworkX. Only a system without labels takes indices, because positions are reused.
         weight, shift, offset, limit, min, max : float or array_like, optional
             As in :func:`weir.network`. The default weight is 1.
         name : str or array_like of str, optional
@@ -183,8 +183,10 @@ class NetworkMethods:
         UnknownName, InvalidSystem
             If an end does not exist, or a name is in use. Nothing is applied.
         """
-        from_, to = (str(end) if isinstance(end, tuple) else end for end in (from_, to))
+        from_, to = _node(from_), _node(to)
         sources, targets = as_list(from_), as_list(to)
+        if (indices := [end for end in sources + targets if not isinstance(end, str | None)]) and self.labels:
+            as_names(indices, "the ends of an edge")
         if is_single(from_):
             sources *= len(targets)
         elif is_single(to):
@@ -366,3 +368,7 @@ class NetworkMethods:
             hint = "a dead band applies to crossings of limits; omit names to watch those"
             raise InvalidOption("expected either names or dead_band, found both", "invalid_request", hint)
         return Watch(self._network.watch(listed, float(dead_band)))
+
+
+def _node(label: Any) -> Any:
+    return str(label) if isinstance(label, tuple) else label

@@ -45,6 +45,8 @@ class Undetermined:
         Adding an entry at ``A[row, col]`` removes this degree of freedom.
     excess : float
         Amount by which ``b[row]`` exceeds the value that the other rows imply. It is 0 if a solution exists.
+    labels : tuple of str
+        The labels of `unknowns`. It is empty if the system has none.
     """
 
     freedom: str
@@ -53,6 +55,7 @@ class Undetermined:
     row: int
     col: int
     excess: float
+    labels: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -349,7 +352,9 @@ LIMIT_HINTS = {"max_iterations": "increase max_iterations", "time_budget": "incr
 def parse_undetermined(state: dict[str, Any]) -> tuple[Undetermined, ...]:
     """Parse the undetermined unknowns from the server's solution document."""
     parts = state.get("undetermined", ())
-    return tuple(Undetermined(**{**part, "unknowns": tuple(part["unknowns"])}) for part in parts)
+    return tuple(
+        Undetermined(**part | {key: tuple(part.get(key, ())) for key in ("unknowns", "labels")}) for part in parts
+    )
 
 
 def solution_warnings(state: dict[str, Any]) -> list[str]:
@@ -366,7 +371,7 @@ def accuracy_warnings(undetermined: Sequence[Undetermined], accuracy_warning: st
 def _non_uniqueness_warning(undetermined: Sequence[Undetermined]) -> str:
     part = undetermined[0]
     added = {"constant": "a constant", "arbitrary": "arbitrary values"}.get(part.freedom, "a multiple of a null vector")
-    names = ", ".join(f"x[{unknown}]" for unknown in part.unknowns[:5])
+    names = ", ".join(f"x[{unknown}]" for unknown in (part.labels or part.unknowns)[:5])
     more = f" and {part.count - 5:,} more" if part.count > 5 else ""
     other_parts = f"; other undetermined groups: {len(undetermined) - 1:,}" if len(undetermined) > 1 else ""
     return f"A is singular and the solution is not unique: {added} can be added to {names}{more}{other_parts}"

@@ -68,7 +68,10 @@ class DeviceMethods:
         return self._act([(State.set_switch, switch, True) for switch in as_devices(switches)])
 
     def set_power(self: Self, devices: Any, p_mw: Any) -> Self:
-        """Set ``p_mw`` of loads, generators, static generators or storage units, with pandapower's sign and scaling."""
+        """Set ``p_mw`` of loads, generators, static generators or storage units, with pandapower's sign and scaling.
+
+        A device's share of a distributed outage is added to this value, until the lost device is restored.
+        """
         listed = as_devices(devices)
         values = per_item(aligned(p_mw, listed, "p_mw"), len(listed), "p_mw")
         return self._act([(State.set_power, *pair) for pair in zip(listed, values)])

@@ -199,9 +199,12 @@ class Devices:
     def find(self, item: Any, tables: tuple[str, ...] = TABLES) -> str:
         """Like `lookup`, but raise :class:`UnknownName`."""
         if (device := self.lookup(item, tables)) is None:
-            expected = 'a device, such as "line 3"' if tables == TABLES else f"a {' or '.join(tables)}"
+            expected = 'an existing device, such as "line 3"' if tables == TABLES else f"a {' or '.join(tables)}"
             if not isinstance(item, str | tuple):
                 raise UnknownName(f"expected {expected}, found {item!r}", "unknown_name", "give its table and index")
+            if is_device_pair(item) and f"{item[0]} {item[1]}" in self.rows and item[0] in tables:
+                hint = "give an index as an integer, as in frame.rename(columns=int)"
+                raise UnknownName(f"no {item[0]} has the name `{item[1]}`", "unknown_name", hint)
             known = (str(it) for pair in self.names.items() if pair[0].split()[0] in tables for it in pair if it)
             raise unknown_name(expected, f"{item[0]} {item[1]}" if is_device_pair(item) else item, known)
         return device

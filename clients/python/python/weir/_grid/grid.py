@@ -178,8 +178,9 @@ class Grid(DeviceMethods, Live):
         return to_net(base if case is None else contingency.after(base, as_case(base.state.devices, case)))
 
     def contingencies(self, *tables: str, slack: Any = "single", all_circuits: bool = False) -> list[Contingency]:
-        """Return the outage of each device in `tables` that is in service and no slack, by default of each branch.
+        """Return the outage of each device in `tables` that is in service, by default of each branch.
 
+        External grids and slack generators are omitted.
         For example, ``grid.contingencies("line", "gen", slack="distributed")``. See :meth:`outage` for the options.
         """
         for table in set(tables) - set(TABLES):
@@ -311,7 +312,7 @@ class Grid(DeviceMethods, Live):
         pandas.DataFrame
             Indexed by ``case``, ``element`` and ``index``: the branches that are overloaded or the most loaded in
             either model, and the range of the case's voltages. If ``converged`` is False, the AC values are NaN, and
-            the case may be a voltage collapse.
+            the case may be a voltage collapse. ``lost_buses`` counts the buses that lose their supply.
         """
         if isinstance(cases, int | np.integer):
             worst = self.worst_loadings()
@@ -323,7 +324,8 @@ class Grid(DeviceMethods, Live):
         for case in listed:
             topology = contingency.after(base, as_case(devices, case))
             dc = branches.percent(envelope.loadings(topology, solver.all([difference(base.table, topology.table)])))
-            tables.append(compare_with_ac(topology, branches, dc[:, 0], options))
+            is_cut = (base.is_supplied & ~topology.is_supplied)[: len(devices.net.bus)]
+            tables.append(compare_with_ac(topology, branches, dc[:, 0], options).assign(lost_buses=is_cut.sum()))
         return import_module("pandas").concat(tables, keys=list(_case_names(devices, listed)[:-1]), names=["case"])
 
 
@@ -389,7 +391,7 @@ def _profiles(devices: Devices, p_mw: Any) -> tuple[Any, list[int], Vector]:
         if column == "p_mw" and frame.size:
             frames.append((frame, [it if table is None else (table, it) for it in as_list(frame.columns)]))
     if not frames or not all(frame.index.equals(frames[0][0].index) for frame, _ in frames):
-        raise InvalidOption("p_mw: expected at least one step, and the same steps in all frames", "invalid_request")
+        raise InvalidOption("p_mw: expected non-empty frames of active power with the same steps", "invalid_request")
     rows = [devices.rows[devices.find(it, tuple(POWER_SIGNS))][1][0] for _, columns in frames for it in columns]
     if len(set(rows)) < len(rows):
         raise InvalidOption("p_mw: a device has several columns", "invalid_request")

@@ -12,6 +12,7 @@ from weir._errors import InvalidSystem
 from weir._grid.devices import POWER_SIGNS, TABLES, listing
 from weir._grid.envelope import RESOLUTION, Envelope
 from weir._grid.state import Topology
+from weir._names import as_list
 
 
 class LoadingSeries(NamedTuple):
@@ -144,7 +145,7 @@ def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
             ax.barh(rows[selected], worst[selected], color=color, label=label)
     ax.barh(rows, table.loading_percent, 0.3, color="#1f3b57", label="base case")
     ax.vlines(table.limit_percent, rows - 0.5, rows + 0.5, color="black", label="limit")
-    ax.set_yticks(rows, _titles(table.name, ["{} {}".format(*key) for key in table.index]))
+    ax.set_yticks(rows, _titles(table.name, [" ".join(map(str, as_list(key))) for key in table.index]))
     causes = ax.secondary_yaxis("right")
     causes.set_yticks(rows, _titles(table.cause_name, table.cause))
     causes.set_ylabel("cause")

@@ -101,6 +101,7 @@ class Topology:
         self.is_active: Array = self._closed_edges(base)
         self._area = _first_connected(first[devices.edges.ends[:, self.is_active]], len(first))[first]
         sources = injections.bus[is_slack]
+        self.is_supplied: Array = np.isin(self._area, self._area[sources])
         if base is not None:
             sources = np.append(sources, np.flatnonzero((base.node >= 0) & state.buses))
         elif not len(sources):
