@@ -33,7 +33,7 @@ function messageRow(message, parties) {
     element('time', {}, formatTime(at, 5)),
     element('span', { class: 'lifelines' }, arrow),
     element('span', {}, element('span', { class: 'route' }, to ? `${from} → ${to} ` : `${from} `),
-      to ? text : `${from.split('/')[0]} ${text}`, values && element('span', { class: 'muted' }, ` · ${values}`)));
+      to ? text : `${from.split('/')[0]} ${nameFaults(text)}`, values && element('span', { class: 'muted' }, ` · ${values}`)));
 }
 
 function renderMessages() {

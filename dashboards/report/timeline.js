@@ -10,12 +10,37 @@ const MARKS = {
 };
 /** The kinds of mark that share a row. */
 const MARK_ROWS = [['notice', 'restore', 'takeover'], ['vote', 'certificate'], ['lie']];
-const ROW_HEIGHT = 19, LETTER_WIDTH = 6.4, MAX_SESSION_ROWS = 5, MAX_LISTED_EVENTS = 200;
+const ROW_HEIGHT = 19, MAX_SESSION_ROWS = 5, MAX_LISTED_EVENTS = 200;
 
 const { lanes } = report.timeline;
 const sessionNames = [...new Set(lanes.flatMap(lane => lane.spans).sort((a, b) => a.from - b.from).map(span => span.session))];
 const isCrowded = sessionNames.length > MAX_SESSION_ROWS;
 const view = { from: report.from, to: report.to, cursor: null };
+
+/** Names for the faults whose identifiers do not read well as words. */
+const FAULT_NAMES = {
+  cut: 'network partition', one_way_cut: 'one-way network partition',
+  partition: 'client partition', one_way_partition: 'one-way client partition',
+  store_down: 'store outage', store_slow: 'slow store', store_full: 'full store', queue_full: 'full queue',
+  store_loses_latest: 'loss of recent writes', store_loses_all: 'loss of all stored data',
+};
+const faultKinds = new Set(lanes.flatMap(lane => lane.faults).map(({ text }) => text.split(' ')[0]));
+
+/** Replaces the identifiers of this run's faults in `text` with their names. */
+const nameFaults = text => text.replace(/[\w-]+/g, word => faultKinds.has(word) ? FAULT_NAMES[word] ?? word.replaceAll('_', ' ') : word);
+
+for (const { faults, marks, spans } of lanes) {
+  for (const item of [...faults, ...marks.lie?.items ?? []]) item.text = nameFaults(item.text);
+  for (const span of spans) span.end &&= span.end.replaceAll('_', ' ');
+}
+
+const textContext = document.createElement('canvas').getContext('2d');
+
+/** Returns the width of a label in the font that the style sheet gives it. */
+function textWidth(text, weight = 400) {
+  textContext.font = `${weight} 11.5px system-ui, sans-serif`;
+  return textContext.measureText(text).width;
+}
 
 /** Assigns each item to the first row in which it overlaps no other. Returns the rows. */
 function packRows(items, extent) {
@@ -37,7 +62,7 @@ function laneRows(lane, toX, width) {
 
   const sessionRow = name => y => spans.filter(span => span.session === name).map(span => {
     const text = `${name}, epoch ${span.epoch}`, room = toX(span.to) - toX(span.from) - 8;
-    const label = [span.end && `${text}, until ${span.end}`, text, name].find(it => it && it.length * LETTER_WIDTH < room);
+    const label = [span.end && `${text}, until ${span.end}`, text, name].find(it => it && textWidth(it, 600) < room);
     return bar(span, y, `fill="${seriesColor(sessionNames.indexOf(name))}"`, `${text}, ${period(span)}${span.end ? `: ${span.end}` : ''}`)
       + svgText(toX(span.from) + 5, y + 13.5, label ?? '', 'class="inside"');
   }).join('');
@@ -51,12 +76,17 @@ function laneRows(lane, toX, width) {
   const names = sessionNames.filter(name => !isCrowded && spans.some(span => span.session === name));
   const sessionRows = isCrowded && spans.length ? [countRow] : names.map(sessionRow);
 
-  // A label starts at its fault, unless it would leave the picture.
-  const labelX = fault => Math.max(0, Math.min(toX(fault.from) + 5, width - fault.text.length * LETTER_WIDTH));
-  const extent = fault => [Math.min(toX(fault.from), labelX(fault)), Math.max(toX(fault.to), labelX(fault) + fault.text.length * LETTER_WIDTH)];
-  const faultRows = packRows(lane.faults.filter(isVisible), extent).map(row => y => row.map(fault =>
+  // A label goes inside its bar, after it or before it. If it fits nowhere, it is shortened.
+  const placeLabel = (fault, label = fault.text) => {
+    const left = toX(fault.from), right = Math.max(left + 3, toX(fault.to)), room = textWidth(label) + 10;
+    const x = room <= right - left ? left : right + room <= width ? right : left - room;
+    if (x < 0 && label.length > 1) return placeLabel(fault, `${label.slice(0, -2)}…`);
+    return { ...fault, label, labelX: x + 5, extent: [Math.min(left, x), Math.max(right, x + room)] };
+  };
+  const faults = lane.faults.filter(isVisible).map(fault => placeLabel(fault));
+  const faultRows = packRows(faults, fault => fault.extent).map(row => y => row.map(fault =>
     bar(fault, y, `class="${fault.is_byzantine ? 'byzantine' : 'fault'}"`, `${fault.text} ${period(fault)}`)
-    + svgText(labelX(fault), y + 13.5, fault.text, 'class="fault-label"')).join(''));
+    + svgText(fault.labelX, y + 13.5, fault.label, 'class="fault-label"')).join(''));
 
   const marksOf = kind => (lane.marks[kind]?.items ?? []).filter(({ at }) => isVisible({ from: at, to: at })).map(mark => ({ ...mark, kind }));
   const markRows = MARK_ROWS.map(kinds => kinds.flatMap(marksOf)).filter(marks => marks.length).map(marks => y =>

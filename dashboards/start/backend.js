@@ -15,17 +15,19 @@ const serverBackend = {
   /** Remembers this page's session across a reload. */
   storage: sessionStorage,
 
-  /** Creates a live session from the named example, or from files or a JSON request. Returns its ID. */
+  /** Creates a live session from the named example, or from files or a JSON request. Returns its internal ID. */
   async create(example, files, options) {
     const { json, ...parts } = files ?? await examples[example].loadFiles();
     const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, follow: 'progress' });
+    if (example) query.set('session_id', `${example}-${Math.random().toString(36).slice(2, 8)}`);
     const form = new FormData();
     for (const [name, values] of Object.entries(parts)) [values ?? []].flat().forEach(value => form.append(name, value));
     const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
     const controller = new AbortController();
     const response = await apiFetch(`/api/v1/solve-stream?${query}`, { ...request, method: 'POST', signal: controller.signal });
     controller.abort();
-    return response.headers.get('weir-session-id');
+    const name = response.headers.get('weir-session-id');
+    return example ? (await this.status(name)).internal_id : name;
   },
 
   /** Returns the status of the session with this name or internal ID, if it exists. */

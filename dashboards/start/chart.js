@@ -1,8 +1,8 @@
 'use strict';
 // Plots the residual norm and the error bound: by iteration during the initial solve, then over the last minute.
 
-/** Limits on the length of the time axis. */
-const MIN_WINDOW_MS = 10_000, MAX_WINDOW_MS = 60_000;
+/** Maximum length of the time axis. */
+const MAX_WINDOW_MS = 60_000;
 
 /** Above this many points, every second point is dropped. */
 const MAX_CHART_POINTS = 4000;
@@ -47,7 +47,7 @@ class Chart {
     const byIteration = this.isInitialSolve(), now = performance.now();
     const points = this.points.filter(point => byIteration || point.bound !== undefined);
     const recent = points.filter((_, i) => byIteration || now - (points[i + 1]?.time ?? now) < MAX_WINDOW_MS);
-    const windowMs = Math.min(MAX_WINDOW_MS, Math.max(MIN_WINDOW_MS, now - recent[0]?.time));
+    const windowMs = Math.min(MAX_WINDOW_MS, Math.max(1, now - recent[0]?.time));
     const exponents = recent.flatMap(point => [point.residual, point.bound]).filter(isPlottable).map(Math.log10);
     if (!exponents.length) return;
     const low = Math.floor(Math.min(...exponents)) - 1, high = Math.max(Math.ceil(Math.max(...exponents)) + 1, low + 4);
@@ -68,7 +68,7 @@ class Chart {
     }
     context.fillText(byIteration ? `${formatCount(lastIteration)} iterations` : 'now', right, height - 4);
     context.textAlign = 'left';
-    context.fillText(byIteration ? '0' : `${Math.round(windowMs / 1000)} s ago`, left, height - 4);
+    context.fillText(byIteration ? '0' : `${formatDuration(windowMs)} ago`, left, height - 4);
     let legendX = left;
     for (const [series, label, color] of [['residual', 'Residual', '--accent'], ['bound', 'Error bound', '--text']]) {
       const plotted = recent.filter(point => isPlottable(point[series]));

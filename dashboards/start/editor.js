@@ -110,12 +110,14 @@ class Editor {
     picture.canvas.style.cursor = !picture.hovered ? '' : isEdge ? 'pointer' : 'ns-resize';
     $('tooltip').hidden = !picture.hovered;
     if (picture.hovered) {
-      $('tooltip').value = isEdge ? this.describeEdge(edge) : `${picture.nameOf(node)}: ${formatNumber(picture.values[node])}`;
+      $('tooltip').value = isEdge ? this.describeEdge(edge) : `${picture.nameOf(node)}: ${this.formatValue(picture.values[node])}`;
       const maxLeft = picture.canvas.clientWidth - $('tooltip').offsetWidth;
       $('tooltip').style.translate = `${Math.max(0, Math.min(left + 14, maxLeft))}px ${top - 34}px`;
     }
     picture.requestPaint();
   }
+
+  formatValue(value) { return [formatNumber(value), this.unit].filter(Boolean).join(' '); }
 
   describeEdge(edge) {
     const { picture } = this, { network } = picture, action = this.session ? `${this.edgeAction(edge)} ` : '';
@@ -139,8 +141,8 @@ class Editor {
     const value = picture.values[node], [low, high] = picture.range, margin = (high - low) / 4;
     if (!this.isMoving) Object.assign(slider, { min: low - margin, max: high + margin, value });
     slider.disabled = $('undo').hidden = !this.session;
-    slider.setAttribute('aria-valuetext', formatNumber(value));
-    $('value').value = formatNumber(value);
+    slider.setAttribute('aria-valuetext', this.formatValue(value));
+    $('value').value = this.formatValue(value);
     $('undo').disabled = !this.rhsDeltas.size && !this.disconnected.size;
     const edges = this.session && picture.couplings ? picture.incidentEdges[node].slice(0, MAX_EDGE_BUTTONS) : [];
     const key = edges.map(edge => `${edge}${picture.isDisconnected(edge)}`).join();
@@ -152,7 +154,8 @@ class Editor {
   }
 
   createEdgeButton(edge, node) {
-    const { picture } = this, other = picture.edges[edge].find(end => end !== node);
+    const { picture } = this, otherEnd = edge => picture.edges[edge].find(end => end !== node), other = otherEnd(edge);
+    const isParallel = picture.network && picture.incidentEdges[node].some(it => it !== edge && otherEnd(it) === other);
     const neighbor = other === undefined ? 'ground' : picture.nameOf(other);
     const line = picture.network ? `${picture.network.edges[edge].name} to` : 'the line to node';
     const label = `${this.edgeAction(edge)} ${line} ${neighbor}`;
@@ -162,7 +165,7 @@ class Editor {
       $('edges').querySelector(`[data-edge="${edge}"]`)?.focus();
     };
     const attributes = { type: 'button', className, 'aria-label': label, title: label, 'data-edge': edge, onclick };
-    return createElement('button', attributes, neighbor);
+    return createElement('button', attributes, isParallel ? `${neighbor} (${picture.network.edges[edge].name})` : neighbor);
   }
 
   /** Adjusts a node's entry of b until its entry of x reaches `value`, using the secant method. */
@@ -246,7 +249,13 @@ class Editor {
     }
   }
 
+  /** Waits until the updates that move a node have been solved and recorded. */
+  async finishMove() {
+    while (this.isMoving) await new Promise(requestAnimationFrame);
+  }
+
   async undo() {
+    await this.finishMove();
     const deltas = [...this.rhsDeltas];
     for (const edge of [...this.disconnected.keys()]) await this.toggleEdge(edge);
     const indices = deltas.map(([index]) => this.picture.idOf(index)), values = deltas.map(([, delta]) => -delta);

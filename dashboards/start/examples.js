@@ -19,23 +19,34 @@ async function generatePlate() {
   return { matrix: new Blob([header + entries.join('\n')]), vector: new Blob([heat.join('\n')]) };
 }
 
+/** `unit` is that of b and of flows, and `xUnit` that of x. `swing` is the amplitude of the demo, in units of x. */
 const examples = {
   ieee118: {
+    intro: 'A live power grid, re-solved whenever a load changes.',
     caption: 'The IEEE 118-bus system, part of the US power grid in 1962. Height shows the voltage angle, so power flows '
       + 'downhill. The ground is the slack bus. The limits are made up, as the data have none. Drag a node up to inject '
       + 'power. Click a line to disconnect it.',
+    quantity: 'Angle',
+    xUnit: 'rad',
     unit: 'MW',
+    swing: 0.2,
     loadFiles: bundledExample('ieee118'),
   },
   europe: {
+    intro: 'Europe’s power grid, re-solved whenever a load changes.',
     caption: 'A model of the European high-voltage grid (Josz et al. 2016, CC BY 4.0). Height shows the voltage angle, so '
       + 'power flows downhill. Drag a node up to inject power. Click a line to disconnect it.',
+    quantity: 'Angle',
+    xUnit: 'rad',
     unit: 'MW',
     loadFiles: bundledExample('case9241pegase'),
   },
   plate: {
+    intro: 'A heated plate, re-solved whenever you drag a point.',
     caption: 'A metal plate with a cold boundary. Height shows the temperature. Drag a point up to heat it. Click between '
       + 'two points to disconnect them.',
+    quantity: 'Temperature',
+    xUnit: '°C',
     loadFiles: generatePlate,
   },
 };

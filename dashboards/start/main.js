@@ -8,6 +8,8 @@ const editor = new Editor(picture, edit => {
   if (edit.error) {
     if (edit.error.code === 'session-ended') return showEnd(edit.error.detail);
     if (!isPermitted('change')) editor.disable();
+    // The user has not asked for the demo's updates.
+    if (isDemoEnabled) return stopDemo();
     return showError('Update failed.', toSentence(edit.error.message));
   }
   if (Object.keys(edit).length) snippets.show(session.name, edit);
@@ -54,7 +56,8 @@ function showProgress(state) {
   // A point with a bound switches the chart to the time axis. A few points make no useful convergence plot.
   const isOverTime = strategy || converged && (chart.points.length < 5 || !chart.isInitialSolve());
   chart.add(iteration, residualNorm, isOverTime ? errorBound : undefined);
-  if (converged) setSessionStatus(strategy ? `Re-solved in ${formatDuration(strategy.elapsedMs)}.` : 'Solved.', describeBound(state));
+  const headline = strategy ? `Re-solved in ${formatDuration(strategy.elapsedMs)}.` : `Solved for ${countOf(state.size, 'unknown')}.`;
+  if (converged) setSessionStatus(headline, describeBound(state));
   else if (isPreview(state) && !strategy) {
     setSessionStatus('Solving…', `Relative residual ${formatNumber(relativeResidual, 2)} after ${formatCount(iteration)} iterations.`);
   }
@@ -253,6 +256,7 @@ function showLayout(layout, network) {
   session.select(layout.unknowns, picture.indices);
   const node = picture.positions[selected] ? selected : picture.positions.length + (picture.columns ?? 0) >> 1;
   if (node !== selected) snippets.show(session.name, { index: picture.indexOf(node), delta: 0.5 });
+  $('editor').hidden = false;
   editor.select(node);
   updateEditor();
   drawSolution();
@@ -263,6 +267,41 @@ function updateEditor() {
   if (owned && isPermitted('change')) editor.enable(session, owned);
   $('enable-editing').hidden = Boolean(owned) || !session.isLive;
   editor.render();
+}
+
+// ---- The demo ----
+
+const DEMO_DURATION_MS = 20_000, DEMO_PERIOD_MS = 5000, DEMO_STEP_MS = 100;
+
+/** True from the navigation to an example until the user's first action or the end of the demo. */
+let isDemoEnabled = false;
+
+function stopDemo() { isDemoEnabled = false; }
+
+/** Swings the selected node of an example with real updates, and then undoes them. If stopped, it leaves an ordinary edit. */
+async function runDemo() {
+  const count = showCount, swing = examples[owned?.example]?.swing;
+  const isActive = () => isDemoEnabled && count === showCount && editor.session && swing && !owned.isUsed && !prefersReducedMotion();
+  let start, center;
+  for (; isActive(); await new Promise(resolve => setTimeout(resolve, DEMO_STEP_MS))) {
+    if (document.hidden || !session.isConnected || !picture.values) continue;
+    const elapsed = performance.now() - (start ??= performance.now());
+    if (elapsed > DEMO_DURATION_MS) {
+      await editor.undo();
+      break;
+    }
+    center ??= picture.values[picture.selected];
+    await editor.moveNode(picture.selected, center + swing * Math.sin(2 * Math.PI * elapsed / DEMO_PERIOD_MS));
+  }
+  if (count === showCount) stopDemo();
+}
+
+/** Stops the demo. `isUsed` prevents it from changing this session after a reload. */
+function handleUserAction() {
+  stopDemo();
+  if (!editor.session || !owned?.example || owned.isUsed) return;
+  owned.isUsed = true;
+  saveOwnedSession();
 }
 
 // ---- Sessions and routing ----
@@ -283,12 +322,13 @@ function clearSession(name) {
   screening.reset();
   picture.clear();
   $('live').classList.remove('ended');
-  $('reopen').hidden = $('enable-editing').hidden = true;
-  $('editor').hidden = $('share').hidden = $('snippets').hidden = false;
+  $('reopen').hidden = $('enable-editing').hidden = $('editor').hidden = true;
+  $('share').hidden = $('snippets').hidden = false;
   showName(name);
 }
 
 function showName(name) {
+  $('intro').textContent = examples[owned?.example]?.intro ?? '';
   $('session-name').textContent = owned?.example ? '' : formatName(name);
   snippets.show(name, { index: 0, delta: 0.5 });
 }
@@ -309,6 +349,8 @@ async function showSession(name) {
     else link.removeAttribute('aria-current');
   }
   $('caption').textContent = example?.caption ?? '';
+  $('quantity').textContent = example?.quantity ?? 'Solution';
+  editor.unit = example?.xUnit;
   if (isFinal(status.end_reason) && status.end_reason !== 'converged') return frameHandlers.end(describeEnd(status.end_reason));
   sessionInfo = {};
   setSessionStatus('Solving…');
@@ -325,6 +367,7 @@ async function showSession(name) {
     onFailure: handleFailure,
   });
   await refreshLayout(0);
+  if (count === showCount) reportErrors(runDemo);
 }
 
 /** Shows why the stream is being reconnected. */
@@ -387,6 +430,7 @@ async function route() {
   }
   if (fragment && !id && !examples[fragment]) return;
   showCount++;
+  isDemoEnabled = !id;
   access.link = link;
   updateControls();
   const example = id ? undefined : fragment || 'ieee118';
@@ -462,6 +506,7 @@ $('share').addEventListener('click', () => reportErrors(async () => {
   const { url, expires_at } = access.link ? { url: location.href } : await createLink(session.id);
   await copyToClipboard($('share'), url, expires_at ? 'Link copied (valid for 1 hour)' : 'Link copied');
 }));
+for (const type of ['pointerdown', 'keydown', 'click', 'input', 'drop']) addEventListener(type, handleUserAction, { capture: true });
 addEventListener('hashchange', () => reportErrors(route));
 // The server limits concurrent streams per caller, so a hidden tab closes its connection.
 document.addEventListener('visibilitychange', () => document.hidden ? session?.close() : session?.connect());

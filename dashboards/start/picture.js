@@ -2,11 +2,11 @@
 // Draws the solution as a height field: each node is raised above its position in the plane by its entry of x.
 // A "node" is a point of the picture and an "index" is an unknown. They differ when only some unknowns are drawn.
 
-/** Fraction of the canvas's shorter side that is used for heights. */
-const HEIGHT_FRACTION = 0.3;
+/** Fraction of the canvas's shorter side that is used for heights. Large heights would make a graph's edges cross. */
+const HEIGHT_FRACTIONS = { grid: 0.3, graph: 0.12 };
 
 /** Vertical foreshortening of the ground plane. */
-const TILT = 0.62;
+const TILT = 0.7;
 
 const MARGIN_PX = 22;
 
@@ -29,7 +29,6 @@ class Picture {
 
   /** Reads the colors from the style sheet and interpolates a 32-step palette from low to high values. */
   loadTheme() {
-    this.shadow = null;
     const style = getComputedStyle(document.documentElement);
     this.themeColor = name => style.getPropertyValue(name).trim();
     this.loadingColors = this.themeColor('--loading-scale').split(/\s+/);
@@ -117,12 +116,11 @@ class Picture {
   /** Scales the ground plane to fill the canvas, swapping its axes if that matches the canvas's orientation. */
   layOut() {
     const { clientWidth: width, clientHeight: height } = this.canvas, scale = devicePixelRatio || 1;
-    this.shadow = null;
     this.canvas.width = width * scale;
     this.canvas.height = height * scale;
     if (!this.positions) return;
     const isProfile = this.kind === 'profile', tilt = isProfile ? 0 : TILT;
-    this.maxHeightPx = isProfile ? height - 2 * MARGIN_PX : HEIGHT_FRACTION * Math.min(width, height);
+    this.maxHeightPx = isProfile ? height - 2 * MARGIN_PX : HEIGHT_FRACTIONS[this.kind] * Math.min(width, height);
     const extent = axis => this.positions.reduce((max, position) => Math.max(max, position[axis]), 0) || 1;
     const available = [width - 2 * MARGIN_PX, height - this.maxHeightPx - 2 * MARGIN_PX];
     const swapAxes = !isProfile && (extent(0) - extent(1)) * (available[0] - available[1] / tilt) < 0;
@@ -202,7 +200,7 @@ class Picture {
     });
     context.lineCap = context.lineJoin = 'round';
     this.points = this.positions.map((_, node) => this.project(node));
-    this.paintGround();
+    if (this.kind === 'profile' && this.points.length <= 400) this.paintStems();
     if (this.kind === 'grid') this.paintSurface();
     this.paintEdges();
     this.paintNodes();
@@ -211,7 +209,8 @@ class Picture {
   }
 
   /** Strokes all segments as a single path. */
-  strokeSegments(color, width, segments, context = this.context) {
+  strokeSegments(color, width, segments) {
+    const { context } = this;
     context.strokeStyle = color;
     context.lineWidth = width;
     context.beginPath();
@@ -219,19 +218,8 @@ class Picture {
     context.stroke();
   }
 
-  /** Paints the graph's shadow, which is cached because it never moves, and a stem under each node of a small graph. */
-  paintGround() {
-    if (this.kind === 'grid') return;
-    const { canvas, context, groundPoints } = this, color = this.themeColor('--shadow');
-    if (!canvas.width || !canvas.height) return;
-    if (!this.shadow) {
-      this.shadow = createElement('canvas', { width: canvas.width, height: canvas.height });
-      const shadowContext = this.shadow.getContext('2d');
-      shadowContext.setTransform(context.getTransform());
-      this.strokeSegments(color, 1, this.edges.map(([i, j]) => [groundPoints[i], groundPoints[j]]), shadowContext);
-    }
-    context.drawImage(this.shadow, 0, 0, canvas.clientWidth, canvas.clientHeight);
-    if (this.positions.length <= 400) this.strokeSegments(color, 1, groundPoints.map((point, node) => [point, this.points[node]]));
+  paintStems() {
+    this.strokeSegments(this.themeColor('--border'), 1, this.groundPoints.map((point, node) => [point, this.points[node]]));
   }
 
   /** Paints the cells of a grid from back to front. Consecutive cells of the same color share one path. */
@@ -331,7 +319,7 @@ class Picture {
       context.lineWidth = 1.5;
       context.stroke();
     };
-    if (points.length <= 400) points.forEach((_, node) => paintDot(node, 4.5, background));
+    if (points.length <= 400) points.forEach((_, node) => paintDot(node, this.canvas.clientWidth < 500 ? 3 : 4.5, background));
     else if (!this.edges.length) points.forEach((_, node) => paintDot(node, 1, this.colorOf(this.heights[node])));
     if (this.hovered && !this.hovered.isEdge) paintDot(this.hovered.node, 7, foreground);
     if (this.selected !== null) paintDot(this.selected, 8, foreground);

@@ -48,6 +48,8 @@ class Screening {
     this.version = undefined;
     this.showLive();
     $('screening-summary').textContent = 'Screening…';
+    // The demo's last update would make the results stale.
+    await editor.finishMove();
     const system = await this.session.open(), start = performance.now(), overloading = [], islanding = [];
     let count = 0, failed = 0, unchecked = 0, version;
     for await (const result of system.whatIf('each_edge', { signal })) {
@@ -98,7 +100,7 @@ class Screening {
         'The live system is unchanged, and the heights still show it.',
       ].filter(Boolean).join(' '));
       this.display({ name, edge, worst, flows });
-      $('outage').scrollIntoView({ block: 'nearest' });
+      $('figure').scrollIntoView({ block: 'nearest' });
     }
   }
 

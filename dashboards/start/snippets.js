@@ -4,35 +4,40 @@
 /** Formats the rows, the columns and the values of `entries` as three lists. */
 const formatEntries = entries => [0, 1, 2].map(i => `[${entries.map(entry => entry[i]).join(', ')}]`);
 
+/** Returns whether a name can go into code. Another client may have chosen it, so it must need no escaping. */
+const isPlainName = name => /^[\w.-]+$/.test(name ?? '');
+
 /** Without a server, there is no `origin`, and the code solves locally. */
 const snippetTemplates = {
-  python: ({ origin, name, index, delta, entries, edge, weight }) => {
+  python: ({ origin, name, index, label, delta, entries, edge, weight }) => {
     const [rows, cols, values] = formatEntries(entries ?? []), usesKey = origin && access.key;
-    const change = entries ? `set((${rows}, ${cols}), ${values})` : `add(${index}, ${delta})`;
+    const change = entries ? `set((${rows}, ${cols}), ${values})` : `add(${label ? `"${label}"` : index}, ${delta})`;
     const create = picture.network ? 'network(from_, to, weight, b)' : 'live(A, b)';
     return [
       usesKey ? 'import os, weir' : 'import weir',
       `system = weir.${origin ? `connect("${origin}"${usesKey ? ', os.environ["WEIR_KEY"]' : ''}).open("${name}")` : create}`,
       isPermitted('change') && `system.${edge ? `set_edge(${edge}, weight=${weight})` : change}`,
-      `print(system.x[${index}], system.error_bound)`,
+      `print(system.x[${label ? `system.labels.index("${label}")` : index}], system.error_bound)`,
     ];
   },
-  curl: ({ url, index, body }) => {
+  curl: ({ url, index, label, body }) => {
     const authorization = access.key ? ` -H "authorization: Bearer $WEIR_KEY"` : '';
     return [
       isPermitted('change') && `curl ${url}/costs${authorization} -H 'content-type: application/json' -d '${body}'`,
-      isPermitted('read') && `curl '${url}/solution?settled=1&indices=${index}'${authorization}`,
+      isPermitted('read') && `curl '${url}/solution?settled=1&${label ? `labels=${label}` : `indices=${index}`}'${authorization}`,
     ];
   },
-  javascript: ({ origin, name, index, delta, entries, edge, weight }) => {
+  javascript: ({ origin, name, index, label, delta, entries, edge, weight }) => {
     const [rows, cols, values] = formatEntries(entries ?? []), options = access.key ? ', { key: process.env.WEIR_KEY }' : '';
-    const change = entries ? `set({ row: ${rows}, col: ${cols} }, ${values})` : `add(${index}, ${delta})`;
+    const change = entries ? `set({ row: ${rows}, col: ${cols} }, ${values})` : `add(${label ? `'${label}'` : index}, ${delta})`;
     const [create, input] = picture.network ? ['network', 'definition'] : ['live', 'A, b'];
     return [
       `import { ${origin ? 'connect' : create} } from 'weir-solver';`,
       `const system = await ${origin ? `connect('${origin}'${options}).open('${name}')` : `${create}(${input})`};`,
       isPermitted('change') && `await system.${edge ? `setEdge(${edge}, { weight: ${weight} })` : change};`,
-      isPermitted('read') && `console.log((await system.read()).x[${index}]);`,
+      isPermitted('read') && (label
+        ? `const { x, labels } = await system.read();\nconsole.log(x[labels.indexOf('${label}')]);`
+        : `console.log((await system.read()).x[${index}]);`),
     ];
   },
 };
@@ -64,14 +69,14 @@ class Snippets {
 
   /** Shows code for the session `name` that repeats an edit, as the editor reports it. */
   show(name, { index, delta, entries, edge, name: edgeName, weight }) {
-    // Another client may have named the edge, so only a name that needs no quoting goes into code.
-    const edgeId = /^[\w.-]+$/.test(edgeName) ? edgeName : edge;
+    index ??= entries?.[0][0] ?? picture.edges[edge][0];
+    const label = [picture.network?.labels?.[index]].find(isPlainName);
+    const edgeId = isPlainName(edgeName) ? edgeName : edge;
     const update = edge !== undefined ? { edge_updates: [{ edge: edgeId, weight }] }
       : entries ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
-      : { delta_costs: { indices: [index], values: [delta] } };
-    index ??= entries?.[0][0] ?? picture.edges[edge][0];
+      : { delta_costs: { indices: [label ?? index], values: [delta] } };
     const origin = backend.url, url = `${origin}/api/v1/sessions/${name}`;
-    this.edit = { name, origin, url, index, delta, entries, edge: JSON.stringify(edgeId), weight, body: JSON.stringify(update) };
+    this.edit = { name, origin, url, index, label, delta, entries, edge: JSON.stringify(edgeId), weight, body: JSON.stringify(update) };
     this.render();
   }
 

@@ -110,7 +110,7 @@ function renderCluster(cluster) {
     [...cluster.nodes.map(nodeRow), ...cluster.departed_nodes.map(departedRow)]);
   $('latency-note').textContent = `Estimates for the last ${formatUptime(cluster.latency_window_ms)}. Large systems can exceed the targets.`;
   renderTable('latency-table', ['Operation'], ['Target', 'Median', '99th percentile', 'Within target', 'Samples'],
-    cluster.latencies.map(latencyRow));
+    cluster.latencies.filter(({ operation, count }) => operation !== 'consensus' || count || cluster.validators.length).map(latencyRow));
   renderValidators(cluster);
 }
 

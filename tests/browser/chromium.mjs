@@ -14,8 +14,8 @@ export const launchChromium = () => chromium.launch({
 export async function withPage(run, options) {
   const browser = await launchChromium();
   try {
-    // The tests use self-signed TLS certificates.
-    const page = await browser.newPage({ ignoreHTTPSErrors: true, ...options });
+    // The tests use self-signed TLS certificates. Reduced motion disables the start page's demo, which sends updates.
+    const page = await browser.newPage({ ignoreHTTPSErrors: true, reducedMotion: 'reduce', ...options });
     process.stdout.write(JSON.stringify(await run(page)));
   } finally {
     await browser.close();

@@ -12,6 +12,7 @@ await withPage(async page => {
   const capture = name => screenshots && page.screenshot({ path: `${screenshots}-${name}.png` });
   await page.goto(`${url}api/v1/docs`);
   await page.getByRole('heading', { name: 'Typical use' }).waitFor();
+  await page.getByRole('navigation', { name: 'Main' }).getByRole('link', { name: 'Start page' }).click({ trial: true });
   await capture('start');
 
   await page.getByText('Search', { exact: true }).first().click();

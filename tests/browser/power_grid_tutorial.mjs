@@ -15,4 +15,4 @@ await withPage(async page => {
   if (screenshot) await page.screenshot({ path: screenshot });
   await back.click();
   return banner;
-}, { viewport: { width: 1100, height: 810 }, reducedMotion: 'reduce' });
+}, { viewport: { width: 1100, height: 810 } });

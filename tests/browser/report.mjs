@@ -19,6 +19,12 @@ await withPage(async page => {
       const { violations } = await page.evaluate(() => axe.run());
       problems.push(...violations.map(({ id, nodes }) => `${path} ${width} ${colorScheme} ${id}: ${nodes[0].html}`));
       if (await page.evaluate(() => document.documentElement.scrollWidth) > width) problems.push(`${path} overflows at ${width}`);
+      const badLabels = await page.$$eval('.fault-label, .inside:not(:empty)', labels => labels.filter(label => {
+        const text = label.getBoundingClientRect(), bar = label.previousElementSibling.getBoundingClientRect();
+        const crossesEnd = [bar.left, bar.right].some(end => text.left < end && end < text.right);
+        return crossesEnd || label.matches('.fault-label') && label.textContent.includes('_');
+      }).map(label => label.textContent));
+      problems.push(...badLabels.map(label => `${path} ${width}: "${label}" overflows its bar or is an identifier`));
       if (process.env.SCREENSHOTS) await page.screenshot({ path: `${path}.${width}.${colorScheme}.png`, fullPage: true });
     }
     const report = {

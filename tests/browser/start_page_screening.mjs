@@ -77,4 +77,4 @@ await withPage(async page => {
     violations,
     errors,
   };
-}, { viewport: { width: 1280, height: 844 }, reducedMotion: 'reduce' });
+}, { viewport: { width: 1280, height: 844 } });

@@ -90,4 +90,4 @@ await withPage(async page => {
   await page.waitForFunction(() => !editor.rhsDeltas.size && !editor.disconnected.size);
   const undone = await measure();
   return { unknowns, links, visible, drag, reconnected, undone, requests_while_editing, violations, errors };
-}, { viewport: { width: 1280, height: 844 }, reducedMotion: 'reduce' });
+}, { viewport: { width: 1280, height: 844 } });

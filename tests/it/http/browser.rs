@@ -321,7 +321,7 @@ fn status_page_shows_what_the_key_permits_and_recovers_from_an_outage() {
     assert_eq!(node["Version"], env!("CARGO_PKG_VERSION"));
     assert_eq!((&session["Name"], &session["Unknowns"]), (&json!("grid"), &json!("2")));
     assert_eq!(observed["linked_session"], "grid");
-    assert_eq!(observed["latencies"].as_array().unwrap().len(), 5, "{observed}");
+    assert_eq!(observed["latencies"].as_array().unwrap().len(), 4, "{observed}");
     let opening = &observed["latencies"][0];
     assert_eq!(opening["Target"], "100 ms");
     assert!(opening["Median"].as_str().unwrap().ends_with('s'), "{opening}");
