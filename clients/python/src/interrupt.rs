@@ -8,7 +8,6 @@
 
 use std::cell::RefCell;
 use std::sync::OnceLock;
-use std::{mem, ptr};
 
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -51,7 +50,7 @@ impl Cancellation {
 /// The cancel token of one call. Dropping it restores Python's signal handler.
 pub struct Interrupt {
     token: CancelToken,
-    replaced: Option<libc::sigaction>,
+    replaced: Option<signal::Action>,
 }
 
 impl Interrupt {
@@ -63,7 +62,7 @@ impl Interrupt {
         }
         let token = MAIN_TOKEN.get_or_init(CancelToken::new).clone();
         token.reset();
-        let interrupt = Self { token, replaced: Some(install_handler()) };
+        let interrupt = Self { token, replaced: Some(signal::install_handler()) };
         // A signal that arrived before the handler was installed has not cancelled the token.
         py.check_signals()?;
         Ok(interrupt)
@@ -77,8 +76,7 @@ impl Interrupt {
 impl Drop for Interrupt {
     fn drop(&mut self) {
         if let Some(replaced) = &self.replaced {
-            // SAFETY: `replaced` was returned by `sigaction` for the same signal.
-            unsafe { libc::sigaction(libc::SIGINT, replaced, ptr::null_mut()) };
+            signal::restore(replaced);
         }
     }
 }
@@ -91,15 +89,46 @@ fn has_default_handler(py: Python<'_>) -> PyResult<bool> {
     Ok(handler.is(DEFAULT_HANDLER.import(py, "signal", "default_int_handler")?))
 }
 
-/// Installs [`handle_interrupt`], and returns the action that it replaces.
-fn install_handler() -> libc::sigaction {
-    // SAFETY: all zeros is a valid `sigaction`, and the handler is async-signal-safe.
-    unsafe {
-        let (mut action, mut replaced): (libc::sigaction, libc::sigaction) = mem::zeroed();
-        action.sa_sigaction = handle_interrupt as extern "C" fn(libc::c_int) as usize;
-        action.sa_flags = libc::SA_ONSTACK;
-        libc::sigaction(libc::SIGINT, &action, &mut replaced);
-        replaced
+#[cfg(unix)]
+mod signal {
+    pub type Action = libc::sigaction;
+
+    /// Installs [`super::handle_interrupt`], and returns the action that it replaces.
+    pub fn install_handler() -> Action {
+        // SAFETY: all zeros is a valid `sigaction`, and the handler is async-signal-safe.
+        unsafe {
+            let (mut action, mut replaced): (Action, Action) = std::mem::zeroed();
+            action.sa_sigaction = super::handle_interrupt as extern "C" fn(libc::c_int) as usize;
+            action.sa_flags = libc::SA_ONSTACK;
+            libc::sigaction(libc::SIGINT, &action, &mut replaced);
+            replaced
+        }
+    }
+
+    pub fn restore(replaced: &Action) {
+        // SAFETY: `replaced` was returned by `sigaction` for the same signal.
+        unsafe { libc::sigaction(libc::SIGINT, replaced, std::ptr::null_mut()) };
+    }
+}
+
+#[cfg(windows)]
+mod signal {
+    pub type Action = libc::sighandler_t;
+
+    /// Installs [`super::handle_interrupt`], and returns the handler that it replaces.
+    pub fn install_handler() -> Action {
+        extern "C" fn handle(signal: libc::c_int) {
+            // The C runtime has reset the handler, so a second Ctrl-C would end the process.
+            install_handler();
+            super::handle_interrupt(signal);
+        }
+        // SAFETY: the handler can run on any thread.
+        unsafe { libc::signal(libc::SIGINT, handle as extern "C" fn(libc::c_int) as Action) }
+    }
+
+    pub fn restore(replaced: &Action) {
+        // SAFETY: `replaced` was returned by `signal` for the same signal.
+        unsafe { libc::signal(libc::SIGINT, *replaced) };
     }
 }
 

@@ -24,10 +24,11 @@ pub fn initialize(py: Python<'_>) -> PyResult<()> {
     let main_thread = py.import("threading")?.call_method0("main_thread")?;
     MAIN_THREAD.store(main_thread.getattr("ident")?.extract()?, Relaxed);
     // SAFETY: the handler only stores to atomics.
-    match unsafe { libc::pthread_atfork(None, None, Some(reset_in_child)) } {
-        0 => Ok(()),
-        code => Err(std::io::Error::from_raw_os_error(code).into()),
+    #[cfg(unix)]
+    if let code @ 1.. = unsafe { libc::pthread_atfork(None, None, Some(reset_in_child)) } {
+        return Err(std::io::Error::from_raw_os_error(code).into());
     }
+    Ok(())
 }
 
 /// Returns whether this is the thread in which Python runs signal handlers.
@@ -64,6 +65,7 @@ fn child_pool() -> &'static ThreadPool {
     unsafe { &*CHILD_POOL.load(Acquire) }
 }
 
+#[cfg(unix)]
 extern "C" fn reset_in_child() {
     MAIN_THREAD.store(current_thread(), Relaxed);
     IS_GLOBAL_POOL_LOST.store(HAS_RUN.load(Relaxed), Relaxed);
@@ -71,7 +73,17 @@ extern "C" fn reset_in_child() {
 }
 
 /// Returns the value of Python's `threading.get_ident()`.
+#[cfg(unix)]
 fn current_thread() -> usize {
     // SAFETY: `pthread_self` has no preconditions.
     unsafe { libc::pthread_self() as usize }
+}
+
+#[cfg(windows)]
+fn current_thread() -> usize {
+    #[link(name = "kernel32")]
+    unsafe extern "system" {
+        safe fn GetCurrentThreadId() -> u32;
+    }
+    GetCurrentThreadId() as usize
 }

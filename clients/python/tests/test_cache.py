@@ -172,6 +172,7 @@ def solve_multiple(step: int) -> None:
     assert_solves(matrix, b, weir.spsolve(matrix, b))
 
 
+@pytest.mark.posix
 def test_threads_and_forked_processes_solve_concurrently() -> None:
     with ThreadPoolExecutor(4) as threads:
         pending = threads.map(solve_multiple, range(300))

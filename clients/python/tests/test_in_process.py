@@ -1,6 +1,5 @@
 """What only holds in this process: the GIL, Ctrl-C, fork and panics."""
 
-import os
 import signal
 import subprocess
 import sys
@@ -41,7 +40,7 @@ def when_busy(action: Callable[[], Any], seconds: float = 0.1) -> Iterator[None]
 
 
 def press_ctrl_c() -> None:
-    os.kill(os.getpid(), signal.SIGINT)
+    signal.raise_signal(signal.SIGINT)
 
 
 def test_other_threads_run_during_a_solve() -> None:
@@ -58,7 +57,6 @@ def test_ctrl_c_interrupts_an_iteration() -> None:
     assert weir.solve(np.eye(2), [1, 2]).x.tolist() == [1, 2]
     with pytest.raises(KeyboardInterrupt):
         press_ctrl_c()
-        signal.pause()
 
 
 def test_ctrl_c_interrupts_a_factorization() -> None:
@@ -90,6 +88,7 @@ def test_own_signal_handler_runs_and_does_not_end_the_solve() -> None:
     assert received == [True]
 
 
+@pytest.mark.posix
 def test_forked_processes_solve_after_a_parallel_solve() -> None:
     A = textbook.heat_step(2, 1.0, 40_000)
     expected = weir.solve(A, np.ones(40_000), method="cg").x
@@ -105,6 +104,7 @@ def test_forked_processes_solve_after_a_parallel_solve() -> None:
     run_forked(lambda: (solve_in_two_threads(), run_forked(solve_in_two_threads)))
 
 
+@pytest.mark.posix
 def test_system_that_is_in_use_during_a_fork_is_closed_in_the_child() -> None:
     system = weir.live(**SLOW_SOLVE)
 

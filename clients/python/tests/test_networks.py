@@ -257,6 +257,7 @@ def test_response_without_its_final_line_is_an_error() -> None:
             parse_what_if(incomplete)
 
 
+@pytest.mark.posix
 def test_ctrl_c_interrupts_screening(backend: Backend) -> None:
     nodes = np.arange(20_000)
     ring = backend.network(np.tile(nodes, 3), np.tile(np.roll(nodes, 1), 3), 1, np.ones(len(nodes)), ground=0, limit=1)

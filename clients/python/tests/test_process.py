@@ -61,6 +61,7 @@ def test_ctrl_c_interrupts_a_read_and_closes_the_live_system(server: weir.Server
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
 
 
+@pytest.mark.posix
 def test_interrupted_update_is_applied_at_most_once(backend: Backend) -> None:
     with backend.live(LAPLACIAN, np.zeros(20_000)) as system:
         for number in range(20):
@@ -134,6 +135,7 @@ def test_ctrl_c_while_opening_leaks_no_session(server: weir.Server) -> None:
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
 
 
+@pytest.mark.posix
 def test_forked_process_gets_its_own_copy_of_a_system(backend: Backend) -> None:
     with backend.live([[2, 0], [0, 4]], [2, 4]) as system:
         system.add(0, 2)

@@ -16,6 +16,9 @@ import weir
 from helpers import ChangingGrid, find_binary, frames, get_json, only_session, wait_until
 from sweep import sample_or_full
 
+# Windows collects this module too, and lacks `signal.SIGKILL`.
+SIGKILL = 9
+
 pytestmark = pytest.mark.server
 
 STEPS, KILLS = sample_or_full(120, 500), sample_or_full(6, 25)
@@ -45,7 +48,7 @@ class SharedServer:
     def __exit__(self, *_: object) -> None:
         self.stop()
 
-    def stop(self, signum: int = signal.SIGKILL) -> None:
+    def stop(self, signum: int = SIGKILL) -> None:
         self.process.send_signal(signum)
         self.process.wait()
         self.process.stdout.close()
@@ -96,7 +99,7 @@ def test_updates_are_applied_exactly_once_across_restarts(shared_server: SharedS
             nonlocal durable, epoch_start, stops
             stops += 1
             # Every fifth stop is graceful, and persists all updates.
-            shared_server.stop(signal.SIGTERM if stops % 5 == 0 else signal.SIGKILL)
+            shared_server.stop(signal.SIGTERM if stops % 5 == 0 else SIGKILL)
             shared_server.start()
             # Each update increments the version. Count those of the previous epoch that were persisted, if any.
             stream = frames(shared_server.url, session["session_id"])
@@ -123,7 +126,7 @@ def test_sessions_are_deleted_when_the_program_exits(shared_server: SharedServer
     assert get_json(shared_server.url, "status")["sessions"] == []
 
 
-@pytest.mark.parametrize("signum", [signal.SIGKILL, signal.SIGTERM])
+@pytest.mark.parametrize("signum", [SIGKILL, signal.SIGTERM])
 def test_states_continue_across_restarts(shared_server: SharedServer, signum: int) -> None:
     with shared_server.client.live(np.eye(3), [1, 1, 1]) as system:
         states = system.states()

@@ -99,7 +99,8 @@ def _repair_threading() -> None:
 
 
 CACHE = Cache(_initial_limit())
-os.register_at_fork(after_in_child=_repair_threading)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_repair_threading)
 
 
 def cache_info() -> CacheInfo:

@@ -355,4 +355,5 @@ def _reset_all() -> None:
 
 
 atexit.register(_disconnect_all)
-os.register_at_fork(after_in_child=_reset_all)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_reset_all)

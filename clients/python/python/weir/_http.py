@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-import select
+import selectors
 import socket
 import time
 import weakref
@@ -146,9 +146,10 @@ class Connection:
             self.close()
         if self._is_open and time.monotonic() - self._last_used > MAX_UNCHECKED_IDLE:
             # No response is pending, so a readable socket means that the server has closed it.
-            poll = select.poll()
-            poll.register(self._socket, select.POLLIN)
-            if poll.poll(0):
+            with selectors.DefaultSelector() as selector:
+                selector.register(self._socket, selectors.EVENT_READ)
+                is_readable = bool(selector.select(0))
+            if is_readable:
                 self.close()
         return self._is_open
 
