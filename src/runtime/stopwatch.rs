@@ -74,12 +74,6 @@ impl Stopwatch {
         self.lap_started.since(self.started) + self.charged
     }
 
-    /// Returns the time since the start, including the current lap. In a simulation, the current
-    /// lap adds nothing until it ends.
-    pub fn elapsed_now(&self) -> Duration {
-        self.clock.now().since(self.started) + self.charged
-    }
-
     /// Returns the current time, including the simulated work so far.
     pub fn now(&self) -> Moment {
         self.clock.now().after(self.charged)
