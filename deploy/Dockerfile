@@ -20,7 +20,7 @@ FROM binary${BINARY:+-prebuilt} AS selected
 
 FROM ${BASE_IMAGE}
 COPY --from=selected /weir /usr/local/bin/weir
-COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/weir/
+COPY LICENSE-* /usr/share/doc/weir/
 # A new volume inherits the owner of this directory.
 COPY --chown=65532:65532 deploy/volume /var/lib/weir
 # Kubernetes can verify runAsNonRoot only for a numeric user ID.

@@ -4,12 +4,13 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -23,3 +24,51 @@ jobs:
       - run: rustup component add clippy rustfmt
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run
+
+  sdist:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@1.95
+      - uses: Swatinem/rust-cache@v2
+      - run: .ci/release sdist
+      - uses: actions/upload-artifact@v4
+        with: { name: python-sdist, path: target/dist/*.tar.gz, if-no-files-found: error }
+      - uses: actions/upload-artifact@v4
+        with: { name: notices, path: clients/python/LICENSE-THIRD-PARTY, if-no-files-found: error }
+
+  # Tests the solver on each platform, then builds and tests the wheel.
+  wheel:
+    needs: sdist
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15, windows-2025, windows-11-arm]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    defaults:
+      run: { shell: bash }
+    steps:
+      # The license files of the packages are symbolic links.
+      - run: git config --global core.symlinks true
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with: { name: notices, path: clients/python }
+      - uses: actions/setup-python@v5
+        with: { python-version: "3.13" }
+      - uses: dtolnay/rust-toolchain@1.95
+      - uses: taiki-e/install-action@nextest
+      - run: cargo nextest run --locked --package weir-solver --package weir-formats
+      - uses: PyO3/maturin-action@v1
+        with:
+          args: --locked --release --strip --manifest-path clients/python/Cargo.toml --out dist
+          manylinux: auto
+          rust-toolchain: "1.95"
+      - run: pip install dist/*.whl pytest pytest-xdist mypy networkx pandas
+      - run: pytest --numprocesses auto -m "not system and not server $FILTER" clients/python
+        env:
+          FILTER: ${{ runner.os == 'Windows' && 'and not posix' || '' }}
+          PYTHONUTF8: "1"
+      - uses: actions/upload-artifact@v4
+        with: { name: "python-${{ matrix.os }}", path: dist, if-no-files-found: error }

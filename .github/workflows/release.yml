@@ -1,4 +1,5 @@
-# Builds and tests the release artifacts, and attaches them to the run. Publishes nothing.
+# Builds and tests the release artifacts, and attaches them to the run. For a tag, it also publishes the
+# packages, by trusted publishing. CONTRIBUTING.md describes the setup.
 name: Release
 
 on:
@@ -10,6 +11,10 @@ permissions:
   contents: read
 
 jobs:
+  # It also builds the wheels and the source distribution.
+  test:
+    uses: ./.github/workflows/ci.yml
+
   build:
     # No container, because the job runs containers itself.
     runs-on: ubuntu-24.04
@@ -24,9 +29,51 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       # It installs mdBook.
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/release
+      # npm rejects a package whose repository differs from that of its provenance.
+      - run: npm pkg set --prefix clients/javascript "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+      - run: .ci/release binary npm image site crates
       - uses: actions/upload-artifact@v4
         with:
           name: weir
           path: target/dist
           if-no-files-found: error
+
+  pypi:
+    if: github.ref_type == 'tag'
+    needs: [test, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions: { contents: read, id-token: write }
+    steps:
+      - uses: actions/download-artifact@v4
+        with: { pattern: python-*, path: dist, merge-multiple: true }
+      - uses: pypa/gh-action-pypi-publish@release/v1
+
+  crates:
+    if: github.ref_type == 'tag'
+    needs: [test, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions: { contents: read, id-token: write }
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@1.95
+      - uses: rust-lang/crates-io-auth-action@v1
+        id: auth
+      - run: cargo publish --locked --package weir-solver --package weir-formats
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ steps.auth.outputs.token }}
+
+  npm:
+    if: github.ref_type == 'tag'
+    needs: [test, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions: { contents: read, id-token: write }
+    steps:
+      - uses: actions/download-artifact@v4
+        with: { name: weir }
+      # Trusted publishing needs npm 11.5.1.
+      - uses: actions/setup-node@v4
+        with: { node-version: 24 }
+      - run: npm publish ./weir-solver-*.tgz
