@@ -1,65 +1,55 @@
-"""Draws the README's chart: weir's speed relative to the fastest alternative, on a log axis."""
+"""Draws the README's chart: the speedup over SciPy in every recorded application, on a log axis."""
 
 import math
 
-from common import fastest, speedup
+from applications import WITH_REUSE
 
-TASKS = [
-    # The part of the results, the task, its label, and the system.
-    ("loop", "heat-1m/local", "Change b, read one entry of x", "heat equation, 1M unknowns"),
-    ("loop", "convection-250k/1-of-A", "Change one entry of A", "convection, 250k unknowns"),
-    ("applications", "pandapower_series", "Run pandapower's power flows", "drop-in, 5k unknowns"),
-    ("what_if", "case9241pegase", "Screen all line outages", "power grid, 9k buses"),
-    ("loop", "grid/splu-128", "Solve 128 right-hand sides", "power grid, 9k buses"),
-    ("cold", "poisson2d-1m", "Solve once", "2D Poisson, 1M unknowns"),
-    ("cold", "beam", "Solve once", "3D elasticity, 32k unknowns"),
-    ("loop", "jacobian/newton", "Take a Newton step", "AC power flow, 17k unknowns"),
-    ("loop", "pagerank-65k/1-of-A", "Change one entry of A", "PageRank, 65k pages"),
-    ("loop", "grid/1-of-b", "Change one entry of b", "power grid, 9k buses"),
-]
-WIDTH, TOP, ROW, LEFT, RIGHT = 600, 62, 38, 225, 570
-INK, MUTED, GRID, FASTER, SLOWER = "#1f2328", "#59636e", "#d1d9e0", "#0969da", "#bc4c00"
+WIDTH, TOP, ROW, LEFT, RIGHT = 640, 84, 16, 165, 575
+INK, MUTED, GRID, WEIR, PEER = "#1f2328", "#59636e", "#d1d9e0", "#54aeff", "#953800"
 
 
-def text(x: float, y: float, content: str, size: int, fill: str, anchor: str = "start") -> str:
+def text(x: float, y: float, content: str, size: int = 12, fill: str = INK, anchor: str = "start") -> str:
     return f'<text x="{x:.0f}" y="{y}" font-size="{size}" fill="{fill}" text-anchor="{anchor}">{content}</text>'
 
 
+def bar(start: float, end: float, y: float) -> str:
+    return f'<path d="M{start:.1f} {y - 4}H{end:.1f}" stroke="{WEIR}" stroke-width="11"/>'
+
+
+def dot(x: float, y: float) -> str:
+    return f'<circle cx="{x:.1f}" cy="{y - 4}" r="3.5" fill="{PEER}"/>'
+
+
 def svg(results: dict) -> str:
-    bars = [(results[part][task], label, system) for part, task, label, system in TASKS]
-    bars.sort(key=lambda bar: -speedup(bar[0]))
-    low, high = min(0.1, speedup(bars[-1][0])), max(100, speedup(bars[0][0]))
+    rows = []
+    for name, result in results["applications"].items():
+        times = result["alternatives"]
+        with_reuse = min(filter(None, map(times.get, WITH_REUSE)))
+        rows.append((times["SciPy"] / result["weir"], times["SciPy"] / with_reuse, name))
+    ratios = [1, *(ratio for row in rows for ratio in row[:2])]
+    low, high = min(ratios), max(ratios)
 
     def position(ratio: float) -> float:
         return LEFT + (RIGHT - LEFT) * math.log(ratio / low) / math.log(high / low)
 
-    parts = "applications", "cold", "loop", "what_if"
-    wins = [speedup(result) >= 1 for part in parts for result in results[part].values()]
-    score = f"Of all {len(wins)} benchmarks, weir wins {sum(wins)}."
-    bottom, even = TOP + ROW * len(bars), position(1)
-    height = bottom + 32
+    bottom = TOP + ROW * len(rows)
+    height = bottom + 22
     shapes = [
         # An opaque background keeps the text legible in any theme of the page.
         f'<rect x="0.5" y="0.5" width="{WIDTH - 1}" height="{height - 1}" rx="8" fill="#fff" stroke="{GRID}"/>',
-        text(16, 28, "Speed of weir relative to the fastest alternative", 16, INK),
-        text(16, 47, f"CPU time from Python, one thread, log scale. {score}", 12, MUTED),
+        text(16, 26, f"Speedup over SciPy's sparse solver in {len(rows)} applications", 16),
+        text(16, 43, "CPU time in the solver, one thread, log scale", fill=MUTED),
+        bar(16, 34, 62) + text(40, 62, "weir, with unchanged calls"),
+        dot(215, 62) + text(225, 62, "best of KLU, CHOLMOD and PARDISO, with handwritten reuse"),
     ]
-    for tick in (0.1, 1, 10, 100):
-        shapes.append(f'<path d="M{position(tick):.0f} {bottom}v6" stroke="{MUTED}"/>')
-        shapes.append(text(position(tick), bottom + 20, f"{tick}×", 12, MUTED, "middle"))
-    for row, (result, label, system) in enumerate(bars):
-        y, ratio, (peer, _) = TOP + ROW * row, speedup(result), fastest(result["alternatives"])
-        start, end = sorted((even, position(ratio)))
-        factor, color, verdict = (ratio, FASTER, "faster") if ratio >= 1 else (1 / ratio, SLOWER, "slower")
-        # A long bar holds its own caption.
-        x, first, second = (start + 8, "#fff", "#fff") if end > RIGHT - 120 else (end + 8, color, MUTED)
+    for tick in (it for it in (1, 2, 5, 10, 20, 50) if it <= high):
+        shapes.append(f'<path d="M{position(tick):.0f} {TOP - 12}V{bottom - 8}" stroke="{GRID}"/>')
+        shapes.append(text(position(tick), bottom + 7, f"{tick}×", fill=MUTED, anchor="middle"))
+    for y, (ratio, peer, name) in zip(range(TOP, bottom, ROW), sorted(rows, reverse=True)):
         shapes += [
-            text(16, y + 15, label, 13, INK),
-            text(16, y + 30, system, 12, MUTED),
-            f'<rect x="{start:.1f}" y="{y + 2}" width="{end - start:.1f}" height="{ROW - 5}" fill="{color}"/>',
-            text(x, y + 16, f'<tspan font-weight="bold">{factor:.{int(factor < 10)}f}× {verdict}</tspan>', 13, first),
-            text(x, y + 30, f"than {peer}", 12, second),
+            text(16, y, name.replace("_", " ")),
+            bar(position(1), position(ratio), y) + dot(position(peer), y),
+            text(WIDTH - 16, y, f"{ratio:.1f}×", anchor="end"),
         ]
-    shapes.append(f'<path d="M{even:.0f} {TOP - 2}V{bottom}M{LEFT} {bottom}H{RIGHT}" stroke="{MUTED}"/>')
     attributes = f'width="{WIDTH}" viewBox="0 0 {WIDTH} {height}" font-family="Helvetica, Arial, sans-serif"'
     return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" {attributes}>', *shapes, "</svg>\n"])
