@@ -350,7 +350,7 @@ def test_edges_are_readable(grid: weir.Live) -> None:
     grid.set_edge("L2", weight=0)
     edges = grid.read_edges()
     assert list(edges) == NAMES and edges["L2"] == ("L2", "slack", "north", 0, 0, 0, -1.2, 1.2)
-    assert edges["tail"] == weir.Edge("tail", "east", "far", 3, 0.05, -1, 1)
+    assert edges["tail"] == weir.Edge("tail", "east", "far", 3, 0, 0.05, -1, 1)
 
 
 def test_optional_packages_are_not_imported() -> None:

@@ -206,7 +206,7 @@ class Devices:
                 hint = "give an index as an integer, as in frame.rename(columns=int)"
                 raise UnknownName(f"no {item[0]} has the name `{item[1]}`", "unknown_name", hint)
             known = (str(it) for pair in self.names.items() if pair[0].split()[0] in tables for it in pair if it)
-            raise unknown_name(expected, f"{item[0]} {item[1]}" if is_device_pair(item) else item, known)
+            raise unknown_name(expected, f"{item[0]} {item[1]}" if is_device_pair(item) else str(item), known)
         return device
 
 
