@@ -61,13 +61,13 @@ impl Solver {
     #[staticmethod]
     fn from_edges(
         definition: Json<Definition>,
-        injection: PyReadonlyArray1<'_, f64>,
+        b: PyReadonlyArray1<'_, f64>,
         options: &Bound<'_, PyDict>,
     ) -> PyResult<Self> {
-        let (py, injection) = (injection.py(), arrays::vector(&injection)?);
-        let options = options::from_dict(options, injection.len() + 2 * definition.0.edge_count())?;
+        let (py, b) = (b.py(), arrays::vector(&b)?);
+        let options = options::from_dict(options, b.len() + 2 * definition.0.edge_count())?;
         let solver = call::run(py, |_| {
-            let network = Network::restore(definition.0.complete(injection.len(), injection))?;
+            let network = Network::restore(definition.0.complete(b.len(), b))?;
             weir_solver::Solver::from_network(network, options)
         })?;
         Ok(Self::wrap(solver))

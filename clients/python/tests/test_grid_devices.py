@@ -14,6 +14,7 @@ from helpers import Backend
 from numpy.testing import assert_allclose
 from scipy.sparse.linalg import splu
 from test_power_grids import load, pandapower_flows
+from test_restarts import SharedServer, shared_server  # noqa: F401
 
 pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore")]
 
@@ -250,7 +251,8 @@ def test_bounds_with_negative_reactances_are_small_and_hold(name: str) -> None:
             assert (errors <= outputs.error_bound).all() and outputs.error_bound.max() < 1e-4
 
 
-def test_reopened_grid_does_not_repeat_a_change(server: weir.Server, substation: Any) -> None:
+def test_reopened_grid_does_not_repeat_a_change(shared_server: SharedServer, substation: Any) -> None:  # noqa: F811
+    server = weir.connect(shared_server.url)
     weir.from_pandapower(substation, server=server, name="grid").set_power("load 0", 150)
     grid = weir.from_pandapower(substation, server=server, name="grid")
     with pytest.raises(weir.InvalidSystem):
