@@ -288,3 +288,9 @@ def test_blackout_is_reported_and_one_table_can_be_plotted() -> None:
     assert len(weir.plot_loadings(grid.worst_loadings().loc["line"], 3).get_yticks()) == 3
     with pytest.raises(weir.UnknownName, match="no load has the name `0`"):
         grid.set_power(("load", "0"), 1)
+
+
+def test_contingency_rating_is_ignored_with_a_warning(substation: Any) -> None:
+    substation.line["max_loading_percent_nminus1"] = 120
+    with pytest.warns(weir.WeirWarning, match="max_loading_percent_nminus1 of line"):
+        weir.from_pandapower(substation)

@@ -54,6 +54,8 @@ class Devices:
             raise InvalidSystem(f"these elements are not modeled: {listed}", "invalid_system", hint)
         if listed := _in_service(net, IGNORED):
             warn(f"these elements are not modeled, and are ignored as in rundcpp: {listed}")
+        if tables := [it for it in BRANCHES if _column(net[it], "max_loading_percent_nminus1", 0).any()]:
+            warn(f"max_loading_percent_nminus1 of {listing(tables)} is ignored; copy it to max_loading_percent")
         self.net = net = copy.deepcopy(net)
         parameters, shunts = _branch_parameters(net)
         self.buses = _stack(
