@@ -124,7 +124,7 @@ def incremental(A: sparse.csr_array, b: np.ndarray, read: Callable = lambda solv
         if step.changes_matrix:
             solver.add_branches(*step.branches)
         else:
-            solver.add_to_rhs(step.index, step.amounts)
+            solver.add_to_b(step.index, step.amounts)
         return read(solver, step)
 
     return solve

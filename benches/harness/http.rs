@@ -245,8 +245,8 @@ impl SolvedTimes {
 }
 
 /// Returns `‖b‖∞`.
-pub fn rhs_max(system: &LinearSystem) -> f64 {
-    system.rhs().iter().fold(0.0, |max, value| max.max(value.abs()))
+pub fn b_max(system: &LinearSystem) -> f64 {
+    system.b().iter().fold(0.0, |max, value| max.max(value.abs()))
 }
 
 /// Returns a generator of NDJSON updates, each of which adds `±1e-4 ‖b‖∞` to a random entry of `b`.
@@ -255,7 +255,7 @@ pub fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String + use<
     // own source.
     static SOURCES: AtomicU32 = AtomicU32::new(0);
     let source = SOURCES.fetch_add(1, Ordering::Relaxed);
-    let (order, size) = (system.order(), 1e-4 * rhs_max(system));
+    let (order, size) = (system.order(), 1e-4 * b_max(system));
     let mut rng = ChaCha8Rng::seed_from_u64(7);
     move |index| {
         let (row, value) =

@@ -7,7 +7,7 @@ use std::io::BufReader;
 use std::path::Path;
 
 use clap::ValueEnum;
-use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_formats::matrix_market::{ReadLimits, read_b, read_matrix};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
@@ -78,7 +78,7 @@ pub fn read(path: &Path) -> LinearSystem {
     };
     let matrix = read_matrix(open(path), ReadLimits::default()).expect("a valid matrix");
     let stem = path.file_stem().expect("a file name").display();
-    let rhs = read_rhs(open(&path.with_file_name(format!("{stem}_b.mtx"))), matrix.rows);
-    let rhs = rhs.expect("a valid right-hand side");
-    LinearSystem::assemble(matrix.rows, matrix.cols, matrix.arrays, rhs).expect("a valid system")
+    let b = read_b(open(&path.with_file_name(format!("{stem}_b.mtx"))), matrix.rows);
+    let b = b.expect("a valid right-hand side");
+    LinearSystem::assemble(matrix.rows, matrix.cols, matrix.arrays, b).expect("a valid system")
 }

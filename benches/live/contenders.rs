@@ -25,7 +25,7 @@ pub struct Incremental {
 impl Incremental {
     /// Runs the initial solve and the switch to live mode up front, so that neither is timed.
     pub fn new(system: &LinearSystem, options: &Options) -> Self {
-        let solver = Solver::new(system.matrix(), system.rhs(), options.clone());
+        let solver = Solver::new(system.matrix(), system.b(), options.clone());
         let mut solver = solver.expect("a valid system");
         let settled =
             solver.settle().and_then(|()| solver.go_live()).and_then(|()| solver.settle());
@@ -70,7 +70,7 @@ impl Restart {
 
     /// Starts each solve from the previous solution.
     pub fn warm(system: &LinearSystem) -> Self {
-        let solution = solve(system.matrix(), system.rhs(), Options::default());
+        let solution = solve(system.matrix(), system.b(), Options::default());
         Self { x: solution.expect("solvable").x, is_warm: true }
     }
 }

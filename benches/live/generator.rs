@@ -14,7 +14,7 @@ const RELATIVE_CHANGE: f64 = 1e-3;
 /// What an edit changes.
 #[derive(Clone, Copy)]
 pub enum Target {
-    Rhs,
+    B,
     /// A stored entry of `A`.
     Matrix,
     /// A stored entry of `A` and its transposed entry.
@@ -24,7 +24,7 @@ pub enum Target {
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Self::Rhs => "b",
+            Self::B => "b",
             Self::Matrix | Self::SymmetricMatrix => "A",
         })
     }
@@ -56,9 +56,9 @@ impl UpdateGenerator {
         let row = uniform_index(&mut self.rng, self.b.len());
         let factor = 1.0 + RELATIVE_CHANGE.copysign(uniform_signed(&mut self.rng));
         match self.target {
-            Target::Rhs => {
+            Target::B => {
                 self.b[row] *= factor;
-                update.set_rhs(row, self.b[row]);
+                update.set_b(row, self.b[row]);
             }
             Target::Matrix => {
                 let (col, value) = self.scale_entry(row, factor);

@@ -47,7 +47,7 @@ enum Benchmark {
 fn main() {
     harness::single_threaded(|| match harness::selected_benchmark() {
         Benchmark::Updates { systems, workload } => {
-            compare(&systems, [Target::Rhs, Target::Matrix], &workload, |system, options| {
+            compare(&systems, [Target::B, Target::Matrix], &workload, |system, options| {
                 vec![
                     ("Solver", Box::new(Incremental::new(system, options))),
                     (
@@ -62,7 +62,7 @@ fn main() {
         Benchmark::Faer { systems, workload } => {
             compare(
                 &systems,
-                [Target::Rhs, Target::SymmetricMatrix],
+                [Target::B, Target::SymmetricMatrix],
                 &workload,
                 |system, options| {
                     vec![

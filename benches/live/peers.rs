@@ -47,8 +47,7 @@ pub fn iterative(systems: &[System], workload: &Workload) {
         let system_file = write_system(name, &system).expect("target/peers is writable");
         for &edits in &workload.edits {
             let updates_file = write_updates(&system, edits).expect("target/peers is writable");
-            let ours =
-                our_time(&system, (Target::Rhs, edits), workload.seconds, &workload.options());
+            let ours = our_time(&system, (Target::B, edits), workload.seconds, &workload.options());
             let mut times = vec![ours];
             for peer in alternatives(name) {
                 match programs.time_per_update(peer, &system_file, workload.seconds, &updates_file)
@@ -74,7 +73,7 @@ pub fn suitesparse() {
     });
     let options = Options { update_tolerance: 0.0, ..Options::default() };
     for (target, operations) in [
-        (Target::Rhs, [("CHOLMOD", "solve2"), ("KLU", "klu_solve")]),
+        (Target::B, [("CHOLMOD", "solve2"), ("KLU", "klu_solve")]),
         (Target::SymmetricMatrix, [("CHOLMOD", "updown_solve"), ("KLU", "klu_refactor")]),
     ] {
         let mut times = vec![our_time(&system, (target, 1), 2.0, &options)];
@@ -152,17 +151,17 @@ fn write_system(name: System, system: &LinearSystem) -> io::Result<PathBuf> {
         &format!("{name}.csr"),
         [system.order(), system.nonzeros()],
         &[rows.pointers, rows.indices].concat(),
-        &[rows.values, system.rhs()].concat(),
+        &[rows.values, system.b()].concat(),
     )
 }
 
 /// Writes the updates that [`rounds::run`] gives to the solver, up to about a million edits.
 fn write_updates(system: &LinearSystem, edits: usize) -> io::Result<PathBuf> {
     let count = (1_000_000 / edits).clamp(8, MAX_UPDATES);
-    let mut generator = UpdateGenerator::new(system, Target::Rhs, edits);
+    let mut generator = UpdateGenerator::new(system, Target::B, edits);
     let (mut rows, mut values) = (vec![], vec![]);
     for _ in 0..count {
-        for edit in generator.next_update().rhs() {
+        for edit in generator.next_update().b() {
             rows.push(edit.position.row as u32);
             values.push(generator.b[edit.position.row]);
         }

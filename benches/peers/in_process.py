@@ -298,7 +298,7 @@ class IncrementalCholmod(Cholmod):
         self.pattern = self._columns(self.count, self.rows, self.delta)
         self.reach, self.path_workspace = ctypes.POINTER(_Sparse)(), (byref(c_void_p()), byref(c_void_p()))
 
-    def add_to_rhs(self, rows: np.ndarray, amounts: np.ndarray) -> None:
+    def add_to_b(self, rows: np.ndarray, amounts: np.ndarray) -> None:
         positions = self.position[rows]
         self.delta[positions] = amounts
         self.paths = self._substitute_on_paths(CHOLMOD_L, self.dense_delta, positions)
@@ -310,7 +310,7 @@ class IncrementalCholmod(Cholmod):
         return self.result.take(self.position)
 
     def entry(self, rows: np.ndarray) -> np.ndarray:
-        """Returns the entries of x in the rows that `add_to_rhs` last changed."""
+        """Returns the entries of x in the rows that `add_to_b` last changed."""
         self._substitute_on_paths(CHOLMOD_DLT, self.dense_y, self.paths)
         return self.result[self.position[rows]]
 

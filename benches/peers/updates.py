@@ -60,7 +60,7 @@ class Petsc:
         if method == "cg":
             self.matrix.setOption(PETSc.Mat.Option.SPD, True)
         self.solution_vector = PETSc.Vec().createWithArray(np.zeros(order))
-        self.rhs_vector = PETSc.Vec().createWithArray(np.zeros(order))
+        self.b_vector = PETSc.Vec().createWithArray(np.zeros(order))
 
     def setup(self):
         self.ksp = self.petsc.KSP().create()
@@ -77,18 +77,18 @@ class Petsc:
     def solve(self, b, x, threshold):
         """Updates x in place and returns the number of iterations."""
         self.ksp.setTolerances(rtol=1e-300, atol=threshold, max_it=20_000)
-        self.rhs_vector.placeArray(b)
+        self.b_vector.placeArray(b)
         self.solution_vector.placeArray(x)
-        self.ksp.solve(self.rhs_vector, self.solution_vector)
-        self.rhs_vector.resetArray()
+        self.ksp.solve(self.b_vector, self.solution_vector)
+        self.b_vector.resetArray()
         self.solution_vector.resetArray()
         return self.ksp.getIterationNumber()
 
     def residual(self, b, x):
-        self.rhs_vector.placeArray(x)
+        self.b_vector.placeArray(x)
         product = self.matrix.createVecLeft()
-        self.matrix.mult(self.rhs_vector, product)
-        self.rhs_vector.resetArray()
+        self.matrix.mult(self.b_vector, product)
+        self.b_vector.resetArray()
         return float(np.linalg.norm(b - product.getArray()))
 
 

@@ -5,15 +5,15 @@ use serde_json::{Value, json};
 
 use crate::harness::percentiles;
 use crate::harness::systems::System;
-use crate::http::{Client, SolvedTimes, Storm, is_frame, rhs_max};
+use crate::http::{Client, SolvedTimes, Storm, b_max, is_frame};
 use crate::start_server;
 
 pub fn run(name: System, rate: u64, seconds: u64, follow: Option<usize>) {
     let (server, system) = (start_server(), name.build());
     let count = (rate * seconds) as usize;
     // Limit each residual entry to 1e-8 ‖b‖∞. The tolerance is relative to ‖b‖₂, so convert it.
-    let norm = system.rhs().iter().map(|value| value * value).sum::<f64>().sqrt();
-    let options = json!({"tolerance": 1e-8 * rhs_max(&system) / norm});
+    let norm = system.b().iter().map(|value| value * value).sum::<f64>().sqrt();
+    let options = json!({"tolerance": 1e-8 * b_max(&system) / norm});
     let mut client = Client::connect(server.address);
     let session = client.open_session(&system, options);
 

@@ -71,7 +71,7 @@ class Editor {
     Object.assign(this, {
       session: null,
       /** Total added to b, by index. */
-      rhsDeltas: new Map(),
+      bDeltas: new Map(),
       /** Original couplings or weights of the disconnected edges, by edge. */
       disconnected: new Map(),
       /** Measured Δb / Δx, by index. */
@@ -84,9 +84,9 @@ class Editor {
   }
 
   /** Enables editing of `session`, continuing from the result of an earlier `savedEdits`. */
-  enable(session, { rhsDeltas = [], disconnected = [] }) {
+  enable(session, { bDeltas = [], disconnected = [] }) {
     const stillDisconnected = disconnected.filter(([edge]) => this.picture.edges?.[edge] && this.picture.isDisconnected(edge));
-    Object.assign(this, { session, rhsDeltas: new Map(rhsDeltas), disconnected: new Map(stillDisconnected) });
+    Object.assign(this, { session, bDeltas: new Map(bDeltas), disconnected: new Map(stillDisconnected) });
     this.updateLabels();
   }
 
@@ -96,7 +96,7 @@ class Editor {
   }
 
   /** Returns the edits in a form that can be stored as JSON. */
-  savedEdits() { return { rhsDeltas: [...this.rhsDeltas], disconnected: [...this.disconnected] }; }
+  savedEdits() { return { bDeltas: [...this.bDeltas], disconnected: [...this.disconnected] }; }
 
   /** Finds the node and edge near a canvas point. A read-only editor ignores edges, unless they have flows to show. */
   hitTest(point, radius) {
@@ -143,7 +143,7 @@ class Editor {
     slider.disabled = $('undo').hidden = !this.session;
     slider.setAttribute('aria-valuetext', this.formatValue(value));
     $('value').value = this.formatValue(value);
-    $('undo').disabled = !this.rhsDeltas.size && !this.disconnected.size;
+    $('undo').disabled = !this.bDeltas.size && !this.disconnected.size;
     const edges = this.session && picture.couplings ? picture.incidentEdges[node].slice(0, MAX_EDGE_BUTTONS) : [];
     const key = edges.map(edge => `${edge}${picture.isDisconnected(edge)}`).join();
     if ($('edges').dataset.key !== key) {
@@ -174,10 +174,10 @@ class Editor {
     this.target = { node, value, retries: 0 };
     if (this.isMoving) return;
     this.isMoving = true;
-    const { session, picture, rhsDeltas, stiffness } = this;
+    const { session, picture, bDeltas, stiffness } = this;
     while (this.target && this.session === session) {
       const { target } = this, index = picture.indexOf(target.node);
-      const before = session.x[index], previousTotal = rhsDeltas.get(index) ?? 0;
+      const before = session.x[index], previousTotal = bDeltas.get(index) ?? 0;
       this.target = null;
       // Start with a small step. The neighbors move too, so the stiffness is much lower than the diagonal entry.
       const initialStiffness = 1e-4 * Math.abs(picture.diagonal?.[target.node] || this.matrixNorm);
@@ -185,7 +185,7 @@ class Editor {
       const total = stiffness.has(index) ? Number(estimate.toPrecision(3)) : estimate, step = total - previousTotal;
       if (!Number.isFinite(step) || step === 0) continue;
       if (!await this.sendUpdate('add', picture.idOf(index), step)) break;
-      rhsDeltas.set(index, total);
+      bDeltas.set(index, total);
       const moved = session.x[index] - before, remaining = target.value - session.x[index];
       if (moved) stiffness.set(index, step / moved);
       const missedTarget = Math.abs(remaining) > 0.005 * (picture.range[1] - picture.range[0]);
@@ -239,10 +239,10 @@ class Editor {
 
   /** Sends an update and returns whether it was applied to the system that is still being edited. */
   async sendUpdate(change, index, value) {
-    const { session, rhsDeltas } = this;
+    const { session, bDeltas } = this;
     try {
       await session.update(change, index, value);
-      return this.rhsDeltas === rhsDeltas;
+      return this.bDeltas === bDeltas;
     } catch (error) {
       this.onEdit({ error });
       return false;
@@ -256,11 +256,11 @@ class Editor {
 
   async undo() {
     await this.finishMove();
-    const deltas = [...this.rhsDeltas];
+    const deltas = [...this.bDeltas];
     for (const edge of [...this.disconnected.keys()]) await this.toggleEdge(edge);
     const indices = deltas.map(([index]) => this.picture.idOf(index)), values = deltas.map(([, delta]) => -delta);
     if (deltas.length && !await this.sendUpdate('add', indices, values)) return;
-    this.rhsDeltas.clear();
+    this.bDeltas.clear();
     this.updateLabels();
     this.onEdit({});
     this.render();
@@ -270,7 +270,7 @@ class Editor {
   updateLabels() {
     const { picture } = this;
     const label = delta => `${delta > 0 ? '+' : '−'}${picture.network?.formatFlow(delta) ?? formatNumber(Math.abs(delta), 2)}`;
-    const visible = [...this.rhsDeltas].filter(([index, delta]) => Math.abs(delta) > 1e-9 && picture.nodeOf(index) !== undefined);
+    const visible = [...this.bDeltas].filter(([index, delta]) => Math.abs(delta) > 1e-9 && picture.nodeOf(index) !== undefined);
     picture.labels = new Map(visible.map(([index, delta]) => [picture.nodeOf(index), label(delta)]));
   }
 }

@@ -225,15 +225,15 @@ fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
         }
         false => (system, None),
     };
-    let rhs_path = sibling_path(path, "b")?;
+    let b_path = sibling_path(path, "b")?;
     save(path, |output| write_matrix(output, system.matrix(), &comments))?;
-    save(&rhs_path, |output| write_vector(output, system.rhs(), &comments))?;
-    let mut written = format!("{} and {}", path.display(), rhs_path.display());
+    save(&b_path, |output| write_vector(output, system.b(), &comments))?;
+    let mut written = format!("{} and {}", path.display(), b_path.display());
     if let Some(solution) = solution {
         let solution_path = sibling_path(path, "x")?;
         save(&solution_path, |output| write_vector(output, &solution, &comments))?;
         written =
-            format!("{}, {} and {}", path.display(), rhs_path.display(), solution_path.display());
+            format!("{}, {} and {}", path.display(), b_path.display(), solution_path.display());
     }
     let (order, nonzeros) = (format_count(system.order()), format_count(system.nonzeros()));
     outln!("{written}: {order} unknowns, {nonzeros} nonzeros");

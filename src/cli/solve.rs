@@ -67,7 +67,7 @@ pub struct SolveArguments {
     /// next to A.mtx (A_b.npy next to A.npz), else the right-hand side in the matrix file, else all
     /// ones]
     #[arg(value_name = "b.mtx")]
-    rhs: Option<PathBuf>,
+    b: Option<PathBuf>,
     /// Output file for the solution: .npy, .csv, or Matrix Market for any other extension; - writes
     /// to standard output
     #[arg(short, long, value_name = "FILE")]
@@ -185,7 +185,7 @@ enum InputError {
         "a .csv file is read as a resistor network, which takes no right-hand side file; omit \
          that file and specify the currents with --inject, or pass a matrix as .mtx, .npz or .npy"
     )]
-    RhsWithNetwork,
+    BWithNetwork,
     #[error(
         "no current is injected into the network; specify a node and a current, such as --inject \
          battery=1 (a .csv file is read as a resistor network; pass a matrix as .mtx, .npz or .npy)"
@@ -226,7 +226,7 @@ fn format_option_errors(errors: &[OptionError]) -> String {
 impl SolveArguments {
     /// Checks that at most one input file is `-` (standard input).
     fn check_stdin(&self) -> Result<(), InputError> {
-        let inputs = [Some(&self.matrix), self.rhs.as_ref(), self.options.initial_guess.as_ref()];
+        let inputs = [Some(&self.matrix), self.b.as_ref(), self.options.initial_guess.as_ref()];
         match inputs.into_iter().flatten().filter(|path| *path == Path::new("-")).count() {
             0 | 1 => Ok(()),
             _ => Err(InputError::StdinConflict),
@@ -263,13 +263,13 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
     arguments.check_stdin()?;
     let clock = Clock::system();
     let mut timing = Timing::start(&clock);
-    let Input { system, rhs, network } = arguments.read_input()?;
+    let Input { system, b, network } = arguments.read_input()?;
     let guess = arguments.options.initial_guess.as_deref();
     let guess = guess.map(|path| read_vector(path, system.order())).transpose()?;
     timing.read = timing.lap();
     let analysis = Analysis::new(&system);
     timing.analyze = timing.lap();
-    let mut report = Report::new(&arguments.matrix, &rhs, &system, &analysis, &options);
+    let mut report = Report::new(&arguments.matrix, &b, &system, &analysis, &options);
     match Solver::open(system, Some(analysis), guess, options, Mode::Once) {
         Ok(mut solver) => {
             timing.setup = timing.lap();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use serde::Deserialize;
-use weir_formats::matrix_file::{MatrixFileError, read_rhs};
+use weir_formats::matrix_file::{MatrixFileError, read_b};
 use weir_formats::matrix_market::MatrixMarketError;
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{LinearSystem, Replica, assemble};
@@ -286,10 +286,10 @@ fn parse_vector(path: &Path, text: &[u8], unknowns: usize) -> Result<Vec<f64>, S
     match text.trim_ascii_start().first() {
         Some(b'[') => serde_json::from_slice(text).map_err(with_path(path)),
         Some(b'{') => serde_json::from_slice(text).map(|Solution { x }| x).map_err(with_path(path)),
-        _ => match read_rhs(text, unknowns) {
+        _ => match read_b(text, unknowns) {
             // A vector of the wrong length is a verification failure, not a read error.
-            Err(MatrixFileError::Text(MatrixMarketError::RhsShape { rows, cols: 1, .. })) => {
-                read_rhs(text, rows).map_err(with_path(path))
+            Err(MatrixFileError::Text(MatrixMarketError::BShape { rows, cols: 1, .. })) => {
+                read_b(text, rows).map_err(with_path(path))
             }
             read => read.map_err(with_path(path)),
         },

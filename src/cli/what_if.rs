@@ -45,7 +45,7 @@ pub struct WhatIfArguments {
     system: PathBuf,
     /// Right-hand side for a matrix file [default: as for `weir solve`]
     #[arg(value_name = "b.mtx")]
-    rhs: Option<PathBuf>,
+    b: Option<PathBuf>,
     /// JSON file with `cases` and `report`, as for the HTTP endpoint [default: each edge's outage]
     #[arg(long, value_name = "FILE")]
     cases: Option<PathBuf>,
@@ -82,8 +82,8 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
     }
     let (clock, cancel) = (Clock::system(), CancelToken::default());
     let start = clock.now();
-    let (matrix, rhs) = system.into_parts();
-    let what_if = WhatIf::new(matrix, rhs, network, &Options::default(), &cancel)
+    let (matrix, b) = system.into_parts();
+    let what_if = WhatIf::new(matrix, b, network, &Options::default(), &cancel)
         .map_err(|error| format!("{error:#}"))?;
     let base = what_if.base(&OutputSelection::All).map_err(|error| format!("{error:#}"))?;
     let warnings = warnings(what_if.network(), &base, &request.report);
@@ -160,7 +160,7 @@ impl WhatIfArguments {
         if !is_csv(path) && (!ground.is_empty() || !inject.is_empty()) {
             return Err("--ground and --inject require an edge table (.csv)".to_owned());
         }
-        if self.rhs.is_some() && (is_json || is_csv(path)) {
+        if self.b.is_some() && (is_json || is_csv(path)) {
             return Err("only a matrix file takes a right-hand side file; omit it".to_owned());
         }
         if is_json {
@@ -168,8 +168,7 @@ impl WhatIfArguments {
             return Ok((prepared.system, prepared.network));
         }
         if !is_csv(path) {
-            let (system, _) =
-                read_system(path, self.rhs.as_deref()).map_err(|it| it.to_string())?;
+            let (system, _) = read_system(path, self.b.as_deref()).map_err(|it| it.to_string())?;
             return Ok((system, None));
         }
         let network = open_table(path)

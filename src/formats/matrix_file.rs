@@ -31,10 +31,10 @@ pub fn read_matrix(input: impl BufRead, limits: ReadLimits) -> Result<RawMatrix,
 /// # Errors
 /// Fails if the input is unreadable, malformed or unsupported, or is not a vector of length
 /// `order`.
-pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixFileError> {
+pub fn read_b(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixFileError> {
     match DetectedFormat::detect(input)? {
-        DetectedFormat::Numpy(file) => Ok(numpy::read_rhs(&file, order).map_err(Box::new)?),
-        DetectedFormat::Text(text) => Ok(matrix_market::read_rhs(text, order)?),
+        DetectedFormat::Numpy(file) => Ok(numpy::read_b(&file, order).map_err(Box::new)?),
+        DetectedFormat::Text(text) => Ok(matrix_market::read_b(text, order)?),
     }
 }
 

@@ -71,7 +71,7 @@ pub enum MatrixMarketError {
         "line {line}: expected a vector of {expected} by 1 (one value per matrix row), found \
          {rows} by {cols}"
     )]
-    RhsShape { line: usize, expected: usize, rows: usize, cols: usize },
+    BShape { line: usize, expected: usize, rows: usize, cols: usize },
     /// A data line of the matrix file does not match the format that the file's header declares.
     #[error("line {line}: expected {declared}, found {found}; {hint}")]
     HeaderMismatch { line: usize, declared: &'static str, found: String, hint: &'static str },
@@ -99,7 +99,7 @@ pub struct RawMatrix {
     pub cols: usize,
     pub arrays: MatrixArrays,
     /// The right-hand side, if a Harwell-Boeing file includes one.
-    pub rhs: Option<Vec<f64>>,
+    pub b: Option<Vec<f64>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -167,8 +167,8 @@ pub fn read_matrix(
 ///
 /// # Errors
 /// Returns the first error in the input, with its line number. Returns
-/// [`MatrixMarketError::RhsShape`] if the declared size is not `order` by 1.
-pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMarketError> {
+/// [`MatrixMarketError::BShape`] if the declared size is not `order` by 1.
+pub fn read_b(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMarketError> {
     let mut lines = LineReader::new(input);
     if !lines.starts_with_banner()? {
         return read_plain(&mut lines, order);
@@ -185,7 +185,7 @@ pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMar
     let size_line = read_size_line(&mut lines, header, limits)?;
     if (size_line.rows, size_line.cols) != (order, 1) {
         let SizeLine { rows, cols, .. } = size_line;
-        return Err(MatrixMarketError::RhsShape {
+        return Err(MatrixMarketError::BShape {
             line: lines.line_number(),
             expected: order,
             rows,
@@ -203,7 +203,7 @@ pub fn read_rhs(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMar
 
 /// Maximum number of implicit zeros in a sparse right-hand side. Each takes 8 bytes once the vector
 /// is dense, so an untrusted declared size could otherwise exhaust memory.
-const MAX_SPARSE_RHS_ZEROS: usize = 1 << 24;
+const MAX_SPARSE_B_ZEROS: usize = 1 << 24;
 
 /// Converts a sparse vector to a dense one, summing duplicate entries.
 fn sum_entries<R: BufRead>(
@@ -211,21 +211,21 @@ fn sum_entries<R: BufRead>(
     entries: Triplets,
     order: usize,
 ) -> Result<Vec<f64>, MatrixMarketError> {
-    if order > entries.values.len().saturating_add(MAX_SPARSE_RHS_ZEROS) {
+    if order > entries.values.len().saturating_add(MAX_SPARSE_B_ZEROS) {
         return Err(lines.unsupported(
             "a sparse vector with more than 2^24 empty rows",
             "write it as an n by 1 `array real general` matrix",
         ));
     }
-    let mut rhs = vec![0.0; order];
+    let mut b = vec![0.0; order];
     for (&row, value) in entries.rows.iter().zip(entries.values) {
-        rhs[row as usize] += value;
-        if !rhs[row as usize].is_finite() {
+        b[row as usize] += value;
+        if !b[row as usize].is_finite() {
             let expected = format!("a finite sum of the entries in row {}", row + 1);
             return Err(lines.eof_error(expected, "infinity"));
         }
     }
-    Ok(rhs)
+    Ok(b)
 }
 
 /// Parses the `%%MatrixMarket` header line, which must have been peeked.
@@ -359,7 +359,7 @@ fn read_coordinates<R: BufRead>(
     let entries =
         read_coordinate_lines(lines, header, size_line)?.merge_triangles(header.symmetry)?;
     let arrays = entries.into_arrays();
-    Ok(RawMatrix { rows: size_line.rows, cols: size_line.cols, arrays, rhs: None })
+    Ok(RawMatrix { rows: size_line.rows, cols: size_line.cols, arrays, b: None })
 }
 
 fn read_coordinate_lines<R: BufRead>(
@@ -419,7 +419,7 @@ fn read_array<R: BufRead>(
             }
         }
     }
-    Ok(RawMatrix { rows, cols, arrays: MatrixArrays::Dense { values }, rhs: None })
+    Ok(RawMatrix { rows, cols, arrays: MatrixArrays::Dense { values }, b: None })
 }
 
 fn read_values<R: BufRead>(

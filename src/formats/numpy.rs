@@ -73,14 +73,14 @@ pub fn read_matrix(file: &[u8], limits: ReadLimits) -> Result<RawMatrix, NumpyEr
     };
     limits.check(rows, cols, array.len())?;
     let values = to_values(array)?;
-    Ok(RawMatrix { rows, cols, arrays: MatrixArrays::Dense { values }, rhs: None })
+    Ok(RawMatrix { rows, cols, arrays: MatrixArrays::Dense { values }, b: None })
 }
 
 /// Reads a row or column vector of length `order` from an `.npy` file.
 ///
 /// # Errors
 /// Fails if the file is malformed or unsupported, or has a different shape.
-pub fn read_rhs(file: &[u8], order: usize) -> Result<Vec<f64>, NumpyError> {
+pub fn read_b(file: &[u8], order: usize) -> Result<Vec<f64>, NumpyError> {
     if file.starts_with(ARCHIVE_MAGIC) {
         return Err(NumpyError::Unsupported {
             array: String::new(),
@@ -122,9 +122,9 @@ pub fn declared_entries(file: &[u8]) -> Option<u64> {
 pub fn inflated_bytes(file: &[u8]) -> Option<u64> {
     let entries = declared_entries(file)?;
     // An unreadable archive counts as empty here; the error is reported when it is read.
-    let (declared, rhs_len) = Archive::open(file)
+    let (declared, b_len) = Archive::open(file)
         .map_or((0, 0), |archive| (archive.declared_bytes(), archive.array_len("b").unwrap_or(0)));
-    Some(entries.saturating_add(rhs_len).saturating_mul(8).max(declared))
+    Some(entries.saturating_add(b_len).saturating_mul(8).max(declared))
 }
 
 impl ReadLimits {

@@ -41,7 +41,7 @@ impl Node {
         let mut memory = self.reserve(Purpose::Response, estimate)?;
         let copy = self.system(session).await?;
         let network_bytes = copy.network.as_ref().map_or(0, Network::memory_bytes);
-        memory.resize(checkpoint_bytes(copy.rhs.len(), copy.matrix.nnz()) + network_bytes)?;
+        memory.resize(checkpoint_bytes(copy.b.len(), copy.matrix.nnz()) + network_bytes)?;
         Ok((copy, memory))
     }
 

@@ -122,7 +122,7 @@ pub trait Content {
 impl Content for Update {
     fn digest(&self) -> u64 {
         let mut hasher = blake3::Hasher::new();
-        for Edit { position, change, old_value } in self.rhs() {
+        for Edit { position, change, old_value } in self.b() {
             hasher.update(b"b").update(&(position.row as u64).to_le_bytes());
             hash_values(&mut hasher, *change, *old_value);
         }
@@ -155,7 +155,7 @@ impl Content for LinearSystem {
         for indices in rows.pointers.chunks(1_024).chain(rows.indices.chunks(1_024)) {
             hasher.update(Vec::from_iter(indices.iter().map(|it| it.to_le_bytes())).as_flattened());
         }
-        for values in rows.values.chunks(1_024).chain(self.rhs().chunks(1_024)) {
+        for values in rows.values.chunks(1_024).chain(self.b().chunks(1_024)) {
             hasher.update(Vec::from_iter(values.iter().map(|it| it.to_le_bytes())).as_flattened());
         }
         short_digest(&hasher)
@@ -391,7 +391,7 @@ mod tests {
 
     fn add_update(value: f64) -> Update {
         let mut update = Update::default();
-        update.edit_rhs(3, Change::Add(value), None);
+        update.edit_b(3, Change::Add(value), None);
         update
     }
 
@@ -421,7 +421,7 @@ mod tests {
         let conflict = KeyStatus::Conflict(SystemVersion(3));
         assert_eq!(table.lookup(&with_sequence(7), &add_update(2.0)), conflict);
         let mut set = Update::default();
-        set.edit_rhs(3, Change::Set(1.0), None);
+        set.edit_b(3, Change::Set(1.0), None);
         assert_eq!(table.lookup(&with_sequence(7), &set), conflict);
         assert_eq!(table.lookup(&with_sequence(7), &Update::default()), conflict);
     }

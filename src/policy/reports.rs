@@ -290,7 +290,7 @@ impl Reports {
         if self.rows.is_empty() {
             return Ok(());
         }
-        let reported = update.rhs().iter().map(|edit| edit.position.row).enumerate().filter_map(
+        let reported = update.b().iter().map(|edit| edit.position.row).enumerate().filter_map(
             |(edit, row)| {
                 let stored = self.rows.get(&row)?;
                 let agents = self
@@ -369,7 +369,7 @@ impl Reports {
             let values =
                 stored.map(|&StoredValue(_, value, confidence)| AgentValue { value, confidence });
             if let Some(value) = aggregation.merge(values.collect()) {
-                update.edit_rhs(row, Change::Set(value), None);
+                update.edit_b(row, Change::Set(value), None);
             }
         }
         update
@@ -461,7 +461,7 @@ mod tests {
             reports.record(&report, SystemVersion(step));
             let values = list.iter().filter(|it| it.1 == row).map(|it| it.2);
             let merged = |aggregation| {
-                reports.merged([row as usize].into(), aggregation).rhs().first().map(|it| it.change)
+                reports.merged([row as usize].into(), aggregation).b().first().map(|it| it.change)
             };
             assert_eq!(
                 merged(CostAggregation::Sum),

@@ -227,8 +227,8 @@ mod tests {
     };
 
     fn row(row: usize, residual: f64) -> RowProbe {
-        let (magnitude, rhs, norm, entries) = (1.0, 1.0, 1.0, 5);
-        RowProbe { row, residual, magnitude, rhs, norm, entries, is_tracked: true, is_intact: true }
+        let (magnitude, b, norm, entries) = (1.0, 1.0, 1.0, 5);
+        RowProbe { row, residual, magnitude, b, norm, entries, is_tracked: true, is_intact: true }
     }
 
     /// Returns the verdict for probes with the given row results.
@@ -315,7 +315,7 @@ mod tests {
             RowFaults { corrupted: 1, first_row: Some(9), ..RowFaults::default() }
         );
         // This residual is within the global threshold, but too large for the row's own scale.
-        let small = with(RowProbe { norm: 1e-3, rhs: 0.0, ..row(6, 9e-7) });
+        let small = with(RowProbe { norm: 1e-3, b: 0.0, ..row(6, 9e-7) });
         assert_eq!((small.verified, small.faults.over_tolerance), (false, 1));
         let nan = with(row(2, f64::NAN));
         assert!(nan.faults.over_tolerance == 1 && nan.components[0].is_nan());

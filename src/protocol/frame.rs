@@ -257,7 +257,7 @@ pub struct SessionOpened {
     pub residual_threshold: f64,
     /// The norm of the right-hand side, `‖b‖₂`.
     #[serde(serialize_with = "finite")]
-    pub rhs_norm: f64,
+    pub b_norm: f64,
     /// Maximum total number of iterations, over all methods used.
     pub max_iterations: u64,
     /// The `time_budget_ms` option: the time limit for the session, in milliseconds; `null` if it

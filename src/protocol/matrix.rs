@@ -60,7 +60,7 @@ impl MatrixPointers {
             | SystemField::ColIndices
             | SystemField::RowPointers
             | SystemField::ColPointers => format!("{}/{}", self.arrays, field.as_str()),
-            SystemField::Rhs => self.vector.clone(),
+            SystemField::B => self.vector.clone(),
         };
         let pointer = match (index, self.nested_cols) {
             (None, _) => field_pointer,

@@ -226,7 +226,7 @@ impl From<&NetworkError> for Problem {
                     Self::from_network_error(ProblemKind::InvalidSystem, "/edges".into(), error);
                 return Self { detail: error.to_string(), ..problem };
             }
-            NetworkField::Rhs
+            NetworkField::BEdits
             | NetworkField::Entries
             | NetworkField::EdgeEdits
             | NetworkField::NewOutputs

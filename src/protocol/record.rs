@@ -60,7 +60,7 @@ pub struct Checkpoint {
     /// The matrix `A`, n × n.
     pub matrix: CsrMatrix,
     /// The right-hand side `b`, of length n.
-    pub rhs: Vec<f64>,
+    pub b: Vec<f64>,
     pub network: Option<Network>,
     /// The current iterate, of length n. It may not have converged.
     pub x: Vec<f64>,
@@ -131,7 +131,7 @@ struct EncodedSession<'a> {
     pointers: Cow<'a, [u32]>,
     indices: Cow<'a, [u32]>,
     values: Cow<'a, [f64]>,
-    rhs: Cow<'a, [f64]>,
+    b: Cow<'a, [f64]>,
     network: Option<Cow<'a, Network>>,
     x: Cow<'a, [f64]>,
     sequences: Vec<(Cow<'a, str>, u64, AppliedUpdate)>,
@@ -187,7 +187,7 @@ struct EncodedUpdates<'a> {
 struct EncodedUpdate<'a> {
     version: u64,
     source: Option<UpdateSource>,
-    rhs: Vec<EncodedEdit<u64>>,
+    b: Vec<EncodedEdit<u64>>,
     entries: Vec<EncodedEdit<(u64, u64)>>,
     network_edits: Option<Cow<'a, NetworkEdits>>,
     report: Option<Cow<'a, CostReport>>,
@@ -210,7 +210,7 @@ impl Checkpoint {
     /// Estimates the memory for encoding this. A network is first converted to its definition.
     pub fn encoding_bytes(&self) -> u64 {
         let history_bytes = self.accepted.memory_bytes() + self.reports.memory_bytes();
-        checkpoint_bytes(self.rhs.len(), self.matrix.nnz())
+        checkpoint_bytes(self.b.len(), self.matrix.nnz())
             + 3 * (network_bytes(self.network.as_ref()) + history_bytes)
     }
 
@@ -218,7 +218,7 @@ impl Checkpoint {
     pub fn from_solver(solver: &mut Solver) -> Self {
         Self {
             matrix: solver.matrix(),
-            rhs: solver.rhs().to_vec(),
+            b: solver.b().to_vec(),
             network: solver.network().cloned(),
             x: solver.iterate(),
             version: SystemVersion(solver.version()),
@@ -243,7 +243,7 @@ impl SessionRecord {
             epochs,
             checkpoint,
         } = self;
-        let Checkpoint { matrix, rhs, network, x, version, accepted, reports } = checkpoint;
+        let Checkpoint { matrix, b, network, x, version, accepted, reports } = checkpoint;
         let pointers = matrix.indptr().into_raw_storage().into();
         let sequences =
             accepted.sequences().map(|(node, sequence, applied)| (node.into(), sequence, applied));
@@ -263,7 +263,7 @@ impl SessionRecord {
             pointers,
             indices: matrix.indices().into(),
             values: matrix.data().into(),
-            rhs: rhs.into(),
+            b: b.into(),
             network: network.as_ref().map(Cow::Borrowed),
             x: x.into(),
             sequences,
@@ -272,7 +272,7 @@ impl SessionRecord {
             reports: Cow::Borrowed(reports),
             epochs: Cow::Borrowed(epochs),
         };
-        encode_record(KIND_SESSION, &encoded, 16 * matrix.nnz() + 24 * rhs.len() + 1_024)
+        encode_record(KIND_SESSION, &encoded, 16 * matrix.nnz() + 24 * b.len() + 1_024)
     }
 
     /// Decodes a record written by [`to_bytes`](Self::to_bytes), and checks that it belongs to
@@ -293,7 +293,7 @@ impl SessionRecord {
         if encoded.pointers.first() != Some(&0) {
             return Err(RecordError::Malformed("the first row pointer is not 0".to_owned()));
         }
-        let n = encoded.rhs.len();
+        let n = encoded.b.len();
         let [pointers, indices] = [encoded.pointers, encoded.indices].map(Cow::into_owned);
         let matrix = CsrMatrix::try_new((n, n), pointers, indices, encoded.values.into_owned());
         let matrix = matrix.map_err(|(.., error)| RecordError::Malformed(error.to_string()))?;
@@ -311,7 +311,7 @@ impl SessionRecord {
         let watermarks = encoded.watermarks.iter().map(|(node, watermark)| (&**node, *watermark));
         let checkpoint = Checkpoint {
             matrix,
-            rhs: encoded.rhs.into_owned(),
+            b: encoded.b.into_owned(),
             network: encoded.network.map(Cow::into_owned),
             x,
             version: SystemVersion(encoded.version),
@@ -336,8 +336,7 @@ impl SessionRecord {
 /// only the creator's own stream are left out, and so is the initial guess. O(nnz).
 pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
     let (matrix, options) = (solver.matrix(), EncodedOptions::encode(solver.options()));
-    let system =
-        (matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data(), solver.rhs());
+    let system = (matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data(), solver.b());
     let (follow, include_solution, flush_interval) = Default::default();
     let stream = StreamOptions { follow, include_solution, flush_interval, ..stream.clone() };
     let request = (system, solver.network(), options, EncodedStreamOptions::encode(&stream));
@@ -587,7 +586,7 @@ impl EncodedStreamOptions {
 impl<'a> EncodedUpdate<'a> {
     fn encode(update: &'a UpdateRecord) -> Self {
         let UpdateRecord { delta, translated: _, report, source, version } = update;
-        let rhs = delta.rhs().iter().map(|edit| EncodedEdit {
+        let b = delta.b().iter().map(|edit| EncodedEdit {
             position: edit.position.row as u64,
             change: EncodedChange::encode(edit.change),
             old_value: edit.old_value,
@@ -600,7 +599,7 @@ impl<'a> EncodedUpdate<'a> {
         Self {
             version: version.0,
             source: source.clone(),
-            rhs: rhs.collect(),
+            b: b.collect(),
             entries: entries.collect(),
             network_edits: delta.network_edits().map(Cow::Borrowed),
             report: report.as_deref().map(Cow::Borrowed),
@@ -614,8 +613,8 @@ impl<'a> EncodedUpdate<'a> {
             })
         };
         let mut delta = Update::default();
-        for EncodedEdit { position, change, old_value } in self.rhs {
-            delta.edit_rhs(index(position)?, change.decode(), old_value);
+        for EncodedEdit { position, change, old_value } in self.b {
+            delta.edit_b(index(position)?, change.decode(), old_value);
         }
         for EncodedEdit { position: (row, col), change, old_value } in self.entries {
             delta.edit_entry(index(row)?, index(col)?, change.decode(), old_value);
@@ -652,7 +651,7 @@ mod tests {
     use crate::ids::UpdateKey;
 
     fn record() -> SessionRecord {
-        let (matrix, rhs) = gallery::diagonally_dominant(40, 200, 3).unwrap().into_parts();
+        let (matrix, b) = gallery::diagonally_dominant(40, 200, 3).unwrap().into_parts();
         let mut accepted = IdempotencyTable::default();
         let source =
             UpdateSource { node: "meter".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
@@ -680,10 +679,10 @@ mod tests {
             },
             epochs: EpochHistory::default(),
             checkpoint: Checkpoint {
-                x: rhs.iter().map(|value| value / 3.0).collect(),
+                x: b.iter().map(|value| value / 3.0).collect(),
                 network: None,
                 matrix,
-                rhs,
+                b,
                 version: SystemVersion(17),
                 accepted,
                 reports: Reports::default(),
@@ -693,8 +692,8 @@ mod tests {
 
     fn updates() -> Vec<UpdateRecord> {
         let mut delta = Update::default();
-        delta.edit_rhs(3, Change::Add(0.1), None);
-        delta.edit_rhs(4, Change::Set(-0.0), Some(f64::MIN_POSITIVE));
+        delta.edit_b(3, Change::Add(0.1), None);
+        delta.edit_b(4, Change::Set(-0.0), Some(f64::MIN_POSITIVE));
         delta.edit_entry(1, 39, Change::Set(2.5), Some(0.0));
         let key = UpdateKey::Id("x".into());
         let source = UpdateSource { node: "é".to_owned(), key, sent_at: Some(i64::MAX) };
@@ -720,8 +719,8 @@ mod tests {
         assert_eq!(decoded.tenant, record.tenant);
         let (decoded, original) = (decoded.checkpoint, record.checkpoint);
         assert_eq!(
-            (decoded.matrix, decoded.rhs, decoded.x),
-            (original.matrix, original.rhs, original.x)
+            (decoded.matrix, decoded.b, decoded.x),
+            (original.matrix, original.b, original.x)
         );
         assert_eq!(decoded.version, original.version);
         assert_eq!(decoded.accepted, original.accepted);

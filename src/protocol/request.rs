@@ -15,7 +15,7 @@ mod tests;
 mod what_if;
 
 pub use costs::{
-    CostReport, CostRequest, CostUpdate, JoinRequest, MatrixUpdate, RhsUpdate, SparseMatrix,
+    BUpdate, CostReport, CostRequest, CostUpdate, JoinRequest, MatrixUpdate, SparseMatrix,
     SparseVector,
 };
 pub use network::{EdgeUpdate, Edges, Id, Name, Output, OutputsRequest};

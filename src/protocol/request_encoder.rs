@@ -18,7 +18,7 @@ pub fn json_request(system: &LinearSystem, method: &str, options: &Value) -> Vec
             },
             "format": "csr",
         },
-        "vector": system.rhs(),
+        "vector": system.b(),
         "method": method,
         "options": options,
     }))
@@ -37,7 +37,7 @@ mod tests {
         let system = gallery::diagonally_dominant(40, 200, 1).unwrap();
         let options = serde_json::json!({ "tolerance": 1e-3 });
         let request = SolveRequest::from_json(&json_request(&system, "cg", &options)).unwrap();
-        assert_eq!(request.vector, system.rhs());
+        assert_eq!(request.vector, system.b());
         assert_eq!(request.options.tolerance, 1e-3);
         let (rows, cols) = (request.rows, request.cols);
         let read = LinearSystem::assemble(rows, cols, request.arrays, request.vector).unwrap();

@@ -34,7 +34,7 @@ pub struct SystemSnapshot {
     pub system_version: SystemVersion,
     #[serde(with = "matrix_arrays")]
     pub matrix: CsrMatrix,
-    pub rhs: Vec<f64>,
+    pub b: Vec<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Network>,
 }
@@ -95,7 +95,7 @@ impl SystemSnapshot {
     /// Returns the system as a JSON solve request, in chunks that are rendered on demand. Every
     /// number parses back to the same bits.
     pub fn json_chunks(&self, network_fields: Vec<u8>) -> impl Iterator<Item = Vec<u8>> {
-        let (rows, n) = (Rows::from_matrix(&self.matrix), self.rhs.len());
+        let (rows, n) = (Rows::from_matrix(&self.matrix), self.b.len());
         let (version, nnz) = (self.system_version.0, self.matrix.nnz());
         let head = format!(r#"{{"system_version":{version}"#);
         let dimensions = format!(r#","matrix":{{"rows":{n},"cols":{n},"nnz":{nnz},"#);
@@ -114,15 +114,15 @@ impl SystemSnapshot {
             .chain(injection.is_none().then_some(matrix).into_iter().flatten())
             .chain([network_fields])
             .chain(text(r#","vector":["#))
-            .chain(item_chunks(injection.unwrap_or(&self.rhs), write_f64))
+            .chain(item_chunks(injection.unwrap_or(&self.b), write_f64))
             .chain(text("]}"))
     }
 
     /// Returns the system as an `.npz` archive for `scipy.sparse.load_npz`. O(nnz).
     pub fn to_npz(&self) -> Vec<u8> {
-        let mut archive = Vec::with_capacity(12 * (self.matrix.nnz() + self.rhs.len()) + 4_096);
+        let mut archive = Vec::with_capacity(12 * (self.matrix.nnz() + self.b.len()) + 4_096);
         let rows = Rows::from_matrix(&self.matrix);
-        numpy::write_system(&mut archive, rows, &self.rhs, self.system_version.0)
+        numpy::write_system(&mut archive, rows, &self.b, self.system_version.0)
             .expect("writing to a Vec cannot fail");
         archive
     }
@@ -238,15 +238,15 @@ pub(crate) mod system_arrays {
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         let rows = system.rows();
-        (rows.pointers, rows.indices, rows.values, system.rhs()).serialize(serializer)
+        (rows.pointers, rows.indices, rows.values, system.b()).serialize(serializer)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>, T: From<LinearSystem>>(
         deserializer: D,
     ) -> Result<T, D::Error> {
-        let (pointers, indices, values, rhs) = Deserialize::deserialize(deserializer)?;
+        let (pointers, indices, values, b) = Deserialize::deserialize(deserializer)?;
         checked_matrix(pointers, indices, values)
-            .and_then(|matrix| LinearSystem::new(matrix, rhs).ok())
+            .and_then(|matrix| LinearSystem::new(matrix, b).ok())
             .map(T::from)
             .ok_or_else(|| de::Error::custom("the arrays are not a valid linear system"))
     }

@@ -38,7 +38,7 @@ impl SystemParts {
         };
         let pointers = MatrixPointers::for_files();
         let matrix = MatrixRequest { rows: order, cols: order, arrays, pointers };
-        Self { matrix, vector: system.rhs().to_vec(), network: Some(network) }
+        Self { matrix, vector: system.b().to_vec(), network: Some(network) }
     }
 }
 

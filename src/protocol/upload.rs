@@ -26,7 +26,7 @@ impl SolveRequest {
         vector: Option<&[u8]>,
         options: RequestOptions,
     ) -> Result<Self, Problem> {
-        let RawMatrix { rows, cols, arrays, rhs } =
+        let RawMatrix { rows, cols, arrays, b } =
             matrix_file::read_matrix(matrix, ReadLimits::default())
                 .map_err(|error| file_problem("matrix", &error))?;
         let pointers = MatrixPointers::for_files();
@@ -37,10 +37,11 @@ impl SolveRequest {
             return Err(invalid_system(&pointers, errors));
         }
         let RequestOptions { solve, stream, mut warnings } = options;
-        let vector = match (vector, rhs) {
-            (Some(vector), _) => matrix_file::read_rhs(vector, rows)
-                .map_err(|error| file_problem("vector", &error))?,
-            (None, Some(rhs)) => rhs,
+        let vector = match (vector, b) {
+            (Some(vector), _) => {
+                matrix_file::read_b(vector, rows).map_err(|error| file_problem("vector", &error))?
+            }
+            (None, Some(b)) => b,
             (None, None) => {
                 let detail = "no right-hand side was provided; using a vector of ones".to_owned();
                 warnings.push(Warning { pointer: String::new(), detail });
@@ -66,7 +67,7 @@ impl SolveRequest {
     /// # Errors
     /// Fails if the file is malformed or has the wrong length.
     pub fn with_initial_guess(self, file: &[u8]) -> Result<Self, Problem> {
-        let guess = matrix_file::read_rhs(file, self.rows)
+        let guess = matrix_file::read_b(file, self.rows)
             .map_err(|error| file_problem("initial_guess", &error))?;
         Ok(Self { initial_guess: Some(guess), ..self })
     }
@@ -105,7 +106,7 @@ impl RequestOptions {
 
 fn file_problem(file: &str, error: &MatrixFileError) -> Problem {
     let kind = match error {
-        MatrixFileError::Text(MatrixMarketError::RhsShape { .. }) => ProblemKind::InvalidSystem,
+        MatrixFileError::Text(MatrixMarketError::BShape { .. }) => ProblemKind::InvalidSystem,
         MatrixFileError::Text(MatrixMarketError::TooLarge { .. }) => ProblemKind::BodyTooLarge,
         MatrixFileError::Text(_) => ProblemKind::MalformedBody,
         MatrixFileError::Numpy(error) => match **error {

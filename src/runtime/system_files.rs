@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 
 use flate2::bufread::MultiGzDecoder;
-use weir_formats::matrix_file::{MatrixFileError, read_matrix, read_rhs};
+use weir_formats::matrix_file::{MatrixFileError, read_b, read_matrix};
 use weir_formats::matrix_market::{RawMatrix, ReadLimits};
 use weir_solver::advanced::{LinearSystem, SystemError, assemble};
 
@@ -27,7 +27,7 @@ pub enum FileError {
 /// Where the right-hand side `b` of a loaded system came from: a given file, a file next to the
 /// matrix, the matrix file itself, current injections, or the default of all ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RhsSource {
+pub enum BSource {
     Explicit(PathBuf),
     /// `b` was read from a file next to the matrix: `NAME_b.mtx` for `NAME.mtx`, or `NAME_b.npy`
     /// for `NAME.npz`.
@@ -42,29 +42,26 @@ pub enum RhsSource {
 
 /// Reads `A` from `matrix`, and `b` from the first available source:
 ///
-/// - the file `rhs`
+/// - the file `b`
 /// - `NAME_b.mtx` next to `NAME.mtx`, or `NAME_b.npy` next to `NAME.npz`
 /// - the matrix file itself
 /// - a vector of ones
 ///
 /// # Errors
 /// Returns a [`FileError`] that names the unreadable or invalid file.
-pub fn read_system(
-    matrix: &Path,
-    rhs: Option<&Path>,
-) -> Result<(LinearSystem, RhsSource), FileError> {
+pub fn read_system(matrix: &Path, b: Option<&Path>) -> Result<(LinearSystem, BSource), FileError> {
     let mut parsed = read_matrix(open(matrix)?, ReadLimits::default())
         .map_err(|source| FileError::Malformed { path: matrix.to_owned(), source })?;
-    let embedded = parsed.rhs.take();
-    let source = match (rhs, sibling_rhs_path(matrix), &embedded) {
-        (Some(path), ..) => RhsSource::Explicit(path.to_owned()),
-        (None, Some(path), _) => RhsSource::Sibling(path),
-        (None, None, Some(_)) => RhsSource::Embedded,
-        (None, None, None) => RhsSource::Ones,
+    let embedded = parsed.b.take();
+    let source = match (b, sibling_b_path(matrix), &embedded) {
+        (Some(path), ..) => BSource::Explicit(path.to_owned()),
+        (None, Some(path), _) => BSource::Sibling(path),
+        (None, None, Some(_)) => BSource::Embedded,
+        (None, None, None) => BSource::Ones,
     };
-    let system = with_rhs(matrix, parsed, |order| match &source {
-        RhsSource::Explicit(path) | RhsSource::Sibling(path) => read_vector(path, order),
-        RhsSource::Embedded | RhsSource::Ones | RhsSource::Injections(_) => {
+    let system = with_b(matrix, parsed, |order| match &source {
+        BSource::Explicit(path) | BSource::Sibling(path) => read_vector(path, order),
+        BSource::Embedded | BSource::Ones | BSource::Injections(_) => {
             Ok(embedded.unwrap_or_else(|| vec![1.0; order]))
         }
     })?;
@@ -78,20 +75,20 @@ pub fn read_system(
 pub fn read_matrix_file(matrix: &Path) -> Result<LinearSystem, FileError> {
     let parsed = read_matrix(open(matrix)?, ReadLimits::default())
         .map_err(|source| FileError::Malformed { path: matrix.to_owned(), source })?;
-    with_rhs(matrix, parsed, |order| Ok(vec![1.0; order]))
+    with_b(matrix, parsed, |order| Ok(vec![1.0; order]))
 }
 
-/// Assembles the system. Calls `rhs` only after the matrix is validated, so that a bogus size in a
+/// Assembles the system. Calls `b` only after the matrix is validated, so that a bogus size in a
 /// file header allocates nothing.
-fn with_rhs(
+fn with_b(
     path: &Path,
     parsed: RawMatrix,
-    rhs: impl FnOnce(usize) -> Result<Vec<f64>, FileError>,
+    b: impl FnOnce(usize) -> Result<Vec<f64>, FileError>,
 ) -> Result<LinearSystem, FileError> {
     let invalid_system = |errors| FileError::InvalidSystem { path: path.to_owned(), errors };
     let matrix = assemble(parsed.rows, parsed.cols, parsed.arrays).map_err(invalid_system)?;
-    let rhs = rhs(matrix.rows())?;
-    LinearSystem::new(matrix, rhs).map_err(invalid_system)
+    let b = b(matrix.rows())?;
+    LinearSystem::new(matrix, b).map_err(invalid_system)
 }
 
 /// Reads a vector of length `order`, such as a right-hand side or an initial guess.
@@ -99,7 +96,7 @@ fn with_rhs(
 /// # Errors
 /// Returns a [`FileError`] if the file is unreadable or invalid.
 pub fn read_vector(path: &Path, order: usize) -> Result<Vec<f64>, FileError> {
-    read_rhs(open(path)?, order)
+    read_b(open(path)?, order)
         .map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
@@ -132,7 +129,7 @@ pub fn open(path: &Path) -> Result<Box<dyn BufRead>, FileError> {
 
 /// Returns the existing file `NAME_b.mtx` for `NAME.mtx`, or `NAME_b.npy` for `NAME.npz`. Either
 /// file may have a `.gz` suffix.
-pub fn sibling_rhs_path(matrix: &Path) -> Option<PathBuf> {
+pub fn sibling_b_path(matrix: &Path) -> Option<PathBuf> {
     let name = matrix.file_name()?.to_str()?;
     let (stem, extension) = name.strip_suffix(".gz").unwrap_or(name).rsplit_once('.')?;
     let extension = if extension == "npz" { "npy" } else { extension };

@@ -87,8 +87,8 @@ pub fn restore(
         checkpoint,
         ..
     } = record;
-    let Checkpoint { matrix, rhs, mut network, x, version, mut accepted, mut reports } = checkpoint;
-    let system = LinearSystem::new(matrix, rhs)?;
+    let Checkpoint { matrix, b, mut network, x, version, mut accepted, mut reports } = checkpoint;
+    let system = LinearSystem::new(matrix, b)?;
     let system = match updates.is_empty() {
         true => system,
         false => replay(system, &mut network, updates.iter().map(|entry| &entry.delta))
@@ -108,7 +108,7 @@ pub fn restore(
     }
     let checkpoint = Box::new(Checkpoint {
         matrix: system.matrix().clone(),
-        rhs: system.rhs().to_vec(),
+        b: system.b().to_vec(),
         network: network.clone(),
         x: x.clone(),
         version: SystemVersion(durability::epoch_start(stored.epoch)),
@@ -154,8 +154,8 @@ pub fn restore(
 pub fn import(
     record: SessionRecord,
 ) -> Result<(PreparedSession, Box<ImportedState>), RecoveryError> {
-    let Checkpoint { matrix, rhs, network, x, accepted, reports, version: _ } = record.checkpoint;
-    let system = LinearSystem::new(matrix, rhs)?;
+    let Checkpoint { matrix, b, network, x, accepted, reports, version: _ } = record.checkpoint;
+    let system = LinearSystem::new(matrix, b)?;
     let prepared = PreparedSession::for_restore(system, x, record.options, record.stream)
         .and_then(|prepared| prepared.with_network(network))
         .map_err(|error| RecoveryError::Solver(error.to_string()))?;

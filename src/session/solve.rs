@@ -589,7 +589,7 @@ mod tests {
         let system = gallery::poisson_2d(3, 1).unwrap();
         let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
         let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
-        let updates = vec![SourcedUpdate::new(Update::new().set_rhs(0, 2.0).clone(), None); 3];
+        let updates = vec![SourcedUpdate::new(Update::new().set_b(0, 2.0).clone(), None); 3];
         let mut input = QuantumInput { updates, ..QuantumInput::default() };
         let (fair_share, queue, edits) = Default::default();
         let budget = QuantumBudget { fair_share, queue, edits, lane: Lane::Inline };
@@ -609,9 +609,9 @@ mod tests {
         // A few sweeps suffice from a guess near the solution `x = 1`.
         let (matrix, _) = gallery::poisson_2d(side, 1).unwrap().into_parts();
         let n = matrix.rows();
-        let mut rhs = vec![0.0; n];
-        weir_solver::advanced::Rows::from_matrix(&matrix).product(&vec![1.0; n], &mut rhs);
-        let system = LinearSystem::new(matrix, rhs).unwrap();
+        let mut b = vec![0.0; n];
+        weir_solver::advanced::Rows::from_matrix(&matrix).product(&vec![1.0; n], &mut b);
+        let system = LinearSystem::new(matrix, b).unwrap();
         let options =
             Options { method: MethodName::Jacobi, update_tolerance: 0.0, ..Options::default() };
         let mut guess = vec![1.0; n];
@@ -629,7 +629,7 @@ mod tests {
         }
         assert_eq!((solve.lane(), solve.solver().is_settled()), (Lane::Short, true));
         let mut update = Update::default();
-        update.edit_rhs(0, Change::Add(5.0), None);
+        update.edit_b(0, Change::Add(5.0), None);
         let before = solve.solver().iterations();
         let report = run(&mut solve, vec![SourcedUpdate::new(update, None)], lane);
         assert_eq!((report.verdicts.len(), report.accepted.updates), (1, 1));
@@ -659,7 +659,7 @@ mod tests {
         for change in 0..WARM_UP + changes {
             let row = change as usize * 7_919 % b.len();
             let mut update = Update::default();
-            update.edit_rhs(row, Change::Add(0.5), None);
+            update.edit_b(row, Change::Add(0.5), None);
             b[row] += 0.5;
             let (mut updates, mut last) = (vec![SourcedUpdate::new(update, None)], None);
             while !updates.is_empty() || solve.has_work() {
@@ -704,7 +704,7 @@ mod tests {
             // `A` is symmetric, so adding a row to `b` adds 1 to one entry of the solution.
             let (row, mut update) = (round * 7_919 % n, Update::default());
             rows.entries(row)
-                .for_each(|(col, it)| _ = update.edit_rhs(col as usize, Change::Add(it), None));
+                .for_each(|(col, it)| _ = update.edit_b(col as usize, Change::Add(it), None));
             exact[row] += 1.0;
             let input = QuantumInput {
                 updates: vec![SourcedUpdate::new(update, None)],
@@ -765,7 +765,7 @@ mod tests {
         for row in 0..2 {
             assert_eq!((solve.lane(), solve.stage()), (Lane::Short, Stage::Iterating));
             let mut update = Update::default();
-            update.edit_rhs(row, Change::Add(1.0), None);
+            update.edit_b(row, Change::Add(1.0), None);
             let report = run(&mut solve, vec![SourcedUpdate::new(update, None)]);
             assert_eq!((report.accepted.updates, solve.solver().is_settled()), (1, false));
         }
@@ -806,7 +806,7 @@ mod tests {
                 for k in 0..50 {
                     let row = (round * 7_919 + k * 104_729) % ORDER;
                     update.edit_entry(row, (row * 31 + round) % ORDER, Change::Add(1e-4), None);
-                    update.edit_rhs(row, Change::Add(1.0), None);
+                    update.edit_b(row, Change::Add(1.0), None);
                 }
                 let updates = vec![SourcedUpdate::new(update, None)];
                 let report = run_quantum(
@@ -838,7 +838,7 @@ mod tests {
         let clock = Clock::system();
         let keyed = |id: usize| {
             let mut update = Update::default();
-            update.edit_rhs(0, Change::Add(1.0), None);
+            update.edit_b(0, Change::Add(1.0), None);
             let key = UpdateKey::Id(id.to_string().into());
             let source = UpdateSource { node: "meter".to_owned(), key, sent_at: None };
             SourcedUpdate::new(update, Some(source))

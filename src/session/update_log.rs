@@ -409,14 +409,14 @@ impl UpdateLog {
         effects: &mut Vec<Effect>,
     ) {
         let store = &mut self.store;
-        let Checkpoint { matrix, rhs, network, reports, .. } = &record.checkpoint;
-        store.checkpoint_bytes = checkpoint_bytes(rhs.len(), matrix.nnz())
+        let Checkpoint { matrix, b, network, reports, .. } = &record.checkpoint;
+        store.checkpoint_bytes = checkpoint_bytes(b.len(), matrix.nnz())
             + network_bytes(network.as_ref())
             + reports.memory_bytes();
         (store.logged_bytes, store.wants_checkpoint) = (0, false);
         // A checkpoint that is queued behind another, as replacements can be, counts as edits. This
         // defers the replies if the store falls behind.
-        let edits = if store.bytes_in_flight > 0 { matrix.nnz() + rhs.len() } else { 0 };
+        let edits = if store.bytes_in_flight > 0 { matrix.nnz() + b.len() } else { 0 };
         let ticket = store.next_ticket(edits, store.checkpoint_bytes, now);
         store.checkpoint_ticket = Some(ticket);
         if !record.stream.feeds.is_empty() {

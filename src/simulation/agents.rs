@@ -65,7 +65,7 @@ impl Agents {
         // Set the model's `b` to 0 in the reported rows, so that its residual there is `−A x`.
         let mut zero_rows = Update::default();
         (0..REPORTED_ROWS.min(self.order))
-            .for_each(|row| _ = zero_rows.edit_rhs(row, Change::Set(0.0), None));
+            .for_each(|row| _ = zero_rows.edit_b(row, Change::Set(0.0), None));
         self.model.apply(&zero_rows);
         let mut honest: Vec<Option<AppliedReport>> = (0..plan.honest).map(|_| None).collect();
         let mut agent_order: Vec<u8> = (0..plan.honest + plan.byzantine).collect();

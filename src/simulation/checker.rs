@@ -33,7 +33,7 @@ const RELATIVE_SLACK: f64 = 1e-6;
 pub struct ReferenceModel {
     /// Entries of `A`, keyed by (row, column).
     entries: BTreeMap<(usize, usize), f64>,
-    rhs: Vec<f64>,
+    b: Vec<f64>,
     tolerance: f64,
 }
 
@@ -45,12 +45,12 @@ impl ReferenceModel {
             let positions = cols.iter().map(|&col| (row, col as usize));
             entries.extend(positions.zip(values.iter().copied()));
         }
-        Self { entries, rhs: system.rhs().to_vec(), tolerance }
+        Self { entries, b: system.b().to_vec(), tolerance }
     }
 
     /// Returns the number of unknowns.
     pub fn order(&self) -> usize {
-        self.rhs.len()
+        self.b.len()
     }
 
     /// Applies an update or a replacement. Returns `false`, and changes nothing, if an index is out
@@ -60,7 +60,7 @@ impl ReferenceModel {
             *self = Self::new(&replacement.system, self.tolerance);
             return true;
         }
-        let rows = sent.update.rhs().iter().map(|edit| edit.position.row);
+        let rows = sent.update.b().iter().map(|edit| edit.position.row);
         let entries =
             sent.update.entries().iter().map(|edit| edit.position.row.max(edit.position.col));
         let is_in_range = rows.chain(entries).all(|index| index < self.order());
@@ -76,8 +76,8 @@ impl ReferenceModel {
             Change::Set(value) => value,
             Change::Add(added) => current + added,
         };
-        for edit in update.rhs() {
-            let current = &mut self.rhs[edit.position.row];
+        for edit in update.b() {
+            let current = &mut self.b[edit.position.row];
             *current = new_value(edit.change, *current);
         }
         for edit in update.entries() {
@@ -90,14 +90,14 @@ impl ReferenceModel {
 
     /// Returns the residual vector `b − A x`.
     pub fn residual_rows(&self, x: &[f64]) -> Vec<f64> {
-        let mut residual = self.rhs.clone();
+        let mut residual = self.b.clone();
         self.entries.iter().for_each(|(&(row, col), value)| residual[row] -= value * x[col]);
         residual
     }
 
     /// Returns `‖b − A x‖₂` and an allowance for its rounding error.
     fn residual(&self, x: &[f64]) -> (f64, f64) {
-        let mut terms = self.rhs.clone();
+        let mut terms = self.b.clone();
         for (&(row, col), value) in &self.entries {
             terms[row] = terms[row].abs() + (value * x[col]).abs();
         }
@@ -106,7 +106,7 @@ impl ReferenceModel {
 
     /// Returns lower bounds on `‖b − A x‖₂` and on its ratio to `‖b‖₂`.
     pub fn residual_lower_bounds(&self, x: &[f64]) -> [f64; 2] {
-        let ((found, rounding), scale) = (self.residual(x), norm(&self.rhs));
+        let ((found, rounding), scale) = (self.residual(x), norm(&self.b));
         [found - rounding, (found - rounding) / if scale == 0.0 { 1.0 } else { scale }]
     }
 
@@ -119,7 +119,7 @@ impl ReferenceModel {
                 .update(&(col as u32).to_le_bytes())
                 .update(&value.to_le_bytes());
         }
-        [Hex(hasher.finalize().into()), vector_digest(&self.rhs)]
+        [Hex(hasher.finalize().into()), vector_digest(&self.b)]
     }
 
     /// Returns the invariants that [`check`](Self::check) tests for a session's solution `state`:
@@ -139,7 +139,7 @@ impl ReferenceModel {
     /// first failure.
     pub fn check(&self, state: &SolutionState) -> Option<CheckFailure> {
         let (found, rounding) = self.residual(&state.x);
-        let allowed = self.tolerance * norm(&self.rhs);
+        let allowed = self.tolerance * norm(&self.b);
         let slack = RELATIVE_SLACK * allowed + rounding;
         if state.converged && found > allowed + slack {
             let detail = format!(
@@ -165,7 +165,7 @@ impl ReferenceModel {
     /// proven, or the system is singular or too large for a dense solve.
     fn check_error_bound(&self, state: &SolutionState) -> Option<CheckFailure> {
         let bound = proven_bound(state)?;
-        let solution = (self.rhs.len() <= MAX_DENSE_ORDER).then(|| self.solve_dense())??;
+        let solution = (self.b.len() <= MAX_DENSE_ORDER).then(|| self.solve_dense())??;
         let errors = solution.iter().zip(state.x.iter()).map(|(exact, x)| (exact - x).abs());
         let error = errors.fold(0.0, f64::max);
         let size = solution.iter().fold(0.0_f64, |size, x| size.max(x.abs()));
@@ -181,12 +181,12 @@ impl ReferenceModel {
 
     /// Returns the exact solution, or `None` if `A` is singular.
     fn solve_dense(&self) -> Option<Vec<f64>> {
-        let n = self.rhs.len();
+        let n = self.b.len();
         let mut rows = vec![vec![0.0; n + 1]; n];
         for (&(row, col), &value) in &self.entries {
             rows[row][col] = value;
         }
-        rows.iter_mut().zip(&self.rhs).for_each(|(row, &b)| row[n] = b);
+        rows.iter_mut().zip(&self.b).for_each(|(row, &b)| row[n] = b);
         solve_augmented(rows)
     }
 }
@@ -365,7 +365,7 @@ mod tests {
         let before = ReferenceModel::new(&system, 1e-8);
         let mut after = before.clone();
         let mut update = Update::default();
-        update.edit_rhs(3, Change::Add(0.5), None);
+        update.edit_b(3, Change::Add(0.5), None);
         update.edit_entry(2, 2, Change::Add(0.25), None);
         after.apply(&update);
         let (old, new) = (before.solve_dense().unwrap(), after.solve_dense().unwrap());

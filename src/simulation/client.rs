@@ -101,7 +101,7 @@ impl Client {
         self.simulate_latency().await;
         let process = self.machines.process().await;
         let PreparedSession { solver, stream, warnings } = (self.prepare)();
-        let system = LinearSystem::new(solver.matrix(), solver.rhs().to_vec());
+        let system = LinearSystem::new(solver.matrix(), solver.b().to_vec());
         let model = ReferenceModel::new(
             &system.expect("the solver has already validated the system"),
             self.plan.tolerance(),

@@ -158,7 +158,7 @@ impl CostSender {
     /// response is only traced: if the update is applied, later states differ from the model.
     async fn send_stale_update(&mut self) {
         let mut update = Update::default();
-        update.edit_rhs(
+        update.edit_b(
             self.rng.random_range(0..self.model.order()),
             Change::Add(1.0),
             Some(f64::MAX),
@@ -421,7 +421,7 @@ impl CostSender {
         let mut update = Update::default();
         for _ in 0..plan.costs {
             let change = self.random_magnitude(plan) * self.rng.random_range(-1.0..1.0);
-            update.edit_rhs(self.random_row(plan), Change::Add(change), None);
+            update.edit_b(self.random_row(plan), Change::Add(change), None);
         }
         for edit in 0..plan.entries {
             let change = self.random_magnitude(plan) * self.rng.random::<f64>();

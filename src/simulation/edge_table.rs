@@ -136,7 +136,7 @@ impl EdgeTable {
             _ => {
                 let bus = rng.random_range(0..self.injection.len() - self.added - 1);
                 self.injection[bus] += step;
-                update.add_rhs(self.label(bus), step);
+                update.add_b(self.label(bus), step);
             }
         }
         update
@@ -172,7 +172,7 @@ impl EdgeTable {
     /// Gives `bus` a new label, and adds it to `update` with its edges.
     fn introduce(&mut self, bus: usize, update: &mut Update) {
         (self.numbers[bus], self.next_number) = (self.next_number, self.next_number + 1);
-        update.add_node(self.label(bus)).set_rhs(self.label(bus), self.injection[bus]);
+        update.add_node(self.label(bus)).set_b(self.label(bus), self.injection[bus]);
         for (edge, _) in self.ends.iter().enumerate().filter(|(_, it)| it.0 == bus || it.1 == bus) {
             update.add_edge(self.edge(edge));
         }

@@ -256,7 +256,7 @@ impl ScriptedClient {
     fn next_update(&self, session: &str) -> (u64, Vec<SourcedUpdate>) {
         self.updates.update(|count| count + 1);
         let (mut update, number) = (Update::default(), self.updates.get());
-        update.edit_rhs(0, Change::Add(0.5), None);
+        update.edit_b(0, Change::Add(0.5), None);
         let key = UpdateKey::Sequence(number);
         let source = UpdateSource { node: format!("{}/{session}", self.label), key, sent_at: None };
         (number, vec![SourcedUpdate::new(update, Some(source))])

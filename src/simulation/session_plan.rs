@@ -124,7 +124,7 @@ impl From<MemoryFaultPlan> for MemoryFault {
         let target = match plan.target {
             FaultTargetPlan::Solution => FaultTarget::Solution,
             FaultTargetPlan::Matrix => FaultTarget::Matrix,
-            FaultTargetPlan::Cost => FaultTarget::Rhs,
+            FaultTargetPlan::Cost => FaultTarget::B,
         };
         Self { target, row: plan.row, delta: plan.delta }
     }

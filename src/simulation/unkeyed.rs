@@ -42,7 +42,7 @@ impl UnkeyedUpdates {
     /// `b`, cycling through the rows.
     pub fn next_update(&self) -> Update {
         let mut update = Update::default();
-        update.edit_rhs(self.outcomes.len() % self.order, Change::Add(1.0), None);
+        update.edit_b(self.outcomes.len() % self.order, Change::Add(1.0), None);
         update
     }
 
@@ -101,7 +101,7 @@ impl UnkeyedUpdates {
                 );
                 return Err((invariant, detail));
             }
-            sum.edit_rhs(row, Change::Add(count as f64), None);
+            sum.edit_b(row, Change::Add(count as f64), None);
         }
         Ok(sum)
     }

@@ -10,7 +10,7 @@
 //!     let mut solver = Solver::new(a, [3.0, 2.0], Options::default())?;
 //!     solver.settle()?; // x = [1, 1]
 //!
-//!     solver.apply(Update::new().add_rhs(0, 4.0).set_entry(1, 1, 4.0))?;
+//!     solver.apply(Update::new().add_b(0, 4.0).set_entry(1, 1, 4.0))?;
 //!     let (x, bound) = (solver.x()?, solver.error_bound()); // x = [2, 1]
 //!     println!("x = {x:?} ± {bound}");
 //!     assert!((x[0] - 2.0).abs() <= bound.absolute);
@@ -121,7 +121,5 @@ pub use types::orientation::Orientation;
 pub use types::undetermined::{Freedom, Undetermined};
 pub use types::update::{Change, Update};
 pub use what_if::report::{CaseMethod, CaseResult, Report, ViolationCounts};
-pub use what_if::sensitivities::{
-    EdgeSensitivity, EntrySensitivity, RhsSensitivity, Sensitivities,
-};
+pub use what_if::sensitivities::{BSensitivity, EdgeSensitivity, EntrySensitivity, Sensitivities};
 pub use what_if::{CaseFlows, WhatIf};

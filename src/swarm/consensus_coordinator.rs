@@ -540,7 +540,7 @@ fn build_proposal(
         session_id,
         system_version,
         matrix_digest: matrix_digest(replica.matrix()),
-        vector_digest: vector_digest(replica.rhs()),
+        vector_digest: vector_digest(replica.b()),
         solution_digest: vector_digest(&x),
         unknowns: x.len() as u64,
         residual_norm_bound: bounds.norm * ROUNDING_MARGIN,

@@ -235,13 +235,12 @@ impl Validator {
             let fits = replica_bytes.saturating_add(OVERHEAD_BYTES) <= self.max_bytes;
             return Err(if fits { DeclineReason::NoReplica } else { DeclineReason::OutOfMemory });
         };
-        if [matrix_digest(replica.matrix()), vector_digest(replica.rhs())]
+        if [matrix_digest(replica.matrix()), vector_digest(replica.b())]
             != statement.system_digests()
         {
             return Err(self.report_mismatch(statement.session_id, statement.system_version));
         }
-        let is_valid =
-            x.len() == replica.rhs().len() && statement.covers(replica.residual_bounds(x));
+        let is_valid = x.len() == replica.b().len() && statement.covers(replica.residual_bounds(x));
         Ok(if is_valid { VoteKind::Confirmed } else { VoteKind::Refuted })
     }
 

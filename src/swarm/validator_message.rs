@@ -83,7 +83,7 @@ mod packed {
     use super::Update;
 
     pub fn serialize<S: Serializer>(updates: &[Update], serializer: S) -> Result<S::Ok, S::Error> {
-        let edits = Vec::from_iter(updates.iter().map(|update| (update.rhs(), update.entries())));
+        let edits = Vec::from_iter(updates.iter().map(|update| (update.b(), update.entries())));
         serializer.serialize_bytes(&postcard::to_stdvec(&edits).map_err(ser::Error::custom)?)
     }
 
@@ -92,7 +92,7 @@ mod packed {
     ) -> Result<Vec<Update>, D::Error> {
         let edits: Vec<_> = postcard::from_bytes(&ByteBuf::deserialize(deserializer)?)
             .map_err(de::Error::custom)?;
-        Ok(edits.into_iter().map(|(rhs, entries)| Update::from_edits(rhs, entries)).collect())
+        Ok(edits.into_iter().map(|(b, entries)| Update::from_edits(b, entries)).collect())
     }
 }
 
@@ -107,6 +107,6 @@ mod csr_arrays {
     pub fn serialize<S: Serializer>(replica: &Replica, serializer: S) -> Result<S::Ok, S::Error> {
         let mut merged = replica.clone();
         let rows = Rows::from_matrix(merged.matrix());
-        (rows.pointers, rows.indices, rows.values, replica.rhs()).serialize(serializer)
+        (rows.pointers, rows.indices, rows.values, replica.b()).serialize(serializer)
     }
 }

@@ -81,7 +81,7 @@ await withPage(async page => {
   /** Undoes all edits and waits for the server's reply, because nodes and edges move until then. */
   const undo = async () => {
     await page.click('#undo');
-    await page.waitForFunction(() => !editor.rhsDeltas.size && !editor.disconnected.size);
+    await page.waitForFunction(() => !editor.bDeltas.size && !editor.disconnected.size);
   };
   const toPagePoint = async ([left, top]) => {
     const bounds = await page.locator('#picture').boundingBox();

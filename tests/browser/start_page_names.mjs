@@ -80,7 +80,7 @@ await withPage(async page => {
   await page.click('#enable-editing');
   await page.focus('#value-slider');
   await page.keyboard.press('ArrowUp');
-  await page.waitForFunction(() => editor.rhsDeltas.size && !editor.isMoving);
+  await page.waitForFunction(() => editor.bDeltas.size && !editor.isMoving);
   const replaced = [];
   for (const [columns, rows] of [[16, 12], [110, 100], [5, 4]]) {
     await request('PUT', 'sessions/grid.v2/system', plate(columns, rows));
@@ -89,7 +89,7 @@ await withPage(async page => {
     replaced.push(await compare('grid.v2'));
     await screenshot(`replaced-${columns}`);
   }
-  const editor_after = await page.evaluate(() => ({ enabled: Boolean(editor.session), edits: editor.rhsDeltas.size }));
+  const editor_after = await page.evaluate(() => ({ enabled: Boolean(editor.session), edits: editor.bDeltas.size }));
 
   // The page deletes a session only after a confirmation.
   await page.click('#previous-page');

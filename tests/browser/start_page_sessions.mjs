@@ -18,7 +18,7 @@ await withPage(async page => {
     const before = await page.evaluate(() => session.x[picture.selected]);
     await page.keyboard.press('ArrowUp');
     await page.waitForFunction(before => !editor.isMoving && session.x[picture.selected] > before, before);
-    return page.evaluate(() => ({ id: session.id, x: session.x[picture.selected], deltas: [...editor.rhsDeltas] }));
+    return page.evaluate(() => ({ id: session.id, x: session.x[picture.selected], deltas: [...editor.bDeltas] }));
   };
 
   await page.waitForFunction(() => editor.session);
@@ -27,7 +27,7 @@ await withPage(async page => {
   await page.waitForFunction(() => editor.session);
   await waitForPicture();
   const [[editedIndex]] = edited.deltas;
-  const reloaded = await page.evaluate(index => ({ id: session.id, x: session.x[index], deltas: [...editor.rhsDeltas] }), editedIndex);
+  const reloaded = await page.evaluate(index => ({ id: session.id, x: session.x[index], deltas: [...editor.bDeltas] }), editedIndex);
   const sessions_after_reload = (await (await fetch(`${url}api/v1/status`)).json()).sessions.length;
 
   process.stdout.write('ready\n');

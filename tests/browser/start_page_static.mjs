@@ -87,7 +87,7 @@ await withPage(async page => {
   await page.click('.edge:not(.disconnected)');
   await waitForStatus(/^Solve failed/);
   await page.click('#undo');
-  await page.waitForFunction(() => !editor.rhsDeltas.size && !editor.disconnected.size);
+  await page.waitForFunction(() => !editor.bDeltas.size && !editor.disconnected.size);
   const undone = await measure();
   return { unknowns, links, visible, drag, reconnected, undone, requests_while_editing, violations, errors };
 }, { viewport: { width: 1280, height: 844 } });

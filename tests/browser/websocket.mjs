@@ -22,8 +22,8 @@ await withPage(async page => {
       const message = JSON.parse(data);
       if (message.request_id === 'open') {
         sessionId = message.session_id;
-        const rhs_updates = [{ index: 0, old_value: 4, new_value: 8 }];
-        socket.send(JSON.stringify({ type: 'cost_update', session_id: sessionId, rhs_updates }));
+        const b_updates = [{ index: 0, old_value: 4, new_value: 8 }];
+        socket.send(JSON.stringify({ type: 'cost_update', session_id: sessionId, b_updates }));
       } else if (message.type === 'cost_acknowledgement') {
         result.version = message.system_version;
         socket.send(JSON.stringify({ type: 'verify', session_id: sessionId, exhaustive: true }));

@@ -25,7 +25,7 @@ use weir::runtime::clock::Clock;
 use weir::session::prepared::PreparedSession;
 use weir::swarm::chunk::ChunkReader;
 use weir::swarm::message::Message;
-use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs, write_matrix, write_vector};
+use weir_formats::matrix_market::{ReadLimits, read_b, read_matrix, write_matrix, write_vector};
 use weir_solver::advanced::{Edit, LinearSystem, Rows, SolverExt, assemble};
 use weir_solver::{Change, CsrMatrix, Update};
 
@@ -59,13 +59,13 @@ pub fn matrix_market(bytes: &[u8]) -> bool {
             false
         }
     };
-    let rhs = match read_rhs(bytes, ORDER) {
+    let b = match read_b(bytes, ORDER) {
         Ok(values) => {
             assert_eq!(values.len(), ORDER);
             assert!(values.iter().all(|value| value.is_finite()));
             let mut text = vec![];
             write_vector(&mut text, &values, &[]).expect("writing to a `Vec` cannot fail");
-            let reparsed = read_rhs(&text[..], ORDER).expect("the written vector can be parsed");
+            let reparsed = read_b(&text[..], ORDER).expect("the written vector can be parsed");
             assert!(reparsed.iter().zip(&values).all(|(a, b)| a.to_bits() == b.to_bits()));
             true
         }
@@ -74,7 +74,7 @@ pub fn matrix_market(bytes: &[u8]) -> bool {
             false
         }
     };
-    matrix || rhs
+    matrix || b
 }
 
 /// Parses `bytes` as a solve request and prepares its session. Returns `true` if it is accepted.
@@ -186,7 +186,7 @@ fn outcome_for(parsed: ParsedUpdate) -> (weir::protocol::costs::Receipt, CostOut
 
 fn assert_valid_update(update: &CostUpdate) {
     let CostUpdate { delta: changes, source, receipt, .. } = update;
-    assert!(changes.len() <= MAX_EDITS && receipt.additions <= changes.rhs().len());
+    assert!(changes.len() <= MAX_EDITS && receipt.additions <= changes.b().len());
     assert_finite(changes);
     if let Some(source) = source {
         assert!((1..=MAX_NAME_BYTES).contains(&source.node.len()));
@@ -198,7 +198,7 @@ fn assert_finite(update: &Update) {
         let (Change::Set(value) | Change::Add(value)) = edit.change;
         assert!(value.is_finite() && edit.old_value.is_none_or(f64::is_finite));
     }
-    update.rhs().iter().for_each(check);
+    update.b().iter().for_each(check);
     update.entries().iter().for_each(check);
 }
 
@@ -259,10 +259,10 @@ fn assert_valid_problem(problem: &Problem) {
 fn try_prepare(request: Result<SolveRequest, Problem>) -> bool {
     match request.and_then(SolveRequest::assemble).and_then(PreparedSession::try_from) {
         Ok(session) => {
-            let (matrix, rhs) = session.solver.into_parts();
-            let system = &LinearSystem::new(matrix, rhs).unwrap();
-            assert_eq!(system.order(), system.rhs().len());
-            assert!(system.rhs().iter().all(|value| value.is_finite()));
+            let (matrix, b) = session.solver.into_parts();
+            let system = &LinearSystem::new(matrix, b).unwrap();
+            assert_eq!(system.order(), system.b().len());
+            assert!(system.b().iter().all(|value| value.is_finite()));
             assert_well_formed(system.matrix());
             true
         }

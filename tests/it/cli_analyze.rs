@@ -4,7 +4,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_formats::matrix_market::{ReadLimits, read_b, read_matrix};
 
 fn weir(directory: &TempDir, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_weir"))
@@ -125,8 +125,8 @@ fn every_generated_kind_round_trips() {
         let matrix = std::fs::read(directory.path().join(format!("{kind}.mtx"))).unwrap();
         let parsed = read_matrix(&matrix[..], ReadLimits::default()).unwrap();
         assert_eq!(parsed.rows, order, "{kind}");
-        let rhs = std::fs::read(directory.path().join(format!("{kind}_b.mtx"))).unwrap();
-        assert_eq!(read_rhs(&rhs[..], order).unwrap().len(), order, "{kind}");
+        let b = std::fs::read(directory.path().join(format!("{kind}_b.mtx"))).unwrap();
+        assert_eq!(read_b(&b[..], order).unwrap().len(), order, "{kind}");
         let streamed = weir(&directory, &[&["generate", kind, "-o", "-"], sizes].concat());
         assert_eq!(streamed.stdout, matrix, "{kind}: the same seed gives the same bytes");
     }
@@ -142,9 +142,8 @@ fn solve_recovers_generated_known_solution() {
     assert_eq!(generated.status.code(), Some(0), "{}", text(&generated.stderr));
     let solved = weir(&directory, &["solve", "d.mtx", "--tolerance", "1e-12", "-o", "found.mtx"]);
     assert_eq!(solved.status.code(), Some(0), "{}", text(&solved.stderr));
-    let vector = |name: &str| {
-        read_rhs(&std::fs::read(directory.path().join(name)).unwrap()[..], 50).unwrap()
-    };
+    let vector =
+        |name: &str| read_b(&std::fs::read(directory.path().join(name)).unwrap()[..], 50).unwrap();
     let errors = vector("found.mtx")
         .into_iter()
         .zip(vector("d_x.mtx"))

@@ -27,8 +27,8 @@ fn parse_report(output: &Output) -> Value {
 fn write_system(directory: &TempDir, system: &LinearSystem) -> String {
     let path = directory.path().join("A.mtx");
     write_matrix(&mut std::fs::File::create(&path).unwrap(), system.matrix(), &[]).unwrap();
-    let rhs = directory.path().join("A_b.mtx");
-    write_vector(&mut std::fs::File::create(rhs).unwrap(), system.rhs(), &[]).unwrap();
+    let b = directory.path().join("A_b.mtx");
+    write_vector(&mut std::fs::File::create(b).unwrap(), system.b(), &[]).unwrap();
     path.to_str().unwrap().to_owned()
 }
 
@@ -47,7 +47,7 @@ fn entries_are_within_their_proven_bounds() {
         cols.iter().zip(values).for_each(|(&col, value)| entries[col as usize] = *value);
         entries
     });
-    let x = dense_solution(&dense.collect(), system.rhs()).unwrap();
+    let x = dense_solution(&dense.collect(), system.b()).unwrap();
     let path = write_system(&directory, &system);
     let output = weir(&[&path, "--entries", "0,150,199", "--accuracy", "1e-5", "--json"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
@@ -89,7 +89,7 @@ fn grid_entries_match_a_full_solve() {
     let output = weir(&[&path, "--entries", "5,9239", "--absolute-accuracy", "1e-4", "--json"]);
     let report = parse_report(&output);
     let options = weir_solver::Options { tolerance: 1e-12, ..weir_solver::Options::default() };
-    let x = solve(system.matrix(), system.rhs(), options).unwrap().x;
+    let x = solve(system.matrix(), system.b(), options).unwrap().x;
     for (entry, index) in report["entries"].as_array().unwrap().iter().zip([5, 9_239]) {
         let bound = entry["error_bound"]["absolute"].as_f64().unwrap();
         let error = (entry["value"].as_f64().unwrap() - x[index]).abs();

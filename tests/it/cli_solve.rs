@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use weir_formats::matrix_market::{read_rhs, write_matrix, write_vector};
+use weir_formats::matrix_market::{read_b, write_matrix, write_vector};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
@@ -29,7 +29,7 @@ fn solve(arguments: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), report)
 }
 
-/// Example 9.1 of the specification, corrected. With [`RHS_3X3`], the solution is x = (2.5, 4,
+/// Example 9.1 of the specification, corrected. With [`B_3X3`], the solution is x = (2.5, 4,
 /// 3.5).
 const MATRIX_3X3: &str = "%%MatrixMarket matrix coordinate real symmetric
 3 3 5
@@ -39,7 +39,7 @@ const MATRIX_3X3: &str = "%%MatrixMarket matrix coordinate real symmetric
 3 2 -1
 3 3 2
 ";
-const RHS_3X3: &str = "1\n2\n3\n";
+const B_3X3: &str = "1\n2\n3\n";
 
 struct TempFiles {
     directory: TempDir,
@@ -64,8 +64,8 @@ impl TempFiles {
     fn write_system(&self, name: &str, system: &LinearSystem) -> String {
         let path = self.path(&format!("{name}.mtx"));
         write_matrix(&mut fs::File::create(&path).unwrap(), system.matrix(), &[]).unwrap();
-        let rhs = self.path(&format!("{name}_b.mtx"));
-        write_vector(&mut fs::File::create(rhs).unwrap(), system.rhs(), &[]).unwrap();
+        let b = self.path(&format!("{name}_b.mtx"));
+        write_vector(&mut fs::File::create(b).unwrap(), system.b(), &[]).unwrap();
         path.to_str().unwrap().to_owned()
     }
 }
@@ -82,38 +82,38 @@ fn grid_path(name: &str) -> String {
 fn small_example_is_solved_and_written() {
     let files = TempFiles::new();
     let matrix = files.write_text("three.mtx", MATRIX_3X3);
-    let rhs = files.write_text("right.txt", RHS_3X3);
+    let b = files.write_text("right.txt", B_3X3);
     let solution = files.path("x.mtx");
-    let (code, report) = solve(&[&matrix, &rhs, "-o", solution.to_str().unwrap()]);
+    let (code, report) = solve(&[&matrix, &b, "-o", solution.to_str().unwrap()]);
     assert_eq!(code, Some(0));
     assert_eq!(report["converged"], true);
-    assert_eq!(report["rhs_source"], "explicit");
-    let x = read_rhs(fs::read(solution).unwrap().as_slice(), 3).unwrap();
+    assert_eq!(report["b_source"], "explicit");
+    let x = read_b(fs::read(solution).unwrap().as_slice(), 3).unwrap();
     for (found, expected) in x.iter().zip([2.5, 4.0, 3.5]) {
         assert!((found - expected).abs() < 1e-6, "{x:?}");
     }
 }
 
 #[test]
-fn rhs_defaults_to_sibling_file_or_ones() {
+fn b_defaults_to_sibling_file_or_ones() {
     let files = TempFiles::new();
     let matrix = files.write_text("three.mtx", MATRIX_3X3);
-    assert_eq!(solve(&[&matrix]).1["rhs_source"], "ones");
+    assert_eq!(solve(&[&matrix]).1["b_source"], "ones");
     let output = weir(&["solve", &matrix]);
     assert!(String::from_utf8_lossy(&output.stdout).contains("all ones"), "{output:?}");
-    files.write_text("three_b.mtx", RHS_3X3);
+    files.write_text("three_b.mtx", B_3X3);
     let (_, report) = solve(&[&matrix]);
-    assert_eq!(report["rhs_source"], "sibling");
-    assert!(report["rhs"].as_str().unwrap().ends_with("three_b.mtx"));
+    assert_eq!(report["b_source"], "sibling");
+    assert!(report["b"].as_str().unwrap().ends_with("three_b.mtx"));
 }
 
 #[test]
 fn dash_writes_solution_to_stdout_and_summary_to_stderr() {
     let files = TempFiles::new();
     let matrix = files.write_text("three.mtx", MATRIX_3X3);
-    files.write_text("three_b.mtx", RHS_3X3);
+    files.write_text("three_b.mtx", B_3X3);
     let output = weir(&["solve", &matrix, "-o", "-"]);
-    let x = read_rhs(output.stdout.as_slice(), 3).unwrap();
+    let x = read_b(output.stdout.as_slice(), 3).unwrap();
     assert!((x[1] - 4.0).abs() < 1e-6, "{x:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("converged"), "{output:?}");
     let both = weir(&["solve", &matrix, "-o", "-", "--json"]);
@@ -179,7 +179,7 @@ fn interrupted_solve_writes_its_last_iterate() {
     assert_eq!((output.status.code(), &report["end_reason"]), (Some(1), &"interrupted".into()));
     // Progress depends on the machine, so check only that the reported residual is that of the
     // written x.
-    let x = weir_formats::numpy::read_rhs(&fs::read(solution).unwrap(), 90_000).unwrap();
+    let x = weir_formats::numpy::read_b(&fs::read(solution).unwrap(), 90_000).unwrap();
     let relative = residual_norm(&system, &x) / residual_norm(&system, &vec![0.0; x.len()]);
     let reported = report["relative_residual"].as_f64().unwrap();
     assert!(
@@ -260,7 +260,7 @@ fn strictly_dominant_system_has_proven_error_bound() {
     let (code, report) = solve(&[&matrix, "-o", solution.to_str().unwrap()]);
     assert_eq!(code, Some(0));
     let bound = report["error_bound"]["absolute"].as_f64().expect("the report has an error bound");
-    let x = read_rhs(fs::read(solution).unwrap().as_slice(), 500).unwrap();
+    let x = read_b(fs::read(solution).unwrap().as_slice(), 500).unwrap();
     let error = x.iter().zip(&expected).map(|(a, b)| (a - b).abs()).fold(0.0, f64::max);
     assert!(error <= bound && bound < 1e-5, "error {error:e}, bound {bound:e}");
     let text = weir(&["solve", &matrix]).stdout;
@@ -285,7 +285,7 @@ fn unsuitable_method_is_rejected_with_an_alternative() {
 fn exact_initial_guess_needs_no_iterations() {
     let files = TempFiles::new();
     let matrix = files.write_text("three.mtx", MATRIX_3X3);
-    files.write_text("three_b.mtx", RHS_3X3);
+    files.write_text("three_b.mtx", B_3X3);
     let guess = files.write_text("x0.txt", "2.5\n4\n3.5\n");
     let (code, report) =
         solve(&[&matrix, "--initial-guess", &guess, "--method", "jacobi", "--max-iterations", "1"]);
@@ -306,7 +306,7 @@ fn hybrid_solves_every_real_grid() {
         let (code, report) = solve(&[&grid_path(name)]);
         assert_eq!(code, Some(0), "{report}");
         assert_eq!(report["unknowns"], unknowns);
-        assert_eq!(report["rhs_source"], "sibling");
+        assert_eq!(report["b_source"], "sibling");
         assert!(report["relative_residual"].as_f64().unwrap() <= 1e-8, "{report}");
         assert!(
             !report["reasons"].as_array().unwrap().is_empty(),

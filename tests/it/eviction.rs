@@ -100,7 +100,7 @@ async fn force_eviction(node: &Node, session: SessionId) -> Vec<SessionId> {
 
 fn add_cost(row: usize, amount: f64, sequence: u64) -> SourcedUpdate {
     let mut update = Update::default();
-    update.edit_rhs(row, Change::Add(amount), None);
+    update.edit_b(row, Change::Add(amount), None);
     let key = UpdateKey::Sequence(sequence);
     SourcedUpdate::new(update, Some(UpdateSource { node: "meter".to_owned(), key, sent_at: None }))
 }
@@ -123,8 +123,8 @@ async fn kinds_until(frames: &mut FrameReceiver, last: &str) -> Vec<&'static str
     kinds
 }
 
-/// Waits for a converged state, then checks its residual `rhs − A x` independently of the node.
-async fn assert_solved(node: &Node, session: SessionId, system: &LinearSystem, rhs: &[f64]) {
+/// Waits for a converged state, then checks its residual `b − A x` independently of the node.
+async fn assert_solved(node: &Node, session: SessionId, system: &LinearSystem, b: &[f64]) {
     let state = poll_until(async || {
         let state = node.solution(session).await.unwrap();
         state.converged.then_some(state)
@@ -135,10 +135,10 @@ async fn assert_solved(node: &Node, session: SessionId, system: &LinearSystem, r
         .map(|row| {
             let (cols, values) = system.rows().row(row);
             let products = cols.iter().zip(values).map(|(&col, v)| v * state.x[col as usize]);
-            rhs[row] - products.sum::<f64>()
+            b[row] - products.sum::<f64>()
         })
         .collect();
-    assert!(norm(&residual) <= 1e-8 * norm(rhs) * (1.0 + 1e-6), "{}", norm(&residual));
+    assert!(norm(&residual) <= 1e-8 * norm(b) * (1.0 + 1e-6), "{}", norm(&residual));
 }
 
 #[actix_web::test]
@@ -152,11 +152,11 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
         open_and_wait(&node, live_session(system(100, 2))).await,
         open_and_wait(&node, live_session(large.clone())).await,
     );
-    let mut rhs = large.rhs().to_vec();
-    rhs[7] += 2.5;
+    let mut b = large.b().to_vec();
+    b[7] += 2.5;
     let reply = node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
     assert!(matches!(reply.verdicts[..], [UpdateVerdict::Accepted { .. }]), "{reply:?}");
-    assert_solved(&node, session, &large, &rhs).await;
+    assert_solved(&node, session, &large, &b).await;
     let third = open_and_wait(&node, live_session(system(50, 9))).await;
     poll_until(async || (node.health().await.unwrap().idle_sessions == 3).then_some(())).await;
     let fourth = open_and_wait(&node, live_session(system(60, 9))).await;
@@ -189,7 +189,7 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
         };
         assert!(matches!(reply.verdicts[..], [UpdateVerdict::Duplicate { .. }]), "{reply:?}");
     }
-    assert_solved(&node, session, &large, &rhs).await;
+    assert_solved(&node, session, &large, &b).await;
 }
 
 #[actix_web::test]

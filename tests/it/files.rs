@@ -8,7 +8,7 @@ use std::process::{Command, Output, Stdio};
 
 use proptest::prelude::*;
 use tempfile::TempDir;
-use weir_formats::matrix_market::{RawMatrix, ReadLimits, read_matrix, read_rhs, write_matrix};
+use weir_formats::matrix_market::{RawMatrix, ReadLimits, read_b, read_matrix, write_matrix};
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{MatrixArrays, assemble};
 
@@ -41,7 +41,7 @@ fn weir(arguments: &[&str], input: &[u8]) -> Output {
 fn assert_solved(arguments: &[&str], input: &[u8], expected: &[f64]) {
     let output = weir(&[&["solve", "-o", "-"], arguments].concat(), input);
     assert_eq!(output.status.code(), Some(0), "{arguments:?}: {output:?}");
-    let x = read_rhs(&output.stdout[..], expected.len()).unwrap();
+    let x = read_b(&output.stdout[..], expected.len()).unwrap();
     let is_close = x.iter().zip(expected).all(|(found, expected)| (found - expected).abs() < 1e-7);
     assert!(is_close, "{arguments:?}: {x:?}");
 }
@@ -74,12 +74,12 @@ fn header_mismatches_report_their_cause() {
 
 const MATRIX_3X3: &str = "%%MatrixMarket matrix coordinate real symmetric
 3 3 5\n1 1 2\n2 1 -1\n2 2 2\n3 2 -1\n3 3 2\n";
-const RHS_3X3: &str = "1\n2\n3\n";
+const B_3X3: &str = "1\n2\n3\n";
 const X_3X3: [f64; 3] = [2.5, 4.0, 3.5];
 
 #[test]
 fn gzipped_files_are_found_and_decompressed() {
-    for (matrix, rhs) in
+    for (matrix, b) in
         [("a.mtx.gz", "a_b.mtx.gz"), ("a.mtx.gz", "a_b.mtx"), ("a.mtx", "a_b.mtx.gz")]
     {
         let directory = TempDir::new().unwrap();
@@ -90,7 +90,7 @@ fn gzipped_files_are_found_and_decompressed() {
             fs::write(&path, bytes).unwrap();
             path.to_str().unwrap().to_owned()
         };
-        write(rhs, RHS_3X3);
+        write(b, B_3X3);
         assert_solved(&[&write(matrix, MATRIX_3X3)], b"", &X_3X3);
     }
 }
@@ -98,11 +98,11 @@ fn gzipped_files_are_found_and_decompressed() {
 #[test]
 fn dash_reads_stdin_at_most_once() {
     let directory = TempDir::new().unwrap();
-    let rhs = directory.path().join("b.txt");
-    fs::write(&rhs, RHS_3X3).unwrap();
-    let rhs = rhs.to_str().unwrap();
-    assert_solved(&["-", rhs], MATRIX_3X3.as_bytes(), &X_3X3);
-    assert_solved(&["-", rhs], &gzip(MATRIX_3X3.as_bytes()), &X_3X3);
+    let b = directory.path().join("b.txt");
+    fs::write(&b, B_3X3).unwrap();
+    let b = b.to_str().unwrap();
+    assert_solved(&["-", b], MATRIX_3X3.as_bytes(), &X_3X3);
+    assert_solved(&["-", b], &gzip(MATRIX_3X3.as_bytes()), &X_3X3);
     // The right-hand side defaults to all ones.
     assert_solved(&["-"], MATRIX_3X3.as_bytes(), &[1.5, 2.0, 1.5]);
     assert_rejected(&["-", "-"], "standard input can be read only once");
@@ -152,13 +152,13 @@ fn harwell_boeing_reader_matches_scipy() {
 
 /// Returns a Harwell-Boeing file of type `kind` that stores the lower triangle of a 2 × 2 matrix.
 ///
-/// `rhs_type` is the header line that describes the right-hand sides, or empty if there are none.
+/// `b_type` is the header line that describes the right-hand sides, or empty if there are none.
 /// `rest` contains the values.
-fn harwell_boeing_2x2(kind: &str, rhs_type: &str, rest: &str) -> String {
-    let rhs_lines = if rhs_type.is_empty() { 0 } else { 2 };
+fn harwell_boeing_2x2(kind: &str, b_type: &str, rest: &str) -> String {
+    let b_lines = if b_type.is_empty() { 0 } else { 2 };
     format!(
-        "A title\n{:14}{:14}{:14}{:14}{rhs_lines:14}\n{kind}{:25}{:14}{:14}{:14}\n{:16}{:16}{:20}{:20}\n\
-         {rhs_type}1 3 4\n1 2 2\n{rest}",
+        "A title\n{:14}{:14}{:14}{:14}{b_lines:14}\n{kind}{:25}{:14}{:14}{:14}\n{:16}{:16}{:20}{:20}\n\
+         {b_type}1 3 4\n1 2 2\n{rest}",
         3, 1, 1, 1, 2, 2, 3, 0, "(3I2)", "(3I2)", "(3F4.1)", "(1P,2D9.1)"
     )
 }
@@ -197,18 +197,18 @@ fn harwell_boeing_types_are_read_or_rejected_by_name() {
 }
 
 #[test]
-fn embedded_harwell_boeing_rhs_is_the_default() {
+fn embedded_harwell_boeing_b_is_the_default() {
     let directory = TempDir::new().unwrap();
     // The file has two right-hand sides, and the first is used.
-    let rhs_type = "F                          2             0\n";
+    let b_type = "F                          2             0\n";
     let numbers = " 4.0 1.0 3.0\n  6.0D+00  7.0D+00\n  1.0D+00  1.0D+00\n";
     let matrix = directory.path().join("a.rsa");
-    fs::write(&matrix, harwell_boeing_2x2("RSA", rhs_type, numbers)).unwrap();
+    fs::write(&matrix, harwell_boeing_2x2("RSA", b_type, numbers)).unwrap();
     let matrix = matrix.to_str().unwrap();
     assert_solved(&[matrix], b"", &[1.0, 2.0]);
-    let rhs = directory.path().join("b.txt");
-    fs::write(&rhs, "5\n4\n").unwrap();
-    assert_solved(&[matrix, rhs.to_str().unwrap()], b"", &[1.0, 1.0]);
+    let b = directory.path().join("b.txt");
+    fs::write(&b, "5\n4\n").unwrap();
+    assert_solved(&[matrix, b.to_str().unwrap()], b"", &[1.0, 1.0]);
     let summary = weir(&["solve", matrix], b"");
     assert!(String::from_utf8_lossy(&summary.stdout).contains("read from the matrix file"));
 }

@@ -23,16 +23,16 @@ const TOLERANCE: f64 = 1e-10;
 /// A dense copy of the system, which the test updates and solves independently.
 struct DenseOracle {
     dense: Vec<Vec<f64>>,
-    rhs: Vec<f64>,
+    b: Vec<f64>,
 }
 
 impl DenseOracle {
     fn new(system: &LinearSystem) -> Self {
-        Self { dense: to_dense(system), rhs: system.rhs().to_vec() }
+        Self { dense: to_dense(system), b: system.b().to_vec() }
     }
 
     fn solution(&self) -> Vec<f64> {
-        dense_solution(&self.dense, &self.rhs).expect("the system is nonsingular")
+        dense_solution(&self.dense, &self.b).expect("the system is nonsingular")
     }
 }
 
@@ -54,7 +54,7 @@ pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
 
 pub fn add_cost(row: usize, amount: f64) -> SourcedUpdate {
     let mut update = Update::default();
-    update.edit_rhs(row, Change::Add(amount), None);
+    update.edit_b(row, Change::Add(amount), None);
     SourcedUpdate::new(update, None)
 }
 
@@ -143,7 +143,7 @@ async fn session_tracks_cost_and_matrix_updates() {
     let (session, mut subscriber) = Subscriber::new(opened, 60);
     subscriber.wait_for_convergence(0).await;
 
-    oracle.rhs[7] += 2.5;
+    oracle.b[7] += 2.5;
     let verdicts = node.apply_updates(session, vec![add_cost(7, 2.5)]).await.unwrap().verdicts;
     assert_eq!(verdicts, [accepted(1)]);
     subscriber.wait_for_convergence(1).await;
@@ -183,8 +183,8 @@ async fn updates_are_atomic_and_idempotent() {
     subscriber.wait_for_convergence(0).await;
 
     let mut partly_invalid = Update::default();
-    partly_invalid.edit_rhs(0, Change::Add(1.0), None);
-    partly_invalid.edit_rhs(40, Change::Add(1.0), None);
+    partly_invalid.edit_b(0, Change::Add(1.0), None);
+    partly_invalid.edit_b(40, Change::Add(1.0), None);
     let partly_invalid = SourcedUpdate::new(partly_invalid, None);
     let stale = set_entry(2, 2, 9.0, Some(oracle.dense[2][2] + 1.0));
     let source = UpdateSource { node: "a".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
@@ -199,7 +199,7 @@ async fn updates_are_atomic_and_idempotent() {
     assert_eq!(errors[0].error, EditError::Stale { current, expected });
     assert_eq!(verdicts[3], UpdateVerdict::Duplicate { system_version: SystemVersion(1) });
 
-    oracle.rhs[1] += 0.5;
+    oracle.b[1] += 0.5;
     subscriber.wait_for_convergence(1).await;
     subscriber.assert_matches(&oracle);
 }
@@ -213,7 +213,7 @@ async fn concurrent_updates_during_first_solve_are_all_applied() {
     let (session, mut subscriber) = Subscriber::new(opened, 144);
     let requests = (0..200).map(|k| {
         let (row, amount) = (k * 37 % 144, 0.01 * k as f64);
-        oracle.rhs[row] += amount;
+        oracle.b[row] += amount;
         node.apply_updates(session, vec![add_cost(row, amount)])
     });
     let replies = join_all(requests).await;

@@ -207,14 +207,13 @@ async fn ended_sessions_are_purged_under_memory_pressure() {
 async fn assert_stream_consistent(
     node: &Node,
     dense: &[Vec<f64>],
-    rhs: &[f64],
+    b: &[f64],
     options: Options,
     guess: Option<Vec<f64>>,
 ) {
-    let n = rhs.len();
+    let n = b.len();
     let values = dense.concat();
-    let system =
-        LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs.to_vec()).unwrap();
+    let system = LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, b.to_vec()).unwrap();
     let solver = Solver::open(system, None, guess.clone(), options.clone(), Mode::Once).unwrap();
     let stream =
         StreamOptions { max_x_partial_entries: PartialXLimit::All, ..StreamOptions::default() };
@@ -236,12 +235,12 @@ async fn assert_stream_consistent(
                     client_x[index as usize] = value;
                 }
                 last_norm = update.residual_norm;
-                assert_residual(dense, rhs, &client_x, update.residual_norm, &options);
+                assert_residual(dense, b, &client_x, update.residual_norm, &options);
             }
             FrameBody::Solution(solution) => {
                 assert_eq!(client_x, *solution.x, "{options:?}");
                 assert_eq!(solution.residual_norm, last_norm, "{options:?}");
-                assert_residual(dense, rhs, &solution.x, solution.residual_norm, &options);
+                assert_residual(dense, b, &solution.x, solution.residual_norm, &options);
             }
             FrameBody::End(end) => assert_eq!(end.residual_norm, Some(last_norm), "{options:?}"),
             _ => {}
@@ -249,10 +248,10 @@ async fn assert_stream_consistent(
     }
 }
 
-fn assert_residual(dense: &[Vec<f64>], rhs: &[f64], x: &[f64], reported: f64, options: &Options) {
+fn assert_residual(dense: &[Vec<f64>], b: &[f64], x: &[f64], reported: f64, options: &Options) {
     let product = |row: &Vec<f64>| row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>();
-    let residual: f64 = dense.iter().zip(rhs).map(|(row, b)| (b - product(row)).powi(2)).sum();
-    let scale: f64 = dense.iter().flatten().chain(rhs).chain(x).map(|a| a.abs()).sum();
+    let residual: f64 = dense.iter().zip(b).map(|(row, b)| (b - product(row)).powi(2)).sum();
+    let scale: f64 = dense.iter().flatten().chain(b).chain(x).map(|a| a.abs()).sum();
     let difference = (residual.sqrt() - reported).abs();
     assert!(
         difference <= 1e-13 * scale * scale,

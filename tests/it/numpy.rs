@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use weir_formats::matrix_file::{read_matrix, read_rhs};
+use weir_formats::matrix_file::{read_b, read_matrix};
 use weir_formats::matrix_market::ReadLimits;
 use weir_formats::numpy::write_vector;
 use weir_solver::CsrMatrix;
@@ -15,7 +15,7 @@ const MATRIX: [[f64; 4]; 4] =
     [[4.0, -1.0, 0.0, 0.0], [-1.0, 4.0, -1.0, 0.0], [0.0, -2.0, 4.0, -1.0], [0.0, 0.0, -1.0, 4.0]];
 
 /// The product of `MATRIX` and (1, 2, 3, 4).
-const RHS: [f64; 4] = [2.0, 4.0, 4.0, 13.0];
+const B: [f64; 4] = [2.0, 4.0, 4.0, 13.0];
 
 fn read_case(name: &str) -> Vec<u8> {
     fs::read(case_path("numpy").join(name)).unwrap()
@@ -35,7 +35,7 @@ fn every_scipy_format_is_read() {
             assert_eq!(found, expected, "row {row} of {name}");
         }
     }
-    assert_eq!(read_rhs(&read_case("b.npy")[..], 4).unwrap(), RHS);
+    assert_eq!(read_b(&read_case("b.npy")[..], 4).unwrap(), B);
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn vector_round_trips() {
     write_vector(&mut written, &x).unwrap();
     // The `.npy` format aligns the data to 64 bytes, so that NumPy can map it in place.
     assert_eq!((written.len() - 8 * x.len()) % 64, 0);
-    let parsed = read_rhs(&written[..], x.len()).unwrap();
+    let parsed = read_b(&written[..], x.len()).unwrap();
     assert!(parsed.iter().zip(&x).all(|(a, b)| a.to_bits() == b.to_bits()));
 }
 
@@ -82,6 +82,6 @@ fn files_without_a_system_are_rejected() {
         let error = parse_matrix(&file).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
-    let error = read_rhs(&read_case("csr.npz")[..], 4).unwrap_err().to_string();
+    let error = read_b(&read_case("csr.npz")[..], 4).unwrap_err().to_string();
     assert!(error.contains("numpy.save"), "{error}");
 }

@@ -43,7 +43,7 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
     );
 
     let system = gallery::diagonally_dominant(100, 500, 2).unwrap();
-    let mut rhs = system.rhs().to_vec();
+    let mut b = system.b().to_vec();
     let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
     let opened = node.open(NewSession {
         solver: Box::new(solver),
@@ -56,8 +56,8 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
     let mut version = 0;
     let mut add = async |row: usize| {
         let mut changes = Update::default();
-        changes.edit_rhs(row, Change::Add(1.5), None);
-        rhs[row] += 1.5;
+        changes.edit_b(row, Change::Add(1.5), None);
+        b[row] += 1.5;
         version += 1;
         let update = SourcedUpdate::new(changes, None);
         let reply: UpdateVerdicts = node.apply_updates(session, vec![update]).await.unwrap();
@@ -90,8 +90,8 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
     );
     let [update] = &stored.updates[..] else { panic!("{} records", stored.updates.len()) };
     assert_eq!(UpdateRecord::from_bytes(session, update).unwrap()[0].version, SystemVersion(5));
-    rhs[4] -= 1.5;
-    assert_eq!(record.checkpoint.rhs, rhs);
+    b[4] -= 1.5;
+    assert_eq!(record.checkpoint.b, b);
 
     storage.is_full.store(true, Ordering::Relaxed);
     for _ in 0..2 {

@@ -60,7 +60,7 @@ fn each_query_can_end_a_slice() {
     let entries =
         Query::Entries(EntriesQuery { entries: vec![7, 0, 4], options: Default::default() });
     let queries = [vec![entries, Query::Export], reads.clone()].concat();
-    let updates = vec![SourcedUpdate::new(Update::new().set_rhs(0, 2.0).clone(), None)];
+    let updates = vec![SourcedUpdate::new(Update::new().set_b(0, 2.0).clone(), None)];
     let (slices, report) =
         run_in_slices(&mut solve, QuantumInput { updates, queries, ..Default::default() });
     assert_eq!((slices, report.verdicts.len(), report.query_results.len()), (5, 1, 5));

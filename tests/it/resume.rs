@@ -114,7 +114,7 @@ async fn send_random_update(node: &Node, session: SessionId, rng: &mut ChaCha8Rn
     let mut changes = Update::default();
     for _ in 0..rng.random_range(1..20) {
         let row = rng.random_range(0..ORDER);
-        changes.edit_rhs(row, Change::Set(rng.random_range(-1.0..1.0)), None);
+        changes.edit_b(row, Change::Set(rng.random_range(-1.0..1.0)), None);
     }
     let update = SourcedUpdate::new(changes, None);
     node.apply_updates(session, vec![update]).await.unwrap();

@@ -332,7 +332,7 @@ fn folder_satisfies_storage_contract() {
 /// Encodes an update record for `session` that adds `version` to 40 entries of `b`.
 fn record(session: SessionId, version: u64) -> Vec<u8> {
     let mut changes = Update::default();
-    (0..40).for_each(|row| _ = changes.edit_rhs(row, Change::Add(version as f64), None));
+    (0..40).for_each(|row| _ = changes.edit_b(row, Change::Add(version as f64), None));
     let update = UpdateRecord {
         translated: None,
         delta: changes,

@@ -69,7 +69,7 @@ class Client:
     def assign(self):
         """Increments an entry of `b` by an assignment, which needs no key. Its session lasts for the whole test."""
         index = sum(self.b) % SIZE
-        self.update(index, {"rhs_updates": [{"index": index, "new_value": self.b[index] + 1}]})
+        self.update(index, {"b_updates": [{"index": index, "new_value": self.b[index] + 1}]})
 
     def update(self, index, body):
         """Applies one update. It is never resent once acknowledged, because that would repair a loss."""

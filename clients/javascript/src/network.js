@@ -196,8 +196,8 @@ export function decodeCase(line, started, report, error) {
   };
 }
 
-export const decodeSensitivities = ({ system_version, output, rhs = [], edges = [], entries = [] }) => ({
-  version: system_version, output: decodeValue(output), b: rhs, edges, entries,
+export const decodeSensitivities = ({ system_version, output, b = [], edges = [], entries = [] }) => ({
+  version: system_version, output: decodeValue(output), b, edges, entries,
 });
 
 /** Takes a network whose edges are objects. */

@@ -45,12 +45,12 @@ for (const path of systems) {
     const both = await Promise.all([native, weir].map(backend => backend.live(A, b).catch(error => error)));
     if (both.some(it => it instanceof Error)) return assert.equal(both[1].code, both[0].code);
     const k = A.values.findLastIndex((_, k) => A.rowIndices[k] === A.colIndices[k]), row = A.rowIndices[k];
-    const [rhsChange, entryChange] = [0.5 * (b[row] || 1), 0.25 * A.values[k]];
-    b[row] += rhsChange;
+    const [bChange, entryChange] = [0.5 * (b[row] || 1), 0.25 * A.values[k]];
+    b[row] += bChange;
     A.values[k] += entryChange;
     const [first, second] = await Promise.all(both.map(async live => {
       await live.read();
-      await Promise.all([live.add(row, rhsChange), live.add({ row, col: row }, entryChange)]);
+      await Promise.all([live.add(row, bChange), live.add({ row, col: row }, entryChange)]);
       return outcome(live.read(), A, b).finally(() => live.close());
     }));
     assert.deepEqual(second, first);

@@ -31,7 +31,7 @@ impl Edits {
         for (k, (&row, &value)) in self.rows.iter().zip(&self.values).enumerate() {
             match &self.cols {
                 Some(cols) => update.edit_entry(row, cols[k], change(value), None),
-                None => update.edit_rhs(row, change(value), None),
+                None => update.edit_b(row, change(value), None),
             };
         }
         update

@@ -122,8 +122,8 @@ fn outputs(given: Vec<OutputFields>) -> Vec<Output> {
 pub struct Document {
     pub name: Option<String>,
     edge_updates: Vec<EdgeUpdate>,
-    delta_costs: RhsIncrements,
-    rhs_updates: Vec<RhsUpdate>,
+    delta_costs: BIncrements,
+    b_updates: Vec<BUpdate>,
     delta_matrix: MatrixIncrements,
     matrix_updates: Vec<MatrixUpdate>,
     outputs: Option<Vec<OutputFields>>,
@@ -143,13 +143,13 @@ struct EdgeUpdate {
 }
 
 #[derive(Default, Deserialize)]
-struct RhsIncrements {
+struct BIncrements {
     indices: Vec<Id>,
     values: Vec<f64>,
 }
 
 #[derive(Deserialize)]
-struct RhsUpdate {
+struct BUpdate {
     index: Id,
     new_value: f64,
 }
@@ -186,12 +186,12 @@ impl From<Document> for Update {
         for EdgeUpdate { edge, weight, offset } in document.edge_updates {
             update.edit_edge(edge, weight, offset);
         }
-        let RhsIncrements { indices, values } = document.delta_costs;
+        let BIncrements { indices, values } = document.delta_costs;
         for (row, value) in indices.into_iter().zip(values) {
-            update.add_rhs(row, value);
+            update.add_b(row, value);
         }
-        for RhsUpdate { index, new_value } in document.rhs_updates {
-            update.set_rhs(index, new_value);
+        for BUpdate { index, new_value } in document.b_updates {
+            update.set_b(index, new_value);
         }
         let MatrixIncrements { rows, cols, values } = document.delta_matrix;
         for ((row, col), value) in rows.into_iter().zip(cols).zip(values) {

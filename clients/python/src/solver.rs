@@ -243,8 +243,8 @@ impl Solver {
             .map(|strategy| strategy.as_str()))
     }
 
-    fn rhs<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
-        Ok(PyArray1::from_slice(py, self.checked(py)?.rhs()))
+    fn b<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
+        Ok(PyArray1::from_slice(py, self.checked(py)?.b()))
     }
 
     /// Returns the values, column indices and row pointers of `A`, and `b`.
@@ -253,7 +253,7 @@ impl Solver {
         py: Python<'py>,
     ) -> PyResult<(Vector<'py>, Indices<'py>, Indices<'py>, Vector<'py>)> {
         let (a, b) =
-            self.run(py, |this, _| Ok((this.solver.matrix(), this.solver.rhs().to_vec())))?;
+            self.run(py, |this, _| Ok((this.solver.matrix(), this.solver.b().to_vec())))?;
         let (pointers, cols, values) = a.into_raw_storage();
         let widen = |indices: Vec<u32>| PyArray1::from_iter(py, indices.into_iter().map(i64::from));
         Ok((

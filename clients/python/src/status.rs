@@ -23,16 +23,12 @@ impl Status {
     /// Measures the residual, in O(nnz) at most.
     pub fn of(solver: &mut Solver) -> Self {
         let (residual_norm, bound) = (solver.residual_norm(), solver.error_bound());
-        let (rhs_norm, selection) = (solver.state().rhs_norm, solver.selection());
+        let (b_norm, selection) = (solver.state().b_norm, solver.selection());
         Self {
             is_settled: solver.is_settled(),
             nonzeros: solver.nonzeros(),
             residual_norm,
-            relative_residual: if rhs_norm > 0.0 {
-                residual_norm / rhs_norm
-            } else {
-                residual_norm
-            },
+            relative_residual: if b_norm > 0.0 { residual_norm / b_norm } else { residual_norm },
             error_bound: bound.absolute,
             error_bound_kind: bound.kind.as_str(),
             method: selection.method.as_str(),

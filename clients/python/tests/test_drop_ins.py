@@ -63,16 +63,16 @@ def random_matrix(rng: np.random.Generator, n: int, dtype: str) -> Any:
     return sparse.csc_array(entries + np.diag(9 * diagonal / abs(diagonal)))
 
 
-@pytest.mark.parametrize("rhs_type", "fdFD")
+@pytest.mark.parametrize("b_type", "fdFD")
 @pytest.mark.parametrize("matrix_type", "fdFD")
-def test_every_type_shape_and_orientation_matches_a_dense_solve(matrix_type: str, rhs_type: str) -> None:
+def test_every_type_shape_and_orientation_matches_a_dense_solve(matrix_type: str, b_type: str) -> None:
     rng = np.random.default_rng(0)
     matrix = random_matrix(rng, 40, matrix_type)
     dense, lu = matrix.toarray().astype(complex), weir.splu(matrix)
-    dtype = np.promote_types(matrix_type, rhs_type)
+    dtype = np.promote_types(matrix_type, b_type)
     assert lu.shape == (40, 40)
     for trans, oriented in {"N": dense, "T": dense.T, "H": dense.T.conj()}.items():
-        block = random_array(rng, (40, 11), rhs_type)
+        block = random_array(rng, (40, 11), b_type)
         for rhs in (block, np.asfortranarray(block), block[::-1, ::4], block[:, :1], block[:, 3]):
             x = lu.solve(rhs, trans)
             assert (x.dtype, x.shape) == (dtype, rhs.shape)

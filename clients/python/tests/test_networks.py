@@ -129,12 +129,12 @@ def test_plain_system_answers_cases_and_can_get_outputs(backend: Backend) -> Non
 
 def test_sensitivities_match_finite_differences(grid: weir.Live) -> None:
     found, step = grid.sensitivities("L2", largest=2), 1e-7
-    by_rhs = [GRID.changed("injection", k, value + step).flows()[1] for k, value in enumerate(GRID.injection)]
+    by_b = [GRID.changed("injection", k, value + step).flows()[1] for k, value in enumerate(GRID.injection)]
     by_edge = [
         GRID.changed("weight", k, weight * (1 + step)).changed("offset", k, offset * (1 + step)).flows()[1]
         for k, (weight, offset) in enumerate(zip(GRID.weight, GRID.offset))
     ]
-    for derivatives, names, flows in ((found.b, LABELS, by_rhs), (found.edges, NAMES, by_edge)):
+    for derivatives, names, flows in ((found.b, LABELS, by_b), (found.edges, NAMES, by_edge)):
         expected = dict(zip(names, (np.array(flows) - GRID.flows()[1]) / step))
         assert derivatives == pytest.approx({name: expected[name] for name in derivatives}, abs=1e-6)
         assert_allclose(np.abs([*derivatives.values()]), np.sort(np.abs([*expected.values()]))[:-3:-1], atol=1e-6)

@@ -44,7 +44,7 @@ def random_system(rng: np.random.Generator) -> RandomSystem:
         rhs = dense.astype(int) @ rhs
     rhs = rhs.astype(rng.choice(["i4", "f4", "f8", ">f8"]))
     return RandomSystem(
-        dense.astype(float), rhs.astype(float), random_matrix_form(rng, dense), random_rhs_form(rng, rhs)
+        dense.astype(float), rhs.astype(float), random_matrix_form(rng, dense), random_b_form(rng, rhs)
     )
 
 
@@ -71,7 +71,7 @@ def random_matrix_form(rng: np.random.Generator, dense: np.ndarray) -> Any:
     return coordinates(dense).asformat(rng.choice(FORMATS))
 
 
-def random_rhs_form(rng: np.random.Generator, rhs: np.ndarray) -> Any:
+def random_b_form(rng: np.random.Generator, rhs: np.ndarray) -> Any:
     if rhs.ndim == 2 and rng.random() < 0.3:
         return sparse.csc_array(rhs.astype(rhs.dtype.newbyteorder("=")))
     return rhs.tolist() if rng.random() < 0.2 else rhs

@@ -43,8 +43,8 @@ pub async fn run(clock: &Clock, base: &str, grid: &Grid) -> Result<LiveResult, D
         request(&format!("{base}/api/v1/sessions"), Some((&content_type, form))).await?,
     )?;
     let session = format!("{base}{}", opened.location);
-    let (matrix, mut rhs) = grid.system().into_parts();
-    let lines = generate_updates(&mut rhs);
+    let (matrix, mut b) = grid.system().into_parts();
+    let lines = generate_updates(&mut b);
     let sent = clock.now();
     let costs = format!("{session}/costs");
     let response = ensure_success(request(&costs, Some(("application/x-ndjson", lines))).await?)?;
@@ -54,7 +54,7 @@ pub async fn run(clock: &Clock, base: &str, grid: &Grid) -> Result<LiveResult, D
     let state =
         ensure_success(request(&format!("{session}/solution?settled=1"), None).await?)?.json()?;
     Ok(LiveResult {
-        system: LinearSystem::new(matrix, rhs).expect("the small updates keep `b` finite"),
+        system: LinearSystem::new(matrix, b).expect("the small updates keep `b` finite"),
         accepted: accepted_count,
         version: state["system_version"].as_u64().unwrap_or(0),
         converged: state["converged"] == true,
@@ -65,13 +65,13 @@ pub async fn run(clock: &Clock, base: &str, grid: &Grid) -> Result<LiveResult, D
 }
 
 /// Generates the demo's updates as NDJSON, each adding a small value to one entry of `b`, and
-/// applies them to the local copy `rhs`.
-fn generate_updates(rhs: &mut [f64]) -> Vec<u8> {
+/// applies them to the local copy `b`.
+fn generate_updates(b: &mut [f64]) -> Vec<u8> {
     let mut lines = String::new();
     for sequence in 0..UPDATE_COUNT {
-        let index = sequence * 7_919 % rhs.len();
+        let index = sequence * 7_919 % b.len();
         let value = 0.01 * ((sequence % 13) as f64 - 6.0);
-        rhs[index] += value;
+        b[index] += value;
         writeln!(lines, r#"{{"delta_costs":{{"indices":[{index}],"values":[{value}]}},"source_node":"demo","sequence":{sequence}}}"#)
             .expect("writing to a string cannot fail");
     }

@@ -1,7 +1,7 @@
 //! The systems used by the demo. The power grids are embedded in the binary, so the demo works
 //! without the repository.
 
-use weir_formats::matrix_market::{ReadLimits, read_matrix, read_rhs};
+use weir_formats::matrix_market::{ReadLimits, read_b, read_matrix};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
@@ -11,21 +11,21 @@ pub struct Grid {
     pub name: &'static str,
     pub title: &'static str,
     pub matrix: &'static [u8],
-    pub rhs: &'static [u8],
+    pub b: &'static [u8],
 }
 
 pub const IEEE_118: Grid = Grid {
     name: "ieee118",
     title: "The IEEE 118-bus power grid",
     matrix: include_bytes!("../../../scenarios/systems/ieee118.mtx"),
-    rhs: include_bytes!("../../../scenarios/systems/ieee118_b.mtx"),
+    b: include_bytes!("../../../scenarios/systems/ieee118_b.mtx"),
 };
 
 pub const PEGASE_9241: Grid = Grid {
     name: "case9241pegase",
     title: "The European high-voltage grid, 9,241 buses",
     matrix: include_bytes!("../../../scenarios/systems/case9241pegase.mtx"),
-    rhs: include_bytes!("../../../scenarios/systems/case9241pegase_b.mtx"),
+    b: include_bytes!("../../../scenarios/systems/case9241pegase_b.mtx"),
 };
 
 impl Grid {
@@ -34,8 +34,8 @@ impl Grid {
     pub fn system(&self) -> LinearSystem {
         const BUNDLED: &str = "the bundled files are valid";
         let matrix = read_matrix(self.matrix, ReadLimits::default()).expect(BUNDLED);
-        let rhs = read_rhs(self.rhs, matrix.rows).expect(BUNDLED);
-        LinearSystem::assemble(matrix.rows, matrix.cols, matrix.arrays, rhs).expect(BUNDLED)
+        let b = read_b(self.b, matrix.rows).expect(BUNDLED);
+        LinearSystem::assemble(matrix.rows, matrix.cols, matrix.arrays, b).expect(BUNDLED)
     }
 
     /// Builds the multipart body that `curl -F matrix=@… -F vector=@…` would send, with an optional
@@ -43,7 +43,7 @@ impl Grid {
     pub fn multipart_body(&self, options: Option<&str>) -> Vec<u8> {
         let mut body = vec![];
         append_part(&mut body, "matrix", self.matrix);
-        append_part(&mut body, "vector", self.rhs);
+        append_part(&mut body, "vector", self.b);
         if let Some(options) = options {
             append_part(&mut body, "options", options.as_bytes());
         }
@@ -85,7 +85,7 @@ pub fn relative_residual(system: &LinearSystem, x: &[f64]) -> f64 {
     }
     let rows = system.rows();
     let (mut residual, mut magnitude) = (0.0, 0.0);
-    for (row, b) in system.rhs().iter().enumerate() {
+    for (row, b) in system.b().iter().enumerate() {
         let (cols, values) = rows.row(row);
         let product: f64 = cols.iter().zip(values).map(|(&col, a)| a * x[col as usize]).sum();
         residual += (b - product).powi(2);

@@ -18,7 +18,7 @@ use crate::protocol::entries::{
 };
 use crate::protocol::warning::Warning;
 use crate::runtime::clock::Clock;
-use crate::runtime::system_files::{RhsSource, read_system};
+use crate::runtime::system_files::{BSource, read_system};
 
 /// Parses a relative accuracy in (0, 1).
 pub fn parse_relative_accuracy(text: &str) -> Result<f64, String> {
@@ -74,7 +74,7 @@ fn query_entries(arguments: &SolveArguments) -> Result<ComputedEntries, InputErr
         return Err(InputError::EntriesWithNetwork);
     }
     let clock = Clock::system();
-    let (system, rhs) = read_system(&arguments.matrix, arguments.rhs.as_deref())?;
+    let (system, b) = read_system(&arguments.matrix, arguments.b.as_deref())?;
     let order = system.order();
     if let Some(&entry) = entries.iter().find(|entry| **entry >= order) {
         return Err(InputError::NoSuchEntry { entry, order });
@@ -84,7 +84,7 @@ fn query_entries(arguments: &SolveArguments) -> Result<ComputedEntries, InputErr
     let options = options(arguments);
     let mut computed =
         compute(system, entries, &options, &elapsed, &|| true).map_err(InputError::EntryQuery)?;
-    if let RhsSource::Ones = rhs {
+    if let BSource::Ones = b {
         let detail = "no right-hand side was given or found next to the matrix, so b is all ones";
         computed.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
     }

@@ -9,7 +9,7 @@ use weir_solver::{Edge, Id, Options, Undetermined, solve};
 
 use crate::cli::solve::report::Potential;
 use crate::cli::solve::{InputError, SolveArguments};
-use crate::runtime::system_files::{RhsSource, read_system};
+use crate::runtime::system_files::{BSource, read_system};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Networks (edge table: .csv)")]
@@ -42,7 +42,7 @@ fn parse_injection(text: &str) -> Result<Injection, String> {
 /// The system to solve and where it came from.
 pub struct Input {
     pub system: LinearSystem,
-    pub rhs: RhsSource,
+    pub b: BSource,
     pub network: Option<Network>,
 }
 
@@ -68,11 +68,11 @@ impl SolveArguments {
             if !ground.is_empty() || !inject.is_empty() {
                 return Err(InputError::NotANetwork { path: self.matrix.clone() });
             }
-            let (system, rhs) = read_system(&self.matrix, self.rhs.as_deref())?;
-            return Ok(Input { system, rhs, network: None });
+            let (system, b) = read_system(&self.matrix, self.b.as_deref())?;
+            return Ok(Input { system, b, network: None });
         }
-        if self.rhs.is_some() {
-            return Err(InputError::RhsWithNetwork);
+        if self.b.is_some() {
+            return Err(InputError::BWithNetwork);
         }
         if inject.is_empty() {
             return Err(InputError::NoInjection);
@@ -82,8 +82,8 @@ impl SolveArguments {
         let network = table.to_network(ground, inject).map_err(table_error)?;
         let system = network.system().expect("a table has edges");
         let network = Network { table, network, system: system.clone() };
-        let rhs = RhsSource::Injections(inject.len());
-        Ok(Input { system, rhs, network: Some(network) })
+        let b = BSource::Injections(inject.len());
+        Ok(Input { system, b, network: Some(network) })
     }
 }
 
@@ -105,7 +105,7 @@ impl Network {
     /// Returns the injected current minus the outflow at each unknown. Computing currents from
     /// potential differences preserves a small conductance next to a large one.
     fn residual(&self, x: &[f64]) -> Vec<f64> {
-        let mut residual = self.system.rhs().to_vec();
+        let mut residual = self.system.b().to_vec();
         for Edge { from, to, weight, .. } in self.network.definition().edges.into_iter().flatten() {
             let index = |end: Option<Id>| self.network.unknown(&end?).ok();
             let ends = [index(from), index(to)];

@@ -45,7 +45,7 @@ pub struct ProgressDisplay {
     bar: ProgressBar,
     decades: Decades,
     convergence: ConvergenceTracker,
-    rhs_norm: f64,
+    b_norm: f64,
     clock: Clock,
     last_drawn: Moment,
 }
@@ -68,7 +68,7 @@ impl ProgressDisplay {
             bar,
             decades: Decades::new(residual_norm, threshold),
             convergence,
-            rhs_norm: solver.state().rhs_norm,
+            b_norm: solver.state().b_norm,
             clock: clock.clone(),
             last_drawn: clock.now(),
         }
@@ -96,7 +96,7 @@ impl Observer for ProgressDisplay {
             .observe(Measurement::new(progress.iteration, progress.residual_norm))
             .rate;
         let rate = rate.map_or(String::new(), |rate| format!(", ×{rate:.3}"));
-        let relative = progress.residual_norm / self.rhs_norm;
+        let relative = progress.residual_norm / self.b_norm;
         self.bar
             .set_position((self.decades.fraction(progress.residual_norm) * TICKS as f64) as u64);
         self.bar.set_message(format!(

@@ -16,7 +16,7 @@ use crate::cli::solve::input::Network;
 use crate::cli::text::{format_count, format_duration, table};
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
-use crate::runtime::system_files::RhsSource;
+use crate::runtime::system_files::BSource;
 
 /// A stopwatch with the time that `weir solve` spent on each phase: reading, analysis, setup and
 /// iteration.
@@ -94,8 +94,8 @@ pub struct Report {
     matrix: String,
     /// The origin of `b`: `explicit`, `sibling` (a file next to the matrix), `embedded` (in the
     /// matrix file), `injections` or `ones`.
-    rhs_source: &'static str,
-    rhs: Option<String>,
+    b_source: &'static str,
+    b: Option<String>,
     unknowns: usize,
     nonzeros: usize,
     properties: Vec<String>,
@@ -153,22 +153,22 @@ impl Report {
     /// the size and properties of the matrix, and the requested method.
     pub fn new(
         matrix: &Path,
-        rhs: &RhsSource,
+        b: &BSource,
         system: &LinearSystem,
         analysis: &Analysis,
         options: &Options,
     ) -> Self {
-        let (rhs_source, rhs) = match rhs {
-            RhsSource::Explicit(path) => ("explicit", Some(path.display().to_string())),
-            RhsSource::Sibling(path) => ("sibling", Some(path.display().to_string())),
-            RhsSource::Embedded => ("embedded", None),
-            RhsSource::Injections(_) => ("injections", None),
-            RhsSource::Ones => ("ones", None),
+        let (b_source, b) = match b {
+            BSource::Explicit(path) => ("explicit", Some(path.display().to_string())),
+            BSource::Sibling(path) => ("sibling", Some(path.display().to_string())),
+            BSource::Embedded => ("embedded", None),
+            BSource::Injections(_) => ("injections", None),
+            BSource::Ones => ("ones", None),
         };
         Self {
             matrix: matrix.display().to_string(),
-            rhs_source,
-            rhs,
+            b_source,
+            b,
             unknowns: system.order(),
             nonzeros: system.nonzeros(),
             properties: properties(analysis),
@@ -202,7 +202,7 @@ impl Report {
     /// Records the outcome of the solve, with the final residual and error bound.
     pub fn record_run(&mut self, outcome: &RunOutcome, solver: &mut Solver) {
         let residual_norm = solver.residual_norm();
-        let rhs_norm = solver.state().rhs_norm;
+        let b_norm = solver.state().b_norm;
         self.method = solver.selection().method.as_str();
         self.preconditioner = Some(solver.selection().preconditioner.as_str());
         self.reasons.clone_from(&solver.selection().reasons);
@@ -211,7 +211,7 @@ impl Report {
         self.iterations = solver.iterations();
         self.residual_norm = Some(residual_norm);
         self.relative_residual =
-            Some(if rhs_norm > 0.0 { residual_norm / rhs_norm } else { residual_norm });
+            Some(if b_norm > 0.0 { residual_norm / b_norm } else { residual_norm });
         let accuracy = solver.solution().accuracy;
         self.error_bound = Some(BoundReport::from_bound(accuracy.error_bound));
         self.accuracy_warning.clone_from(&accuracy.accuracy_warning);
@@ -323,7 +323,7 @@ impl Report {
             format_count(self.nonzeros)
         );
         line("", &format!("{size}, {}", self.properties.join(", ")));
-        line("right-hand side", &self.rhs_line());
+        line("right-hand side", &self.b_line());
         line("method", &self.method_line());
         self.reasons.iter().for_each(|reason| line("", reason));
         self.preparations.iter().for_each(|preparation| line("setup", preparation));
@@ -390,8 +390,8 @@ impl Report {
         padded.if_supports_color(Stream::Stdout, |text| text.color(color)).to_string()
     }
 
-    fn rhs_line(&self) -> String {
-        match (self.rhs_source, &self.rhs) {
+    fn b_line(&self) -> String {
+        match (self.b_source, &self.b) {
             ("sibling", Some(path)) => format!("{path} (found next to the matrix)"),
             ("embedded", _) => "read from the matrix file".to_owned(),
             ("injections", _) => "currents from --inject".to_owned(),

@@ -19,7 +19,7 @@ struct Header {
     cols: usize,
     entries: usize,
     formats: Vec<FortranFormat>,
-    has_rhs: bool,
+    has_b: bool,
 }
 
 /// Reads a Harwell-Boeing matrix and its right-hand side, if any, in time linear in the input.
@@ -37,7 +37,7 @@ pub(super) fn read<R: BufRead>(
         Some(title) => title.unquoted_error(expected),
         None => return Err(lines.eof_error(expected.to_owned(), "an empty file")),
     };
-    let Header { field, symmetry, rows, cols, entries: count, formats, has_rhs } =
+    let Header { field, symmetry, rows, cols, entries: count, formats, has_b } =
         read_header(lines, limits)?.ok_or(unknown_format)?;
     let pointers = read_pointers(lines, formats[0], cols, count)?;
     let mut row_indices = vec![];
@@ -60,12 +60,12 @@ pub(super) fn read<R: BufRead>(
             read_numbers(lines, formats[2], "values", count, |line| consume(line.real()?, line))?;
         }
     }
-    let rhs = match (has_rhs, formats.last()) {
-        (true, Some(&format)) => Some(read_rhs(lines, format, rows)?),
+    let b = match (has_b, formats.last()) {
+        (true, Some(&format)) => Some(read_b(lines, format, rows)?),
         _ => None,
     };
     let arrays = entries.merge_triangles(symmetry)?.into_arrays();
-    Ok(RawMatrix { rows, cols, arrays, rhs })
+    Ok(RawMatrix { rows, cols, arrays, b })
 }
 
 /// Returns the declared number of entries plus columns, which bounds the memory needed, or `None`
@@ -88,7 +88,7 @@ fn read_header<R: BufRead>(
 ) -> Result<Option<Header>, MatrixMarketError> {
     // Line counts: total, pointers, indices, values and, optionally, right-hand sides.
     let Some(counts) = lines.next_raw()? else { return Ok(None) };
-    let has_rhs = counts.tokens().nth(4).is_some_and(|count| count != b"0");
+    let has_b = counts.tokens().nth(4).is_some_and(|count| count != b"0");
     let Some(mut line) = lines.next_raw()? else { return Ok(None) };
     let Some((field, symmetry)) = read_type(&mut line)? else { return Ok(None) };
     let rows = line.size("rows", limits.max_order)?;
@@ -103,13 +103,13 @@ fn read_header<R: BufRead>(
     };
     // One format each for pointers and indices, plus those for values and right-hand sides if
     // present.
-    let needed = 2 + usize::from(field != Field::Pattern) + usize::from(has_rhs);
+    let needed = 2 + usize::from(field != Field::Pattern) + usize::from(has_b);
     let formats = FortranFormat::parse_all(&line).filter(|formats| formats.len() >= needed);
     let Some(formats) = formats else {
         let expected = "Fortran formats such as `(10I8) (10I8) (4E20.12)`";
         return Err(line.whole_line().syntax_error(expected.to_owned()));
     };
-    if has_rhs {
+    if has_b {
         let Some(line) = lines.next_raw()? else {
             return Err(
                 lines.eof_error("the right-hand side type".to_owned(), "the end of the file")
@@ -121,7 +121,7 @@ fn read_header<R: BufRead>(
             return Err(line.unsupported("a sparse right-hand side", hint));
         }
     }
-    Ok(Some(Header { field, symmetry, rows, cols, entries, formats, has_rhs }))
+    Ok(Some(Header { field, symmetry, rows, cols, entries, formats, has_b }))
 }
 
 /// Parses the three-letter matrix type: value type, symmetry, and assembled or elemental. Returns
@@ -184,17 +184,17 @@ fn read_pointers<R: BufRead>(
 }
 
 /// Reads the first right-hand side vector stored in a Harwell-Boeing file, which has `rows` values.
-fn read_rhs<R: BufRead>(
+fn read_b<R: BufRead>(
     lines: &mut LineReader<R>,
     format: FortranFormat,
     rows: usize,
 ) -> Result<Vec<f64>, MatrixMarketError> {
-    let mut rhs = vec![];
+    let mut b = vec![];
     read_numbers(lines, format, "right-hand side values", rows, |line| {
-        rhs.push(line.real()?);
+        b.push(line.real()?);
         Ok(())
     })?;
-    Ok(rhs)
+    Ok(b)
 }
 
 /// Reads `count` numbers, `per_line` to a line.

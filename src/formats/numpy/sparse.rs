@@ -41,8 +41,8 @@ pub fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatrix, Nump
             });
         }
     };
-    let rhs = archive.array("b")?.map(|array| super::to_vector(array, rows)).transpose()?;
-    Ok(RawMatrix { rows, cols, arrays, rhs })
+    let b = archive.array("b")?.map(|array| super::to_vector(array, rows)).transpose()?;
+    Ok(RawMatrix { rows, cols, arrays, b })
 }
 
 fn required(archive: &Archive<'_>, name: &'static str) -> Result<Array<'static>, NumpyError> {

@@ -29,15 +29,15 @@ pub fn write_vector(output: &mut impl Write, x: &[f64]) -> io::Result<()> {
     x.iter().try_for_each(|value| output.write_all(&value.to_le_bytes()))
 }
 
-/// Writes an uncompressed archive with the square `matrix` in SciPy's CSR layout, `rhs` as the
-/// array `b`, and `version` as the scalar `system_version`.
+/// Writes an uncompressed archive with the square `matrix` in SciPy's CSR layout, the array `b`,
+/// and `version` as the scalar `system_version`.
 ///
 /// # Errors
 /// Returns any error from `output`.
 pub fn write_system(
     output: impl Write,
     matrix: Rows<'_>,
-    rhs: &[f64],
+    b: &[f64],
     version: u64,
 ) -> io::Result<()> {
     write_archive(
@@ -48,7 +48,7 @@ pub fn write_system(
             ("indptr", &|output| write_indices(output, matrix.pointers)),
             ("indices", &|output| write_indices(output, matrix.indices)),
             ("data", &|mut output| write_vector(&mut output, matrix.values)),
-            ("b", &|mut output| write_vector(&mut output, rhs)),
+            ("b", &|mut output| write_vector(&mut output, b)),
             ("system_version", &|output| write_scalar(output, "<u8", &version.to_le_bytes())),
         ],
     )

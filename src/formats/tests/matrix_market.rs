@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 use weir_formats::matrix_market::{
-    MatrixMarketError, ReadLimits, read_matrix, read_rhs, write_matrix, write_vector,
+    MatrixMarketError, ReadLimits, read_b, read_matrix, write_matrix, write_vector,
 };
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{MatrixArrays, assemble};
@@ -195,7 +195,7 @@ fn reads_fortran_exponents() {
         ("+3", 3.0),
     ] {
         check(&format!("{GENERAL}1 1 1\n1 1 {number}\n"), &[&[value]]);
-        assert_eq!(read_rhs(number.as_bytes(), 1).unwrap(), [value]);
+        assert_eq!(read_b(number.as_bytes(), 1).unwrap(), [value]);
     }
     for number in ["1-2", "D", "1.0D", "1.0D+0.5", "1.0+", "1D999"] {
         assert!(read(&format!("{GENERAL}1 1 1\n1 1 {number}\n")).is_err(), "{number}");
@@ -205,7 +205,7 @@ fn reads_fortran_exponents() {
 #[test]
 fn skips_byte_order_mark() {
     check(&format!("\u{feff}{GENERAL}1 1 1\n1 1 7\n"), &[&[7.0]]);
-    assert_eq!(read_rhs("\u{feff}7\n".as_bytes(), 1).unwrap(), [7.0]);
+    assert_eq!(read_b("\u{feff}7\n".as_bytes(), 1).unwrap(), [7.0]);
 }
 
 #[test]
@@ -244,10 +244,9 @@ fn other_file_formats_are_rejected_with_a_hint() {
         (b"{\"matrix\": [[1]], \"vector\": [1]}", "JSON", "application/json"),
         (&tar, "tar archive", "tar xf"),
     ] {
-        for error in [
-            read_matrix(bytes, ReadLimits::default()).unwrap_err(),
-            read_rhs(bytes, 1).unwrap_err(),
-        ] {
+        for error in
+            [read_matrix(bytes, ReadLimits::default()).unwrap_err(), read_b(bytes, 1).unwrap_err()]
+        {
             let message = error.to_string();
             assert!(message.contains(kind) && message.contains(hint), "{message}");
         }
@@ -319,16 +318,16 @@ fn declared_size_does_not_allocate() {
 }
 
 #[test]
-fn declared_order_does_not_allocate_rhs() {
+fn declared_order_does_not_allocate_b() {
     let order = 4_294_967_295;
     let text = format!("{GENERAL}{order} 1 1\n1 1 1\n");
     assert_eq!(
-        read_rhs(text.as_bytes(), order).unwrap_err().to_string(),
+        read_b(text.as_bytes(), order).unwrap_err().to_string(),
         "line 3: a sparse vector with more than 2^24 empty rows is not supported; write it as \
          an n by 1 `array real general` matrix"
     );
     let text = format!("{GENERAL}5000000 1 1\n7 1 1\n");
-    assert_eq!(read_rhs(text.as_bytes(), 5_000_000).unwrap().iter().sum::<f64>(), 1.0);
+    assert_eq!(read_b(text.as_bytes(), 5_000_000).unwrap().iter().sum::<f64>(), 1.0);
 }
 
 #[test]
@@ -343,19 +342,19 @@ fn overlong_line_is_rejected() {
 }
 
 #[test]
-fn reads_rhs_as_matrix_market_or_plain_text() {
+fn reads_b_as_matrix_market_or_plain_text() {
     for text in [
         "%%MatrixMarket matrix array real general\n3 1\n1\n0\n2.5\n",
         "%%MatrixMarket matrix coordinate real general\n3 1 3\n3 1 2\n1 1 1\n3 1 .5\n",
         "1\n0\n2.5",
         "# injections\r\n% in MW\r\n1\r\n\r\n 0 \r\n2.5e0\r\n",
     ] {
-        assert_eq!(read_rhs(text.as_bytes(), 3).unwrap(), [1.0, 0.0, 2.5], "{text}");
+        assert_eq!(read_b(text.as_bytes(), 3).unwrap(), [1.0, 0.0, 2.5], "{text}");
     }
 }
 
 #[test]
-fn rhs_of_wrong_size_is_rejected() {
+fn b_of_wrong_size_is_rejected() {
     for (text, message) in [
         (
             "%%MatrixMarket matrix array real general\n2 1\n1\n2\n",
@@ -386,7 +385,7 @@ fn rhs_of_wrong_size_is_rejected() {
              real general` matrix",
         ),
     ] {
-        assert_eq!(read_rhs(text.as_bytes(), 3).unwrap_err().to_string(), message);
+        assert_eq!(read_b(text.as_bytes(), 3).unwrap_err().to_string(), message);
     }
 }
 
@@ -437,7 +436,7 @@ proptest! {
         let vector: Vec<f64> = triplets.iter().map(|entry| entry.2).collect();
         let mut text = vec![];
         write_vector(&mut text, &vector, &[]).unwrap();
-        let back = read_rhs(&text[..], vector.len()).unwrap();
+        let back = read_b(&text[..], vector.len()).unwrap();
         prop_assert!(back.iter().zip(&vector).all(|(one, other)| one.to_bits() == other.to_bits()));
     }
 }

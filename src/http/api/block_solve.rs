@@ -82,7 +82,7 @@ async fn solve_block(
     let (orientation, at_least) = parse_query(&request)?;
     let access = access.at_least(at_least);
     let session = access.authorize_session(name).await?;
-    let BlockJob { rhs, reservation, queue_permit } =
+    let BlockJob { b, reservation, queue_permit } =
         access.decoder.read_block(&request, payload).await?;
     let cancel_guard = CancelOnDrop::default();
     let mut version = SystemVersion::default();
@@ -95,8 +95,8 @@ async fn solve_block(
             .map_err(|error| *HttpProblem::from(error).0)?;
         version = system_version;
         let cancel = cancel_guard.token();
-        let (unknowns, values) = (matrix.rows(), rhs.values.len());
-        rhs.check_length(unknowns)?;
+        let (unknowns, values) = (matrix.rows(), b.values.len());
+        b.check_length(unknowns)?;
         memory
             .grow((BYTES_PER_VALUE * values + BYTES_PER_SOLUTION * (values / unknowns)) as u64)?;
         let (cached, node) = (memory.cached::<Factorization>(session), access.node.clone());
@@ -112,11 +112,11 @@ async fn solve_block(
                 }
             };
             let solution =
-                factorization.solve(&rhs.values, orientation, &cancel).map_err(solver_problem)?;
+                factorization.solve(&b.values, orientation, &cancel).map_err(solver_problem)?;
             if !factorization.is_iterative() {
                 memory.cache(session, Arc::clone(&factorization), factorization.memory_bytes());
             }
-            let warnings = rhs.warnings;
+            let warnings = b.warnings;
             let solved =
                 SolvedBlock { session: name, system_version, unknowns, solution, warnings };
             let body = if format == NPZ { solved.into_npz() } else { solved.into_json() };

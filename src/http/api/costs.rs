@@ -94,7 +94,7 @@ pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
 fn describe(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
     const NPZ_DESCRIPTION: &str = "An archive written by `numpy.savez`: `delta_indices` and `delta_values` add to entries \
-         of `b`, `rhs_indices` and `rhs_values` set entries of `b`, `delta_matrix_rows`, \
+         of `b`, `b_indices` and `b_values` set entries of `b`, `delta_matrix_rows`, \
          `delta_matrix_cols` and `delta_matrix_values` add to entries of `A`, and `matrix_rows`, \
          `matrix_cols` and `matrix_values` set entries of `A`. Each group is optional.";
     const NDJSON_DESCRIPTION: &str = "One `CostUpdate` or `CostReport` per line.";

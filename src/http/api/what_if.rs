@@ -168,7 +168,7 @@ pub(super) async fn query_snapshot<T: Send + 'static>(
     let cancel = cancel_guard.token();
     // The snapshot is taken only when its turn has come, so that queued requests hold none.
     let prepare = async {
-        let (SystemSnapshot { system_version, matrix, rhs, network }, mut memory) = access
+        let (SystemSnapshot { system_version, matrix, b, network }, mut memory) = access
             .node
             .reserved_system(session)
             .await
@@ -178,7 +178,7 @@ pub(super) async fn query_snapshot<T: Send + 'static>(
         Ok(move || {
             let options = Options { max_memory_bytes, ..Options::default() };
             let what_if =
-                WhatIf::with_previous(cached.as_deref(), (matrix, rhs), network, &options, &cancel);
+                WhatIf::with_previous(cached.as_deref(), (matrix, b), network, &options, &cancel);
             let what_if = Arc::new(what_if.map_err(|error| query_problem(&error, ""))?);
             if !cached.is_some_and(|it| it.shares_factorization(&what_if)) {
                 node.measure(Measurement::QueryFactorized);

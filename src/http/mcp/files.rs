@@ -13,9 +13,7 @@ use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::{PreparedSolve, SolveRequest};
 use crate::protocol::warning::Warning;
-use crate::runtime::system_files::{
-    RhsSource, open, read_matrix_file, read_system, sibling_rhs_path,
-};
+use crate::runtime::system_files::{BSource, open, read_matrix_file, read_system, sibling_b_path};
 
 /// Memory that is reserved per byte of a decompressed file until its contents are known.
 const EXPANSION: u64 = 8;
@@ -60,7 +58,7 @@ impl FileRoot {
         }
         if is_edge_table || !ground.is_empty() || !inject.is_empty() {
             let detail =
-                "a .csv table of edges takes `ground` and `inject`; other files take `rhs_file`";
+                "a .csv table of edges takes `ground` and `inject`; other files take `b_file`";
             return Err(invalid(detail.to_owned()));
         }
         if matrix.extension().is_some_and(|it| it == "json") && vector.is_none() {
@@ -70,7 +68,7 @@ impl FileRoot {
             return Ok(PreparedSolve { options: options.solve, stream: options.stream, ..request });
         }
         // If the matrix is a symbolic link, the file next to the link comes first.
-        let sibling = || sibling_rhs_path(&named).or_else(|| sibling_rhs_path(&matrix));
+        let sibling = || sibling_b_path(&named).or_else(|| sibling_b_path(&matrix));
         let vector = vector.map(PathBuf::from).or_else(sibling);
         let vector = vector.map(|path| self.resolve(&path)).transpose()?;
         for path in vector.iter().chain([&matrix]) {
@@ -79,9 +77,8 @@ impl FileRoot {
         let (system, source) =
             read_system(&matrix, vector.as_deref()).map_err(|error| invalid(error.to_string()))?;
         let RequestOptions { solve, stream, mut warnings } = options;
-        if source == RhsSource::Ones {
-            let detail =
-                "no right-hand side was found, so b is all ones; pass `rhs_file`".to_owned();
+        if source == BSource::Ones {
+            let detail = "no right-hand side was found, so b is all ones; pass `b_file`".to_owned();
             warnings.push(Warning { pointer: String::new(), detail });
         }
         Ok(PreparedSolve {

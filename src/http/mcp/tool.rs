@@ -19,7 +19,7 @@ use crate::protocol::problem::{Problem, ProblemKind};
 pub type Outcome = Result<Output, HttpProblem>;
 
 /// The arguments that refer to files, which only `weir mcp` offers.
-const FILE_ARGUMENTS: [&str; 4] = ["matrix_file", "rhs_file", "ground", "inject"];
+const FILE_ARGUMENTS: [&str; 4] = ["matrix_file", "b_file", "ground", "inject"];
 
 pub struct Tool {
     pub name: &'static str,

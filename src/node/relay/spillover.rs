@@ -232,9 +232,9 @@ fn original_checkpoint(mut solver: Solver, imported: ImportedState) -> Checkpoin
     // changes in `x` relative to it.
     let x = solver.take_replaced_guess().unwrap_or_else(|| solver.iterate());
     let network = solver.network().cloned();
-    let (matrix, rhs) = solver.into_parts();
+    let (matrix, b) = solver.into_parts();
     let (version, ImportedState { accepted, reports }) = (Default::default(), imported);
-    Checkpoint { matrix, rhs, network, x, version, accepted, reports }
+    Checkpoint { matrix, b, network, x, version, accepted, reports }
 }
 
 /// Decodes and prepares a session sent by a peer. The peer has already prepared the same session,
@@ -250,7 +250,7 @@ fn prepare(
         return Some((NewSession { solver, stream, warnings, subscriber: None }, Some(imported)));
     }
     let SessionRecord { is_attached, options, stream, checkpoint, .. } = record;
-    let system = LinearSystem::new(checkpoint.matrix, checkpoint.rhs).ok()?;
+    let system = LinearSystem::new(checkpoint.matrix, checkpoint.b).ok()?;
     let guess = Some(checkpoint.x).filter(|x| x.iter().any(|value| *value != 0.0));
     let analysis = Analysis::new(&system);
     let PreparedSession { solver, stream, .. } =

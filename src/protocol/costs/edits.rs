@@ -16,7 +16,7 @@ use crate::protocol::warning::Warning;
 /// The fields of an update or a what-if case that hold edits.
 pub const EDIT_FIELDS: [&str; 11] = [
     "delta_costs",
-    "rhs_updates",
+    "b_updates",
     "delta_matrix",
     "matrix_updates",
     "edge_updates",
@@ -29,7 +29,7 @@ pub const EDIT_FIELDS: [&str; 11] = [
 ];
 pub const DELTA_FIELDS: [&str; 2] = ["indices", "values"];
 pub const DELTA_MATRIX_FIELDS: [&str; 3] = ["rows", "cols", "values"];
-pub const RHS_FIELDS: [&str; 3] = ["index", "old_value", "new_value"];
+pub const B_FIELDS: [&str; 3] = ["index", "old_value", "new_value"];
 pub const ENTRY_FIELDS: [&str; 4] = ["row", "col", "old_value", "new_value"];
 pub const EDGE_FIELDS: [&str; 3] = ["edge", "weight", "offset"];
 
@@ -87,10 +87,10 @@ impl Edits {
     pub fn into_delta(self) -> Update {
         let Self { present: _, indices, values, assignments, mut delta, entry_assignments } = self;
         for (row, value) in indices.into_ids().zip(values) {
-            delta.edit_rhs(row, Change::Add(value), None);
+            delta.edit_b(row, Change::Add(value), None);
         }
         for (row, value, old_value) in assignments {
-            delta.edit_rhs(row, Change::Set(value), old_value);
+            delta.edit_b(row, Change::Set(value), old_value);
         }
         for (row, col, value, old_value) in entry_assignments {
             delta.edit_entry(row, col, Change::Set(value), old_value);
@@ -119,7 +119,7 @@ impl Edits {
         self.present = true;
         match name {
             "delta_costs" => self.read_additions(reader, warnings),
-            "rhs_updates" => self.read_rhs_updates(reader, warnings),
+            "b_updates" => self.read_b_updates(reader, warnings),
             "delta_matrix" => self.read_entry_additions(reader, warnings),
             "matrix_updates" => self.read_matrix_updates(reader, warnings),
             "edge_updates" => self.read_edge_updates(reader, warnings),
@@ -193,8 +193,8 @@ impl Edits {
         Ok(())
     }
 
-    /// Reads `rhs_updates`, the assignments to entries of `b`.
-    fn read_rhs_updates(
+    /// Reads `b_updates`, the assignments to entries of `b`.
+    fn read_b_updates(
         &mut self,
         reader: &mut JsonReader<'_>,
         warnings: &mut Vec<Warning>,
@@ -207,7 +207,7 @@ impl Edits {
                     "index" => index = read_id(reader)?,
                     "old_value" => old = read_optional_number(reader)?,
                     "new_value" => new = reader.number()?,
-                    _ => skip_unknown_field(warnings, reader, name, &RHS_FIELDS)?,
+                    _ => skip_unknown_field(warnings, reader, name, &B_FIELDS)?,
                 }
                 Ok(())
             })?;

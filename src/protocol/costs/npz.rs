@@ -14,8 +14,8 @@ use crate::protocol::problem::{Problem, ProblemKind};
 const ARRAY_NAMES: [&str; 10] = [
     "delta_indices",
     "delta_values",
-    "rhs_indices",
-    "rhs_values",
+    "b_indices",
+    "b_values",
     "delta_matrix_rows",
     "delta_matrix_cols",
     "delta_matrix_values",
@@ -26,7 +26,7 @@ const ARRAY_NAMES: [&str; 10] = [
 
 impl CostUpdate {
     /// Parses an update from an `.npz` archive with additions to `b` (`delta_indices`,
-    /// `delta_values`), assignments to `b` (`rhs_indices`, `rhs_values`), additions to `A`
+    /// `delta_values`), assignments to `b` (`b_indices`, `b_values`), additions to `A`
     /// (`delta_matrix_rows`, `delta_matrix_cols`, `delta_matrix_values`) and assignments to `A`
     /// (`matrix_rows`, `matrix_cols`, `matrix_values`). Each group is optional. An array of strings
     /// has labels.
@@ -46,11 +46,11 @@ impl CostUpdate {
         let [indices] = arrays.read_indices(["delta_indices"], "delta_values");
         let additions = indices.count();
         for (index, value) in indices.into_ids().zip(arrays.read_values("delta_values")) {
-            delta.edit_rhs(index, Change::Add(value), None);
+            delta.edit_b(index, Change::Add(value), None);
         }
-        let [indices] = arrays.read_indices(["rhs_indices"], "rhs_values");
-        for (index, value) in indices.into_ids().zip(arrays.read_values("rhs_values")) {
-            delta.edit_rhs(index, Change::Set(value), None);
+        let [indices] = arrays.read_indices(["b_indices"], "b_values");
+        for (index, value) in indices.into_ids().zip(arrays.read_values("b_values")) {
+            delta.edit_b(index, Change::Set(value), None);
         }
         let [rows, cols] =
             arrays.read_indices(["delta_matrix_rows", "delta_matrix_cols"], "delta_matrix_values");

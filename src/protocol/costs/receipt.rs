@@ -29,7 +29,7 @@ pub struct Receipt {
     /// the locations of the update's errors.
     pub pointer: String,
     /// Number of leading edits of `b` that came from `delta_costs`. The rest came from
-    /// `rhs_updates`.
+    /// `b_updates`.
     pub additions: usize,
     /// Number of leading edits of `A` that came from `delta_matrix`. The rest came from
     /// `matrix_updates`.
@@ -79,8 +79,10 @@ impl Receipt {
         let error = &NetworkError { closest, ..error.clone() };
         let index = error.index;
         let edit = match error.field {
-            NetworkField::Rhs if index < self.additions => format!("/delta_costs/indices/{index}"),
-            NetworkField::Rhs => format!("/rhs_updates/{}", index - self.additions),
+            NetworkField::BEdits if index < self.additions => {
+                format!("/delta_costs/indices/{index}")
+            }
+            NetworkField::BEdits => format!("/b_updates/{}", index - self.additions),
             NetworkField::Entries if index < self.entry_additions => "/delta_matrix".to_owned(),
             NetworkField::Entries => format!("/matrix_updates/{}", index - self.entry_additions),
             NetworkField::EdgeEdits
@@ -171,8 +173,8 @@ impl Receipt {
             UpdateField::Entries => {
                 (format!("/matrix_updates/{}", index - self.entry_additions), false)
             }
-            UpdateField::Rhs if index < additions => ("/delta_costs".to_owned(), true),
-            UpdateField::Rhs => (format!("/rhs_updates/{}", index - additions), false),
+            UpdateField::B if index < additions => ("/delta_costs".to_owned(), true),
+            UpdateField::B => (format!("/b_updates/{}", index - additions), false),
         };
         let row = if *field == UpdateField::Entries { "row" } else { "index" };
         let pointer_to = |name: &str| match (is_addition, name) {
@@ -264,10 +266,10 @@ mod tests {
         let stale = EditError::Stale { current: 1.5, expected: 2.5 };
         let problem = receipt.edit_problem(
             &[
-                update_error(UpdateField::Rhs, 1, row),
-                update_error(UpdateField::Rhs, 0, overflow),
-                update_error(UpdateField::Rhs, 2, row),
-                update_error(UpdateField::Rhs, 3, stale),
+                update_error(UpdateField::B, 1, row),
+                update_error(UpdateField::B, 0, overflow),
+                update_error(UpdateField::B, 2, row),
+                update_error(UpdateField::B, 3, stale),
                 update_error(UpdateField::Entries, 0, row),
                 update_error(
                     UpdateField::Entries,
@@ -284,8 +286,8 @@ mod tests {
             [
                 "/7/delta_costs/indices/1",
                 "/7/delta_costs/values/0",
-                "/7/rhs_updates/0/index",
-                "/7/rhs_updates/1/old_value",
+                "/7/b_updates/0/index",
+                "/7/b_updates/1/old_value",
                 "/7/matrix_updates/0/row",
                 "/7/matrix_updates/1/col",
                 "/7/matrix_updates/2",

@@ -273,7 +273,7 @@ impl Receipt {
     ) -> RelativeFieldError {
         let field = match edit.checked_sub(self.additions) {
             None => format!("/delta_costs/indices/{edit}"),
-            Some(index) => format!("/rhs_updates/{index}/index"),
+            Some(index) => format!("/b_updates/{index}/index"),
         };
         (
             field,

@@ -23,7 +23,7 @@ pub const FIELDS: [&str; 20] = [
     "feed",
     "timestamp",
     "delta_costs",
-    "rhs_updates",
+    "b_updates",
     "delta_matrix",
     "matrix_updates",
     "edge_updates",
@@ -366,7 +366,7 @@ mod tests {
         let update = read_line(SPEC_EXAMPLE.as_bytes(), None).unwrap();
         let mut delta = Update::default();
         for (row, value) in [(100, 0.01), (205, -0.003), (1337, 0.007)] {
-            delta.edit_rhs(row, Change::Add(value), None);
+            delta.edit_b(row, Change::Add(value), None);
         }
         delta.edit_entry(100, 205, Change::Set(1.51), Some(1.5));
         assert_eq!(
@@ -379,14 +379,14 @@ mod tests {
     #[test]
     fn additions_precede_assignments_in_any_field_order() {
         let additions = r#""delta_costs": {"indices": [2], "values": [1]}"#;
-        let assignments = r#""rhs_updates": [{"index": 2, "old_value": 1, "new_value": 5}]"#;
+        let assignments = r#""b_updates": [{"index": 2, "old_value": 1, "new_value": 5}]"#;
         let read = |first: &str, second: &str| {
             read_line(format!("{{{first}, {second}}}").as_bytes(), Some(session())).unwrap()
         };
         assert_eq!(read(additions, assignments), read(assignments, additions));
         let mut expected = Update::default();
-        expected.edit_rhs(2, Change::Add(1.0), None);
-        expected.edit_rhs(2, Change::Set(5.0), Some(1.0));
+        expected.edit_b(2, Change::Add(1.0), None);
+        expected.edit_b(2, Change::Set(5.0), Some(1.0));
         assert_eq!(read(assignments, additions).delta, expected);
     }
 
@@ -441,8 +441,8 @@ mod tests {
                 &["/matrix_updates/0/row", "/matrix_updates/0/new_value", "/matrix_updates/0/col"],
             ),
             (
-                r#"{"rhs_updates": [{"index": 1, "new_value": 2}, {"old_value": true}]}"#,
-                &["/rhs_updates/1/old_value", "/rhs_updates/1/index", "/rhs_updates/1/new_value"],
+                r#"{"b_updates": [{"index": 1, "new_value": 2}, {"old_value": true}]}"#,
+                &["/b_updates/1/old_value", "/b_updates/1/index", "/b_updates/1/new_value"],
             ),
             (r#"{"matrix_updates": [], "sequence": 1}"#, &["/source_node"]),
             (
@@ -496,7 +496,7 @@ mod tests {
     /// Encodes an update as JSON. Its additions must precede its assignments.
     fn to_json(delta: &Update) -> String {
         let (mut indices, mut values, mut assignments) = (vec![], vec![], vec![]);
-        for edit in delta.rhs() {
+        for edit in delta.b() {
             match edit.change {
                 Change::Add(value) => {
                     indices.push(edit.position.row);
@@ -517,7 +517,7 @@ mod tests {
         let entries: Vec<_> = entries.collect();
         serde_json::json!({
             "delta_costs": {"indices": indices, "values": values},
-            "rhs_updates": assignments,
+            "b_updates": assignments,
             "matrix_updates": entries,
         })
         .to_string()
@@ -536,10 +536,10 @@ mod tests {
         (additions, assignments, entries).prop_map(|(additions, assignments, entries)| {
             let mut delta = Update::default();
             for (row, value) in additions {
-                delta.edit_rhs(row, Change::Add(value), None);
+                delta.edit_b(row, Change::Add(value), None);
             }
             for (row, value, old) in assignments {
-                delta.edit_rhs(row, Change::Set(value), old);
+                delta.edit_b(row, Change::Set(value), old);
             }
             for (row, col, value, old) in entries {
                 delta.edit_entry(row, col, Change::Set(value), old);

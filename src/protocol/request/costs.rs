@@ -62,11 +62,11 @@ pub struct CostUpdate {
 
 #[derive(JsonSchema)]
 pub struct Edits {
-    /// Values to add to entries of `b`. They are applied before `rhs_updates`.
+    /// Values to add to entries of `b`. They are applied before `b_updates`.
     pub delta_costs: Option<SparseVector>,
     /// New values for entries of `b`.
     #[schemars(length(max = MAX_EDITS))]
-    pub rhs_updates: Option<Vec<RhsUpdate>>,
+    pub b_updates: Option<Vec<BUpdate>>,
     /// Values to add to entries of `A`, which need not be stored yet. They are applied before
     /// `matrix_updates`.
     pub delta_matrix: Option<SparseMatrix>,
@@ -126,7 +126,7 @@ pub struct SparseMatrix {
 
 /// Sets one entry of `b`.
 #[derive(JsonSchema)]
-pub struct RhsUpdate {
+pub struct BUpdate {
     pub index: Id,
     /// The value that the client expects this entry of `b` to have now. The update is rejected if
     /// it differs.

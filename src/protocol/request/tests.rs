@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
-use super::costs::{MatrixUpdate, RhsUpdate, SparseMatrix, SparseVector};
+use super::costs::{BUpdate, MatrixUpdate, SparseMatrix, SparseVector};
 use super::network::LimitUpdate;
 use super::queries::EntriesOptions;
 use super::solve::{MatrixArrays, MatrixObject};
@@ -83,14 +83,14 @@ fn cost_schemas_match_their_readers() {
     let session = crate::ids::SessionId::from_random_bits(1).into();
     let read = |body: &[u8]| costs::read_body(body, Some(session)).map(drop);
     let mut update = CostUpdate::example();
-    update["rhs_updates"] = json!([{ "index": 0, "new_value": 1 }]);
+    update["b_updates"] = json!([{ "index": 0, "new_value": 1 }]);
     update["delta_matrix"] = json!({ "rows": [0], "cols": [1], "values": [1] });
     update["edge_updates"] = json!([{ "edge": "L1", "weight": 0 }]);
     check::<EdgeUpdate>(&costs::edits::EDGE_FIELDS, &update, "/edge_updates/0", &read);
     check::<CostUpdate>(&costs::update::FIELDS, &update, "", &read);
     check::<SparseVector>(&costs::edits::DELTA_FIELDS, &update, "/delta_costs", &read);
     check::<SparseMatrix>(&costs::edits::DELTA_MATRIX_FIELDS, &update, "/delta_matrix", &read);
-    check::<RhsUpdate>(&costs::edits::RHS_FIELDS, &update, "/rhs_updates/0", &read);
+    check::<BUpdate>(&costs::edits::B_FIELDS, &update, "/b_updates/0", &read);
     check::<MatrixUpdate>(&costs::edits::ENTRY_FIELDS, &update, "/matrix_updates/0", &read);
     let report =
         json!({ "type": "cost_report", "node_id": "a", "local_costs": update["delta_costs"] });

@@ -142,10 +142,10 @@ impl Solve {
     }
 
     fn copy_system(&self, stopwatch: &mut Stopwatch) -> SystemSnapshot {
-        let (matrix, rhs) = (self.solver.matrix(), self.solver.rhs().to_vec());
+        let (matrix, b) = (self.solver.matrix(), self.solver.b().to_vec());
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
         let network = self.solver.network().cloned();
-        SystemSnapshot { system_version: self.system_version(), matrix, rhs, network }
+        SystemSnapshot { system_version: self.system_version(), matrix, b, network }
     }
 
     fn outputs(

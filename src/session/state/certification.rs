@@ -113,11 +113,11 @@ impl State {
     /// [`ToCoordinator::Replaced`].
     pub(super) fn send_replica(
         &mut self,
-        Checkpoint { matrix, rhs, version, .. }: &Checkpoint,
+        Checkpoint { matrix, b, version, .. }: &Checkpoint,
         message: fn(SystemVersion, Replica) -> ToCoordinator,
     ) {
         if self.certification.is_some() {
-            let system = LinearSystem::new(matrix.clone(), rhs.clone())
+            let system = LinearSystem::new(matrix.clone(), b.clone())
                 .expect("the solver has already validated the system");
             self.effects.push(Effect::Certify(message(*version, system.into())));
         }

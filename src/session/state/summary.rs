@@ -26,7 +26,7 @@ pub struct Summary {
     pub network: Option<NetworkStatus>,
     pub labels: Labels,
     pub tolerance: f64,
-    pub rhs_norm: f64,
+    pub b_norm: f64,
     pub residual_threshold: f64,
     pub max_iterations: u64,
     pub method_requested: MethodName,
@@ -44,7 +44,7 @@ impl Summary {
             network: solver.network().map(Into::into),
             labels: Labels::of(solver.network()),
             tolerance: solver.options().tolerance,
-            rhs_norm: solver.state().rhs_norm,
+            b_norm: solver.state().b_norm,
             residual_threshold: solver.state().residual_threshold,
             max_iterations: solver.options().max_iterations,
             method_requested: solver.options().method,
@@ -59,7 +59,7 @@ impl Summary {
     pub fn refresh(&mut self, solve: &Solve) {
         self.method = solve.solver().selection().method;
         self.preconditioner = solve.solver().selection().preconditioner;
-        self.rhs_norm = solve.solver().state().rhs_norm;
+        self.b_norm = solve.solver().state().b_norm;
         self.residual_threshold = solve.solver().state().residual_threshold;
         self.nonzeros = solve.solver().nonzeros();
         self.unknowns = solve.solver().order();
@@ -68,7 +68,7 @@ impl Summary {
 
     /// Returns `residual_norm / ‖b‖₂`, or `residual_norm` itself if `b = 0`.
     pub fn relative(&self, residual_norm: f64) -> f64 {
-        let scale = if self.rhs_norm > 0.0 { self.rhs_norm } else { 1.0 };
+        let scale = if self.b_norm > 0.0 { self.b_norm } else { 1.0 };
         // The quotient can overflow for a huge initial guess and a tiny `b`.
         (residual_norm / scale).min(f64::MAX)
     }
@@ -90,7 +90,7 @@ impl Summary {
             reasons: self.reasons.clone(),
             tolerance: self.tolerance,
             residual_threshold: self.residual_threshold,
-            rhs_norm: self.rhs_norm,
+            b_norm: self.b_norm,
             max_iterations: self.max_iterations,
             time_budget_ms: time_budget.map(|budget| budget.as_millis() as u64),
             memory_usage_mb,

@@ -220,19 +220,19 @@ impl TestSession {
     /// Returns the bit patterns of the nonzero entries of `A` and of all entries of `b`.
     fn system(&mut self) -> (BTreeMap<(usize, u32), u64>, Vec<u64>) {
         let solve = self.state.lifecycle.solve_mut().expect("the solve is local");
-        let Checkpoint { matrix, rhs, .. } = solve.checkpoint();
+        let Checkpoint { matrix, b, .. } = solve.checkpoint();
         let rows = Rows::from_matrix(&matrix);
-        let entries = (0..rhs.len())
+        let entries = (0..b.len())
             .flat_map(|row| rows.entries(row).map(move |(col, value)| ((row, col), value)));
         let entries = entries.filter(|(_, value)| *value != 0.0);
         let entries = entries.map(|(position, value)| (position, value.to_bits())).collect();
-        (entries, rhs.into_iter().map(f64::to_bits).collect())
+        (entries, b.into_iter().map(f64::to_bits).collect())
     }
 }
 
 fn cost_update(row: usize) -> SourcedUpdate {
     let mut update = Update::default();
-    update.edit_rhs(row, Change::Add(1.0), None);
+    update.edit_b(row, Change::Add(1.0), None);
     SourcedUpdate::new(update, None)
 }
 
@@ -362,7 +362,7 @@ fn replacement_and_its_idempotency_key_survive_eviction() {
     let mut session = session.evict();
     let retry = session.apply(&[vec![replacement(grid(5), Some(1))]]).remove(0).unwrap();
     assert_eq!(retry.verdicts, [UpdateVerdict::Duplicate { system_version: SystemVersion(1) }]);
-    let mut expected = grid(5).rhs().to_vec();
+    let mut expected = grid(5).b().to_vec();
     expected[24] += 1.0;
     assert_eq!(session.system().1, Vec::from_iter(expected.into_iter().map(f64::to_bits)));
 }
@@ -378,8 +378,8 @@ fn random_updates(rng: &mut ChaCha8Rng) -> Vec<SourcedUpdate> {
             let (row, value) = (rng.random_range(0..UNKNOWNS), rng.random_range(-0.1..0.1));
             let expected = rng.random_bool(0.1).then(|| f64::from(rng.random_range(0..2)));
             match rng.random_range(0..4) {
-                0 => _ = update.edit_rhs(row, Change::Add(value), expected),
-                1 => _ = update.edit_rhs(row, Change::Set(value), expected),
+                0 => _ = update.edit_b(row, Change::Add(value), expected),
+                1 => _ = update.edit_b(row, Change::Set(value), expected),
                 kind => {
                     let col = rng.random_range(0..UNKNOWNS);
                     let value = if row == col { 6.0 + value } else { value };

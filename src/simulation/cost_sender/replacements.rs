@@ -35,12 +35,11 @@ impl CostSender {
         state: &SolutionState,
     ) -> Option<Option<CheckFailure>> {
         let read = self.machines.call(process, process.node.system(self.session)).await?.ok()?;
-        let SystemSnapshot { system_version, matrix, rhs, .. } = read;
+        let SystemSnapshot { system_version, matrix, b, .. } = read;
         if system_version != state.system_version {
             return None;
         }
-        let found =
-            LinearSystem::new(matrix, rhs).map(|it| ReferenceModel::new(&it, 0.0).digests());
+        let found = LinearSystem::new(matrix, b).map(|it| ReferenceModel::new(&it, 0.0).digests());
         Some(match self.replay() {
             Err(failure) => Some(failure),
             Ok(model) if found == Ok(model.digests()) => model.check(state),

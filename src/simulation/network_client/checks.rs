@@ -117,7 +117,7 @@ pub fn check_sensitivities(table: &EdgeTable, output: usize, found: &Sensitiviti
         table.weights[edge] *= 1.0 + step;
         table.offsets[edge] *= 1.0 + step;
     };
-    let by_bus = found.rhs.iter().map(|it| (it.unknown.to_string(), it.derivative));
+    let by_bus = found.b.iter().map(|it| (it.unknown.to_string(), it.derivative));
     let by_edge = found.edges.iter().map(|it| (it.edge.clone(), it.derivative));
     let derivatives = BTreeMap::from_iter(by_bus.chain(by_edge));
     let label: fn(&EdgeTable, usize) -> String = EdgeTable::label;

@@ -118,9 +118,9 @@ impl NetworkSession<'_> {
 
     /// Evaluates single and double outages and the sensitivities of one output, as the endpoints do.
     fn query_snapshot(&self, snapshot: SystemSnapshot, min_updates: usize, rng: &mut ChaCha8Rng) {
-        let SystemSnapshot { system_version: version, matrix, rhs, network, .. } = snapshot;
+        let SystemSnapshot { system_version: version, matrix, b, network, .. } = snapshot;
         let (invariant, cancel) = (Invariant::WhatIfsAreCorrect, CancelToken::default());
-        let what_if = match WhatIf::new(matrix, rhs, network, &Options::default(), &cancel) {
+        let what_if = match WhatIf::new(matrix, b, network, &Options::default(), &cancel) {
             Ok(what_if) => what_if,
             Err(error) => return self.record(invariant, Err(error.to_string())),
         };

@@ -3,7 +3,7 @@
 //! The hash is not cryptographic: it detects accidents, not tampering.
 
 /// The column index under which an entry of `b` is hashed. No real column has this index.
-const RHS_COLUMN: u32 = u32::MAX;
+const B_COLUMN: u32 = u32::MAX;
 
 /// The checksum of one row of `A` and its entry of `b`. It misses a corruption with probability
 /// 2⁻³².
@@ -12,9 +12,9 @@ pub(crate) struct RowDigest(u32);
 
 impl RowDigest {
     /// Computes the checksum of a row from its `(column, value)` pairs and its right-hand side.
-    pub fn new(entries: impl Iterator<Item = (u32, f64)>, rhs: f64) -> Self {
+    pub fn new(entries: impl Iterator<Item = (u32, f64)>, b: f64) -> Self {
         let entries = entries.map(|(col, value)| hash(col, value));
-        Self(entries.fold(hash(RHS_COLUMN, rhs), u32::wrapping_add))
+        Self(entries.fold(hash(B_COLUMN, b), u32::wrapping_add))
     }
 
     /// Updates the checksum after the entry in column `col` has changed from `old` to `new`.
@@ -23,8 +23,8 @@ impl RowDigest {
     }
 
     /// Updates the checksum after the row's entry of `b` has changed from `old` to `new`.
-    pub fn update_rhs(&mut self, old: f64, new: f64) {
-        self.update(RHS_COLUMN, old, new);
+    pub fn update_b(&mut self, old: f64, new: f64) {
+        self.update(B_COLUMN, old, new);
     }
 
     fn update(&mut self, col: u32, old: f64, new: f64) {

@@ -31,7 +31,7 @@ impl Goal {
 
     /// Returns the largest acceptable `‖r‖₂`.
     pub fn threshold(&self, measurement: &Measurement) -> f64 {
-        self.tolerance * measurement.rhs_norm
+        self.tolerance * measurement.b_norm
     }
 
     /// Returns the largest acceptable `|rᵢ| / ‖aᵢ‖₁` where the unknowns have the magnitude `x_max`.

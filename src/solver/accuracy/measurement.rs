@@ -117,7 +117,7 @@ pub(crate) struct Measurement {
     sums: Sums,
     /// `‖r‖₂`, which is not finite if an entry of `r` is not.
     pub norm: f64,
-    pub rhs_norm: f64,
+    pub b_norm: f64,
     /// The largest `‖r‖₂` that rounding alone can cause.
     pub rounding: f64,
 }
@@ -134,10 +134,10 @@ impl Measurement {
     pub fn new(sums: Sums, r: &[f64], b: &[f64]) -> Self {
         let is_zero = sums.r_max == 0.0 && sums.r_square == 0.0;
         let norm = if is_zero { 0.0 } else { kernel::norm_from_square(sums.r_square, r) };
-        let rhs_norm = kernel::norm_from_square(sums.b_square, b);
+        let b_norm = kernel::norm_from_square(sums.b_square, b);
         // The squares of the slacks may have underflowed, but each covers the rounding of its `bᵢ`.
-        let least = f64::EPSILON * rhs_norm.max(f64::MIN_POSITIVE);
-        Self { sums, norm, rhs_norm, rounding: sums.slack_square.sqrt().max(least) }
+        let least = f64::EPSILON * b_norm.max(f64::MIN_POSITIVE);
+        Self { sums, norm, b_norm, rounding: sums.slack_square.sqrt().max(least) }
     }
 }
 

@@ -18,7 +18,7 @@ pub struct Replica {
     matrix: Arc<CsrMatrix>,
     /// New entries outside the sparsity pattern of `matrix`.
     added: BTreeMap<(usize, u32), f64>,
-    rhs: Arc<Vec<f64>>,
+    b: Arc<Vec<f64>>,
 }
 
 /// Upper bounds on a residual that include all rounding errors. They are infinite if a value
@@ -33,8 +33,8 @@ pub struct ResidualBounds {
 
 impl From<LinearSystem> for Replica {
     fn from(system: LinearSystem) -> Self {
-        let (matrix, rhs) = system.into_parts();
-        Self { matrix: Arc::new(matrix), added: BTreeMap::new(), rhs: Arc::new(rhs) }
+        let (matrix, b) = system.into_parts();
+        Self { matrix: Arc::new(matrix), added: BTreeMap::new(), b: Arc::new(b) }
     }
 }
 
@@ -45,13 +45,13 @@ impl Replica {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        Self::estimate_bytes(self.rhs.len(), self.matrix.nnz())
+        Self::estimate_bytes(self.b.len(), self.matrix.nnz())
             + BYTES_PER_ADDED_ENTRY * self.added.len() as u64
     }
 
     /// Returns the right-hand side `b`, of length n.
-    pub fn rhs(&self) -> &[f64] {
-        &self.rhs
+    pub fn b(&self) -> &[f64] {
+        &self.b
     }
 
     /// Returns `A`. O(1), or O(nnz) if updates have added entries that must be merged first.
@@ -68,10 +68,10 @@ impl Replica {
     /// Fails if an edit is invalid, which means that the replica differs from the system that
     /// accepted the update. Earlier edits are not rolled back.
     pub fn apply(&mut self, update: &Update) -> Result<(), EditError> {
-        let order = self.rhs.len();
-        for edit in update.rhs() {
+        let order = self.b.len();
+        for edit in update.b() {
             let row = edit.position.row;
-            let value = Arc::make_mut(&mut self.rhs).get_mut(row);
+            let value = Arc::make_mut(&mut self.b).get_mut(row);
             let value = value.ok_or(EditError::RowOutOfRange { row, order })?;
             *value = edit.apply_to(*value)?;
         }
@@ -86,7 +86,7 @@ impl Replica {
     }
 
     fn entry_mut(&mut self, EntryIndex { row, col }: EntryIndex) -> Result<&mut f64, EditError> {
-        let order = self.rhs.len();
+        let order = self.b.len();
         if row >= order {
             return Err(EditError::RowOutOfRange { row, order });
         }
@@ -101,7 +101,7 @@ impl Replica {
 
     /// Merges the added entries into the CSR matrix and drops explicit zeros.
     fn merge(&mut self) {
-        let (order, rows) = (self.rhs.len(), Rows::from_matrix(&self.matrix));
+        let (order, rows) = (self.b.len(), Rows::from_matrix(&self.matrix));
         let entries = self.matrix.nnz() + self.added.len();
         let mut merged: (Vec<u32>, Vec<f64>) =
             (Vec::with_capacity(entries), Vec::with_capacity(entries));
@@ -125,19 +125,18 @@ impl Replica {
     /// Source: Ogita, Rump and Oishi, *Accurate sum and dot product*, SIAM J. Sci. Comput. 2005,
     /// §5.
     pub fn residual_bounds(&mut self, x: &[f64]) -> ResidualBounds {
-        assert_eq!(x.len(), self.rhs.len());
-        let rhs = Arc::clone(&self.rhs);
+        assert_eq!(x.len(), self.b.len());
+        let b = Arc::clone(&self.b);
         let rows = Rows::from_matrix(self.matrix());
         let row_bound = |(row, b): (usize, &f64)| {
             residual_bound(*b, rows.entries(row).map(|(col, a)| (a, x[col as usize])))
         };
-        let residuals: Vec<f64> = rhs.iter().enumerate().map(row_bound).collect();
+        let residuals: Vec<f64> = b.iter().enumerate().map(row_bound).collect();
         if !residuals.iter().chain(x).all(|value| value.is_finite()) {
             return ResidualBounds { norm: f64::INFINITY, relative: f64::INFINITY };
         }
-        let ((_, norm), (rhs_norm, _)) = (norm_bounds(&residuals), norm_bounds(&rhs));
-        let relative =
-            if norm == 0.0 || rhs_norm == 0.0 { norm } else { (norm / rhs_norm).next_up() };
+        let ((_, norm), (b_norm, _)) = (norm_bounds(&residuals), norm_bounds(&b));
+        let relative = if norm == 0.0 || b_norm == 0.0 { norm } else { (norm / b_norm).next_up() };
         ResidualBounds { norm, relative }
     }
 }

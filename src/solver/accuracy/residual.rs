@@ -11,14 +11,14 @@ pub struct Residual {
 }
 
 impl Residual {
-    pub fn from_row(rows: Rows, row: usize, rhs: &[f64], x: &[f64]) -> Self {
+    pub fn from_row(rows: Rows, row: usize, b: &[f64], x: &[f64]) -> Self {
         let (cols, values) = rows.row(row);
-        Self::from_terms(rhs[row], cols.iter().zip(values).map(|(&col, &a)| (a, x[col as usize])))
+        Self::from_terms(b[row], cols.iter().zip(values).map(|(&col, &a)| (a, x[col as usize])))
     }
 
-    /// Computes `rhs − Σ a x` from the `(a, x)` pairs of a row.
-    pub fn from_terms(rhs: f64, products: impl Iterator<Item = (f64, f64)>) -> Self {
-        let (mut value, mut magnitude, mut terms) = (rhs, rhs.abs(), 0);
+    /// Computes `b − Σ a x` from the `(a, x)` pairs of a row.
+    pub fn from_terms(b: f64, products: impl Iterator<Item = (f64, f64)>) -> Self {
+        let (mut value, mut magnitude, mut terms) = (b, b.abs(), 0);
         for (entry, x) in products {
             let term = entry * x;
             value -= term;

@@ -27,7 +27,7 @@ pub struct Claim {
 impl Claim {
     /// Returns whether a settled system can have this row residual. False for NaN.
     pub fn allows_row(&self, probed: &RowProbe) -> bool {
-        let row_tolerance = row_limit(probed.norm, probed.rhs, self.x_max, self.tolerance);
+        let row_tolerance = row_limit(probed.norm, probed.b, self.x_max, self.tolerance);
         let allowed = self.residual_threshold.min(row_tolerance) * (1.0 + ROUNDING_SLACK);
         probed.residual.abs() <= allowed + probed.rounding_bound()
     }

@@ -41,7 +41,7 @@ pub use crate::types::outcome::{
 pub use crate::types::probe::RowProbe;
 pub use crate::types::timer::Timer;
 pub use crate::types::update::{
-    Edit, EditError, EntryIndex, MAX_VALUE, RhsIndex, UpdateError, UpdateField,
+    BIndex, Edit, EditError, EntryIndex, MAX_VALUE, UpdateError, UpdateField,
 };
 
 /// Matrix analysis: symmetry, diagonal dominance, definiteness, and which methods will converge.

@@ -245,7 +245,7 @@ impl SolverExt for Solver {
             mode: driver.mode(),
             is_live,
             settlement: driver.settlement().filter(|_| is_live),
-            rhs_norm: driver.rhs_norm(),
+            b_norm: driver.b_norm(),
             residual_threshold: driver.residual_threshold(),
             publish_work: driver.publish_work(),
             entry_query_work: LiveEntrySolver::predicted_work(driver),

@@ -18,7 +18,7 @@ pub struct SolverState {
     /// live.
     pub settlement: Option<Settlement>,
     /// `‖b‖₂`.
-    pub rhs_norm: f64,
+    pub b_norm: f64,
     /// The largest residual norm at which the system is considered solved.
     pub residual_threshold: f64,
     /// The predicted work of computing the residual norm and the error bound.

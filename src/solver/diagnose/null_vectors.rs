@@ -175,7 +175,7 @@ impl<'a> PinnedSystem<'a> {
         x: &mut [f64],
         is_negligible: impl Fn(usize, f64, f64) -> bool,
     ) -> Singularity {
-        let (rows, rhs, guessed) = (self.original.rows(), self.original.rhs(), pins.tentative());
+        let (rows, b, guessed) = (self.original.rows(), self.original.b(), pins.tentative());
         let is_proven = self.proves_inconsistency(&guessed, x);
         let null_vector = |pin: &Pin| {
             let mut z = self.solve(Orientation::Normal, [(pin.row, 1.0)])?;
@@ -187,7 +187,7 @@ impl<'a> PinnedSystem<'a> {
         let null_vectors: BTreeMap<usize, Vec<f64>> = few.filter_map(null_vector).collect();
         remove_null_space(pins, &null_vectors, x);
 
-        let scales = convergence::x_scales(&floating::component_roots(rows), rhs, x);
+        let scales = convergence::x_scales(&floating::component_roots(rows), b, x);
         let is_floating = |(_, kind): &(Pin, PinKind)| matches!(kind, PinKind::Floating(_));
         let has_constant_left = pins.is_symmetric && pins.list.iter().all(is_floating);
         let mut has_proof = false;
@@ -195,16 +195,16 @@ impl<'a> PinnedSystem<'a> {
             // Unlike the residual, `wᵀ b` is free of the rounding and iteration errors of `x`.
             let from_left = match kind {
                 PinKind::Floating(part) if has_constant_left => {
-                    let b = Vec::from_iter(part.iter().map(|&row| rhs[row as usize]));
-                    Some(imbalance(&vec![1.0; b.len()], &b))
+                    let loads = Vec::from_iter(part.iter().map(|&row| b[row as usize]));
+                    Some(imbalance(&vec![1.0; loads.len()], &loads))
                 }
                 _ if pins.list.len() > MAX_NULL_VECTORS => None,
-                _ => self.left_vector(*pin).map(|w| imbalance(&w, rhs) / w[pin.row]),
+                _ => self.left_vector(*pin).map(|w| imbalance(&w, b) / w[pin.row]),
             };
             let terms = rows.entries(pin.row).map(|(col, a)| (a, x[col as usize]));
             let residual = from_left
                 .filter(|it| it.is_finite())
-                .unwrap_or_else(|| kernel::error_free::subtract_products(rhs[pin.row], terms));
+                .unwrap_or_else(|| kernel::error_free::subtract_products(b[pin.row], terms));
             let excess =
                 if is_negligible(pin.row, residual, scales[pin.row]) { 0.0 } else { residual };
             // An empty row or a floating component is dependent by construction.
@@ -258,7 +258,7 @@ impl<'a> PinnedSystem<'a> {
             let Some(w) = self.left_vector(*pin) else { return false };
             let noise = ROUNDING_TOLERANCE * kernel::max_abs(&w);
             let cleaned = Vec::from_iter(w.iter().map(|w| if w.abs() > noise { *w } else { 0.0 }));
-            imbalance(&w, self.original.rhs()) != 0.0 && (is_null(&w) || is_null(&cleaned))
+            imbalance(&w, self.original.b()) != 0.0 && (is_null(&w) || is_null(&cleaned))
         })
     }
 
@@ -313,10 +313,10 @@ fn remove_null_space(pins: &Pins, null_vectors: &BTreeMap<usize, Vec<f64>>, x: &
 
 /// Returns `wᵀ b`, or 0 if rounding errors could explain it. Entries of `w` at rounding level are
 /// treated as errors.
-fn imbalance(w: &[f64], rhs: &[f64]) -> f64 {
+fn imbalance(w: &[f64], b: &[f64]) -> f64 {
     let noise = ROUNDING_TOLERANCE * kernel::max_abs(w);
     let (mut sum, mut error) = (0.0, 0.0);
-    for (w, b) in w.iter().zip(rhs) {
+    for (w, b) in w.iter().zip(b) {
         let term = w * b;
         match w.abs() > noise {
             true => (sum, error) = (sum + term, error + ROUNDING_TOLERANCE * term.abs()),

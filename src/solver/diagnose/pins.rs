@@ -114,7 +114,7 @@ impl Pins {
         }
         let added: CsrMatrix = added.to_csr();
         let matrix: CsrMatrix = system.matrix() + &added;
-        LinearSystem::new_unchecked(matrix, system.rhs().to_vec())
+        LinearSystem::new_unchecked(matrix, system.b().to_vec())
     }
 }
 

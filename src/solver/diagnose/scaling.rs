@@ -13,43 +13,43 @@ const MAX_UNSCALED_EXPONENT: i32 = 332;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scaling {
     matrix_exponent: i32,
-    rhs_exponent: i32,
+    b_exponent: i32,
 }
 
 impl Scaling {
     /// Chooses the powers of two that bring the largest entries of `A` and of `b` close to 1, or
     /// returns `None` unless one of them is extreme. O(nnz).
     pub fn for_system(system: &LinearSystem) -> Option<Self> {
-        let exponents = [system.rows().values, system.rhs()].map(exponent);
+        let exponents = [system.rows().values, system.b()].map(exponent);
         (exponents != [0; 2])
-            .then_some(Self { matrix_exponent: exponents[0], rhs_exponent: exponents[1] })
+            .then_some(Self { matrix_exponent: exponents[0], b_exponent: exponents[1] })
     }
 
     /// Returns the scaled copy of `system`.
     pub fn apply(self, system: &LinearSystem) -> LinearSystem {
         let mut scaled = system.clone();
-        let (values, rhs) = scaled.values_mut();
+        let (values, b) = scaled.values_mut();
         values.iter_mut().for_each(|value| *value = ldexp(*value, -self.matrix_exponent));
-        rhs.iter_mut().for_each(|value| *value = ldexp(*value, -self.rhs_exponent));
+        b.iter_mut().for_each(|value| *value = ldexp(*value, -self.b_exponent));
         scaled
     }
 
     /// Converts an entry of the caller's `x` to the solution `x̂` of the internally scaled system.
     /// The result may overflow to infinity or underflow to zero.
     pub fn scale_x(self, x: f64) -> f64 {
-        ldexp(x, self.matrix_exponent - self.rhs_exponent)
+        ldexp(x, self.matrix_exponent - self.b_exponent)
     }
 
     /// Converts an entry of the internally scaled solution `x̂` back to the caller's `x`. The
     /// result may overflow to infinity.
     pub fn unscale_x(self, x: f64) -> f64 {
-        ldexp(x, self.rhs_exponent - self.matrix_exponent)
+        ldexp(x, self.b_exponent - self.matrix_exponent)
     }
 
     /// Converts a residual norm of the internally scaled system back to the caller's scale,
     /// saturating at `f64::MAX`.
     pub fn unscale_norm(self, norm: f64) -> f64 {
-        ldexp(norm, self.rhs_exponent).min(f64::MAX)
+        ldexp(norm, self.b_exponent).min(f64::MAX)
     }
 }
 

@@ -38,7 +38,7 @@ impl Driver {
     /// Returns `‖b − A x‖₂` of the system as it is. For a scaled one it saturates at `f64::MAX`.
     pub(super) fn system_norm(&mut self) -> f64 {
         let measured = self.system.measure();
-        let (mut norm, threshold) = (measured.norm, self.options.tolerance * measured.rhs_norm);
+        let (mut norm, threshold) = (measured.norm, self.options.tolerance * measured.b_norm);
         if !self.is_live && norm <= threshold && threshold < measured.rounding {
             // The rounding errors of the measurement may have cancelled the residual.
             norm = norm.max(kernel::norm2(&self.system.accurate_residual()));
@@ -65,19 +65,19 @@ impl Driver {
                 self.restart();
             }
         }
-        self.rhs_norm = self.system.measure().rhs_norm;
+        self.b_norm = self.system.measure().b_norm;
         self.system_norm()
     }
 
-    pub fn rhs_norm(&self) -> f64 {
-        self.rhs_norm
+    pub fn b_norm(&self) -> f64 {
+        self.b_norm
     }
 
     /// Returns the largest residual norm at which the current version counts as solved.
     pub fn residual_threshold(&self) -> f64 {
         let attained =
             self.settlement.filter(|_| self.is_settled()).map_or(0.0, |it| it.residual_threshold);
-        attained.max(self.options.tolerance * self.rhs_norm)
+        attained.max(self.options.tolerance * self.b_norm)
     }
 
     /// Returns the predicted work of [`residual_norm`](Self::residual_norm) and of a bound.
@@ -141,7 +141,7 @@ impl Driver {
                 sensitivity,
             ),
         };
-        let threshold = self.options.tolerance * self.rhs_norm;
+        let threshold = self.options.tolerance * self.b_norm;
         let accuracy = Accuracy {
             error_bound,
             accuracy_warning: warning.filter(|_| is_balanced).map(str::to_owned),
@@ -216,7 +216,7 @@ impl Driver {
             Some(factor) if is_settled && factor.condition().is_ill_conditioned() => {
                 let system = self.system.storage().compressed();
                 f64::EPSILON / 2.0
-                    * factor.condition_for(system.rows(), system.rhs(), self.system.x())
+                    * factor.condition_for(system.rows(), system.b(), self.system.x())
             }
             Some(_) | None => 0.0,
         };
@@ -224,7 +224,7 @@ impl Driver {
             return (proven, sensitivity);
         }
         let error = match self.attempt.refinement {
-            _ if measured.rhs_norm == 0.0 && measured.x_max == 0.0 => Some(0.0),
+            _ if measured.b_norm == 0.0 && measured.x_max == 0.0 => Some(0.0),
             Some(refinement) => refinement.error_estimate(measured.x_max),
             None if is_settled => self.settled_error(proven.kind == BoundKind::Proven),
             None if self.system.order() <= MAX_CHECKED_ORDER && !self.is_live => {
@@ -270,7 +270,7 @@ impl Driver {
         let measured = self.system.measure();
         // Iterations do not reveal errors in directions that barely affect the residual.
         let unobserved = self.options.tolerance * measured.x_max;
-        let gain = self.gain.max(measured.x_max / (measured.rhs_norm + measured.norm));
+        let gain = self.gain.max(measured.x_max / (measured.b_norm + measured.norm));
         Some(SAFETY_FACTOR * gain * (measured.norm + measured.rounding) + unobserved)
             .filter(|_| gain > 0.0)
     }
@@ -291,15 +291,15 @@ impl Driver {
         let (system, mut x) = (self.system.storage().compressed(), self.system.x().to_vec());
         let (operator, refinement) =
             ((system.rows(), Orientation::Normal), &mut [Refinement::INITIAL]);
-        factor.refine(operator, [system.rhs()], x.as_chunks_mut().0, refinement, u32::MAX);
+        factor.refine(operator, [system.b()], x.as_chunks_mut().0, refinement, u32::MAX);
         let remaining = refinement[0].error_estimate(kernel::max_abs(&x));
         kernel::add_scaled(&mut x, -1.0, self.system.x());
         Some(remaining.map(|remaining| remaining + kernel::max_abs(&x)))
     }
 
-    /// Returns `‖A⁻¹ rhs‖∞`, or `None` if the solve fails.
-    fn solution_size(&mut self, rhs: Vec<f64>, tolerance: f64) -> Option<f64> {
-        let system = LinearSystem::new(self.system.merged().matrix().clone(), rhs).ok()?;
+    /// Returns `‖A⁻¹ b‖∞`, or `None` if the solve fails.
+    fn solution_size(&mut self, b: Vec<f64>, tolerance: f64) -> Option<f64> {
+        let system = LinearSystem::new(self.system.merged().matrix().clone(), b).ok()?;
         let options = Options { tolerance, ..self.options.clone() };
         let mut inner = Self::new(system, None, None, options, Mode::Once).ok()?;
         inner.borrow_method(self, |inner| inner.run_within(&mut { u64::MAX }, || true));

@@ -12,14 +12,14 @@ use crate::analysis::Analysis;
 use crate::sparse::kernel;
 use crate::sparse::system::LinearSystem;
 use crate::system::{Edits, Storage, System};
-use crate::types::update::{EntryIndex, PlannedEdit, RhsIndex};
+use crate::types::update::{BIndex, EntryIndex, PlannedEdit};
 
 /// The edits that were accepted after the solve of an earlier version began. It has at most one
 /// record per entry of the system.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// The current `b`, or nothing if `rows`, which lists where it may differ, is empty.
-    rhs: Vec<f64>,
+    b: Vec<f64>,
     rows: BTreeSet<usize>,
     entries: BTreeMap<EntryIndex, f64>,
     /// The number of `entries` for which the system has no place yet.
@@ -48,11 +48,11 @@ impl Backlog {
     }
 
     pub fn add(&mut self, edits: &Edits, system: &System) {
-        if self.rows.is_empty() && !edits.rhs.is_empty() {
-            self.rhs = system.storage().rhs().to_vec();
+        if self.rows.is_empty() && !edits.b.is_empty() {
+            self.b = system.storage().b().to_vec();
         }
-        for edit in &edits.rhs {
-            self.rhs[edit.position.row] = edit.value;
+        for edit in &edits.b {
+            self.b[edit.position.row] = edit.value;
             self.rows.insert(edit.position.row);
         }
         self.entries.extend(edits.entries.iter().map(|edit| (edit.position, edit.value)));
@@ -62,28 +62,28 @@ impl Backlog {
     /// Returns the edits that turn `system` into the current version.
     pub fn to_edits(&self, system: &System) -> Edits {
         let storage = system.storage();
-        let rhs = |&row: &usize| {
-            let (current, value) = (storage.rhs()[row], self.rhs[row]);
-            PlannedEdit { position: RhsIndex { row }, slot: (), current, value }
+        let b = |&row: &usize| {
+            let (current, value) = (storage.b()[row], self.b[row]);
+            PlannedEdit { position: BIndex { row }, slot: (), current, value }
         };
         let entry = |(&position, &value): (&EntryIndex, _)| {
             let stored = storage.get(position.row, position.col);
             PlannedEdit { position, slot: stored.is_some(), current: stored.unwrap_or(0.0), value }
         };
-        let (rhs, entries) = (self.rows.iter().map(rhs), self.entries.iter().map(entry));
-        let mut edits = Edits { rhs: rhs.collect(), entries: entries.collect() };
+        let (b, entries) = (self.rows.iter().map(b), self.entries.iter().map(entry));
+        let mut edits = Edits { b: b.collect(), entries: entries.collect() };
         edits.retain_changes();
         edits
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        (8 * self.rhs.len() + 16 * self.rows.len() + 48 * self.entries.len()) as u64
+        (8 * self.b.len() + 16 * self.rows.len() + 48 * self.entries.len()) as u64
     }
 }
 
 impl View {
     pub fn memory_bytes(&self) -> u64 {
-        let undo = self.undo.as_ref().map_or(0, |it| 40 * (it.rhs.len() + it.entries.len()));
+        let undo = self.undo.as_ref().map_or(0, |it| 40 * (it.b.len() + it.entries.len()));
         (undo + 8 * self.x.as_ref().map_or(0, Vec::len)) as u64
     }
 }
@@ -107,14 +107,14 @@ impl Driver {
     /// Returns a system with the current `A`, the current `b`, their [`System::quotient`], and the
     /// entries that its measurement has read. A backlog of edits of `b` alone is not written, because
     /// that would require a new measurement.
-    pub fn current_with_rhs(&mut self) -> Option<(&System, &[f64], f64, u64)> {
+    pub fn current_with_b(&mut self) -> Option<(&System, &[f64], f64, u64)> {
         // A measurement rewrites `r`. Only a run is unaffected by that, because it has its own copy.
         self.system.scaling().filter(|_| self.is_live && self.run.is_some())?;
         if self.backlog.has_entries() {
             self.current();
         }
         let (cost, quotient) = (self.system.measure_cost(), self.system.quotient()?);
-        let (old, new, w) = (self.system.storage().rhs(), self.rhs(), self.system.scaling()?.w());
+        let (old, new, w) = (self.system.storage().b(), self.b(), self.system.scaling()?.w());
         let changes = self.backlog.rows.iter().map(|&row| (new[row] - old[row]).abs() / w[row]);
         let change = mul_up(changes.fold(0.0, f64::max).next_up(), 1.0 + 4.0 * f64::EPSILON);
         Some((&self.system, new, add_up(quotient, change), cost))
@@ -179,8 +179,8 @@ impl Driver {
         self.system.nonzeros() + self.backlog.new_entries
     }
 
-    pub fn rhs(&self) -> &[f64] {
-        if self.backlog.rows.is_empty() { self.system.storage().rhs() } else { &self.backlog.rhs }
+    pub fn b(&self) -> &[f64] {
+        if self.backlog.rows.is_empty() { self.system.storage().b() } else { &self.backlog.b }
     }
 
     /// Returns `A[row, col]` if it is stored.
@@ -214,7 +214,7 @@ impl Driver {
             return self.system.storage().to_system();
         }
         let mut storage = Storage::new(self.system.storage().to_system());
-        storage.rhs_mut().copy_from_slice(self.rhs());
+        storage.b_mut().copy_from_slice(self.b());
         self.backlog.entries.iter().for_each(|(it, &value)| _ = storage.set(it.row, it.col, value));
         storage.into_system()
     }

@@ -93,7 +93,7 @@ impl Driver {
             self.system.rescan();
         }
         let norm = self.system.measure().norm;
-        if norm.is_nan() || norm > self.rhs_norm {
+        if norm.is_nan() || norm > self.b_norm {
             self.system.x_mut().fill(0.0);
         }
         self.restart();
@@ -140,7 +140,7 @@ impl Driver {
         self.begin();
         if is_running && !self.is_live {
             self.attempt.first_iteration = first_iteration;
-            self.surrogate.iter_mut().for_each(|surrogate| surrogate.has_old_rhs = false);
+            self.surrogate.iter_mut().for_each(|surrogate| surrogate.has_old_b = false);
         }
         self.plan();
     }

@@ -74,7 +74,7 @@ impl Driver {
     /// Returns the compressed part of the system as the input of a method.
     pub(super) fn problem(&self) -> Problem<'_> {
         let system = self.system.storage().compressed();
-        let problem = Problem::new(system.rows(), system.rhs(), &self.cancel);
+        let problem = Problem::new(system.rows(), system.b(), &self.cancel);
         let max_memory_bytes = self.options.max_memory_bytes;
         Problem { iteration: self.iterations, max_memory_bytes, ..problem }
     }
@@ -97,7 +97,7 @@ impl Driver {
         self.x_moves(Origin::Unsolved);
         let budget = self.push_budget().saturating_sub(self.attempt.work) / PUSH_WEIGHT;
         let max_entries = budget.clamp(1, SLICE_ENTRIES / PUSH_WEIGHT);
-        let work = self.push.run(&mut self.system, &self.attempt.goal, self.rhs_norm, max_entries);
+        let work = self.push.run(&mut self.system, &self.attempt.goal, self.b_norm, max_entries);
         // A push counts as one iteration, and not against the limit of the method after it.
         self.iterations += u64::from(self.attempt.work == 0);
         self.attempt.first_iteration = self.iterations;
@@ -149,8 +149,7 @@ impl Driver {
         let is_first = self.attempt.is_first || goal.aim < 1.0;
         let mut refinement = Refinement::INITIAL;
         // A guess that solves the system is only refined.
-        let is_solved =
-            |system: &mut System| system.measure().norm <= goal.tolerance * self.rhs_norm;
+        let is_solved = |system: &mut System| system.measure().norm <= goal.tolerance * self.b_norm;
         let has_guess =
             is_first && self.attempt.rounds == 0 && kernel::max_abs(self.system.x()) > 0.0;
         let keeps_guess = has_guess && is_solved(&mut self.system);
@@ -162,7 +161,7 @@ impl Driver {
                 edited.iter().for_each(|&row| step[row as usize] = self.system.r()[row as usize]);
                 factor.solve_sparse(edited.iter().copied(), step.as_chunks_mut::<1>().0);
             } else {
-                step.extend_from_slice(self.system.storage().rhs());
+                step.extend_from_slice(self.system.storage().b());
                 factor.solve(step.as_chunks_mut::<1>().0, Orientation::Normal);
             }
             let size = kernel::max_abs(&step);
@@ -181,12 +180,12 @@ impl Driver {
                 && error <= MAX_UNREFINED_ERROR * measured.x_max
                 && self.system.judge(&goal, Scope::Global) == Verdict::Solved
         };
-        if !is_accurate && self.system.storage().rhs().iter().any(|b| *b != 0.0) {
+        if !is_accurate && self.system.storage().b().iter().any(|b| *b != 0.0) {
             let max_steps = self.iterations_left().try_into().unwrap_or(u32::MAX);
             let (system, x) = self.system.split_mut();
             let operator = (system.rows(), Orientation::Normal);
             let refinements = std::array::from_mut(&mut refinement);
-            factor.refine(operator, [system.rhs()], x.as_chunks_mut().0, refinements, max_steps);
+            factor.refine(operator, [system.b()], x.as_chunks_mut().0, refinements, max_steps);
             self.attempt.refinement = Some(refinement);
         }
         work += Work::from_entries(self.factor_solve_cost()) * u64::from(refinement.count);
@@ -274,7 +273,7 @@ impl Driver {
     fn start_run(&mut self) -> Result<(), Result<(), Halt>> {
         let (goal, name) = (self.attempt.goal, self.choice.candidate.method);
         let mut measured = self.system.norms();
-        let is_useful = measured.norm * f64::EPSILON <= measured.rhs_norm;
+        let is_useful = measured.norm * f64::EPSILON <= measured.b_norm;
         if self.attempt.rounds == 0 && !is_useful {
             // Removing this `x` would take more digits than a run has.
             self.x_moves(Origin::Unsolved);
@@ -331,7 +330,7 @@ impl Driver {
         let (system, share) = (&self.system, target.norm / (limits.len() as f64).sqrt());
         let mask = |(row, limit): (usize, f64)| {
             let limit =
-                limit.max(goal.row_limit(system.storage().rhs()[row].abs())).min(goal.update_limit);
+                limit.max(goal.row_limit(system.storage().b()[row].abs())).min(goal.update_limit);
             let (r, slack) = (system.r()[row], system.storage().residual(row, system.x()).slack);
             // At the floor, the noise is all that is left to work on.
             let floor = if self.attempt.verdict == Verdict::AtFloor { 0.0 } else { slack };

@@ -348,7 +348,7 @@ impl Driver {
         let (residual_norm, measured) = (self.system_norm(), *self.system.last_measurement());
         let factor =
             self.factor.as_ref().filter(|factor| factor.is_ready() && self.choice.is_direct());
-        let is_hopeless = measured.rounding > measured.rhs_norm
+        let is_hopeless = measured.rounding > measured.b_norm
             || factor.is_some_and(|factor| factor.condition().is_ill_conditioned());
         let reason = match reason {
             // More iterations would not help if a factorization has found the matrix singular.
@@ -376,7 +376,7 @@ impl Driver {
         };
         self.push.clear();
         if self.backlog.is_empty() {
-            self.rhs_norm = self.system.last_measurement().rhs_norm;
+            self.b_norm = self.system.last_measurement().b_norm;
         }
         self.activity.has_run_ended |= !self.backlog.is_empty();
         self.state = state;

@@ -76,7 +76,7 @@ pub(crate) struct Driver {
     is_live: bool,
     /// The current version, with its `‖b‖₂`, and the limit on its number of entries.
     version: u64,
-    rhs_norm: f64,
+    b_norm: f64,
     max_entries: usize,
     /// The number of stored entries when the explicit zeros among them were last counted.
     counted_entries: usize,
@@ -245,7 +245,7 @@ impl Driver {
         let guess = validate_guess(guess, system.order())?;
         let scaling =
             Scaling::for_system(&system).filter(|_| mode != Mode::Restored && role == Role::Main);
-        let (has_guess, rhs_norm) = (guess.is_some(), kernel::norm2(system.rhs()));
+        let (has_guess, b_norm) = (guess.is_some(), kernel::norm2(system.b()));
         let x = guess.unwrap_or_else(|| huge_pages::zeros(system.order()));
         let max_entries = update::growth_limit(system.nonzeros(), &options);
         // In time stepping, the error of the first solution carries into every later state.
@@ -263,7 +263,7 @@ impl Driver {
             mode,
             is_live: false,
             version: 0,
-            rhs_norm,
+            b_norm,
             max_entries,
             state: State::Solving(Engine::Iteration),
             attempt: Attempt { is_first: true, ..Attempt::new(0, goal, 0) },
@@ -304,8 +304,8 @@ impl Driver {
 
     /// Replaces the guess by zero if it would only do harm, and returns the reason.
     fn discard_useless_guess(&mut self) -> Option<String> {
-        let reason = match self.system.measure().norm / self.rhs_norm {
-            _ if self.rhs_norm == 0.0 => "b = 0, so x = 0 is a solution".to_owned(),
+        let reason = match self.system.measure().norm / self.b_norm {
+            _ if self.b_norm == 0.0 => "b = 0, so x = 0 is a solution".to_owned(),
             ..=MAX_GUESS_RESIDUAL => return None,
             _ => format!("its relative residual exceeds {MAX_GUESS_RESIDUAL:e}"),
         };
@@ -321,7 +321,7 @@ impl Driver {
             State::Solving(Engine::Factor) => self.choice.class.is_nonsingular,
             _ => self.surrogate.is_none(),
         };
-        if may_skip && (has_guess || self.rhs_norm == 0.0) {
+        if may_skip && (has_guess || self.b_norm == 0.0) {
             let (goal, measurement) = (self.attempt.goal, self.system.measure());
             let is_solved = measurement.norm <= goal.aim * goal.threshold(&measurement)
                 && self.system.judge(&goal, Scope::Global) == Verdict::Solved;

@@ -304,21 +304,21 @@ mod tests {
     fn finds_scaling_for_badly_scaled_rows() {
         let system = gallery::poisson_2d(12, 1).unwrap();
         let scales = [1e-150, 1e150, 1.0, 1e-280, 1e280];
-        let (mut matrix, rhs) = system.into_parts();
+        let (mut matrix, b) = system.into_parts();
         for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
             entries.iter_mut().for_each(|(_, value)| *value *= scales[row % scales.len()]);
         }
-        assert_found(LinearSystem::new(matrix, rhs).unwrap());
+        assert_found(LinearSystem::new(matrix, b).unwrap());
     }
 
     #[test]
     fn detects_non_h_matrix() {
         // With 2.9 on the diagonal and up to four entries of −1 per row, ⟨A⟩ is indefinite.
-        let (mut matrix, rhs) = gallery::poisson_2d(6, 1).unwrap().into_parts();
+        let (mut matrix, b) = gallery::poisson_2d(6, 1).unwrap().into_parts();
         for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
             entries.iter_mut().filter(|(col, _)| *col == row).for_each(|(_, value)| *value = 2.9);
         }
-        let system = LinearSystem::new(matrix, rhs).unwrap();
+        let system = LinearSystem::new(matrix, b).unwrap();
         let error = find(system.rows(), SearchLimits::default()).unwrap_err();
         assert!(error.disproves_h_matrix(), "{error}");
     }

@@ -97,7 +97,7 @@ impl SetupJob {
     /// Runs the setup. The result depends only on the snapshot, unless the solver is cancelled:
     /// factorizations, multigrid setups and searches then stop within milliseconds.
     pub fn run(self) -> SetupResult {
-        let problem = Problem::new(self.snapshot.rows(), self.snapshot.rhs(), &self.cancel);
+        let problem = Problem::new(self.snapshot.rows(), self.snapshot.b(), &self.cancel);
         self.setup.run(&Problem { max_memory_bytes: self.max_memory_bytes, ..problem })
     }
 }

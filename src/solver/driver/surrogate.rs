@@ -20,7 +20,7 @@ pub(super) struct Surrogate {
     pub driver: Driver,
     mapping: Mapping,
     /// Whether `b` may have changed since the copy was made.
-    pub has_old_rhs: bool,
+    pub has_old_b: bool,
 }
 
 #[derive(Debug)]
@@ -112,7 +112,7 @@ impl Driver {
         driver.set_cancel_token(self.cancel.clone());
         driver.start_at(0, self.iterations);
         (self.choice, self.validity) = (driver.choice.clone(), Validity::Current);
-        self.surrogate = Some(Box::new(Surrogate { driver, mapping, has_old_rhs: false }));
+        self.surrogate = Some(Box::new(Surrogate { driver, mapping, has_old_b: false }));
         self.enter(Engine::Surrogate);
     }
 
@@ -144,8 +144,8 @@ impl Driver {
 
     pub(super) fn step_surrogate(&mut self) -> Step {
         let surrogate = self.surrogate.as_mut().expect("the engine has its surrogate");
-        if std::mem::take(&mut surrogate.has_old_rhs) && !surrogate.is_scaled() {
-            surrogate.driver.overwrite(None, Some(self.system.storage().rhs()));
+        if std::mem::take(&mut surrogate.has_old_b) && !surrogate.is_scaled() {
+            surrogate.driver.overwrite(None, Some(self.system.storage().b()));
         }
         let step = surrogate.driver.step(false);
         self.iterations = surrogate.driver.iterations;
@@ -198,10 +198,10 @@ impl Driver {
                 let (original, factor) = (system.merged(), inner.current_factor().map(|it| &**it));
                 let pinned =
                     PinnedSystem::new(original, inner.system.storage().compressed().rows(), factor);
-                let threshold = options.tolerance * inner.rhs_norm;
+                let threshold = options.tolerance * inner.b_norm;
                 let is_negligible = |row, residual: f64, x_max| {
                     let (norm, b) =
-                        (convergence::row_norm(original.rows(), row), original.rhs()[row]);
+                        (convergence::row_norm(original.rows(), row), original.b()[row]);
                     residual.abs()
                         <= threshold.min(convergence::row_limit(norm, b, x_max, options.tolerance))
                 };
@@ -245,7 +245,7 @@ impl Driver {
             if is_exact { Verdict::Solved } else { self.system.judge(&goal, Scope::Global) };
         // A pinned row collects the rounding errors of all others, so only the norm shows its floor.
         let measured = self.system.measure();
-        let is_at_floor = (measured.norm..=measured.rhs_norm).contains(&measured.rounding);
+        let is_at_floor = (measured.norm..=measured.b_norm).contains(&measured.rounding);
         match (failure, verdict) {
             (None, Verdict::Solved | Verdict::AtFloor) => self.settle(Engine::Surrogate, work),
             (None, Verdict::RowsSolved) if (is_accurate || is_at_floor) && !is_scaled => {

@@ -68,13 +68,13 @@ impl Driver {
     /// Returns the errors of the invalid edits. Nothing is changed in that case.
     pub fn apply(&mut self, update: &Update) -> Result<(), Vec<UpdateError>> {
         let capacity = (self.nonzeros(), self.max_entries);
-        let mut edits = Edits::plan(update, self.rhs(), |row, col| self.entry(row, col), capacity)?;
-        self.count_update(edits.rhs.len(), edits.entries.len());
+        let mut edits = Edits::plan(update, self.b(), |row, col| self.entry(row, col), capacity)?;
+        self.count_update(edits.b.len(), edits.entries.len());
         self.activity.updates.new_entries +=
             edits.entries.iter().filter(|it| !it.slot).count() as u64;
         edits.retain_changes();
-        let squares = edits.rhs.iter().map(|it| (it.value - it.current) * (it.value + it.current));
-        self.rhs_norm = (self.rhs_norm.powi(2) + squares.sum::<f64>()).max(0.0).sqrt();
+        let squares = edits.b.iter().map(|it| (it.value - it.current) * (it.value + it.current));
+        self.b_norm = (self.b_norm.powi(2) + squares.sum::<f64>()).max(0.0).sqrt();
         if !edits.entries.is_empty() {
             self.analysis = OnceLock::new();
         }
@@ -95,18 +95,18 @@ impl Driver {
     /// # Errors
     /// Same as [`apply`](Self::apply).
     pub fn grow_for(&mut self, update: &Update, order: usize) -> Result<(), Vec<UpdateError>> {
-        let (old, mut rhs) = (self.order(), self.rhs().to_vec());
+        let (old, mut b) = (self.order(), self.b().to_vec());
         let (nonzeros, max_entries) = (self.nonzeros() + order - old, self.max_entries);
         if nonzeros > max_entries {
             let error = EditError::TooManyEntries { max_entries };
             return Err(vec![UpdateError { field: UpdateField::Entries, index: 0, error }]);
         }
-        rhs.resize(order, 0.0);
+        b.resize(order, 0.0);
         let entry = |row: usize, col| match row.max(col) < old {
             true => self.entry(row, col),
             false => (row == col).then_some(1.0),
         };
-        Edits::plan(update, &rhs, entry, (nonzeros, max_entries))?;
+        Edits::plan(update, &b, entry, (nonzeros, max_entries))?;
         self.catch_up();
         self.begin();
         self.rebuild(order);
@@ -163,15 +163,15 @@ impl Driver {
     fn commit(&mut self, edits: &Edits) {
         self.begin();
         let x = self.system.x();
-        let rhs = edits.rhs.iter().map(|it| (it.position.row, it.value - it.current));
+        let b = edits.b.iter().map(|it| (it.position.row, it.value - it.current));
         let entries = edits.entries.iter();
         let entries =
             entries.map(|it| (it.position.row, (it.value - it.current) * x[it.position.col]));
-        self.limit_residual(&Vec::from_iter(rhs.chain(entries)));
+        self.limit_residual(&Vec::from_iter(b.chain(entries)));
         let indices = self.system.write(edits);
         self.update_method(edits, indices);
         edits.rows().for_each(|row| self.push.enqueue(row, self.system.order()));
-        self.attempt.is_bulk |= 2 * edits.rhs.len() > self.system.order();
+        self.attempt.is_bulk |= 2 * edits.b.len() > self.system.order();
         if !edits.entries.is_empty() {
             self.record_entries(edits);
             self.system.compact();
@@ -184,7 +184,7 @@ impl Driver {
     /// Ends the version without moving `x` if that still meets the tolerance, and nothing more is
     /// asked.
     fn skip_negligible_edits(&mut self) {
-        let limit = self.options.tolerance * self.rhs_norm;
+        let limit = self.options.tolerance * self.b_norm;
         let is_small = |row: &u32| self.system.r()[*row as usize].abs() <= limit;
         if self.options.update_tolerance == 0.0
             && self.origin >= Origin::Solved
@@ -199,17 +199,17 @@ impl Driver {
 
     /// Replaces the values of `A` on the pattern of [`merged`](Self::merged), `b`, or both. They
     /// must be valid for a live system. O(nnz + n), or O(n) for `b` alone.
-    pub fn overwrite(&mut self, values: Option<&[f64]>, rhs: Option<&[f64]>) {
+    pub fn overwrite(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
         self.catch_up();
-        self.count_update(rhs.map_or(0, <[f64]>::len), values.map_or(0, <[f64]>::len));
+        self.count_update(b.map_or(0, <[f64]>::len), values.map_or(0, <[f64]>::len));
         self.begin();
-        let changes = self.system.residual_changes(values, rhs);
+        let changes = self.system.residual_changes(values, b);
         match self.system.is_connected() {
             true => self.limit_part(self.system.total_change(&changes)),
             false => self.limit_residual(&Vec::from_iter(changes.into_iter().enumerate())),
         }
-        self.system.overwrite(values, rhs);
-        self.rhs_norm = kernel::norm2(self.system.storage().rhs());
+        self.system.overwrite(values, b);
+        self.b_norm = kernel::norm2(self.system.storage().b());
         (self.origin, self.attempt.is_bulk) = (Origin::Unsolved, true);
         if let Some(values) = values {
             self.system.restore_redundancy();
@@ -252,7 +252,7 @@ impl Driver {
             }
         };
         (self.accuracy, self.singularity, self.has_lost_job) = Default::default();
-        self.surrogate.iter_mut().for_each(|surrogate| surrogate.has_old_rhs = true);
+        self.surrogate.iter_mut().for_each(|surrogate| surrogate.has_old_b = true);
     }
 
     /// Lowers the limit of the goal for an update that makes these `changes` of residuals, each a

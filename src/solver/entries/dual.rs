@@ -26,7 +26,7 @@ pub(crate) fn correct_entry<S: EntrySource>(
 ) -> Option<CorrectedEntry> {
     let (mut correction, mut magnitude, mut error) = (0.0, 0.0, 0.0);
     for (row, z_k) in z.iter().enumerate() {
-        let residual = source.rhs(row);
+        let residual = source.b(row);
         let term = z_k * residual.value;
         correction += term;
         magnitude += term.abs();

@@ -23,8 +23,8 @@ pub(crate) fn estimate(
     workspace: &mut PushWorkspace,
 ) -> Option<Estimates> {
     let accuracy = AccuracyTarget::Relative(driver.options().tolerance);
-    let (system, rhs, quotient, measured_entries) = driver.current_with_rhs()?;
-    let (source, scaling) = (LiveSource { system, rhs }, system.scaling()?);
+    let (system, b, quotient, measured_entries) = driver.current_with_b()?;
+    let (source, scaling) = (LiveSource { system, b }, system.scaling()?);
     let (max_entries, deadline) = (max_entries / rows.len().max(1) as u64, Deadline::NEVER);
     let estimate = |&row: &u32| {
         let (entry, relaxation) = (row as usize, 1.0);
@@ -48,12 +48,12 @@ pub(crate) fn estimate(
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LiveSource<'a> {
     system: &'a System,
-    rhs: &'a [f64],
+    b: &'a [f64],
 }
 
 impl<'a> LiveSource<'a> {
     pub fn new(system: &'a System) -> Self {
-        Self { system, rhs: system.storage().rhs() }
+        Self { system, b: system.storage().b() }
     }
 }
 
@@ -75,9 +75,9 @@ impl EntrySource for LiveSource<'_> {
         self.system.storage().row(row)
     }
 
-    fn rhs(self, row: usize) -> Residual {
+    fn b(self, row: usize) -> Residual {
         let terms = self.row(row).map(|(col, value)| (value, self.system.x()[col as usize]));
-        Residual::from_terms(self.rhs[row], terms)
+        Residual::from_terms(self.b[row], terms)
     }
 
     fn base(self, entry: usize) -> f64 {

@@ -79,7 +79,7 @@ pub(super) struct BackwardPush<'a, S> {
     estimate: f64,
     estimate_magnitude: f64,
     /// Bound on the error of the estimate due to rounding in `b − A x`.
-    rhs_slack: f64,
+    b_slack: f64,
     /// `Σ v_j (|a_kj t| + |s_j|)` over all writes to `s`, where `t` is the step of the push. Used
     /// to bound the rounding error of `s`.
     written_magnitude: f64,
@@ -107,7 +107,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
             potential: query.scaling.v()[query.entry],
             estimate: 0.0,
             estimate_magnitude: 0.0,
-            rhs_slack: 0.0,
+            b_slack: 0.0,
             written_magnitude: 0.0,
             touched_entries: 0,
             pushes: 0,
@@ -185,11 +185,11 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         if !step.is_normal() {
             return;
         }
-        let rhs = source.rhs(row);
-        let term = step * rhs.value;
+        let b = source.b(row);
+        let term = step * b.value;
         self.estimate += term;
         self.estimate_magnitude += term.abs();
-        self.rhs_slack += step.abs() * rhs.slack;
+        self.b_slack += step.abs() * b.slack;
         let mut entries = 0;
         for (col, value) in source.row(row) {
             entries += 1;
@@ -240,11 +240,11 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         let s_slack = add_up(mul_up(2.0 * f64::EPSILON, self.written_magnitude), underflow);
         let terms = usize::try_from(self.pushes).unwrap_or(usize::MAX);
         let sum = sum_slack(terms, self.estimate_magnitude);
-        let rhs_slack = add_up(self.rhs_slack, sum_slack(terms, self.rhs_slack));
+        let b_slack = add_up(self.b_slack, sum_slack(terms, self.b_slack));
         PushBounds {
             estimate: self.estimate,
             remainder: mul_up(quotient, self.remainder().1),
-            slack: add_up(mul_up(quotient, s_slack), add_up(sum, rhs_slack)),
+            slack: add_up(mul_up(quotient, s_slack), add_up(sum, b_slack)),
         }
     }
 

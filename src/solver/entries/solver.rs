@@ -288,7 +288,7 @@ impl<'a> EntrySolver<'a> {
             return Ok(None);
         };
         let share = push_context.push_budget / remaining_queries.max(1) as u64;
-        let basis = Basis::Rhs { rhs: system.rhs() };
+        let basis = Basis::B { b: system.b() };
         let query = EntryQuery {
             source: CsrSource { rows: system.rows(), basis },
             scaling: &push_context.scaling,
@@ -341,7 +341,7 @@ impl PushContext {
         let rows = system.rows();
         let scaling = ScalingVector::verify(rows, vec![1.0; system.order()]).ok()?;
         let relative_gap = scaling.min_relative_gap(rows);
-        let quotients = system.rhs().iter().zip(scaling.w()).map(|(b, w)| div_up(b.abs(), *w));
+        let quotients = system.b().iter().zip(scaling.w()).map(|(b, w)| div_up(b.abs(), *w));
         let quotient = quotients.fold(0.0, f64::max);
         if relative_gap < MIN_RELATIVE_GAP || !quotient.is_finite() {
             return None;

@@ -20,7 +20,7 @@ pub trait EntrySource: Copy {
     fn row(self, row: usize) -> impl Iterator<Item = (u32, f64)>;
 
     /// Returns one entry of the effective right-hand side: `b`, or `b − A x` if an `x` is known.
-    fn rhs(self, row: usize) -> Residual;
+    fn b(self, row: usize) -> Residual;
 
     /// Returns entry `entry` of the known approximate solution `x`, or 0 if there is none. The
     /// estimated correction is added to it.
@@ -43,11 +43,11 @@ pub struct CsrSource<'a> {
 #[derive(Debug, Clone, Copy)]
 pub enum Basis<'a> {
     /// No approximate solution is known, so entries are computed from `b`.
-    Rhs { rhs: &'a [f64] },
+    B { b: &'a [f64] },
     /// An approximate solution `x` is known. Its error is computed from `b − A x`, which is
     /// evaluated on demand for each row.
     #[cfg_attr(not(test), expect(dead_code, reason = "only tests construct it"))]
-    Solution { rhs: &'a [f64], x: &'a [f64] },
+    Solution { b: &'a [f64], x: &'a [f64] },
 }
 
 impl EntrySource for CsrSource<'_> {
@@ -72,24 +72,24 @@ impl EntrySource for CsrSource<'_> {
     }
 
     #[inline(always)]
-    fn rhs(self, row: usize) -> Residual {
+    fn b(self, row: usize) -> Residual {
         match self.basis {
-            Basis::Rhs { rhs } => Residual { value: rhs[row], slack: 0.0 },
-            Basis::Solution { rhs, x } => Residual::from_row(self.rows, row, rhs, x),
+            Basis::B { b } => Residual { value: b[row], slack: 0.0 },
+            Basis::Solution { b, x } => Residual::from_row(self.rows, row, b, x),
         }
     }
 
     fn base(self, entry: usize) -> f64 {
         match self.basis {
-            Basis::Rhs { .. } => 0.0,
+            Basis::B { .. } => 0.0,
             Basis::Solution { x, .. } => x[entry],
         }
     }
 
     fn lengths(self) -> Vec<(&'static str, usize)> {
         match self.basis {
-            Basis::Rhs { rhs } => vec![("rhs", rhs.len())],
-            Basis::Solution { rhs, x } => vec![("rhs", rhs.len()), ("x", x.len())],
+            Basis::B { b } => vec![("b", b.len())],
+            Basis::Solution { b, x } => vec![("b", b.len()), ("x", x.len())],
         }
     }
 }

@@ -66,13 +66,13 @@ fn terminal_sample<S: EntrySource>(
     total: f64,
     off_diagonal: f64,
 ) -> WalkSample {
-    let rhs = query.source.rhs(row);
+    let b = query.source.b(row);
     let min_gap = query.scaling.w()[row];
     let gap = (total - off_diagonal).max(min_gap);
     let gap_slack = sum_slack(query.source.row_len(row), total + off_diagonal);
-    let value = rhs.value / gap;
+    let value = b.value / gap;
     let rounding = 4.0 * f64::EPSILON * value.abs() + f64::MIN_POSITIVE;
-    let slack = value.abs() * (gap_slack / min_gap) + rhs.slack / min_gap + rounding;
+    let slack = value.abs() * (gap_slack / min_gap) + b.slack / min_gap + rounding;
     WalkSample { value: sign * value, slack: slack * (1.0 + 8.0 * f64::EPSILON) }
 }
 

@@ -166,7 +166,7 @@ impl Error {
                 | NetworkField::Edges
                 | NetworkField::B
                 | NetworkField::Outputs => ErrorKind::InvalidSystem,
-                NetworkField::Rhs
+                NetworkField::BEdits
                 | NetworkField::Entries
                 | NetworkField::EdgeEdits
                 | NetworkField::NewOutputs

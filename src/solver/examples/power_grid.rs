@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (buses, start) = (solver.order(), Instant::now());
     for update in 0..UPDATES as usize {
         let (from, to) = (update * 7_919 % buses, update * 104_729 % buses);
-        solver.apply(Update::new().add_rhs(from, 0.01).add_rhs(to, -0.01))?;
+        solver.apply(Update::new().add_b(from, 0.01).add_b(to, -0.01))?;
         solver.settle()?;
     }
     println!("{UPDATES} load changes, {:.0?} each", start.elapsed() / UPDATES);

@@ -33,7 +33,7 @@ fn main() -> Result<(), Error> {
             let bound = solver.error_bound();
             println!("step {step:3}: center {:.6} ± {bound}, total heat {heat:.6}", u[center]);
         }
-        solver.apply(Update::new().set_rhs_range(0, &u))?;
+        solver.apply(Update::new().set_b_range(0, &u))?;
     }
     Ok(())
 }

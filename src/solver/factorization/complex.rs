@@ -81,7 +81,7 @@ impl ComplexFactorization {
         let sign = if orientation == Orientation::Normal { 1.0 } else { -1.0 };
         let parts = Vec::from_iter(b.iter().flat_map(|it| [it.re, sign * it.im]));
         let solution = self.0.solve_blocks(None, &parts, orientation, cancel).map_err(|error| {
-            super::blame_rhs(
+            super::blame_b(
                 error,
                 &Vec::from_iter(b.iter().map(|it| if it.re.is_finite() { it.im } else { it.re })),
             )

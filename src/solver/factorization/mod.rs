@@ -247,7 +247,7 @@ impl Factorization {
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
         check_block_length(b.len(), self.order())?;
-        self.solve_blocks(owner, b, orientation, cancel).map_err(|error| blame_rhs(error, b))
+        self.solve_blocks(owner, b, orientation, cancel).map_err(|error| blame_b(error, b))
     }
 
     fn solve_blocks(
@@ -316,15 +316,14 @@ fn check_block_length(len: usize, n: usize) -> Result<(), Error> {
         return Ok(());
     }
     let expected = format!("a multiple of {n} values (one per row and right-hand side)");
-    Err(Diagnosis::System(vec![SystemError::new(SystemField::Rhs, expected, len.to_string())])
-        .into())
+    Err(Diagnosis::System(vec![SystemError::new(SystemField::B, expected, len.to_string())]).into())
 }
 
 /// Replaces the `error` of a solve if an entry of `b` is not finite. Such an entry always makes the
 /// solve fail, so a valid `b` needs no extra pass.
-fn blame_rhs(error: Error, b: &[f64]) -> Error {
+fn blame_b(error: Error, b: &[f64]) -> Error {
     let mut errors = vec![];
-    check_values(SystemField::Rhs, b, &mut errors);
+    check_values(SystemField::B, b, &mut errors);
     if errors.is_empty() { error } else { Diagnosis::System(errors).into() }
 }
 

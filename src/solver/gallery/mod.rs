@@ -82,11 +82,11 @@ pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
 /// Fails like [`poisson_2d`], or if `t` is negative, greater than 1e9 or NaN.
 pub fn heat_step(side: usize, t: f64, seed: u64) -> Result<LinearSystem, GalleryError> {
     check_range("heat_step", "time", t, 0.0, 1e9)?;
-    let (mut matrix, rhs) = poisson_2d(side, seed)?.into_parts();
+    let (mut matrix, b) = poisson_2d(side, seed)?.into_parts();
     for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
         entries.iter_mut().for_each(|(col, value)| *value = f64::from(col == row) + t * *value);
     }
-    Ok(build_system(matrix, rhs))
+    Ok(build_system(matrix, b))
 }
 
 /// Generates the convection-diffusion problem `−Δu + p (u_x + u_y / 2)` on the unit square, where
@@ -268,13 +268,13 @@ pub fn resistor_graph(
 pub fn with_known_solution(system: LinearSystem, seed: u64) -> (LinearSystem, Vec<f64>) {
     let solution = uniform_vector(system.order(), seed);
     let rows = system.rows();
-    let rhs = (0..system.order())
+    let b = (0..system.order())
         .map(|row| {
             let (cols, values) = rows.row(row);
             cols.iter().zip(values).map(|(&col, value)| value * solution[col as usize]).sum()
         })
         .collect();
-    (build_system(system.into_parts().0, rhs), solution)
+    (build_system(system.into_parts().0, b), solution)
 }
 
 /// Generates a cyclic shift: `x[(i + 1) mod n] = b[i]`, with `b = e₀`.
@@ -291,9 +291,9 @@ pub fn cycle(unknowns: usize) -> Result<LinearSystem, GalleryError> {
     check_integer_range("cycle", "unknowns", unknowns, 1, MAX_ENTRIES)?;
     let order = unknowns;
     let rows = (0..order).map(|row| [Some(((row + 1) % order, 1.0))]);
-    let mut rhs = vec![0.0; order];
-    rhs[0] = 1.0;
-    Ok(build_system(stencil_matrix(order, rows), rhs))
+    let mut b = vec![0.0; order];
+    b[0] = 1.0;
+    Ok(build_system(stencil_matrix(order, rows), b))
 }
 
 /// Builds a matrix from rows of `(column, value)` pairs in ascending column order. `None` marks a
@@ -317,8 +317,8 @@ fn stencil_matrix<const N: usize>(
     assemble(order, order, arrays).expect("a stencil is well formed")
 }
 
-fn build_system(matrix: CsrMatrix, rhs: Vec<f64>) -> LinearSystem {
-    LinearSystem::new(matrix, rhs).expect("a generated system is square and finite")
+fn build_system(matrix: CsrMatrix, b: Vec<f64>) -> LinearSystem {
+    LinearSystem::new(matrix, b).expect("a generated system is square and finite")
 }
 
 /// Builds the system of a network with 1 A injected at its last node.
@@ -418,7 +418,7 @@ mod tests {
             let solution = [first, second, voltage];
             let product: f64 =
                 cols.iter().zip(values).map(|(&col, a)| a * solution[col as usize]).sum();
-            assert!((product - system.rhs()[row]).abs() < 1e-12, "row {row}, x {x}");
+            assert!((product - system.b()[row]).abs() < 1e-12, "row {row}, x {x}");
         }
     }
 
@@ -435,7 +435,7 @@ mod tests {
         let worst = (0..200).map(|row| {
             let (cols, values) = system.rows().row(row);
             let product: f64 = cols.iter().zip(values).map(|(&col, a)| a * x[col as usize]).sum();
-            (product - system.rhs()[row]).abs()
+            (product - system.b()[row]).abs()
         });
         assert!(worst.fold(0.0, f64::max) < 1e-13);
     }

@@ -135,11 +135,11 @@ unsafe fn relax_row<const ACCESS: u8>(
     // SAFETY: guaranteed by the caller.
     unsafe {
         let [ahead, before] = problem.rows.row_dot_pair::<ACCESS>(i, states);
-        let rhs = *problem.rhs.get_unchecked(i);
+        let b = *problem.b.get_unchecked(i);
         let state = states.get_unchecked_mut(i);
         let [old, current] = state.0;
-        state.write([old + scaled_inverse_diagonal.get_unchecked(i) * (rhs - ahead), current]);
-        rhs - before
+        state.write([old + scaled_inverse_diagonal.get_unchecked(i) * (b - ahead), current]);
+        b - before
     }
 }
 
@@ -160,14 +160,14 @@ mod tests {
             let terms = cols.iter().zip(values);
             let product: f64 = terms.map(|(&col, value)| value * x[col as usize]).sum();
             let diagonal = system.matrix().get(i, i).unwrap();
-            x[i] += weight * (system.rhs()[i] - product) / diagonal;
+            x[i] += weight * (system.b()[i] - product) / diagonal;
         }
     }
 
     fn check(weight: f64, sweep: Sweep) {
         let system = gallery::diagonally_dominant(300, 1_500, 5).unwrap();
         let cancel = CancelToken::new();
-        let problem = Problem::new(system.rows(), system.rhs(), &cancel);
+        let problem = Problem::new(system.rows(), system.b(), &cancel);
         let start = vec![0.5; 300];
         let r = vec![0.0; 300];
         let mut iterate =

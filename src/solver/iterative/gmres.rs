@@ -49,7 +49,7 @@ pub(crate) struct Gmres {
     rotations: Vec<(f64, f64)>,
     /// The right-hand side `‖r₀‖ e₁` of the GMRES least-squares problem after the Givens rotations,
     /// with one more entry than there are columns. The magnitude of the last is the residual norm.
-    rotated_rhs: Vec<f64>,
+    rotated_b: Vec<f64>,
 }
 
 impl Gmres {
@@ -134,7 +134,7 @@ impl Gmres {
             normalize(w, after);
         }
         self.apply_givens(projections, after, before);
-        let Some(&last) = self.rotated_rhs.last() else { return true };
+        let Some(&last) = self.rotated_b.last() else { return true };
         iterate.track(last.abs());
         self.triangle[column][column] == 0.0
     }
@@ -148,7 +148,7 @@ impl Gmres {
         let norm = iterate.norm;
         self.basis[0].copy_from_slice(&iterate.r);
         normalize(&mut self.basis[0], norm);
-        self.rotated_rhs = vec![norm];
+        self.rotated_b = vec![norm];
         self.rotations.clear();
     }
 
@@ -171,9 +171,9 @@ impl Gmres {
             column[last] = length;
             rotation
         };
-        let g = self.rotated_rhs[last];
-        self.rotated_rhs[last] = cosine * g;
-        self.rotated_rhs.push(-sine * g);
+        let g = self.rotated_b[last];
+        self.rotated_b[last] = cosine * g;
+        self.rotated_b.push(-sine * g);
         self.rotations.push((cosine, sine));
         self.triangle.push(column);
     }
@@ -224,7 +224,7 @@ impl Gmres {
     /// substitution. A column with a zero pivot contributes nothing.
     fn coefficients(&self) -> Vec<f64> {
         let columns = self.triangle.len();
-        let mut y = self.rotated_rhs[..columns].to_vec();
+        let mut y = self.rotated_b[..columns].to_vec();
         for k in (0..columns).rev() {
             let pivot = self.triangle[k][k];
             y[k] = if pivot == 0.0 { 0.0 } else { y[k] / pivot };
@@ -248,7 +248,7 @@ impl Gmres {
     pub fn restart(&mut self) {
         self.triangle.clear();
         self.rotations.clear();
-        self.rotated_rhs.clear();
+        self.rotated_b.clear();
     }
 
     pub fn memory_bytes(&self) -> u64 {
@@ -289,8 +289,8 @@ mod tests {
     /// Returns the largest entry of `|VᵀV − I|` after `steps` steps.
     fn orthogonality_loss(system: &LinearSystem, steps: usize) -> f64 {
         let cancel = CancelToken::new();
-        let problem = Problem::new(system.rows(), system.rhs(), &cancel);
-        let r = system.rhs().to_vec();
+        let problem = Problem::new(system.rows(), system.b(), &cancel);
+        let r = system.b().to_vec();
         let norm = kernel::norm2(&r);
         let mut iterate = Iterate { x: vec![0.0; r.len()], r, norm, is_true_residual: true };
         let mut gmres = Gmres::new(steps + 1, false, 0, &problem).unwrap();

@@ -83,7 +83,7 @@ mod tests {
         let mut rate = ConvergenceRate::with_budget(max_flops);
         (0..200).find(|&iteration| {
             let cancel = CancelToken::new();
-            let problem = Problem::new(system.rows(), system.rhs(), &cancel);
+            let problem = Problem::new(system.rows(), system.b(), &cancel);
             let problem = Problem { threshold: 1e-8, iteration, ..problem };
             let norm = factor.powi(iteration as i32);
             rate.check_budget(&problem, norm, Work { nonzeros: 1, flops: 1 }).is_err()

@@ -31,7 +31,7 @@ pub(crate) struct RunTarget {
 #[derive(Debug)]
 pub(crate) struct Run {
     /// `r / scale`. The scale is a power of two that keeps the method's squares within range.
-    rhs: Vec<f64>,
+    b: Vec<f64>,
     scale: f64,
     iterate: Iterate,
     target: RunTarget,
@@ -69,7 +69,7 @@ impl Run {
         let (x, norm, floor) =
             (huge_pages::zeros(r.len()), start_norm / scale, MAX_REDUCTION * start_norm);
         Self {
-            rhs: scaled(),
+            b: scaled(),
             scale,
             iterate: Iterate { x, r: scaled(), norm, is_true_residual: true },
             target: RunTarget {
@@ -107,7 +107,7 @@ impl Run {
         wants_gain: bool,
     ) -> Option<Progress> {
         let threshold = self.target.norm.min(self.target.max);
-        let problem = Problem { rhs: &self.rhs, threshold: threshold / self.scale, ..problem };
+        let problem = Problem { b: &self.b, threshold: threshold / self.scale, ..problem };
         let (iterate, previous) = (&mut self.iterate, self.history.iterations);
         let previous_norm = (!iterate.is_true_residual).then_some(iterate.norm);
         let mut work = match method.step(&problem, iterate) {
@@ -195,11 +195,11 @@ impl Run {
 
     /// Corrupts one entry of the correction, for fault injection.
     pub fn inject_fault(&mut self, row: usize, delta: f64) {
-        self.iterate.x[row % self.rhs.len()] += delta / self.scale;
+        self.iterate.x[row % self.b.len()] += delta / self.scale;
     }
 
     pub fn memory_bytes(&self) -> u64 {
         let copies = u64::from(self.best.is_some()) + u64::from(self.checkpoint.is_some());
-        (3 + copies) * 8 * self.rhs.len() as u64
+        (3 + copies) * 8 * self.b.len() as u64
     }
 }

@@ -220,7 +220,7 @@ impl Edges {
     }
 
     pub fn injection_after(&self, changes: &Changes, node: u32) -> f64 {
-        lookup(&changes.rhs, node).unwrap_or(self.injection[node as usize])
+        lookup(&changes.b, node).unwrap_or(self.injection[node as usize])
     }
 
     pub fn negative_count(&self) -> usize {
@@ -261,12 +261,12 @@ impl Edges {
             row.push((node, 1.0));
             return self.topology.potential(node).unwrap_or(0.0);
         }
-        let (mut diagonal, mut rhs) = (0.0, self.injection_after(changes, node));
+        let (mut diagonal, mut b) = (0.0, self.injection_after(changes, node));
         for &(neighbor, edge) in self.topology.adjacent(node).iter().filter(|it| it.0 != node) {
             let values = self.values_after(changes, edge);
             let is_outgoing = self.topology.ends[edge as usize][0] == node;
             diagonal += values.weight;
-            rhs += if is_outgoing { -values.active_offset() } else { values.active_offset() };
+            b += if is_outgoing { -values.active_offset() } else { values.active_offset() };
             match row.last_mut() {
                 Some((col, sum)) if *col == neighbor => *sum -= values.weight,
                 _ if neighbor == self.ground() => {}
@@ -274,19 +274,19 @@ impl Edges {
             }
         }
         row.insert(row.partition_point(|&(col, _)| col < node), (node, diagonal));
-        rhs
+        b
     }
 
     /// Returns `A` and `b`. The entries of edges that are out of service are explicit zeros.
     pub fn system(&self) -> (CsrMatrix, Vec<f64>) {
         let (n, unchanged, row) = (self.injection.len(), Changes::default(), &mut vec![]);
-        let (mut pointers, mut entries, mut rhs) = (vec![0], (vec![], vec![]), vec![]);
+        let (mut pointers, mut entries, mut b) = (vec![0], (vec![], vec![]), vec![]);
         for node in 0..n as u32 {
-            rhs.push(self.row(&unchanged, node, row));
+            b.push(self.row(&unchanged, node, row));
             entries.extend(row.iter().copied());
             pointers.push(entries.0.len() as u32);
         }
-        (CsrMatrix::new((n, n), pointers, entries.0, entries.1), rhs)
+        (CsrMatrix::new((n, n), pointers, entries.0, entries.1), b)
     }
 
     /// Computes the residuals `r` of `K` cases from their flows, which avoids the rounding errors
@@ -310,7 +310,7 @@ impl Edges {
             || {
                 r.iter_mut().zip(&self.injection).for_each(|(r, &value)| *r = [value; K]);
                 for (lane, (changes, _)) in cases.iter().enumerate() {
-                    changes.rhs.iter().for_each(|&(node, value)| r[node as usize][lane] = value);
+                    changes.b.iter().for_each(|&(node, value)| r[node as usize][lane] = value);
                 }
                 let (ends, mut scale, mut start) = (&self.topology.ends, [0.0; K], 0);
                 for &stop in &changed {

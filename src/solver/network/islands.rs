@@ -82,7 +82,7 @@ impl Islands {
                 && values.is_in_service() != edges.values[*edge as usize].is_in_service()
         });
         let mut touched = (switched.clone().flat_map(|&(edge, _)| ends(edge)))
-            .chain(changes.rhs.iter().map(|&(node, _)| node));
+            .chain(changes.b.iter().map(|&(node, _)| node));
         let count = switched.clone().count();
         if count > MAX_SEARCHES || touched.any(|node| self.of(node).is_some()) {
             return Cow::Owned(Self::find(edges, changes));

@@ -139,7 +139,7 @@ impl Network {
         for (index, &value) in injection.iter().enumerate() {
             check_value(value).map_err(|error| error.at(NetworkField::B, index))?;
         }
-        self.check_vacant_rhs(&injection).map_err(|it| in_field(it, NetworkField::B))?;
+        self.check_vacant_b(&injection).map_err(|it| in_field(it, NetworkField::B))?;
         let mut topology = Topology::default();
         topology.is_fixed = (0..=self.order).map(|node| self.is_vacant(node)).collect();
         self.edges = Some(Edges { topology: Arc::new(topology), values: vec![], injection });
@@ -293,7 +293,7 @@ impl Network {
         self.labels.as_ref().map(|names| &names.list[..])
     }
 
-    /// Returns `b` as it was given, if edges define the system. [`Solver::rhs`](crate::Solver::rhs)
+    /// Returns `b` as it was given, if edges define the system. [`Solver::b`](crate::Solver::b)
     /// also includes the offsets, shifts and potentials.
     pub fn b(&self) -> Option<&[f64]> {
         self.edges.as_ref().map(|edges| &edges.injection[..])

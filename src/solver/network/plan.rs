@@ -13,7 +13,7 @@ use crate::sparse::system::LinearSystem;
 use crate::system::Storage;
 use crate::types::network::{Coordinate, Id, Limits, NetworkError, NetworkField, OutputEdit};
 use crate::types::update::{
-    Change, Edit, EditError, EntryIndex, RhsIndex, Update, UpdateField, plan_edits,
+    BIndex, Change, Edit, EditError, EntryIndex, Update, UpdateField, plan_edits,
 };
 
 /// The new values that an update assigns. Each list is sorted by position.
@@ -21,7 +21,7 @@ use crate::types::update::{
 pub(crate) struct Changes {
     pub edges: Vec<(u32, EdgeValues)>,
     /// Entries of the injection or, without edges, of `b`.
-    pub rhs: Vec<(u32, f64)>,
+    pub b: Vec<(u32, f64)>,
     pub entries: Vec<(EntryIndex, f64)>,
     /// The limits of outputs, in a what-if case.
     pub limits: Vec<(u32, Limits)>,
@@ -91,8 +91,8 @@ impl Network {
             true => 0.0,
             false => target.entry(row, col).unwrap_or(0.0),
         };
-        let rhs = |row| if is_new(row) { 0.0 } else { target.rhs()[row] };
-        let (changes, mut edits) = (self.changes(update, rhs, entry)?, Update::new());
+        let b = |row| if is_new(row) { 0.0 } else { target.b()[row] };
+        let (changes, mut edits) = (self.changes(update, b, entry)?, Update::new());
         let removed =
             Vec::from_iter(nodes.iter().copied().filter(|&it| self.is_vacant(it as usize)));
         let cleared = if removed.is_empty() { vec![] } else { target.incident_entries(&removed) };
@@ -104,8 +104,8 @@ impl Network {
         for (EntryIndex { row, col }, value) in entries.chain(changes.entries) {
             edits.edit_entry(row, col, Change::Set(value), None);
         }
-        let rhs = removed.into_iter().map(|node| (node, 0.0)).chain(changes.rhs);
-        rhs.for_each(|(row, value)| _ = edits.set_rhs(row as usize, value));
+        let b = removed.into_iter().map(|node| (node, 0.0)).chain(changes.b);
+        b.for_each(|(row, value)| _ = edits.set_b(row as usize, value));
         Ok(edits)
     }
 
@@ -123,15 +123,15 @@ impl Network {
         changes.limits.iter().for_each(|&(output, limits)| self.limits[output as usize] = limits);
         if let Some(edges) = &mut self.edges {
             changes.edges.iter().for_each(|&(edge, values)| edges.values[edge as usize] = values);
-            changes.rhs.iter().for_each(|&(node, value)| edges.injection[node as usize] = value);
+            changes.b.iter().for_each(|&(node, value)| edges.injection[node as usize] = value);
         }
     }
 
-    /// Validates the edits of edges, `b` and `A` against the current `rhs` and `entry` values.
+    /// Validates the edits of edges, `b` and `A` against the current `b` and `entry` values.
     pub(crate) fn changes(
         &self,
         update: &Update,
-        rhs: impl Fn(usize) -> f64,
+        b: impl Fn(usize) -> f64,
         entry: impl Fn(EntryIndex) -> f64,
     ) -> Result<Changes, Error> {
         if self.has_edges() && !update.entries().is_empty() {
@@ -145,17 +145,17 @@ impl Network {
             check_row(row)?;
             (col < order).then_some(()).ok_or(EditError::ColOutOfRange { col, order })
         };
-        let (check, find) = (|it: RhsIndex| check_row(it.row), |it: RhsIndex| ((), rhs(it.row)));
-        let rhs = plan_edits(UpdateField::Rhs, update.rhs(), check, find, &mut errors);
+        let (check, find) = (|it: BIndex| check_row(it.row), |it: BIndex| ((), b(it.row)));
+        let b = plan_edits(UpdateField::B, update.b(), check, find, &mut errors);
         let (field, find) = (UpdateField::Entries, |position| ((), entry(position)));
         let entries = plan_edits(field, update.entries(), check_entry, find, &mut errors);
         if !errors.is_empty() {
             return Err(Diagnosis::Update(errors).into());
         }
-        let rhs = rhs.iter().map(|edit| (edit.position.row as u32, edit.value));
-        let rhs = rhs.filter(|it| self.potential(it.0).is_none()).collect();
+        let b = b.iter().map(|edit| (edit.position.row as u32, edit.value));
+        let b = b.filter(|it| self.potential(it.0).is_none()).collect();
         let entries = entries.iter().map(|edit| (edit.position, edit.value)).collect();
-        Ok(Changes { edges, rhs, entries, limits: vec![] })
+        Ok(Changes { edges, b, entries, limits: vec![] })
     }
 
     /// Validates the edits of limits in a what-if case.
@@ -190,11 +190,12 @@ impl Network {
     /// Fails if a label does not exist, or a position is vacant.
     fn resolve_labels<'u>(&self, update: &'u Update) -> Result<Cow<'u, Update>, NetworkError> {
         if self.has_vacancies() {
-            let edits = update.rhs().iter().enumerate();
+            let edits = update.b().iter().enumerate();
             let nonzero =
                 edits.filter(|it| !matches!(it.1.change, Change::Set(0.0) | Change::Add(0.0)));
             for (index, Edit { position, .. }) in nonzero {
-                self.check_occupied(position.row).map_err(|it| it.at(NetworkField::Rhs, index))?;
+                self.check_occupied(position.row)
+                    .map_err(|it| it.at(NetworkField::BEdits, index))?;
             }
             for (index, Edit { position, .. }) in update.entries().iter().enumerate() {
                 let checked =
@@ -218,12 +219,12 @@ impl Network {
         find: impl Fn(&str) -> Result<usize, NetworkError>,
     ) -> Result<Cow<'_, Update>, NetworkError> {
         let Some(edits) = update.network_edits() else { return Ok(Cow::Borrowed(update)) };
-        let (mut rhs, mut entries) = (update.rhs().to_vec(), update.entries().to_vec());
+        let (mut b, mut entries) = (update.b().to_vec(), update.entries().to_vec());
         for (coordinate, index, label) in &edits.labels {
             let entry = entries.get_mut(*index).map(|Edit { position, .. }| position);
             let (field, target) = match coordinate {
-                Coordinate::Rhs => {
-                    (NetworkField::Rhs, rhs.get_mut(*index).map(|it| &mut it.position.row))
+                Coordinate::B => {
+                    (NetworkField::BEdits, b.get_mut(*index).map(|it| &mut it.position.row))
                 }
                 Coordinate::Row => (NetworkField::Entries, entry.map(|it| &mut it.row)),
                 Coordinate::Col => (NetworkField::Entries, entry.map(|it| &mut it.col)),
@@ -232,7 +233,7 @@ impl Network {
             *target.ok_or_else(|| locate(NetworkError::new("an edit", "only its label")))? =
                 find(label).map_err(locate)?;
         }
-        Ok(Cow::Owned(Update::from_edits(rhs, entries)))
+        Ok(Cow::Owned(Update::from_edits(b, entries)))
     }
 
     fn plan_outputs(&self, update: &Update) -> Result<Plan, NetworkError> {
@@ -272,7 +273,7 @@ fn translate(
     mut pairs: Vec<[u32; 2]>,
 ) -> Result<Update, NetworkError> {
     let is_structural = !pairs.is_empty();
-    let mut nodes = Vec::from_iter(changes.rhs.iter().map(|it| it.0).chain(pairs.concat()));
+    let mut nodes = Vec::from_iter(changes.b.iter().map(|it| it.0).chain(pairs.concat()));
     for &(edge, values) in &changes.edges {
         let ends = edges.topology.ends[edge as usize];
         nodes.extend(ends);
@@ -285,13 +286,14 @@ fn translate(
     positions.sort_unstable();
     positions.dedup();
     let mut positions = positions.into_iter().peekable();
-    let field = if changes.edges.is_empty() { NetworkField::Rhs } else { NetworkField::EdgeEdits };
+    let field =
+        if changes.edges.is_empty() { NetworkField::BEdits } else { NetworkField::EdgeEdits };
     let assignment = |value| check_value(value).map(Change::Set).map_err(|it| it.at(field, 0));
     let (mut update, row, unchanged) = (Update::new(), &mut vec![], Changes::default());
     for node in nodes.into_iter().filter(|&node| node != edges.ground()) {
         let (old, new) = (edges.row(&unchanged, node, row), edges.row(changes, node, row));
-        if new != old || is_structural || lookup(&changes.rhs, node).is_some() {
-            update.edit_rhs(node as usize, assignment(new)?, None);
+        if new != old || is_structural || lookup(&changes.b, node).is_some() {
+            update.edit_b(node as usize, assignment(new)?, None);
         }
         while let Some((_, col)) = positions.next_if(|it| it.0 == node) {
             let value = lookup(row, col).unwrap_or(0.0);
@@ -334,7 +336,7 @@ impl Network {
         update: &'u Update,
         target: &mut dyn Target,
     ) -> Result<Applied<'u>, Error> {
-        let (order, is_new) = (target.rhs().len(), network.is_none());
+        let (order, is_new) = (target.b().len(), network.is_none());
         if is_new && update.network_edits().is_none() {
             target.apply(update, order).map_err(Diagnosis::Update)?;
             return Ok(Applied { edits: Cow::Borrowed(update), nodes: vec![] });

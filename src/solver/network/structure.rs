@@ -258,10 +258,10 @@ impl Network {
     }
 
     /// Checks that `b`, of length n, is 0 at the vacant positions.
-    pub(crate) fn check_vacant_rhs(&self, b: &[f64]) -> Result<(), NetworkError> {
+    pub(crate) fn check_vacant_b(&self, b: &[f64]) -> Result<(), NetworkError> {
         let row = self.vacant_positions().map(|it| it as usize).find(|&row| b[row] != 0.0);
         let error =
-            |row| NetworkError::new("0 at a vacant position", b[row]).at(NetworkField::Rhs, row);
+            |row| NetworkError::new("0 at a vacant position", b[row]).at(NetworkField::BEdits, row);
         row.map(error).map_or(Ok(()), Err)
     }
 

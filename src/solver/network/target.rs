@@ -6,7 +6,7 @@ use crate::types::update::{EntryIndex, Update, UpdateError};
 
 /// A system that is being solved, or one on which a log is replayed.
 pub(crate) trait Target {
-    fn rhs(&self) -> &[f64];
+    fn b(&self) -> &[f64];
 
     fn entry(&self, row: usize, col: usize) -> Option<f64>;
 
@@ -18,8 +18,8 @@ pub(crate) trait Target {
 }
 
 impl Target for Driver {
-    fn rhs(&self) -> &[f64] {
-        self.rhs()
+    fn b(&self) -> &[f64] {
+        self.b()
     }
 
     fn entry(&self, row: usize, col: usize) -> Option<f64> {
@@ -40,8 +40,8 @@ impl Target for Driver {
 
 /// A replay is abandoned after an error, so it need not undo the padding.
 impl Target for Storage {
-    fn rhs(&self) -> &[f64] {
-        self.rhs()
+    fn b(&self) -> &[f64] {
+        self.b()
     }
 
     fn entry(&self, row: usize, col: usize) -> Option<f64> {
@@ -58,8 +58,8 @@ impl Target for Storage {
             *self = Self::new(self.rebuilt(order));
         }
         let capacity = (self.nonzeros(), MAX_ENTRIES);
-        let edits = Edits::plan(update, self.rhs(), |row, col| self.get(row, col), capacity)?;
-        edits.rhs.iter().for_each(|it| self.rhs_mut()[it.position.row] = it.value);
+        let edits = Edits::plan(update, self.b(), |row, col| self.get(row, col), capacity)?;
+        edits.b.iter().for_each(|it| self.b_mut()[it.position.row] = it.value);
         for edit in &edits.entries {
             self.set(edit.position.row, edit.position.col, edit.value);
         }

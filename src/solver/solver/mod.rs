@@ -13,7 +13,7 @@ use crate::error::{Diagnosis, Error};
 use crate::factorization::{BlockSolution, Factorization};
 use crate::network::{Network, check_length, matrix_edit_error};
 use crate::sparse::input::Matrix;
-use crate::sparse::system::{CsrMatrix, LinearSystem, rhs_errors};
+use crate::sparse::system::{CsrMatrix, LinearSystem, b_errors};
 use crate::types::accuracy::{Accuracy, ErrorBound};
 use crate::types::cancel::CancelToken;
 use crate::types::network::{Id, NetworkField};
@@ -244,13 +244,13 @@ impl Solver {
             check_length(NetworkField::Labels, network.order(), order)?;
         }
         if b.is_some() || order != self.order() {
-            let errors = rhs_errors(order, b.unwrap_or(self.rhs()));
+            let errors = b_errors(order, b.unwrap_or(self.b()));
             if !errors.is_empty() {
                 return Err(Diagnosis::System(errors).into());
             }
         }
         if let Some(network) = self.network().filter(|it| it.has_vacancies()) {
-            b.iter().try_for_each(|b| network.check_vacant_rhs(b))?;
+            b.iter().try_for_each(|b| network.check_vacant_b(b))?;
             a.iter().try_for_each(|a| network.check_vacant_entries(a))?;
         }
         if let Some(network) = self.network()
@@ -260,7 +260,7 @@ impl Solver {
                 b.unwrap_or_default().iter().enumerate().filter(|it| *it.1 != injection[it.0]);
             let changed = changed.filter(|it| network.potential(it.0 as u32).is_none());
             let mut update = Update::new();
-            changed.for_each(|(row, &value)| _ = update.set_rhs(row, value));
+            changed.for_each(|(row, &value)| _ = update.set_b(row, value));
             return self.apply(&update).map(|_| update.len());
         }
         let mut count = a.as_ref().map_or(0, CsrMatrix::nnz) + order;
@@ -278,7 +278,7 @@ impl Solver {
             }
         }
         let a = a.expect("only a new matrix changes the order or the pattern");
-        let system = LinearSystem::new(a, b.unwrap_or(self.rhs()).to_vec());
+        let system = LinearSystem::new(a, b.unwrap_or(self.b()).to_vec());
         let options = self.options().clone();
         let mut driver = self.succeed(system.map_err(Diagnosis::System)?, options)?.driver;
         driver.set_cancel_token(self.driver.cancel_token().clone());
@@ -527,8 +527,8 @@ impl Solver {
     }
 
     /// Returns the current `b`, length n.
-    pub fn rhs(&self) -> &[f64] {
-        self.driver.rhs()
+    pub fn b(&self) -> &[f64] {
+        self.driver.b()
     }
 
     /// Returns a copy of the current `A`. O(nnz).

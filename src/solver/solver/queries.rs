@@ -36,15 +36,13 @@ impl Solver {
         if let Some((a, b)) = network.edges.as_ref().map(|edges| edges.system()) {
             let is_nonzero = |(value, _): &(&f64, _)| **value != 0.0;
             let own = self.matrix();
-            if b != self.rhs() || !a.iter().filter(is_nonzero).eq(own.iter().filter(is_nonzero)) {
+            if b != self.b() || !a.iter().filter(is_nonzero).eq(own.iter().filter(is_nonzero)) {
                 let error = NetworkError::new("edges that define the solver's system", "others");
                 return Err(error.at(NetworkField::Edges, 0).into());
             }
         }
         if network.has_vacancies() {
-            network
-                .check_vacant_rhs(self.rhs())
-                .and(network.check_vacant_entries(&self.matrix()))?;
+            network.check_vacant_b(self.b()).and(network.check_vacant_entries(&self.matrix()))?;
         }
         (self.network, self.inverse) = (Some(network), None);
         Ok(())

@@ -31,14 +31,14 @@ impl<'a> Replacement<'a> {
     /// that differ. O(nnz + n), or O(n) without `a`.
     pub fn new(driver: &mut Driver, a: Option<&'a CsrMatrix>, b: Option<&[f64]>) -> (Self, usize) {
         let (b, mut update) = (b.unwrap_or_default(), Update::new());
-        let (rhs, order) = (count_changes(driver.rhs(), b), driver.order());
+        let (rows, order) = (count_changes(driver.b(), b), driver.order());
         a.iter().for_each(|_| _ = driver.merged());
         let growth = a.and_then(|_| driver.factor_growth());
         let (stored, nonzeros) = (driver.compressed_rows(), driver.nonzeros());
         let values =
             a.map(|a| onto_pattern(Rows::from_matrix(a), stored, &mut update)).unwrap_or_default();
         let (new_entries, entries) = (update.len(), count_changes(stored.values, &values));
-        let count = new_entries + entries + rhs;
+        let count = new_entries + entries + rows;
         let max_new_fraction = match growth {
             None => MAX_NEW_FRACTION,
             Some(growth) if growth > MAX_WORK_GROWTH => 0.0,
@@ -51,7 +51,7 @@ impl<'a> Replacement<'a> {
         }
         // As edits, values that are out of range get their error.
         let is_valid = |values: &[f64]| kernel::max_abs(values) <= MAX_VALUE;
-        let is_bulk = BULK_DIVISOR * (entries + rhs) > nonzeros + order;
+        let is_bulk = BULK_DIVISOR * (entries + rows) > nonzeros + order;
         if is_bulk && new_entries == 0 && is_valid(&values) && is_valid(b) {
             return (Self::Bulk((entries > 0).then_some(values)), count);
         }
@@ -59,8 +59,8 @@ impl<'a> Replacement<'a> {
             let row = stored.pointers.partition_point(|&start| start as usize <= slot) - 1;
             update.edit_entry(row, stored.indices[slot] as usize, Change::Set(values[slot]), None);
         }
-        for row in changes(driver.rhs(), b).take(rhs) {
-            update.edit_rhs(row, Change::Set(b[row]), None);
+        for row in changes(driver.b(), b).take(rows) {
+            update.edit_b(row, Change::Set(b[row]), None);
         }
         (Self::Edits(update), count)
     }

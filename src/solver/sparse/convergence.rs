@@ -40,31 +40,31 @@ pub(crate) const COMPONENT_SPREAD: f64 = 10.0;
 /// Returns, for each row, the value that the row test uses for `‖x‖∞`. It is capped per connected
 /// component, so unrelated unknowns have little influence. `roots` names the component of each row,
 /// and is empty for a connected matrix. O(n).
-pub(crate) fn x_scales(roots: &[u32], rhs: &[f64], x: &[f64]) -> Vec<f64> {
+pub(crate) fn x_scales(roots: &[u32], b: &[f64], x: &[f64]) -> Vec<f64> {
     let x_max = kernel::max_abs(x);
     if roots.is_empty() {
         return vec![x_max; x.len()];
     }
 
-    let (mut largest, mut has_nonzero_rhs) = (vec![0.0_f64; x.len()], vec![false; x.len()]);
+    let (mut largest, mut has_nonzero_b) = (vec![0.0_f64; x.len()], vec![false; x.len()]);
     for (row, &root) in roots.iter().enumerate() {
         largest[root as usize] = largest[root as usize].max(x[row].abs());
-        has_nonzero_rhs[root as usize] |= rhs[row] != 0.0;
+        has_nonzero_b[root as usize] |= b[row] != 0.0;
     }
     // A component with a zero right-hand side has the solution 0, which no iteration reaches to a
     // relative tolerance.
     let scale = |root: usize| {
-        if has_nonzero_rhs[root] { x_max.min(COMPONENT_SPREAD * largest[root]) } else { x_max }
+        if has_nonzero_b[root] { x_max.min(COMPONENT_SPREAD * largest[root]) } else { x_max }
     };
     roots.iter().map(|&root| scale(root as usize)).collect()
 }
 
 /// Returns the largest residual at which a row counts as converged:
-/// `tolerance · (norm · x_max + |rhs|)`, where `norm` is the row's 1-norm and `rhs` is its entry of
-/// `b`. Never less than the row's rounding error.
-pub fn row_limit(norm: f64, rhs: f64, x_max: f64, tolerance: f64) -> f64 {
+/// `tolerance · (norm · x_max + |b|)`, where `norm` is the row's 1-norm and `b` is its right-hand
+/// side. Never less than the row's rounding error.
+pub fn row_limit(norm: f64, b: f64, x_max: f64, tolerance: f64) -> f64 {
     let tolerance = tolerance.max(ROW_ROUNDING);
-    tolerance * norm * x_max + tolerance * rhs.abs()
+    tolerance * norm * x_max + tolerance * b.abs()
 }
 
 /// Multiple of machine epsilon that allows for the rounding of a sum of a few hundred terms.

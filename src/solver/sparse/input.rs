@@ -94,13 +94,13 @@ impl Matrix {
         Self { shape: (n, n), arrays }
     }
 
-    /// Validates and assembles the system with the right-hand side `rhs`.
+    /// Validates and assembles the system with the right-hand side `b`.
     ///
     /// # Errors
-    /// Returns a nonempty list of what is wrong with the matrix and with `rhs`.
-    pub fn into_system(self, rhs: Vec<f64>) -> Result<LinearSystem, Vec<SystemError>> {
+    /// Returns a nonempty list of what is wrong with the matrix and with `b`.
+    pub fn into_system(self, b: Vec<f64>) -> Result<LinearSystem, Vec<SystemError>> {
         let (rows, cols) = self.shape;
-        LinearSystem::assemble(rows, cols, self.arrays.map_err(|error| vec![error])?, rhs)
+        LinearSystem::assemble(rows, cols, self.arrays.map_err(|error| vec![error])?, b)
     }
 
     /// Validates and assembles the matrix, which may be 0 × 0.

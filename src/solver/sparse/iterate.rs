@@ -15,7 +15,7 @@ pub(crate) struct Problem<'a> {
     /// Differences between `A` and `rows`, at most one per position. Preconditioners,
     /// factorizations and row sweeps use `rows` only.
     pub corrections: &'a [EntryDifference],
-    pub rhs: &'a [f64],
+    pub b: &'a [f64],
 
     /// Residual norm at or below which the solve has converged.
     pub threshold: f64,
@@ -45,11 +45,11 @@ impl EntryDifference {
 impl<'a> Problem<'a> {
     /// Wraps `A` and `b` as input for a solution method, with no corrections or memory
     /// limit, and a convergence threshold of 0.
-    pub fn new(rows: Rows<'a>, rhs: &'a [f64], cancel: &'a CancelToken) -> Self {
+    pub fn new(rows: Rows<'a>, b: &'a [f64], cancel: &'a CancelToken) -> Self {
         Self {
             rows,
             corrections: &[],
-            rhs,
+            b,
 
             threshold: 0.0,
             iteration: 0,
@@ -90,7 +90,7 @@ impl<'a> Problem<'a> {
 
     /// Computes `r = b − A x`, and returns `‖r‖₂`. One pass over `A`.
     pub fn residual(&self, x: &[f64], r: &mut [f64]) -> f64 {
-        let norm = self.rows.residual(x, self.rhs, r);
+        let norm = self.rows.residual(x, self.b, r);
         if self.corrections.is_empty() {
             return norm;
         }
@@ -109,7 +109,7 @@ impl<'a> Problem<'a> {
 
     /// Returns the number of unknowns, n.
     pub fn order(&self) -> usize {
-        self.rhs.len()
+        self.b.len()
     }
 
     /// Returns the cost of one matrix-vector product with `A`, in entries read and flops.

@@ -573,8 +573,8 @@ mod tests {
             let sums = with_stencils.product_two_dots(&x, &x, &mut y);
             assert_eq!(sums, without_stencils.product_two_dots(&x, &x, &mut expected));
             assert_eq!(y, expected);
-            let norm = with_stencils.residual(&x, system.rhs(), &mut y);
-            assert_eq!(norm, without_stencils.residual(&x, system.rhs(), &mut expected));
+            let norm = with_stencils.residual(&x, system.b(), &mut y);
+            assert_eq!(norm, without_stencils.residual(&x, system.b(), &mut expected));
             assert_eq!(y, expected);
         }
     }

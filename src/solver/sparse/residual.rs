@@ -18,11 +18,11 @@ fn rounding_limits(problem: &Problem, x: &[f64]) -> Vec<f64> {
     let rows = problem.rows;
     let max_row_len = (0..rows.count()).map(|row| rows.cols(row).len()).max().unwrap_or(0);
     let gamma = (max_row_len as f64 + 2.0) * (f64::EPSILON / 2.0);
-    let limit = |(row, rhs): (usize, &f64)| {
+    let limit = |(row, b): (usize, &f64)| {
         let products = rows.entries(row).map(|(col, value)| (value * x[col as usize]).abs());
-        gamma * (products.sum::<f64>() + rhs.abs())
+        gamma * (products.sum::<f64>() + b.abs())
     };
-    problem.rhs.iter().enumerate().map(limit).collect()
+    problem.b.iter().enumerate().map(limit).collect()
 }
 
 /// Returns whether only rounding errors keep the residual of `iterate` above the threshold. The

@@ -37,7 +37,7 @@ pub enum SystemField {
     ColIndices,
     RowPointers,
     ColPointers,
-    Rhs,
+    B,
 }
 
 /// A validation error in the input for `A` or `b`.
@@ -82,7 +82,7 @@ impl SystemField {
             Self::ColIndices => "col_indices",
             Self::RowPointers => "row_pointers",
             Self::ColPointers => "col_pointers",
-            Self::Rhs => "rhs",
+            Self::B => "b",
         }
     }
 }
@@ -96,7 +96,7 @@ pub struct LinearSystem {
     stencils: Option<Stencils>,
     /// See [`Rows::order`].
     row_order: Vec<u8>,
-    rhs: Vec<f64>,
+    b: Vec<f64>,
 }
 
 impl LinearSystem {
@@ -109,42 +109,42 @@ impl LinearSystem {
         rows: usize,
         cols: usize,
         arrays: MatrixArrays,
-        rhs: Vec<f64>,
+        b: Vec<f64>,
     ) -> Result<Self, Vec<SystemError>> {
-        let mut errors = rhs_errors(rows, &rhs);
+        let mut errors = b_errors(rows, &b);
         if !errors.is_empty() {
             let mut all = matrix_errors(rows, cols, &arrays);
             all.append(&mut errors);
             return Err(all);
         }
-        Ok(Self::new_unchecked(assembly::assemble(rows, cols, arrays)?, rhs))
+        Ok(Self::new_unchecked(assembly::assemble(rows, cols, arrays)?, b))
     }
 
     /// Creates a system from an `sprs` matrix and a right-hand side. A CSC matrix is converted to
     /// CSR.
     ///
     /// # Errors
-    /// Returns a nonempty list of errors if the matrix is empty or not square, `rhs` has the wrong
+    /// Returns a nonempty list of errors if the matrix is empty or not square, `b` has the wrong
     /// length, or a value is not finite.
-    pub fn new(matrix: CsrMatrix, rhs: Vec<f64>) -> Result<Self, Vec<SystemError>> {
+    pub fn new(matrix: CsrMatrix, b: Vec<f64>) -> Result<Self, Vec<SystemError>> {
         let mut errors = assembly::shape_errors(matrix.rows(), matrix.cols());
         check_values(SystemField::Values, matrix.data(), &mut errors);
-        errors.append(&mut rhs_errors(matrix.rows(), &rhs));
+        errors.append(&mut b_errors(matrix.rows(), &b));
         if !errors.is_empty() {
             return Err(errors);
         }
         let matrix = if matrix.is_csr() { matrix } else { matrix.to_csr() };
-        Ok(Self::new_unchecked(matrix, rhs))
+        Ok(Self::new_unchecked(matrix, b))
     }
 
-    pub(crate) fn new_unchecked(matrix: CsrMatrix, rhs: Vec<f64>) -> Self {
+    pub(crate) fn new_unchecked(matrix: CsrMatrix, b: Vec<f64>) -> Self {
         let stencils = Stencils::detect(matrix.indptr().into_raw_storage(), matrix.indices());
         let row_order = if stencils.is_some() {
             vec![]
         } else {
             row_order::sort_by_length(matrix.indptr().into_raw_storage())
         };
-        Self { matrix, stencils, row_order, rhs }
+        Self { matrix, stencils, row_order, b }
     }
 
     /// Returns the n × n matrix `A`.
@@ -154,12 +154,12 @@ impl LinearSystem {
 
     /// Returns the stored values of `A`, and `b`. They must stay finite.
     pub(crate) fn values_mut(&mut self) -> (&mut [f64], &mut [f64]) {
-        (self.matrix.data_mut(), &mut self.rhs)
+        (self.matrix.data_mut(), &mut self.b)
     }
 
     /// Splits the system into `A` and `b`.
     pub fn into_parts(self) -> (CsrMatrix, Vec<f64>) {
-        (self.matrix, self.rhs)
+        (self.matrix, self.b)
     }
 
     /// Returns a view of `A` as raw CSR slices.
@@ -172,13 +172,13 @@ impl LinearSystem {
     }
 
     /// Returns the right-hand side `b`, of length n.
-    pub fn rhs(&self) -> &[f64] {
-        &self.rhs
+    pub fn b(&self) -> &[f64] {
+        &self.b
     }
 
     /// Returns the number of unknowns, n.
     pub fn order(&self) -> usize {
-        self.rhs.len()
+        self.b.len()
     }
 
     /// Returns the number of stored entries of `A`, including explicit zeros.
@@ -275,13 +275,13 @@ impl<'a> Rows<'a> {
     }
 }
 
-pub(crate) fn rhs_errors(rows: usize, rhs: &[f64]) -> Vec<SystemError> {
+pub(crate) fn b_errors(rows: usize, b: &[f64]) -> Vec<SystemError> {
     let mut errors = vec![];
-    if rhs.len() != rows {
+    if b.len() != rows {
         let expected = format!("length {rows} (one entry per row)");
-        errors.push(SystemError::new(SystemField::Rhs, expected, format!("length {}", rhs.len())));
+        errors.push(SystemError::new(SystemField::B, expected, format!("length {}", b.len())));
     }
-    check_values(SystemField::Rhs, rhs, &mut errors);
+    check_values(SystemField::B, b, &mut errors);
     errors
 }
 
@@ -294,13 +294,13 @@ mod tests {
     }
 
     #[test]
-    fn reports_matrix_and_rhs_errors_together() {
+    fn reports_matrix_and_b_errors_together() {
         let arrays = two_by_two(&[1.0, f64::INFINITY, 0.0, 1.0]);
         let errors = LinearSystem::assemble(2, 2, arrays, vec![1.0, 2.0, f64::NAN]).unwrap_err();
         let locations: Vec<_> = errors.iter().map(|error| (error.field, error.index)).collect();
         assert_eq!(
             locations,
-            [(SystemField::Values, Some(1)), (SystemField::Rhs, None), (SystemField::Rhs, Some(2))]
+            [(SystemField::Values, Some(1)), (SystemField::B, None), (SystemField::B, Some(2))]
         );
         assert_eq!(errors[0].to_string(), "values[1]: expected a finite number, found inf");
     }

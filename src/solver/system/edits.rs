@@ -1,7 +1,7 @@
 //! Validation of an update. Its result is the net change of each position.
 
 use crate::types::update::{
-    EditError, EntryIndex, PlannedEdit, RhsIndex, Update, UpdateError, UpdateField, plan_edits,
+    BIndex, EditError, EntryIndex, PlannedEdit, Update, UpdateError, UpdateField, plan_edits,
     push_error,
 };
 
@@ -11,30 +11,30 @@ pub(crate) const MAX_ENTRIES: usize = (1 << 31) - 1;
 /// Changes of `b` and of `A`. Each position occurs once, in ascending order.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Edits {
-    pub rhs: Vec<PlannedEdit<RhsIndex, ()>>,
+    pub b: Vec<PlannedEdit<BIndex, ()>>,
     /// The slot is whether the entry was stored before.
     pub entries: Vec<PlannedEdit<EntryIndex, bool>>,
 }
 
 impl Edits {
-    /// Validates `update` for the system with the right-hand side `rhs`, whose stored entries are
+    /// Validates `update` for the system with the right-hand side `b`, whose stored entries are
     /// given by `entry`. `capacity` is the current and the largest number of entries.
     ///
     /// # Errors
     /// Returns the errors of the invalid edits.
     pub fn plan(
         update: &Update,
-        rhs: &[f64],
+        b: &[f64],
         entry: impl Fn(usize, usize) -> Option<f64>,
         (nonzeros, max_entries): (usize, usize),
     ) -> Result<Self, Vec<UpdateError>> {
-        let (order, mut errors) = (rhs.len(), vec![]);
+        let (order, mut errors) = (b.len(), vec![]);
         let check_row = |row| match row < order {
             true => Ok(()),
             false => Err(EditError::RowOutOfRange { row, order }),
         };
-        let (check, find) = (|it: RhsIndex| check_row(it.row), |it: RhsIndex| ((), rhs[it.row]));
-        let rhs = plan_edits(UpdateField::Rhs, update.rhs(), check, find, &mut errors);
+        let (check, find) = (|it: BIndex| check_row(it.row), |it: BIndex| ((), b[it.row]));
+        let b = plan_edits(UpdateField::B, update.b(), check, find, &mut errors);
         let check = |EntryIndex { row, col }| match check_row(row) {
             Ok(()) if col >= order => Err(EditError::ColOutOfRange { col, order }),
             checked => checked,
@@ -50,28 +50,28 @@ impl Edits {
             let error = EditError::TooManyEntries { max_entries };
             push_error(&mut errors, UpdateError { field: UpdateField::Entries, index, error });
         }
-        if errors.is_empty() { Ok(Self { rhs, entries }) } else { Err(errors) }
+        if errors.is_empty() { Ok(Self { b, entries }) } else { Err(errors) }
     }
 
     /// Drops the edits that change no value.
     pub fn retain_changes(&mut self) {
-        self.rhs.retain(|it| it.value != it.current);
+        self.b.retain(|it| it.value != it.current);
         self.entries.retain(|it| it.value != it.current);
     }
 
     pub fn is_empty(&self) -> bool {
-        self.rhs.is_empty() && self.entries.is_empty()
+        self.b.is_empty() && self.entries.is_empty()
     }
 
     /// Returns the edited rows. A row can occur more than once.
     pub fn rows(&self) -> impl Iterator<Item = usize> {
         let entries = self.entries.chunk_by(|a, b| a.position.row == b.position.row);
-        self.rhs.iter().map(|it| it.position.row).chain(entries.map(|it| it[0].position.row))
+        self.b.iter().map(|it| it.position.row).chain(entries.map(|it| it[0].position.row))
     }
 
     /// Turns these edits into those that undo them.
     pub fn reverse(&mut self) {
-        self.rhs.iter_mut().for_each(|it| std::mem::swap(&mut it.current, &mut it.value));
+        self.b.iter_mut().for_each(|it| std::mem::swap(&mut it.current, &mut it.value));
         self.entries.iter_mut().for_each(|it| std::mem::swap(&mut it.current, &mut it.value));
     }
 }

@@ -25,7 +25,7 @@ impl System {
     }
 
     fn digest(&self, row: usize) -> RowDigest {
-        RowDigest::new(self.storage.row(row), self.storage.rhs()[row])
+        RowDigest::new(self.storage.row(row), self.storage.b()[row])
     }
 
     fn is_intact(&self, row: usize) -> bool {
@@ -35,7 +35,7 @@ impl System {
     /// Recomputes the residual of one row, which must agree with the measured one. O(its entries).
     pub fn probe(&self, row: usize) -> RowProbe {
         let terms = self.storage.row(row).map(|(col, a)| (a, self.x[col as usize]));
-        let probe = probe_row(row, self.storage.rhs()[row], terms);
+        let probe = probe_row(row, self.storage.b()[row], terms);
         // Both values have rounding errors. The comparison is false if either is NaN.
         let is_tracked = (self.r[row] - probe.residual).abs()
             <= 4.0 * probe.rounding_bound() + f64::MIN_POSITIVE;
@@ -78,7 +78,7 @@ impl System {
         let values = match target {
             FaultTarget::Solution => &mut self.x[row..],
             FaultTarget::Matrix => self.storage.row_values_mut(row..row + 1),
-            FaultTarget::Rhs => &mut self.storage.rhs_mut()[row..],
+            FaultTarget::B => &mut self.storage.b_mut()[row..],
         };
         values.first_mut().into_iter().for_each(|value| *value += delta);
     }

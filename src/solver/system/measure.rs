@@ -72,7 +72,7 @@ impl Inputs<'_> {
                         emit(Sums::of(RowData {
                             r,
                             slacks: &slacks[offset..][..r.len()],
-                            b: &self.storage.rhs()[range.clone()],
+                            b: &self.storage.b()[range.clone()],
                             x: &self.x[range.clone()],
                             inverse_norms: &self.inverse_norms[range.clone()],
                             row_margins: self.row_margins.get(range.clone()).unwrap_or_default(),
@@ -86,7 +86,7 @@ impl Inputs<'_> {
 
     #[inline(always)]
     fn residuals<const BATCH: usize>(self, first: usize, r: &mut [f64], slacks: &mut [f64]) {
-        let (rows, b) = (self.storage.compressed().rows(), &self.storage.rhs()[first..][..r.len()]);
+        let (rows, b) = (self.storage.compressed().rows(), &self.storage.b()[first..][..r.len()]);
         assert!(self.x.len() == rows.count());
         let pointers = &rows.pointers[first..=first + r.len()];
         assert!(slacks.len() == r.len());
@@ -126,7 +126,7 @@ impl Inputs<'_> {
 impl Storage {
     /// Computes one row of `b − A x`, with a bound on its rounding error.
     pub fn residual(&self, row: usize, x: &[f64]) -> Residual {
-        Residual::from_terms(self.rhs()[row], self.row(row).map(|(col, a)| (a, x[col as usize])))
+        Residual::from_terms(self.b()[row], self.row(row).map(|(col, a)| (a, x[col as usize])))
     }
 }
 
@@ -229,7 +229,7 @@ impl System {
             }
         };
         self.is_measured_in_full = !is_local;
-        self.measurement = Measurement::new(sums, &self.r, self.storage.rhs());
+        self.measurement = Measurement::new(sums, &self.r, self.storage.b());
         self.measurement
     }
 
@@ -237,7 +237,7 @@ impl System {
     /// after edits and pushes, which maintain `r`.
     pub fn norms(&mut self) -> Measurement {
         match self.has_residual() && self.stale != Stale::Leaves(vec![]) {
-            true => Measurement::of_vectors(&self.r, self.storage.rhs(), &self.x),
+            true => Measurement::of_vectors(&self.r, self.storage.b(), &self.x),
             false => self.measure(),
         }
     }
@@ -288,7 +288,7 @@ impl System {
     /// iteration reaches that solution to a relative tolerance.
     pub fn judge(&mut self, goal: &Goal, scope: Scope) -> Verdict {
         let mut m = self.measure();
-        if m.rhs_norm == 0.0 && (m.x_max > 0.0 || m.norm != 0.0) {
+        if m.b_norm == 0.0 && (m.x_max > 0.0 || m.norm != 0.0) {
             self.x_mut().fill(0.0);
             m = self.measure();
         }
@@ -310,9 +310,7 @@ impl System {
         match () {
             () if m.norm <= threshold => Verdict::Solved,
             // If rounding can exceed `‖b‖₂`, `x` is no better than zero.
-            () if m.excess <= threshold / sqrt_order && m.rounding <= m.rhs_norm => {
-                Verdict::AtFloor
-            }
+            () if m.excess <= threshold / sqrt_order && m.rounding <= m.b_norm => Verdict::AtFloor,
             () => Verdict::RowsSolved,
         }
     }
@@ -321,7 +319,7 @@ impl System {
     pub fn row_limits(&mut self, goal: &Goal) -> Vec<f64> {
         let count = if self.is_connected() { 0 } else { self.order() };
         let roots = Vec::from_iter((0..count).map(|row| self.component(row)));
-        let mut limits = convergence::x_scales(&roots, self.storage.rhs(), &self.x);
+        let mut limits = convergence::x_scales(&roots, self.storage.b(), &self.x);
         let norms = limits.iter_mut().zip(&self.inverse_norms);
         norms.for_each(|(scale, inverse_norm)| *scale = goal.row_limit(*scale) / inverse_norm);
         limits
@@ -332,16 +330,16 @@ impl System {
         let mut r = vec![0.0; self.order()];
         self.merged();
         let (system, x) = (self.storage.compressed(), self.x.as_chunks::<1>().0);
-        residual::accurate_residual(system.rows(), [system.rhs()], x, r.as_chunks_mut().0);
+        residual::accurate_residual(system.rows(), [system.b()], x, r.as_chunks_mut().0);
         r
     }
 
-    /// Returns how much new `values` of `A` and a new `rhs` would each change the residual of every
+    /// Returns how much new `values` of `A` and a new `b` would each change the residual of every
     /// row, as the sum of their absolute values.
-    pub fn residual_changes(&self, values: Option<&[f64]>, rhs: Option<&[f64]>) -> Vec<f64> {
-        let (rows, old, x) = (self.storage.compressed().rows(), self.storage.rhs(), &self.x[..]);
+    pub fn residual_changes(&self, values: Option<&[f64]>, b: Option<&[f64]>) -> Vec<f64> {
+        let (rows, old, x) = (self.storage.compressed().rows(), self.storage.b(), &self.x[..]);
         let mut changes =
-            Vec::from_iter(rhs.unwrap_or(old).iter().zip(old).map(|(new, old)| (new - old).abs()));
+            Vec::from_iter(b.unwrap_or(old).iter().zip(old).map(|(new, old)| (new - old).abs()));
         if let Some(values) = values {
             rows.for_each_row(0..x.len(), |row, cols, old| {
                 let entries =
@@ -359,7 +357,7 @@ impl System {
     /// of those that are not 0.
     pub fn total_change(&self, changes: &[f64]) -> [f64; 3] {
         let (add, inputs) =
-            (|sum, term| sum + term, [changes, &self.x, &self.inverse_norms, self.storage.rhs()]);
+            (|sum, term| sum + term, [changes, &self.x, &self.inverse_norms, self.storage.b()]);
         let masked = |change: f64, value| if change == 0.0 { 0.0 } else { value };
         kernel::vectorized(
             #[inline(always)]
@@ -377,7 +375,7 @@ impl System {
 
     /// Returns the rounding error that the terms of a row typically cause in its residual. O(1).
     pub fn noise(&self, row: usize) -> f64 {
-        noise(self.x[row], self.inverse_norms[row], self.storage.rhs()[row])
+        noise(self.x[row], self.inverse_norms[row], self.storage.b()[row])
     }
 }
 

@@ -200,8 +200,8 @@ impl System {
             }
         }
         if !self.digests.is_empty() {
-            for PlannedEdit { position, current, value, .. } in &edits.rhs {
-                self.digests[position.row].update_rhs(*current, *value);
+            for PlannedEdit { position, current, value, .. } in &edits.b {
+                self.digests[position.row].update_b(*current, *value);
             }
             for PlannedEdit { position, current, value, .. } in &edits.entries {
                 self.digests[position.row].update_entry(position.col, *current, *value);
@@ -209,8 +209,8 @@ impl System {
         }
         let pointers = self.storage.compressed().rows().pointers;
         edits.rows().for_each(|row| self.storage.prefetch(pointers[row] as usize));
-        for edit in &edits.rhs {
-            self.storage.rhs_mut()[edit.position.row] = edit.value;
+        for edit in &edits.b {
+            self.storage.b_mut()[edit.position.row] = edit.value;
             self.refresh_residual(edit.position.row);
         }
         let mut indices = Vec::with_capacity(edits.entries.len());
@@ -230,7 +230,7 @@ impl System {
         let add =
             |(sum, norm), (col, a): (u32, f64)| (sum + a * self.x[col as usize], norm + a.abs());
         let (sum, norm) = self.storage.row(row).fold((0.0, 0.0), add);
-        self.r[row] = self.storage.rhs()[row] - sum;
+        self.r[row] = self.storage.b()[row] - sum;
         self.touch(row);
         norm
     }
@@ -255,12 +255,12 @@ impl System {
 
     /// Replaces the values of `A` on its pattern, `b`, or both. The overlay must be merged if there
     /// are `values`. O(nnz + n), or O(n) for `b` alone.
-    pub fn overwrite(&mut self, values: Option<&[f64]>, rhs: Option<&[f64]>) {
+    pub fn overwrite(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
         self.stale = Stale::Residual;
-        if let Some(rhs) = rhs {
-            let changes = self.digests.iter_mut().zip(self.storage.rhs()).zip(rhs);
-            changes.for_each(|((digest, old), new)| digest.update_rhs(*old, *new));
-            self.storage.rhs_mut().copy_from_slice(rhs);
+        if let Some(b) = b {
+            let changes = self.digests.iter_mut().zip(self.storage.b()).zip(b);
+            changes.for_each(|((digest, old), new)| digest.update_b(*old, *new));
+            self.storage.b_mut().copy_from_slice(b);
         }
         if let Some(values) = values {
             self.storage.drop_columns();
@@ -343,7 +343,7 @@ impl System {
             error =
                 error.min(mul_up(mul_up(measurement.r_sum, measurement.inverse_margin), rounding));
         }
-        if measurement.rhs_norm == 0.0 && measurement.x_max == 0.0 {
+        if measurement.b_norm == 0.0 && measurement.x_max == 0.0 {
             error = 0.0;
         }
         let magnitude = row.map_or(measurement.x_max, |row| self.x[row]);

@@ -59,15 +59,9 @@ impl Push {
     }
 
     /// Relaxes until no row is waiting, or about `max_entries` entries were read. Returns their
-    /// number. `A` must be an H-matrix, and `rhs_norm` is `‖b‖₂`.
+    /// number. `A` must be an H-matrix, and `b_norm` is `‖b‖₂`.
     #[inline(never)]
-    pub fn run(
-        &mut self,
-        system: &mut System,
-        goal: &Goal,
-        rhs_norm: f64,
-        max_entries: u64,
-    ) -> u64 {
+    pub fn run(&mut self, system: &mut System, goal: &Goal, b_norm: f64, max_entries: u64) -> u64 {
         if !system.has_residual() {
             system.measure();
         }
@@ -77,7 +71,7 @@ impl Push {
         // `x` grows at least to the size of the steps that are waiting.
         let step = |&row: &u32| system.r[row as usize].abs() * system.inverse_norms[row as usize];
         let x_max = queue.iter().map(step).fold(system.measurement.x_max, f64::max);
-        let (by_norm, by_row) = system.relaxation_limits(goal, rhs_norm, x_max);
+        let (by_norm, by_row) = system.relaxation_limits(goal, b_norm, x_max);
         let share = (10.0 * goal.headroom).min(MAX_TOLERANCE_SHARE);
         let limit = by_norm.max(by_norm * share / TOLERANCE_SHARE).min(by_row);
         let System { storage, x, r, .. } = &mut *system;
@@ -153,8 +147,8 @@ fn advance(x: &mut f64, step: f64) -> f64 {
 
 impl System {
     /// Returns the residual above which a row is relaxed, for `‖r‖₂` and for the row test.
-    fn relaxation_limits(&self, goal: &Goal, rhs_norm: f64, x_max: f64) -> (f64, f64) {
-        let by_norm = TOLERANCE_SHARE * goal.tolerance * rhs_norm / (self.order() as f64).sqrt();
+    fn relaxation_limits(&self, goal: &Goal, b_norm: f64, x_max: f64) -> (f64, f64) {
+        let by_norm = TOLERANCE_SHARE * goal.tolerance * b_norm / (self.order() as f64).sqrt();
         (by_norm, TOLERANCE_SHARE * goal.row_limit(x_max) / self.max_inverse_norm)
     }
 

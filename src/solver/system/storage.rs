@@ -54,11 +54,11 @@ impl Storage {
         self.compressed.nonzeros() + self.overlay.len()
     }
 
-    pub fn rhs(&self) -> &[f64] {
-        self.compressed.rhs()
+    pub fn b(&self) -> &[f64] {
+        self.compressed.b()
     }
 
-    pub fn rhs_mut(&mut self) -> &mut [f64] {
+    pub fn b_mut(&mut self) -> &mut [f64] {
         self.compressed.values_mut().1
     }
 
@@ -216,7 +216,7 @@ impl Storage {
             pointers.push(indices.len() as u32);
         }
         let matrix = CompressedArrays { pointers, indices, values }.into_matrix(n, n);
-        LinearSystem::new_unchecked(matrix, self.rhs().to_vec())
+        LinearSystem::new_unchecked(matrix, self.b().to_vec())
     }
 
     /// Returns the system without the zeros off its diagonal, and padded with the identity to `order`
@@ -233,10 +233,10 @@ impl Storage {
             }
             pointers.push(entries.0.len() as u32);
         }
-        let ((indices, values), mut rhs) = (entries, self.rhs().to_vec());
-        rhs.resize(order, 0.0);
+        let ((indices, values), mut b) = (entries, self.b().to_vec());
+        b.resize(order, 0.0);
         let matrix = CompressedArrays { pointers, indices, values }.into_matrix(order, order);
-        LinearSystem::new_unchecked(matrix, rhs)
+        LinearSystem::new_unchecked(matrix, b)
     }
 
     pub fn memory_bytes(&self) -> u64 {

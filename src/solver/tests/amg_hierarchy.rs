@@ -44,10 +44,10 @@ impl Triplets {
     }
 
     fn into_system(self) -> LinearSystem {
-        let rhs = (0..self.n).map(|i| noise(i as u64)).collect();
+        let b = (0..self.n).map(|i| noise(i as u64)).collect();
         let Self { n, rows, cols, values } = self;
         let arrays = MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values };
-        LinearSystem::assemble(n, n, arrays, rhs).unwrap()
+        LinearSystem::assemble(n, n, arrays, b).unwrap()
     }
 }
 
@@ -84,7 +84,7 @@ fn assert_converges(name: &str, system: &LinearSystem, symmetry: Symmetry, max_i
     let SolveResult { outcome, x, iterations, .. } = solve_amg(system, symmetry, 1e-8);
     let name = format!("{name}, n = {}", system.order());
     assert!(matches!(outcome, Outcome::Converged { .. }), "{name}: {outcome:?}");
-    let norm = dot(system.rhs(), system.rhs()).sqrt();
+    let norm = dot(system.b(), system.b()).sqrt();
     assert!(residual_norm(system, &x) <= 1.000_001e-8 * norm, "{name}");
     assert!(
         iterations <= max_iterations,
@@ -285,8 +285,8 @@ fn scaled(plain: &LinearSystem, scaling: impl Fn(usize) -> f64) -> LinearSystem 
             triplets.push(row, col as usize, value * scaling(row) * scaling(col as usize));
         }
     }
-    let rhs = plain.rhs().iter().enumerate().map(|(i, b)| b * scaling(i)).collect();
-    LinearSystem::new(triplets.into_system().into_parts().0, rhs).unwrap()
+    let b = plain.b().iter().enumerate().map(|(i, b)| b * scaling(i)).collect();
+    LinearSystem::new(triplets.into_system().into_parts().0, b).unwrap()
 }
 
 #[test]
@@ -295,11 +295,11 @@ fn cycle_is_invariant_under_power_of_two_scaling() {
         (gallery::poisson_2d(60, 1).unwrap(), Symmetry::Symmetric),
         (gallery::convection_diffusion(60, 20.0, 1).unwrap(), Symmetry::General),
     ] {
-        let expected = apply(&mut build(&plain, symmetry).unwrap(), plain.rhs());
+        let expected = apply(&mut build(&plain, symmetry).unwrap(), plain.b());
         for exponent in [-450, -100, 100, 450] {
             let power = 2_f64.powi(exponent);
             let scaled = scaled(&plain, |_| power);
-            let found = apply(&mut build(&scaled, symmetry).unwrap(), scaled.rhs());
+            let found = apply(&mut build(&scaled, symmetry).unwrap(), scaled.b());
             assert!(found.iter().zip(&expected).all(|(z, expected)| *z == expected / power));
         }
     }
@@ -384,9 +384,9 @@ fn explicit_zeros_do_not_affect_cycle() {
         triplets.push(row, (row + 700) % plain.order(), 0.0);
     }
     let with_zeros =
-        LinearSystem::new(triplets.into_system().into_parts().0, plain.rhs().to_vec()).unwrap();
-    let one = apply(&mut build(&plain, Symmetry::Symmetric).unwrap(), plain.rhs());
-    let other = apply(&mut build(&with_zeros, Symmetry::Symmetric).unwrap(), plain.rhs());
+        LinearSystem::new(triplets.into_system().into_parts().0, plain.b().to_vec()).unwrap();
+    let one = apply(&mut build(&plain, Symmetry::Symmetric).unwrap(), plain.b());
+    let other = apply(&mut build(&with_zeros, Symmetry::Symmetric).unwrap(), plain.b());
     assert_eq!(one, other);
 }
 
@@ -489,8 +489,8 @@ proptest! {
     #[test]
     fn random_m_matrices_are_solved_or_rejected((dense, symmetry) in m_matrix()) {
         let n = dense.len();
-        let rhs = random_vector(n, 9);
-        let system = system_from_dense(&dense, rhs.clone());
+        let b = random_vector(n, 9);
+        let system = system_from_dense(&dense, b.clone());
         if let Err(error) = build(&system, symmetry) {
             // Setup may fail only for irregular graphs that are too large for a single dense
             // factorization.
@@ -505,7 +505,7 @@ proptest! {
         let result = solve_amg(&system, symmetry, 1e-10);
         let has_converged = matches!(result.outcome, Outcome::Converged { .. });
         prop_assert!(has_converged && result.iterations <= 200, "{:?}", result.outcome);
-        let expected = dense_solution(&dense, &rhs).unwrap();
+        let expected = dense_solution(&dense, &b).unwrap();
         let scale = expected.iter().fold(0.0_f64, |scale, x| scale.max(x.abs()));
         for (found, expected) in result.x.iter().zip(&expected) {
             prop_assert!((found - expected).abs() <= 1e-5 * scale, "{} {}", found, expected);

@@ -33,11 +33,11 @@ fn rounding_floor(system: &LinearSystem, x: &[f64]) -> f64 {
 fn checked_solve(system: &LinearSystem, options: Options) -> Result<SolveResult, MethodError> {
     let result = solve(system.clone(), None, options.clone())?;
     assert!(result.x.iter().all(|x| x.is_finite()));
-    let rhs_norm = system.rhs().iter().map(|b| b * b).sum::<f64>().sqrt();
+    let b_norm = system.b().iter().map(|b| b * b).sum::<f64>().sqrt();
     let measured = residual_norm(system, &result.x);
     match &result.outcome {
         Outcome::Converged { .. } => {
-            let allowed = options.tolerance * rhs_norm * (1.0 + 1e-6);
+            let allowed = options.tolerance * b_norm * (1.0 + 1e-6);
             assert!(measured <= allowed + rounding_floor(system, &result.x), "{measured:e}");
         }
         Outcome::Stopped(reason) => assert!(!reason.to_string().is_empty()),
@@ -373,7 +373,7 @@ proptest! {
                 // verified the residual of a converged solve.
                 (MatrixKind::Neumann | MatrixKind::Indefinite, _) => continue,
             }
-            let expected = dense_solution(&dense, system.rhs()).unwrap();
+            let expected = dense_solution(&dense, system.b()).unwrap();
             let scale = expected.iter().fold(0.0_f64, |scale, x| scale.max(x.abs()));
             for (found, expected) in result.x.iter().zip(&expected) {
                 prop_assert!(

@@ -93,14 +93,14 @@ fn extreme_magnitudes_are_solved_once_but_cannot_be_updated() {
 #[test]
 fn rejected_update_changes_nothing() {
     let mut solver = poisson(4, MethodName::Hybrid);
-    let before = (solver.matrix(), solver.rhs().to_vec());
+    let before = (solver.matrix(), solver.b().to_vec());
     let mut stale = Update::new().add_entry(0, 0, 1.0).clone();
-    stale.edit_rhs(1, Change::Set(1.0), Some(123.0));
-    let valid = || Update::new().add_rhs(0, 1.0).clone();
-    for update in [valid().set_rhs(16, 1.0), valid().add_entry(0, 1, f64::NAN), &mut stale] {
+    stale.edit_b(1, Change::Set(1.0), Some(123.0));
+    let valid = || Update::new().add_b(0, 1.0).clone();
+    for update in [valid().set_b(16, 1.0), valid().add_entry(0, 1, f64::NAN), &mut stale] {
         assert_eq!(solver.apply(update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
     }
-    assert_eq!((solver.matrix(), solver.rhs().to_vec()), before);
+    assert_eq!((solver.matrix(), solver.b().to_vec()), before);
     assert_eq!(solver.apply(&valid()), Ok(1));
 }
 
@@ -170,7 +170,7 @@ fn stepping_across_threads_is_bit_identical_to_settle() {
                 calls += 1;
             }
             assert_eq!(unsliced.solution(), sliced.solution());
-            let update = Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25).clone();
+            let update = Update::new().add_b(row, 0.5).add_entry(row, row, 0.25).clone();
             unsliced.apply(&update).unwrap();
             let apply = move || sliced.apply(&update).map(|_| sliced);
             sliced = std::thread::scope(|scope| scope.spawn(apply).join()).unwrap().unwrap();
@@ -208,7 +208,7 @@ fn solve_resumes_after_cancellation_at_any_point() {
             if token.is_cancelled() {
                 break;
             }
-            solver.apply(Update::new().add_rhs(row, 1.0)).unwrap();
+            solver.apply(Update::new().add_b(row, 1.0)).unwrap();
         }
         assert!(token.is_cancelled(), "{laps} laps");
         // If the token was cancelled during the last unit of work, `settle` succeeds.
@@ -246,7 +246,7 @@ fn cancelled_solver_accepts_reads_updates_and_new_token() {
     token.reset();
     solver.set_cancel_token(token.clone());
     solver.settle().unwrap();
-    solver.apply(Update::new().set_rhs_range(0, &[2.0, -2.0])).unwrap();
+    solver.apply(Update::new().set_b_range(0, &[2.0, -2.0])).unwrap();
     assert_eq!(solver.step(0), Ok(Status::Solving));
     token.cancel();
     solver.set_cancel_token(CancelToken::new());
@@ -297,15 +297,15 @@ fn near_underflow_causes_no_livelock_or_false_bound() {
     let options = Options { max_memory_bytes: 1, update_tolerance: 1e-300, ..Options::default() };
     let mut solver = Solver::new(scalar(0.01), [0.0], options).unwrap();
     solver.settle().unwrap();
-    solver.apply(Update::new().set_rhs(0, 1e-170).set_entry(0, 0, -1e-320)).unwrap();
+    solver.apply(Update::new().set_b(0, 1e-170).set_entry(0, 0, -1e-320)).unwrap();
     assert_ne!(solver.step(100_000), Ok(Status::Solving));
 
     let mut solver = Solver::new(scalar(1.0), [1.0], Options::default()).unwrap();
     for (a, b) in [(0.0, 1.0), (1e-170, 1.0), (1.0, 0.0)] {
-        solver.apply(Update::new().set_entry(0, 0, a).set_rhs(0, b)).unwrap();
+        solver.apply(Update::new().set_entry(0, 0, a).set_b(0, b)).unwrap();
         assert_eq!(solver.settle().is_ok(), a != 0.0);
     }
-    solver.apply(Update::new().set_rhs(0, 1e-170)).unwrap();
+    solver.apply(Update::new().set_b(0, 1e-170)).unwrap();
     assert!(solver.error_bound().absolute >= (solver.iterate()[0] - 1e-170).abs());
 }
 
@@ -313,7 +313,7 @@ fn near_underflow_causes_no_livelock_or_false_bound() {
 fn noop_update_stays_settled_at_rounding_floor() {
     let a = triplets(&vec![vec![1.000001, -1.0], vec![-1.0, 1.0]]);
     let mut solver = Solver::new(a, [1.0, 0.3], Options::default()).unwrap();
-    for update in [Update::new(), Update::new().add_rhs(1, 0.0).clone()] {
+    for update in [Update::new(), Update::new().add_b(1, 0.0).clone()] {
         solver.settle().unwrap();
         solver.apply(&update).unwrap();
         solver.settle().unwrap();
@@ -330,7 +330,7 @@ proptest! {
     fn bound_holds_throughout_random_updates(seed: u64, is_large: bool) {
         let (mut rng, n) = (TestRng::seeded(seed), if is_large { 210 } else { 12 });
         let system = gallery::diagonally_dominant(n, 5 * n, seed).unwrap();
-        let (mut a, mut b) = (to_dense(&system), system.rhs().to_vec());
+        let (mut a, mut b) = (to_dense(&system), system.b().to_vec());
         let mut solver = Solver::new(system.matrix(), b.clone(), Options::default()).unwrap();
         for version in 1..=5 {
             for _ in 0..rng.below(4) {
@@ -342,7 +342,7 @@ proptest! {
             b[row] += value;
             a[row][row] += diagonal;
             a[row][col] += value;
-            let mut update = Update::new().add_rhs(row, value).add_entry(row, row, diagonal).clone();
+            let mut update = Update::new().add_b(row, value).add_entry(row, row, diagonal).clone();
             prop_assert_eq!(solver.apply(update.add_entry(row, col, value)), Ok(version));
         }
         solver.settle().unwrap();
@@ -369,7 +369,7 @@ fn small_update_next_to_a_large_row_is_resolved_without_a_correction_solve() {
     solver.settle().unwrap();
     for row in 1..50 {
         b[row] += 1e-5;
-        solver.apply(Update::new().set_rhs(row, b[row])).unwrap();
+        solver.apply(Update::new().set_b(row, b[row])).unwrap();
         solver.settle().unwrap();
         assert!(take_work(&mut solver).strategy.is_some(), "row {row}");
         let (x, mut residual) = (solver.iterate(), b.clone());

@@ -124,8 +124,8 @@ proptest! {
     #[test]
     fn all_formats_give_same_system(matrix in entries(), seed in 0usize..50, halved in 0usize..3) {
         let n = matrix.n;
-        let rhs: Vec<f64> = (0..n).map(|row| row as f64).collect();
-        let expected = LinearSystem::assemble(n, n, matrix.to_csr(), rhs.clone()).unwrap();
+        let b: Vec<f64> = (0..n).map(|row| row as f64).collect();
+        let expected = LinearSystem::assemble(n, n, matrix.to_csr(), b.clone()).unwrap();
         for arrays in [
             matrix.to_csc(),
             matrix.unsorted(matrix.to_csr(), seed, halved),
@@ -133,14 +133,14 @@ proptest! {
             matrix.to_coo(seed, halved),
             matrix.to_dense(),
         ] {
-            let found = LinearSystem::assemble(n, n, arrays, rhs.clone()).unwrap();
+            let found = LinearSystem::assemble(n, n, arrays, b.clone()).unwrap();
             prop_assert_eq!(&found, &expected);
         }
         let round_trips = matrix.entries.iter().map(|&(row, col, value)| {
             expected.matrix().get(row as usize, col as usize).copied() == Some(value)
         });
         prop_assert!(round_trips.into_iter().all(|is_equal| is_equal));
-        let twice = LinearSystem::new(expected.rows().transposed(), rhs).unwrap().rows().transposed();
+        let twice = LinearSystem::new(expected.rows().transposed(), b).unwrap().rows().transposed();
         prop_assert_eq!(&twice, expected.matrix());
     }
 

@@ -24,13 +24,13 @@ impl Triplets {
 
     /// Returns the system whose solution is `x`. All products and sums must be exact in f64.
     fn with_solution(self, x: &[f64]) -> LinearSystem {
-        let mut rhs = vec![0.0; x.len()];
+        let mut b = vec![0.0; x.len()];
         for ((&row, &col), value) in self.rows.iter().zip(&self.cols).zip(&self.values) {
-            rhs[row as usize] += value * x[col as usize];
+            b[row as usize] += value * x[col as usize];
         }
         let Self { rows: row_indices, cols: col_indices, values } = self;
         let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
-        LinearSystem::assemble(x.len(), x.len(), arrays, rhs).unwrap()
+        LinearSystem::assemble(x.len(), x.len(), arrays, b).unwrap()
     }
 }
 

@@ -105,7 +105,7 @@ fn corrupted_x_causes_residual_gap_that_restart_closes() {
             "{} iterations after the restart",
             cold.iterations() - iteration
         );
-        assert!(residual_norm(&system, &cold.iterate()) <= 1e-10 * cold.state().rhs_norm);
+        assert!(residual_norm(&system, &cold.iterate()) <= 1e-10 * cold.state().b_norm);
     }
 }
 
@@ -119,7 +119,7 @@ fn correction_recovers_from_nan_in_x() {
         cold.correct(correction).unwrap().unwrap();
         let result = finish(&mut cold);
         assert!(matches!(result, Outcome::Converged { .. }), "{result:?}");
-        assert!(residual_norm(&system, &cold.iterate()) <= 1e-10 * cold.state().rhs_norm);
+        assert!(residual_norm(&system, &cold.iterate()) <= 1e-10 * cold.state().b_norm);
     }
 }
 
@@ -144,7 +144,7 @@ fn overrelaxed_jacobi_converges_after_correction() {
         assert_eq!(cold.selection().method, method);
         let result = finish(&mut cold);
         assert!(matches!(result, Outcome::Converged { .. }), "{correction:?}: {result:?}");
-        assert!(residual_norm(&system, &cold.iterate()) <= 1e-8 * cold.state().rhs_norm);
+        assert!(residual_norm(&system, &cold.iterate()) <= 1e-8 * cold.state().b_norm);
     }
 }
 
@@ -189,7 +189,7 @@ fn requested_method_switches_only_with_auto_correction() {
 #[test]
 fn corrupted_cold_system_is_reported() {
     let system = gallery::poisson_2d(30, 1).unwrap();
-    for (target, row) in [(FaultTarget::Matrix, 7), (FaultTarget::Rhs, 8)] {
+    for (target, row) in [(FaultTarget::Matrix, 7), (FaultTarget::B, 8)] {
         let mut cold = cold_solve(&system, cg(1e-8)).unwrap();
         run_until(&mut cold, |cold| cold.iterations() == 10);
         assert!(cold.correct(Correction::Measure).is_ok());
@@ -205,8 +205,8 @@ fn live_solve(system: &LinearSystem) -> Solver {
     solver
 }
 
-fn add_rhs(live: &mut Solver, row: usize, delta: f64) {
-    live.apply(Update::new().add_rhs(row, delta)).unwrap();
+fn add_b(live: &mut Solver, row: usize, delta: f64) {
+    live.apply(Update::new().add_b(row, delta)).unwrap();
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn healthy_live_solve_never_reports_drift() {
         let n = live.order();
         for round in 0..300_usize {
             let size = 10f64.powi((round % 13) as i32 - 6);
-            add_rhs(&mut live, (7_919 * round) % n, size);
+            add_b(&mut live, (7_919 * round) % n, size);
             if round % 3 > 0 {
                 settle(&mut live).unwrap();
             }
@@ -245,7 +245,7 @@ fn every_correction_repairs_corrupted_live_state() {
     ];
     for correction in corrections {
         let mut live = live_solve(&system);
-        add_rhs(&mut live, 5, 0.25);
+        add_b(&mut live, 5, 0.25);
         settle(&mut live).unwrap();
         live.inject_fault(memory_fault(FaultTarget::Solution, 400, 1.0));
         live.inject_fault(memory_fault(FaultTarget::Matrix, 77, 0.5));
@@ -257,9 +257,9 @@ fn every_correction_repairs_corrupted_live_state() {
         let changed = current_system(&live);
         assert_eq!(changed.matrix(), system.matrix(), "the matrix must be restored exactly");
         let norm = residual_norm(&changed, &live.iterate());
-        assert!(norm <= 1e-8 * live.state().rhs_norm, "{correction:?}: {norm:e}");
+        assert!(norm <= 1e-8 * live.state().b_norm, "{correction:?}: {norm:e}");
         // The solver must still handle updates after the repair.
-        add_rhs(&mut live, 9, 1.0);
+        add_b(&mut live, 9, 1.0);
         settle(&mut live).unwrap();
         live.residual_norm();
         assert_eq!(take_gap(&mut live), 0.0);
@@ -273,7 +273,7 @@ fn measurement_detects_corruption_away_from_update() {
     settle(&mut live).unwrap();
     live.residual_norm();
     live.inject_fault(memory_fault(FaultTarget::Solution, 400, 1e-3));
-    add_rhs(&mut live, 9, 1e-6);
+    add_b(&mut live, 9, 1e-6);
     live.residual_norm();
     assert!(take_gap(&mut live) > DRIFT_THRESHOLD);
     assert_eq!(take_gap(&mut live), 0.0, "`take_gap` must reset the gap");

@@ -15,7 +15,7 @@ use crate::{
 
 /// Asserts that `bound` covers the error of `x`, in exact arithmetic.
 fn assert_exactly_within(system: &LinearSystem, x: &[f64], bound: ErrorBound, context: &str) {
-    let exact = exact::solution(&to_dense(system).concat(), system.rhs());
+    let exact = exact::solution(&to_dense(system).concat(), system.b());
     for (exact, x) in exact.expect("the matrix is nonsingular").iter().zip(x) {
         exact::assert_within(&exact::error(exact, *x), bound.absolute, (context, bound));
     }
@@ -28,7 +28,7 @@ fn assert_proven_bound_holds(solver: &mut Solver, context: &str) {
     if system.order() <= 32 {
         return assert_exactly_within(&system, &x, bound, context);
     }
-    let error = max_difference(&x, &dense_solution(&to_dense(&system), system.rhs()).unwrap());
+    let error = max_difference(&x, &dense_solution(&to_dense(&system), system.b()).unwrap());
     assert!(error <= bound.absolute + 1e-14 * max_abs(&x), "{context}: {error:e} > {bound}");
 }
 
@@ -67,10 +67,10 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
     let mut reports = run(&mut solver);
     let before = solver.memory_bytes();
     for row in [7, 4_000, 7_999] {
-        solver.apply(Update::new().add_rhs(row, 1.0)).unwrap();
+        solver.apply(Update::new().add_b(row, 1.0)).unwrap();
         reports.extend(run(&mut solver));
         assert!(solver.is_settled());
-        let block = solver.solve_block(system.rhs(), Orientation::Normal).unwrap();
+        let block = solver.solve_block(system.b(), Orientation::Normal).unwrap();
         assert!(!block.is_iterative && residual_norm(&system, &block.x) < 1e-10);
         assert!(!solver.what_if().unwrap().is_iterative());
     }
@@ -129,7 +129,7 @@ fn cheap_lu_is_not_rejected_for_the_fill_of_the_symmetrized_pattern() {
     while !factor.is_ready() {
         factor.prepare(system.rows(), &CancelToken::new()).unwrap();
     }
-    let x = factor.solve_refined(system.rows(), Orientation::Normal, system.rhs());
+    let x = factor.solve_refined(system.rows(), Orientation::Normal, system.b());
     assert!(residual_norm(&system, &x) < 1e-12);
 }
 
@@ -140,7 +140,7 @@ fn block_solve_is_accurate_after_an_entry_has_grown() {
         let mut solver = live_solver(&system, options_for(MethodName::Direct));
         solver.apply(Update::new().set_entry(210, 210, penalty)).unwrap();
         solver.settle().unwrap();
-        let block = solver.solve_block(system.rhs(), Orientation::Normal).unwrap();
+        let block = solver.solve_block(system.b(), Orientation::Normal).unwrap();
         assert!(residual_norm(&current_system(&solver), &block.x) < 1e-11, "{penalty:e}");
     }
 }
@@ -171,7 +171,7 @@ fn small_link_changes_in_a_large_graph_are_solved_by_sweeps() {
         solver.apply(&update).unwrap();
         settle(&mut solver).unwrap();
         assert_eq!(take_work(&mut solver).strategy, Some(Strategy::Relaxation), "step {step}");
-        let b_norm = system.rhs().iter().map(|b| b * b).sum::<f64>().sqrt();
+        let b_norm = system.b().iter().map(|b| b * b).sum::<f64>().sqrt();
         assert!(residual_norm(&current_system(&solver), &solver.iterate()) <= 1e-8 * b_norm);
     }
 }
@@ -214,7 +214,7 @@ fn assert_updates_stay_local(system: &LinearSystem) {
     for step in 0..=2_000 {
         let (row, size) = (rng.below(n), 10f64.powf(3.0 * rng.number() - 3.0));
         let update = match rng.below(2) {
-            0 => Update::new().add_rhs(row, size.copysign(rng.number())).clone(),
+            0 => Update::new().add_b(row, size.copysign(rng.number())).clone(),
             _ => Update::new().add_entry(row, row, size).clone(),
         };
         solver.apply(&update).unwrap();
@@ -227,7 +227,7 @@ fn assert_updates_stay_local(system: &LinearSystem) {
         );
     }
     let options = Options { tolerance: 1e-13, ..Options::default() };
-    let fresh = crate::solve(solver.matrix(), solver.rhs(), options).unwrap();
+    let fresh = crate::solve(solver.matrix(), solver.b(), options).unwrap();
     let (error, bound) = (max_difference(&solver.iterate(), &fresh.x), solver.error_bound());
     assert!(error <= bound.absolute + fresh.error_bound().absolute, "{error:e} > {bound}");
     assert!(error <= 1e-6 * max_abs(&fresh.x), "{error:e}");
@@ -239,7 +239,7 @@ fn pushes_use_most_of_the_tolerance_and_stay_local_after_covering_the_system() {
     let mut solver = unsolved(&system, Options::default());
     solver.settle().unwrap();
     for step in 0..=10_000 {
-        solver.apply(Update::new().add_rhs(rng.below(system.order()), rng.number())).unwrap();
+        solver.apply(Update::new().add_b(rng.below(system.order()), rng.number())).unwrap();
         settle(&mut solver).unwrap();
         let touched = take_work(&mut solver).touched_entries;
         assert!(step == 0 || touched < system.order() as u64 / 2, "step {step}: {touched} entries");
@@ -315,7 +315,7 @@ fn numerically_singular_matrix_gets_no_false_bound() {
                 |update: &mut Update, row: usize| _ = update.set_entry(row, row, a[row][row]);
             solver.apply(&update_for(0..n, restore)).unwrap();
             check(&mut solver, format!("{name}, {method}, new A"));
-            let add_column = |update: &mut Update, row: usize| _ = update.add_rhs(row, a[row][1]);
+            let add_column = |update: &mut Update, row: usize| _ = update.add_b(row, a[row][1]);
             solver.apply(&update_for(0..n, add_column)).unwrap();
             check(&mut solver, format!("{name}, {method}, new b"));
         }
@@ -417,7 +417,7 @@ fn ordinary_newton_step_gets_no_accuracy_warning() {
         let a = || Matrix::from_triplets(n, entries.iter().copied());
         solver.replace(Some(a()), None).unwrap();
         solver.settle().unwrap();
-        let cold = crate::solve(a(), laplacian.rhs(), Options::default()).unwrap();
+        let cold = crate::solve(a(), laplacian.b(), Options::default()).unwrap();
         for (name, solution) in [("cold", cold), ("live", solver.solution())] {
             let accuracy = solution.accuracy;
             assert_eq!(
@@ -438,7 +438,7 @@ fn relaxation_and_refinement_count_as_iterations() {
         let mut solver = live_solver(&system.unwrap(), options_for(method));
         for row in [5, 400, 777] {
             let before = solver.iterations();
-            solver.apply(Update::new().add_rhs(row, 1.0)).unwrap();
+            solver.apply(Update::new().add_b(row, 1.0)).unwrap();
             settle(&mut solver).unwrap();
             assert!(solver.iterations() > before, "{method}, row {row}");
         }
@@ -450,15 +450,15 @@ fn relaxation_and_refinement_count_as_iterations() {
 fn live_system_accepts_a_huge_penalty() {
     let system = gallery::poisson_2d(16, 1).unwrap();
     // The penalty pins `x[100]` to 2.5.
-    let (mut a, mut b) = (to_dense(&system), system.rhs().to_vec());
+    let (mut a, mut b) = (to_dense(&system), system.b().to_vec());
     (a[100], b[100]) = ((0..256).map(|col| f64::from(col == 100)).collect(), 2.5);
     let mut updated = live_solver(&system, Options::default());
-    updated.apply(Update::new().add_entry(100, 100, 1e40).set_rhs(100, 2.5e40)).unwrap();
-    let created = Solver::new(updated.matrix(), updated.rhs(), Options::default()).unwrap();
+    updated.apply(Update::new().add_entry(100, 100, 1e40).set_b(100, 2.5e40)).unwrap();
+    let created = Solver::new(updated.matrix(), updated.b(), Options::default()).unwrap();
     for mut solver in [updated, created] {
         for load in [0.0, 1.0] {
-            b[7] = system.rhs()[7] + load;
-            solver.apply(Update::new().set_rhs(7, b[7])).unwrap();
+            b[7] = system.b()[7] + load;
+            solver.apply(Update::new().set_b(7, b[7])).unwrap();
             settle(&mut solver).unwrap();
             let expected = dense_solution(&a, &b).unwrap();
             let error = max_difference(&solver.iterate(), &expected);

@@ -407,9 +407,9 @@ fn rank_deficient_systems_get_minimum_norm_solution() {
 fn known_matrices_report_each_undetermined_part() {
     let check = |a: &[&[f64]], expected: &[&[u32]]| {
         let a: Dense = a.iter().map(|row| row.to_vec()).collect();
-        let b: Vec<f64> = a.iter().map(|row| row.iter().sum()).collect();
-        for rhs in [b, vec![0.0; a.len()]] {
-            let result = solve(system_from_dense(&a, rhs), Options::default());
+        let sums: Vec<f64> = a.iter().map(|row| row.iter().sum()).collect();
+        for b in [sums, vec![0.0; a.len()]] {
+            let result = solve(system_from_dense(&a, b), Options::default());
             let is_solved = matches!(result.outcome, Outcome::Converged { .. });
             assert!(is_solved || result.error_bound.is_infinite(), "{a:?}: {:?}", result.outcome);
             let reported: Vec<&[u32]> =

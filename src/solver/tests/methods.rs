@@ -14,17 +14,17 @@ use crate::tests::support::{
 use crate::{CancelToken, MethodName, Options, PreconditionerName, Solver, Sweep, gallery};
 
 /// Solves the system and returns the outcome. If the solve converged, asserts that `x` is accurate.
-fn checked_outcome(dense: &Dense, rhs: &[f64], options: Options) -> Result<Outcome, MethodError> {
-    let system = system_from_dense(dense, rhs.to_vec());
+fn checked_outcome(dense: &Dense, b: &[f64], options: Options) -> Result<Outcome, MethodError> {
+    let system = system_from_dense(dense, b.to_vec());
     let result = solve(system.clone(), None, options.clone())?;
     assert!(result.x.iter().all(|x| x.is_finite()), "x must stay finite: {:?}", result.outcome);
     if let Outcome::Converged { residual_norm: claimed } = result.outcome {
-        let norm = rhs.iter().map(|b| b * b).sum::<f64>().sqrt();
+        let norm = b.iter().map(|b| b * b).sum::<f64>().sqrt();
         let measured = residual_norm(&system, &result.x);
         if measured > options.tolerance * norm * (1.0 + 1e-6) {
             // The residual is at the rounding floor, so `x` must be as accurate as that of a
             // backward stable solve.
-            let exact = exact::solution(&dense.concat(), rhs).expect("the matrix is nonsingular");
+            let exact = exact::solution(&dense.concat(), b).expect("the matrix is nonsingular");
             let size = result.x.iter().fold(0.0_f64, |size, x| size.max(x.abs()));
             let error =
                 exact.iter().zip(&result.x).map(|(exact, x)| exact::error(exact, *x).to_f64());
@@ -38,12 +38,12 @@ fn checked_outcome(dense: &Dense, rhs: &[f64], options: Options) -> Result<Outco
     Ok(result.outcome)
 }
 
-fn assert_solves(dense: &Dense, rhs: &[f64], options: Options) {
+fn assert_solves(dense: &Dense, b: &[f64], options: Options) {
     let name = format!("{:?} {:?}", options.method, options.preconditioner);
-    let outcome = checked_outcome(dense, rhs, options.clone()).expect(&name);
+    let outcome = checked_outcome(dense, b, options.clone()).expect(&name);
     assert!(matches!(outcome, Outcome::Converged { .. }), "{name}: {outcome:?}");
-    let result = solve(system_from_dense(dense, rhs.to_vec()), None, options).expect(&name);
-    let expected = dense_solution(dense, rhs).expect("the matrix is nonsingular");
+    let result = solve(system_from_dense(dense, b.to_vec()), None, options).expect(&name);
+    let expected = dense_solution(dense, b).expect("the matrix is nonsingular");
     let scale = expected.iter().fold(0.0_f64, |scale, x| scale.max(x.abs()));
     for (found, expected) in result.x.iter().zip(&expected) {
         assert!(
@@ -53,8 +53,8 @@ fn assert_solves(dense: &Dense, rhs: &[f64], options: Options) {
     }
 }
 
-fn stop_code(dense: &Dense, rhs: &[f64], options: Options) -> &'static str {
-    outcome_code(&checked_outcome(dense, rhs, options).expect("the method accepts the system"))
+fn stop_code(dense: &Dense, b: &[f64], options: Options) -> &'static str {
+    outcome_code(&checked_outcome(dense, b, options).expect("the method accepts the system"))
 }
 
 /// Returns the n × n tridiagonal matrix with rows `(−1, 2 + gap, −1)`.
@@ -104,7 +104,7 @@ fn every_method_solves_1x1_system() {
 }
 
 #[test]
-fn zero_rhs_gives_zero_for_any_guess() {
+fn zero_b_gives_zero_for_any_guess() {
     for method in MethodName::ALL {
         let system = system_from_dense(&chain(5, 1.0), vec![0.0; 5]);
         let result = solve(system, Some(vec![3.0; 5]), options_for(method)).unwrap();
@@ -117,11 +117,11 @@ fn zero_rhs_gives_zero_for_any_guess() {
 fn exact_guess_needs_no_iterations() {
     let dense = chain(30, 0.1);
     let exact: Vec<f64> = (0..30).map(|i| f64::from(i) - 7.5).collect();
-    let rhs: Vec<f64> =
+    let b: Vec<f64> =
         dense.iter().map(|row| row.iter().zip(&exact).map(|(a, x)| a * x).sum()).collect();
     for method in MethodName::ALL {
         let result =
-            solve(system_from_dense(&dense, rhs.clone()), Some(exact.clone()), options_for(method));
+            solve(system_from_dense(&dense, b.clone()), Some(exact.clone()), options_for(method));
         let result = result.unwrap();
         assert_eq!(result.iterations, 0, "{method}");
         assert!(matches!(result.outcome, Outcome::Converged { .. }), "{method}");
@@ -234,25 +234,25 @@ fn stationary_methods_reject_indefinite_matrix_unless_dominant() {
 
 #[test]
 fn gmres_needs_full_restart_length_on_cyclic_shift() {
-    let mut rhs = vec![0.0; 12];
-    rhs[0] = 1.0;
+    let mut b = vec![0.0; 12];
+    b[0] = 1.0;
     let none = Some(PreconditionerName::None);
     let short = Options { restart: 1, preconditioner: none, ..options_for(Gmres) };
-    assert_eq!(stop_code(&cyclic_shift(12), &rhs, short), "stagnated");
+    assert_eq!(stop_code(&cyclic_shift(12), &b, short), "stagnated");
     let full = Options { restart: 12, preconditioner: none, ..options_for(Gmres) };
-    assert_solves(&cyclic_shift(12), &rhs, full);
+    assert_solves(&cyclic_shift(12), &b, full);
 }
 
 #[test]
 fn singular_system_converges_only_if_consistent() {
     let singular = vec![vec![1.0, 2.0], vec![2.0, 4.0]];
-    for rhs in [[1.0, 2.0], [1.0, 0.0]] {
+    for b in [[1.0, 2.0], [1.0, 0.0]] {
         for method in MethodName::ALL {
-            let code = stop_code(&singular, &rhs, options_for(method));
-            let consistent = rhs[1] == 2.0;
+            let code = stop_code(&singular, &b, options_for(method));
+            let consistent = b[1] == 2.0;
             assert!(
                 code != "converged" || consistent,
-                "{method} reported convergence for the inconsistent b = {rhs:?}"
+                "{method} reported convergence for the inconsistent b = {b:?}"
             );
         }
     }
@@ -285,12 +285,12 @@ fn hilbert_system_converges_or_gives_typed_error() {
 
 #[test]
 fn unreachable_tolerance_converges_to_rounding_floor() {
-    let rhs: Vec<f64> = (0..60).map(|i| f64::from(i * i % 17) - 8.0).collect();
+    let b: Vec<f64> = (0..60).map(|i| f64::from(i * i % 17) - 8.0).collect();
     for method in [Jacobi, GaussSeidel, Cg, Gmres, Direct, Hybrid] {
         let dense =
             if matches!(method, Jacobi | GaussSeidel) { chain(60, 0.2) } else { chain(60, 0.0) };
         let options = Options { tolerance: 1e-19, ..options_for(method) };
-        let outcome = checked_outcome(&dense, &rhs, options).unwrap();
+        let outcome = checked_outcome(&dense, &b, options).unwrap();
         let Outcome::Converged { residual_norm } = outcome else { panic!("{method}: {outcome:?}") };
         assert!(residual_norm < 1e-10, "{method}");
     }
@@ -299,22 +299,21 @@ fn unreachable_tolerance_converges_to_rounding_floor() {
 #[test]
 fn solves_systems_of_extreme_magnitude() {
     let dense = chain(30, 0.3);
-    let rhs: Vec<f64> = (0..30).map(|i| f64::from(i % 7) - 2.5).collect();
-    let expected = dense_solution(&dense, &rhs).unwrap();
-    for (matrix_scale, rhs_scale) in [(1e150, 1e150), (1e-150, 1e-150), (1e200, 1.0), (1.0, 1e-250)]
-    {
+    let b: Vec<f64> = (0..30).map(|i| f64::from(i % 7) - 2.5).collect();
+    let expected = dense_solution(&dense, &b).unwrap();
+    for (matrix_scale, b_scale) in [(1e150, 1e150), (1e-150, 1e-150), (1e200, 1.0), (1.0, 1e-250)] {
         let scaled: Dense =
             dense.iter().map(|row| row.iter().map(|a| a * matrix_scale).collect()).collect();
-        let scaled_rhs: Vec<f64> = rhs.iter().map(|b| b * rhs_scale).collect();
+        let scaled_b: Vec<f64> = b.iter().map(|b| b * b_scale).collect();
         for method in MethodName::ALL {
-            let system = system_from_dense(&scaled, scaled_rhs.clone());
+            let system = system_from_dense(&scaled, scaled_b.clone());
             let result = solve(system, None, options_for(method)).unwrap();
             let Outcome::Converged { residual_norm } = result.outcome else {
-                panic!("{method} {matrix_scale:e} {rhs_scale:e}: {:?}", result.outcome)
+                panic!("{method} {matrix_scale:e} {b_scale:e}: {:?}", result.outcome)
             };
-            assert!(residual_norm <= 1e-6 * rhs_scale);
+            assert!(residual_norm <= 1e-6 * b_scale);
             for (found, expected) in result.x.iter().zip(&expected) {
-                let found = found * matrix_scale / rhs_scale;
+                let found = found * matrix_scale / b_scale;
                 assert!(
                     (found - expected).abs() <= 1e-5,
                     "{method}: expected {expected}, found {found}"
@@ -470,7 +469,7 @@ fn reported_residual_matches_measured_at_every_step() {
             let x = cold.iterate();
             let measured = residual_norm(&system, &x);
             let reported = cold.residual_norm();
-            let slack = 1e-12 * cold.state().rhs_norm;
+            let slack = 1e-12 * cold.state().b_norm;
             assert!(
                 (reported - measured).abs() <= slack,
                 "{method}: reported {reported}, measured {measured}"
@@ -501,9 +500,9 @@ fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options
         let norm = cold.residual_norm();
         let x = cold.iterate();
         assert!(x.iter().all(|x| x.is_finite()) && norm.is_finite(), "{name}: {norm} {last:?}");
-        let rhs_norm = cold.state().rhs_norm;
-        let relative = if rhs_norm > 0.0 { norm / rhs_norm } else { norm };
-        assert!(relative.is_finite(), "{name}: ‖r‖ = {norm}, ‖b‖ = {rhs_norm}, {last:?}");
+        let b_norm = cold.state().b_norm;
+        let relative = if b_norm > 0.0 { norm / b_norm } else { norm };
+        assert!(relative.is_finite(), "{name}: ‖r‖ = {norm}, ‖b‖ = {b_norm}, {last:?}");
         let (measured, size) = scaled_residual(system, &x);
         let slack = 1e-9 * measured + 1e-12 * size;
         let is_beyond_range = !measured.is_finite() && norm == f64::MAX;
@@ -524,10 +523,10 @@ fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options
 /// Returns `‖b − A x‖₂` and `‖|b| + |A| |x|‖₂`. The terms are scaled by the largest one to avoid
 /// intermediate overflow.
 fn scaled_residual(system: &LinearSystem, x: &[f64]) -> (f64, f64) {
-    let (matrix, rhs) = system.clone().into_parts();
+    let (matrix, b) = system.clone().into_parts();
     let terms: Vec<Vec<f64>> = matrix
         .outer_iterator()
-        .zip(&rhs)
+        .zip(&b)
         .map(|(row, b)| row.iter().map(|(col, value)| -value * x[col]).chain([*b]).collect())
         .collect();
     let unit = terms.iter().flatten().fold(0.0_f64, |unit, term| unit.max(term.abs()));
@@ -549,8 +548,8 @@ fn overflowing_guess_is_replaced_by_zero_and_reported() {
         (vec![vec![1e-300]], vec![1e-300], vec![1e300]),
         (vec![vec![1e200, 0.0], vec![1e200, 1e200]], vec![1.0, 1.0], vec![1e300, 0.0]),
     ];
-    for (dense, rhs, guess) in huge {
-        let system = system_from_dense(&dense, rhs);
+    for (dense, b, guess) in huge {
+        let system = system_from_dense(&dense, b);
         for method in [Jacobi, Gmres, Direct, Hybrid] {
             let mut cold = Solver::open(
                 system.clone(),
@@ -561,7 +560,7 @@ fn overflowing_guess_is_replaced_by_zero_and_reported() {
             )
             .unwrap();
             assert_eq!(cold.iterate(), vec![0.0; guess.len()], "{method}");
-            assert_eq!(cold.residual_norm(), cold.state().rhs_norm, "{method}");
+            assert_eq!(cold.residual_norm(), cold.state().b_norm, "{method}");
             let reasons = &cold.selection().reasons;
             let is_reported =
                 reasons.iter().any(|reason| reason.contains("guess is replaced by zero"));
@@ -584,8 +583,8 @@ fn residual_of_out_of_range_solution_matches_clamped_x() {
         (chain(3, 1e200), vec![1e-200; 3]),
         (vec![vec![1e160, 0.0], vec![0.0, 1.0]], vec![1e-160, 1e-3]),
     ];
-    for (dense, rhs) in out_of_range {
-        let system = system_from_dense(&dense, rhs);
+    for (dense, b) in out_of_range {
+        let system = system_from_dense(&dense, b);
         for method in MethodName::ALL {
             assert_true_residuals(&system, None, options_for(method));
             assert_true_residuals(
@@ -599,7 +598,7 @@ fn residual_of_out_of_range_solution_matches_clamped_x() {
     let mut cold = cold_solver(&system, options_for(Direct));
     run(&mut cold);
     assert_eq!(cold.iterate(), [f64::MAX]);
-    assert!((cold.residual_norm() / cold.state().rhs_norm - 1.0).abs() < 1e-12);
+    assert!((cold.residual_norm() / cold.state().b_norm - 1.0).abs() < 1e-12);
 }
 
 #[test]
@@ -611,9 +610,9 @@ fn ill_conditioned_triangular_matrix_is_not_reported_singular() {
         _ => 0.0,
     };
     let dense: Dense = (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect();
-    let rhs: Vec<f64> = (0..n).map(|i| 1.0 / (i + 1) as f64).collect();
-    assert_eq!(stop_code(&dense, &rhs, options_for(Direct)), "converged");
-    assert_eq!(stop_code(&dense, &rhs, options_for(Hybrid)), "converged");
+    let b: Vec<f64> = (0..n).map(|i| 1.0 / (i + 1) as f64).collect();
+    assert_eq!(stop_code(&dense, &b, options_for(Direct)), "converged");
+    assert_eq!(stop_code(&dense, &b, options_for(Hybrid)), "converged");
 }
 
 #[test]
@@ -626,9 +625,9 @@ fn singular_matrix_is_factorized_once_without_fallback() {
         _ => 0.0,
     };
     let ring: Dense = (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect();
-    let mut rhs = vec![0.0; n];
-    rhs[3] = 1.0;
-    let result = solve(system_from_dense(&ring, rhs), None, options_for(Hybrid)).unwrap();
+    let mut b = vec![0.0; n];
+    b[3] = 1.0;
+    let result = solve(system_from_dense(&ring, b), None, options_for(Hybrid)).unwrap();
     let Outcome::Stopped(StopReason::Inconsistent { .. }) = result.outcome else {
         panic!("{:?}", result.outcome)
     };
@@ -719,8 +718,8 @@ fn setup_memory_matches_prediction_and_respects_budget() {
 #[test]
 fn cancelled_factorization_can_be_restarted() {
     let negated = |system: LinearSystem| {
-        let (matrix, rhs) = system.into_parts();
-        LinearSystem::new(matrix.map(|value| -value), rhs).unwrap()
+        let (matrix, b) = system.into_parts();
+        LinearSystem::new(matrix.map(|value| -value), b).unwrap()
     };
     let cases = [
         // Each factorization is tested with and without dense blocks.
@@ -814,8 +813,8 @@ fn hybrid_factorizes_large_branching_graph() {
     let values = entries.iter().map(|&(.., value)| value).collect();
     let row_indices = entries.into_iter().map(|(i, ..)| i as u32).collect();
     let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
-    let rhs = (0..n).map(|i| f64::from((i % 7) as u32) - 3.0).collect();
-    let system = LinearSystem::assemble(n, n, arrays, rhs).unwrap();
+    let b = (0..n).map(|i| f64::from((i % 7) as u32) - 3.0).collect();
+    let system = LinearSystem::assemble(n, n, arrays, b).unwrap();
     let result = solve(system, None, options_for(Hybrid)).unwrap();
     assert!(matches!(result.outcome, Outcome::Converged { .. }), "{:?}", result.outcome);
     assert!(
@@ -831,9 +830,9 @@ fn hybrid_avoids_direct_for_large_graph_without_separators() {
     let n = wide.order();
     // Shrinking the diagonal to 0.86 leaves a dominance margin of about 0.01, too little to rely
     // on.
-    let (matrix, rhs) = wide.into_parts();
+    let (matrix, b) = wide.into_parts();
     let loose = matrix.map(|value| if *value == 1.0 { 0.86 } else { *value });
-    let system = LinearSystem::new(loose, rhs).unwrap();
+    let system = LinearSystem::new(loose, b).unwrap();
     let cold = cold_solver(&system, options_for(Hybrid));
     assert_ne!(cold.selection().method, Direct, "{n} unknowns: {:?}", cold.selection());
 }
@@ -864,8 +863,8 @@ fn reference_system(shift: f64, bands: &[(isize, f64)]) -> (Dense, Vec<f64>) {
             }
         }
     }
-    let rhs = (0..n).map(|i| ((37 * i) % 101) as f64 / 10.0 - 5.0).collect();
-    (dense, rhs)
+    let b = (0..n).map(|i| ((37 * i) % 101) as f64 / 10.0 - 5.0).collect();
+    (dense, b)
 }
 
 /// Compares entries 0, 199 and 399 and the norm of `x` with the values computed by SciPy 1.17.1:
@@ -944,16 +943,16 @@ fn sparse_entries(n: usize) -> impl Strategy<Value = Dense> {
     proptest::collection::vec(proptest::collection::vec(entry, n), n)
 }
 
-fn with_rhs(
+fn with_b(
     sizes: std::ops::Range<usize>,
     matrix: impl Fn(Dense) -> Dense + Clone + 'static,
 ) -> impl Strategy<Value = (Dense, Vec<f64>)> {
     sizes.prop_flat_map(move |n| {
-        let rhs = proptest::collection::vec(-1.0..1.0_f64, n).prop_map(|mut rhs| {
-            rhs[0] += 2.0;
-            rhs
+        let b = proptest::collection::vec(-1.0..1.0_f64, n).prop_map(|mut b| {
+            b[0] += 2.0;
+            b
         });
-        (sparse_entries(n).prop_map(matrix.clone()), rhs)
+        (sparse_entries(n).prop_map(matrix.clone()), b)
     })
 }
 
@@ -1027,9 +1026,9 @@ fn options() -> impl Strategy<Value = Options> {
 /// means a zero right-hand side, or no guess.
 fn scales() -> impl Strategy<Value = [f64; 3]> {
     let matrix = proptest::sample::select(vec![1.0, 1e-160, 1e160, 1e-290]);
-    let rhs = proptest::sample::select(vec![1.0, 0.0, 1e-160, 1e200]);
+    let b = proptest::sample::select(vec![1.0, 0.0, 1e-160, 1e200]);
     let guess = proptest::sample::select(vec![0.0, 1.0, 1e-300, 1e150, 1e300]);
-    (matrix, rhs, guess).prop_map(|(matrix, rhs, guess)| [matrix, rhs, guess])
+    (matrix, b, guess).prop_map(|(matrix, b, guess)| [matrix, b, guess])
 }
 
 /// Column 5 is empty, so `x[5]` can overflow without affecting the residual.
@@ -1050,15 +1049,15 @@ fn overflow_in_empty_column_is_not_exposed() {
     ];
     let mut dense = vec![vec![0.0; 9]; 9];
     entries.iter().for_each(|&(row, col, value)| dense[row][col] = value * 1e-160);
-    let rhs = vec![2.0, 0.0, 0.0, 0.0, 0.0, -0.8303576827800806, 0.0, 0.0, 0.49354570772107853];
-    let guess = rhs.iter().map(|b| b * 1e150).collect();
+    let b = vec![2.0, 0.0, 0.0, 0.0, 0.0, -0.8303576827800806, 0.0, 0.0, 0.49354570772107853];
+    let guess = b.iter().map(|b| b * 1e150).collect();
     let options = Options {
         tolerance: 1e-9,
         max_iterations: 400,
         auto_correction: false,
         ..options_for(Bicgstab)
     };
-    assert_true_residuals(&system_from_dense(&dense, rhs), Some(guess), options);
+    assert_true_residuals(&system_from_dense(&dense, b), Some(guess), options);
 }
 
 proptest! {
@@ -1066,96 +1065,96 @@ proptest! {
 
     #[test]
     fn reported_residual_matches_x_for_random_systems(
-        (dense, rhs) in with_rhs(1..20, |dense| dense),
+        (dense, b) in with_b(1..20, |dense| dense),
         make_dominant: bool,
         option_sets in proptest::collection::vec(options(), 4),
-        [matrix_scale, rhs_scale, guess_scale] in scales(),
+        [matrix_scale, b_scale, guess_scale] in scales(),
     ) {
         let dense = if make_dominant { dominant(dense) } else { dense };
         let dense: Dense =
             dense.iter().map(|row| row.iter().map(|a| a * matrix_scale).collect()).collect();
-        let guess = (guess_scale > 0.0).then(|| rhs.iter().map(|b| b * guess_scale).collect::<Vec<_>>());
-        let system = system_from_dense(&dense, rhs.iter().map(|b| b * rhs_scale).collect());
+        let guess = (guess_scale > 0.0).then(|| b.iter().map(|b| b * guess_scale).collect::<Vec<_>>());
+        let system = system_from_dense(&dense, b.iter().map(|b| b * b_scale).collect());
         for options in option_sets {
             assert_true_residuals(&system, guess.clone(), options);
         }
     }
 
     #[test]
-    fn dominant_systems_are_solved_by_all_applicable_methods((dense, rhs) in with_rhs(1..40, dominant)) {
+    fn dominant_systems_are_solved_by_all_applicable_methods((dense, b) in with_b(1..40, dominant)) {
         for method in [Jacobi, GaussSeidel, Bicgstab, Gmres, Direct, Hybrid] {
             let options = Options { max_iterations: 2_000, ..options_for(method) };
-            let outcome = checked_outcome(&dense, &rhs, options.clone()).unwrap();
+            let outcome = checked_outcome(&dense, &b, options.clone()).unwrap();
             // BiCGStab is the only method that may break down on an unlucky residual.
             if method == Bicgstab && !matches!(outcome, Outcome::Converged { .. }) {
                 continue;
             }
-            assert_solves(&dense, &rhs, options);
+            assert_solves(&dense, &b, options);
         }
-        if let Ok(outcome) = checked_outcome(&dense, &rhs, options_for(Cg)) {
-            let symmetric = (0..rhs.len()).all(|i| (0..i).all(|j| dense[i][j] == dense[j][i]));
+        if let Ok(outcome) = checked_outcome(&dense, &b, options_for(Cg)) {
+            let symmetric = (0..b.len()).all(|i| (0..i).all(|j| dense[i][j] == dense[j][i]));
             prop_assert!(symmetric, "{:?}", outcome);
         }
     }
 
     #[test]
-    fn definite_systems_are_solved_by_all_methods((dense, rhs) in with_rhs(1..30, definite)) {
+    fn definite_systems_are_solved_by_all_methods((dense, b) in with_b(1..30, definite)) {
         for method in [GaussSeidel, Cg, Gmres, Direct, Hybrid] {
-            assert_solves(&dense, &rhs, options_for(method));
+            assert_solves(&dense, &b, options_for(method));
         }
         for name in PreconditionerName::ALL {
             let options = Options { preconditioner: Some(name), ..options_for(Cg) };
             // Multigrid rejects a matrix with mostly positive off-diagonal entries, even if it is
             // positive definite.
             let is_unsuitable = name == PreconditionerName::Amg
-                && stop_code(&dense, &rhs, options.clone()) == "unsuitable_preconditioner";
+                && stop_code(&dense, &b, options.clone()) == "unsuitable_preconditioner";
             if !is_unsuitable {
-                assert_solves(&dense, &rhs, options);
+                assert_solves(&dense, &b, options);
             }
         }
     }
 
     #[test]
     fn zero_ilu_pivot_is_fatal_only_if_ilu_was_requested(
-        (dense, rhs) in with_rhs(3..40, without_second_pivot)
+        (dense, b) in with_b(3..40, without_second_pivot)
     ) {
         prop_assume!(well_conditioned(&dense));
         let without_correction = |method| Options { auto_correction: false, ..options_for(method) };
-        prop_assert_eq!(stop_code(&dense, &rhs, without_correction(Gmres)), "converged");
+        prop_assert_eq!(stop_code(&dense, &b, without_correction(Gmres)), "converged");
         // BiCGStab may break down on an unlucky residual, but must not fail because of its
         // preconditioner.
-        prop_assert_ne!(stop_code(&dense, &rhs, without_correction(Bicgstab)), "unsuitable_preconditioner");
+        prop_assert_ne!(stop_code(&dense, &b, without_correction(Bicgstab)), "unsuitable_preconditioner");
         for method in [Gmres, Bicgstab] {
             let requested = Options { preconditioner: Some(PreconditionerName::Ilu), ..without_correction(method) };
-            prop_assert_eq!(stop_code(&dense, &rhs, requested), "unsuitable_preconditioner");
+            prop_assert_eq!(stop_code(&dense, &b, requested), "unsuitable_preconditioner");
         }
-        assert_solves(&dense, &rhs, options_for(Hybrid));
+        assert_solves(&dense, &b, options_for(Hybrid));
     }
 
     #[test]
-    fn symmetric_systems_are_solved_or_reported((dense, rhs) in with_rhs(2..30, symmetric)) {
-        check_all_methods(&dense, &rhs);
+    fn symmetric_systems_are_solved_or_reported((dense, b) in with_b(2..30, symmetric)) {
+        check_all_methods(&dense, &b);
     }
 
     #[test]
-    fn general_systems_are_solved_or_reported((dense, rhs) in with_rhs(2..30, |dense| dense)) {
-        check_all_methods(&dense, &rhs);
+    fn general_systems_are_solved_or_reported((dense, b) in with_b(2..30, |dense| dense)) {
+        check_all_methods(&dense, &b);
     }
 }
 
 /// Asserts that every method terminates and never falsely reports convergence, and that `direct`
 /// and `hybrid` solve the system if it is well conditioned.
-fn check_all_methods(dense: &Dense, rhs: &[f64]) {
+fn check_all_methods(dense: &Dense, b: &[f64]) {
     for method in MethodName::ALL {
         let options = Options { max_iterations: 500, ..options_for(method) };
-        if let Err(error) = checked_outcome(dense, rhs, options) {
+        if let Err(error) = checked_outcome(dense, b, options) {
             let solvable_anyway = matches!(method, Direct | Hybrid) && well_conditioned(dense);
             assert!(!solvable_anyway, "{method}: {error}");
         }
     }
     if well_conditioned(dense) {
         for method in [Direct, Hybrid] {
-            assert_solves(dense, rhs, options_for(method));
+            assert_solves(dense, b, options_for(method));
         }
     }
 }

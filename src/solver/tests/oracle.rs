@@ -38,7 +38,7 @@ impl TestRng {
 pub type Dense = Vec<Vec<f64>>;
 
 /// Builds a sparse system from the nonzero entries of a dense matrix.
-pub fn system_from_dense(dense: &Dense, rhs: Vec<f64>) -> LinearSystem {
+pub fn system_from_dense(dense: &Dense, b: Vec<f64>) -> LinearSystem {
     let n = dense.len();
     let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
     for (row, entries) in dense.iter().enumerate() {
@@ -51,7 +51,7 @@ pub fn system_from_dense(dense: &Dense, rhs: Vec<f64>) -> LinearSystem {
         }
     }
     let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
-    LinearSystem::assemble(n, n, arrays, rhs).expect("the test system is valid")
+    LinearSystem::assemble(n, n, arrays, b).expect("the test system is valid")
 }
 
 /// Returns a dense copy of the matrix of `system`.
@@ -67,10 +67,10 @@ pub fn to_dense(system: &LinearSystem) -> Dense {
 
 /// Solves `A x = b` by Gaussian elimination with partial pivoting, or returns `None` if a pivot is
 /// zero. Shares no code with the solver.
-pub fn dense_solution(dense: &Dense, rhs: &[f64]) -> Option<Vec<f64>> {
-    let n = rhs.len();
+pub fn dense_solution(dense: &Dense, b: &[f64]) -> Option<Vec<f64>> {
+    let n = b.len();
     let mut rows: Vec<Vec<f64>> =
-        dense.iter().zip(rhs).map(|(row, b)| row.iter().copied().chain([*b]).collect()).collect();
+        dense.iter().zip(b).map(|(row, b)| row.iter().copied().chain([*b]).collect()).collect();
     for k in 0..n {
         let pivot = (k..n).max_by(|&i, &j| rows[i][k].abs().total_cmp(&rows[j][k].abs()))?;
         rows.swap(k, pivot);
@@ -95,7 +95,7 @@ pub fn dense_solution(dense: &Dense, rhs: &[f64]) -> Option<Vec<f64>> {
 
 /// Returns `‖b − A x‖₂`, computed without the solver's kernels.
 pub fn residual_norm(system: &LinearSystem, x: &[f64]) -> f64 {
-    let squares = system.matrix().outer_iterator().zip(system.rhs()).map(|(row, b)| {
+    let squares = system.matrix().outer_iterator().zip(system.b()).map(|(row, b)| {
         let product: f64 = row.iter().map(|(col, value)| value * x[col]).sum();
         (b - product).powi(2)
     });

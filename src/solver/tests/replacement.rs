@@ -41,7 +41,7 @@ fn random_replacements_are_solved_within_their_bounds() {
     for seed in 0..12 {
         let mut rng = TestRng::seeded(seed);
         let system = gallery::heat_step([4, 15][seed as usize % 2], 1.0, seed).unwrap();
-        let (mut a, mut b) = (to_dense(&system), system.rhs().to_vec());
+        let (mut a, mut b) = (to_dense(&system), system.b().to_vec());
         let method = [MethodName::Hybrid, MethodName::Direct, MethodName::Gmres][seed as usize % 3];
         let options = Options { method, ..Options::default() };
         let mut solver = Solver::new(matrix(&a), b.clone(), options).unwrap();
@@ -85,7 +85,7 @@ fn rejected_replacement_changes_nothing() {
         let scale = |row: &Vec<f64>| row.iter().map(|value| value * factor).collect();
         Some(matrix(&dense.iter().map(scale).collect()))
     };
-    let mut solver = Solver::new(matrix(&dense), system.rhs(), Options::default()).unwrap();
+    let mut solver = Solver::new(matrix(&dense), system.b(), Options::default()).unwrap();
     for (a, b) in [
         (scaled(2.0), Some(vec![f64::NAN; n])),
         (scaled(2.0), Some(vec![10.0 * MAX_VALUE; n])),
@@ -96,7 +96,7 @@ fn rejected_replacement_changes_nothing() {
     ] {
         let kind = solver.replace(a, b.as_deref()).unwrap_err().kind();
         assert!(matches!(kind, ErrorKind::InvalidSystem | ErrorKind::InvalidUpdate));
-        assert_eq!((solver.version(), solver.rhs()), (0, system.rhs()));
+        assert_eq!((solver.version(), solver.b()), (0, system.b()));
         assert_eq!(&solver.matrix(), system.matrix());
     }
 }
@@ -131,13 +131,13 @@ fn newton_step_refactorizes_once_with_the_same_symbolic_analysis() {
         solver.settle().unwrap();
         for step in 1..6 {
             let system = gallery::convection_diffusion(30, 0.5 + step as f64, step).unwrap();
-            let mut update = Update::new().set_rhs_range(0, system.rhs()).clone();
+            let mut update = Update::new().set_b_range(0, system.b()).clone();
             for (value, (row, col)) in system.matrix() {
                 update.set_entry(row as usize, col as usize, *value);
             }
             match as_edits {
                 true => solver.apply(&update).unwrap(),
-                false => solver.replace(Some(system.matrix().into()), Some(system.rhs())).unwrap(),
+                false => solver.replace(Some(system.matrix().into()), Some(system.b())).unwrap(),
             };
             let (reports, strategy, _) = settle(&mut solver);
             assert_eq!(strategy, Some(Strategy::FactorUpdate), "step {step}");
@@ -186,7 +186,7 @@ fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
     let mut solver = Solver::new(a, b, Options::default()).unwrap();
     for step in 0..200 {
         let row = step * 7_919 % solver.order();
-        solver.apply(Update::new().add_rhs(row, [0.005, 0.5][step % 2])).unwrap();
+        solver.apply(Update::new().add_b(row, [0.005, 0.5][step % 2])).unwrap();
         let (.., touched) = settle(&mut solver);
         assert!(step < 4 || touched < 5_000, "step {step}: {touched}");
         assert_eq!(solver.entry(row).unwrap().1.kind, BoundKind::Proven);
@@ -197,7 +197,7 @@ fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
 fn update_before_the_first_solution_leaves_no_small_component_unsolved() {
     let a = Matrix::from_triplets(2, [(0, 0, 2.0), (1, 1, 2.0)]);
     let mut solver = Solver::new(a, [1e9, 1.0], Options::default()).unwrap();
-    solver.apply(Update::new().add_rhs(0, 1e9)).unwrap();
+    solver.apply(Update::new().add_b(0, 1e9)).unwrap();
     solver.settle().unwrap();
     assert_eq!(solver.iterate(), [1e9, 0.5]);
 }

@@ -54,10 +54,10 @@ fn slow_iteration_switches_to_multigrid() {
 
 #[test]
 fn slightly_perturbed_grid_still_uses_multigrid() {
-    let (mut matrix, rhs) = gallery::poisson_2d(300, 1).unwrap().into_parts();
+    let (mut matrix, b) = gallery::poisson_2d(300, 1).unwrap().into_parts();
     for (row, mut entries) in matrix.outer_iterator_mut().enumerate().step_by(97) {
         let factor = if row % 2 == 0 { 1.001 } else { 0.999 };
         entries.iter_mut().take(1).for_each(|(_, value)| *value *= factor);
     }
-    assert_solved_by_multigrid(&LinearSystem::new(matrix, rhs).unwrap(), 60);
+    assert_solved_by_multigrid(&LinearSystem::new(matrix, b).unwrap(), 60);
 }

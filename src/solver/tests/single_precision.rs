@@ -55,10 +55,8 @@ impl Case {
         let mut update = entries
             .fold(&mut Update::new(), |update, (&(i, j), &a)| update.set_entry(i, j, a))
             .clone();
-        let rhs = (0..).zip(next.system().rhs().to_vec());
-        solver
-            .apply(&rhs.fold(&mut update, |update, (i, b)| update.set_rhs(i, b)).clone())
-            .unwrap();
+        let b = (0..).zip(next.system().b().to_vec());
+        solver.apply(&b.fold(&mut update, |update, (i, b)| update.set_b(i, b)).clone()).unwrap();
         *self = next;
         setups(&run(solver)).filter(|it| it.contains("sorted copy")).count()
     }

@@ -188,7 +188,7 @@ pub fn settle(solver: &mut Solver) -> Result<(), Error> {
 
 /// Returns a copy of the solver's current system.
 pub fn current_system(solver: &Solver) -> LinearSystem {
-    LinearSystem::new(solver.matrix(), solver.rhs().to_vec()).unwrap()
+    LinearSystem::new(solver.matrix(), solver.b().to_vec()).unwrap()
 }
 
 /// Returns the work spent on updates since the last call.

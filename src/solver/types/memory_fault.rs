@@ -22,5 +22,5 @@ pub enum FaultTarget {
     Matrix,
     /// The simulated memory error corrupts the chosen row's entry of `b`, as if an accepted update
     /// had been lost.
-    Rhs,
+    B,
 }

@@ -286,7 +286,7 @@ impl NetworkEdits {
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) enum Coordinate {
-    Rhs,
+    B,
     Row,
     Col,
 }
@@ -348,7 +348,7 @@ pub enum NetworkField {
     /// The outputs of a definition.
     Outputs,
     /// An update's edits of `b`.
-    Rhs,
+    BEdits,
     /// An update's edits of `A`.
     Entries,
     /// An update's edits of edges.
@@ -375,10 +375,9 @@ impl NetworkField {
         match self {
             Self::Labels => "labels",
             Self::Edges => "edges",
-            Self::B => "b",
+            Self::B | Self::BEdits => "b",
             Self::Ground => "ground",
             Self::Outputs | Self::NewOutputs => "outputs",
-            Self::Rhs => "rhs",
             Self::Entries => "entries",
             Self::EdgeEdits => "edge_updates",
             Self::LimitEdits => "limits",

@@ -11,7 +11,7 @@ pub struct RowProbe {
     pub magnitude: f64,
     /// `|bᵢ|`. Together with `norm`, which is `‖aᵢ‖₁`, it determines the largest residual at which
     /// the row counts as converged.
-    pub rhs: f64,
+    pub b: f64,
     pub norm: f64,
     /// Number of stored entries in the checked row of `A`.
     pub entries: usize,
@@ -34,10 +34,10 @@ impl RowProbe {
 /// `is_tracked` and `is_intact` to true without checking them.
 pub(crate) fn probe_row(
     row: usize,
-    rhs: f64,
+    b: f64,
     products: impl Iterator<Item = (f64, f64)>,
 ) -> RowProbe {
-    let (mut residual, mut magnitude, mut norm, mut entries) = (rhs, rhs.abs(), 0.0, 0);
+    let (mut residual, mut magnitude, mut norm, mut entries) = (b, b.abs(), 0.0, 0);
     for (value, x) in products {
         let product = value * x;
         residual -= product;
@@ -45,6 +45,6 @@ pub(crate) fn probe_row(
         norm += value.abs();
         entries += 1;
     }
-    let rhs = rhs.abs();
-    RowProbe { row, residual, magnitude, rhs, norm, entries, is_tracked: true, is_intact: true }
+    let b = b.abs();
+    RowProbe { row, residual, magnitude, b, norm, entries, is_tracked: true, is_intact: true }
 }

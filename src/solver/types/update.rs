@@ -19,7 +19,7 @@ pub const MAX_VALUE: f64 = 1e100;
 /// times left at most 28 ε. A larger limit would erase what remains when a penalty is subtracted.
 const CANCELLATION: f64 = 1024.0 * f64::EPSILON;
 
-/// Whether an edit replaces an entry of `A` or `b` or adds to it. See [`Update::edit_rhs`].
+/// Whether an edit replaces an entry of `A` or `b` or adds to it. See [`Update::edit_b`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Change {
@@ -50,7 +50,7 @@ pub struct EntryIndex {
 /// The position of an entry of `b`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct RhsIndex {
+pub struct BIndex {
     pub row: usize,
 }
 
@@ -75,14 +75,14 @@ pub struct RhsIndex {
 /// let mut update = Update::new();
 /// update.set_entry(2, 3, -1.0).set_entry(3, 2, -1.0);
 /// for row in 0..100 {
-///     update.add_rhs(row, 0.5);
+///     update.add_b(row, 0.5);
 /// }
 /// assert_eq!(update.len(), 102);
 /// ```
 #[derive(Debug, Clone, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Update {
-    rhs: Vec<Edit<RhsIndex>>,
+    b: Vec<Edit<BIndex>>,
     entries: Vec<Edit<EntryIndex>>,
     #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
     network: Option<Box<NetworkEdits>>,
@@ -93,7 +93,7 @@ pub struct Update {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum UpdateField {
-    Rhs,
+    B,
     Entries,
 }
 
@@ -155,7 +155,7 @@ impl UpdateField {
 impl fmt::Display for UpdateField {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Self::Rhs => "rhs",
+            Self::B => "b",
             Self::Entries => "entries",
         })
     }
@@ -168,19 +168,19 @@ impl Update {
     }
 
     /// Sets `b[row]` to `value`.
-    pub fn set_rhs(&mut self, row: impl Into<Id>, value: f64) -> &mut Self {
-        self.edit_rhs(row, Change::Set(value), None)
+    pub fn set_b(&mut self, row: impl Into<Id>, value: f64) -> &mut Self {
+        self.edit_b(row, Change::Set(value), None)
     }
 
     /// Adds `value` to `b[row]`.
-    pub fn add_rhs(&mut self, row: impl Into<Id>, value: f64) -> &mut Self {
-        self.edit_rhs(row, Change::Add(value), None)
+    pub fn add_b(&mut self, row: impl Into<Id>, value: f64) -> &mut Self {
+        self.edit_b(row, Change::Add(value), None)
     }
 
     /// Sets consecutive entries: `b[first_row + i]` becomes `values[i]`.
-    pub fn set_rhs_range(&mut self, first_row: usize, values: &[f64]) -> &mut Self {
+    pub fn set_b_range(&mut self, first_row: usize, values: &[f64]) -> &mut Self {
         for (i, value) in values.iter().enumerate() {
-            self.edit_rhs(first_row.saturating_add(i), Change::Set(*value), None);
+            self.edit_b(first_row.saturating_add(i), Change::Set(*value), None);
         }
         self
     }
@@ -203,18 +203,18 @@ impl Update {
     /// Appends an edit of `b[row]`. With `old_value` it is a compare-and-set: the update is
     /// rejected unless the entry has exactly that value.
     #[inline]
-    pub fn edit_rhs(
+    pub fn edit_b(
         &mut self,
         row: impl Into<Id>,
         change: Change,
         old_value: Option<f64>,
     ) -> &mut Self {
-        let row = self.index_of(row.into(), Coordinate::Rhs, self.rhs.len());
-        self.rhs.push(Edit { position: RhsIndex { row }, change, old_value });
+        let row = self.index_of(row.into(), Coordinate::B, self.b.len());
+        self.b.push(Edit { position: BIndex { row }, change, old_value });
         self
     }
 
-    /// Appends an edit of `A[row, col]`. `old_value` is as in [`edit_rhs`](Self::edit_rhs).
+    /// Appends an edit of `A[row, col]`. `old_value` is as in [`edit_b`](Self::edit_b).
     #[inline]
     pub fn edit_entry(
         &mut self,
@@ -253,7 +253,7 @@ impl Update {
     /// })?;
     /// let mut solver = Solver::from_network(network, Options::default())?;
     /// let edge = Edge::new("a-z", "a", "z", 1.0);
-    /// solver.apply(Update::new().add_node("z").add_edge(edge).set_rhs("z", 1.0))?;
+    /// solver.apply(Update::new().add_node("z").add_edge(edge).set_b("z", 1.0))?;
     /// solver.settle()?;
     /// let (value, bound) = solver.entry("z").unwrap();
     /// assert!((value - 2.0).abs() <= bound.absolute);
@@ -327,9 +327,9 @@ impl Update {
         self
     }
 
-    /// Creates an update from the [`rhs`](Self::rhs) and [`entries`](Self::entries) of another.
-    pub fn from_edits(rhs: Vec<Edit<RhsIndex>>, entries: Vec<Edit<EntryIndex>>) -> Self {
-        Self { rhs, entries, network: None }
+    /// Creates an update from the [`b`](Self::b) and [`entries`](Self::entries) of another.
+    pub fn from_edits(b: Vec<Edit<BIndex>>, entries: Vec<Edit<EntryIndex>>) -> Self {
+        Self { b, entries, network: None }
     }
 
     /// Sets the [`network_edits`](Self::network_edits), to rebuild an update from its parts.
@@ -339,7 +339,7 @@ impl Update {
     }
 
     /// Returns the labels and the edits of edges, outputs and limits, if there are any. A position
-    /// that was given by label is `usize::MAX` in [`rhs`](Self::rhs) and
+    /// that was given by label is `usize::MAX` in [`b`](Self::b) and
     /// [`entries`](Self::entries).
     pub fn network_edits(&self) -> Option<&NetworkEdits> {
         self.network.as_deref()
@@ -351,20 +351,20 @@ impl Update {
             let own = self.network.get_or_insert_default();
             for (coordinate, edit, label) in edits.labels {
                 let first =
-                    if coordinate == Coordinate::Rhs { self.rhs.len() } else { self.entries.len() };
+                    if coordinate == Coordinate::B { self.b.len() } else { self.entries.len() };
                 own.labels.push((coordinate, first + edit, label));
             }
             own.edges.extend(edits.edges);
             own.outputs.extend(edits.outputs);
             own.structure.append(edits.structure);
         }
-        self.rhs.extend(later.rhs);
+        self.b.extend(later.b);
         self.entries.extend(later.entries);
     }
 
     /// Returns the edits of `b`, in order.
-    pub fn rhs(&self) -> &[Edit<RhsIndex>] {
-        &self.rhs
+    pub fn b(&self) -> &[Edit<BIndex>] {
+        &self.b
     }
 
     /// Returns the edits of `A`, in order.
@@ -376,7 +376,7 @@ impl Update {
     pub fn len(&self) -> usize {
         let network = self.network_edits().map_or(0, |it| it.edges.len() + it.outputs.len());
         let structure = self.network.iter().flat_map(|it| it.structure.counts()).map(|it| it.1);
-        self.rhs.len() + self.entries.len() + network + structure.sum::<usize>()
+        self.b.len() + self.entries.len() + network + structure.sum::<usize>()
     }
 
     /// Returns whether this update has no edits.
@@ -397,7 +397,7 @@ impl Update {
         let mut merged = Self::default();
         updates.into_iter().for_each(|update| merged.append(update));
         if merged.network_edits().is_none_or(|edits| edits.labels.is_empty()) {
-            merge_edits(UpdateField::Rhs, &mut merged.rhs);
+            merge_edits(UpdateField::B, &mut merged.b);
             merge_edits(UpdateField::Entries, &mut merged.entries);
         }
         merged
@@ -418,13 +418,13 @@ impl Change {
     }
 }
 
-impl Edit<RhsIndex> {
+impl Edit<BIndex> {
     /// Returns the result of applying the edit to the value `current`.
     ///
     /// # Errors
     /// Fails if an operand is not finite, `old_value` is stale, or the sum overflows.
     pub fn apply_to(&self, current: f64) -> Result<f64, EditError> {
-        self.evaluate(UpdateField::Rhs, current)
+        self.evaluate(UpdateField::B, current)
     }
 }
 
@@ -579,19 +579,19 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn edit(change: Change, old_value: Option<f64>) -> Edit<RhsIndex> {
-        Edit { position: RhsIndex { row: 3 }, change, old_value }
+    fn edit(change: Change, old_value: Option<f64>) -> Edit<BIndex> {
+        Edit { position: BIndex { row: 3 }, change, old_value }
     }
 
     fn check(edits: &[(Change, Option<f64>)], expected: &[(Change, Option<f64>)]) {
         let to_update = |(change, old_value): &(Change, Option<f64>)| {
             let mut update = Update::default();
-            update.edit_rhs(3, *change, *old_value);
+            update.edit_b(3, *change, *old_value);
             update
         };
         let merged = Update::merged(edits.iter().map(to_update));
         let expected: Vec<_> = expected.iter().map(|(c, o)| edit(*c, *o)).collect();
-        assert_eq!(merged.rhs(), expected);
+        assert_eq!(merged.b(), expected);
     }
 
     #[test]
@@ -635,10 +635,10 @@ mod tests {
         ];
         let mut errors = vec![];
         let current = f64::MAX;
-        plan_edits(UpdateField::Rhs, &edits, |_| Ok(()), |_| ((), current), &mut errors);
+        plan_edits(UpdateField::B, &edits, |_| Ok(()), |_| ((), current), &mut errors);
         let messages: Vec<_> = errors.iter().map(ToString::to_string).collect();
         assert_eq!(messages.len(), 4);
-        assert_eq!(messages[0], "rhs[0]: expected a finite value, found NaN");
+        assert_eq!(messages[0], "b[0]: expected a finite value, found NaN");
         assert_eq!(errors[1].error, EditError::Stale { current, expected: 1.5 });
         assert_eq!(errors[2].error, EditError::Overflow { current, added: f64::MAX });
         assert_eq!(errors[3].index, 3);
@@ -693,7 +693,7 @@ mod tests {
 
     /// Applies the edits sequentially. Returns `None` if any of them fails.
     fn apply_in_order(update: &Update, mut current: [f64; 3]) -> Option<[f64; 3]> {
-        for edit in update.rhs() {
+        for edit in update.b() {
             current[edit.position.row] = edit.apply_to(current[edit.position.row]).ok()?;
         }
         Some(current)
@@ -714,9 +714,9 @@ mod tests {
             let mut combined = Update::default();
             let mut incremental = Update::default();
             for (row, change, old_value) in edits {
-                combined.edit_rhs(row, change, old_value);
+                combined.edit_b(row, change, old_value);
                 let mut single = Update::default();
-                single.edit_rhs(row, change, old_value);
+                single.edit_b(row, change, old_value);
                 incremental.merge(single);
             }
             let current = [f64::from(start); 3];
@@ -726,7 +726,7 @@ mod tests {
             prop_assert_eq!(apply_in_order(&incremental, current), expected);
             let mut errors = vec![];
             let planned = plan_edits(
-                UpdateField::Rhs, combined.rhs(), |_| Ok(()), |position| ((), current[position.row]), &mut errors,
+                UpdateField::B, combined.b(), |_| Ok(()), |position| ((), current[position.row]), &mut errors,
             );
             prop_assert_eq!(errors.is_empty(), expected.is_some());
             if let Some(expected) = expected {

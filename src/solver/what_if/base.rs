@@ -95,7 +95,7 @@ impl Inverse {
 pub(super) struct Base {
     pub network: Network,
     /// The injection or, without edges, `b`.
-    pub rhs: Vec<f64>,
+    pub b: Vec<f64>,
     /// Inverts `A` with `pin_weight` added to the diagonal entry of each pin.
     pub inverse: Arc<Inverse>,
     pub islands: Islands,
@@ -128,13 +128,13 @@ impl Base {
         let inverse = Inverse::new(a, network.has_edges(), previous, shared, options, cancel)?;
         let mut x = inverse.factorization.solve(&b, Orientation::Normal, cancel)?.x;
         x.push(0.0);
-        let (rhs, residual) = (network.b().map_or(b, <[f64]>::to_vec), Residual::default());
+        let (b, residual) = (network.b().map_or(b, <[f64]>::to_vec), Residual::default());
         let negative = network.edges.as_ref().filter(|_| negative_count > 0);
         let flow_gain = negative.map(|edges| FlowGain::new(edges, &inverse.factorization, cancel));
         let flow_gain = flow_gain.transpose()?.unwrap_or_default();
         let mut base = Self {
             network,
-            rhs,
+            b,
             inverse,
             islands,
             pin_weight,
@@ -149,7 +149,7 @@ impl Base {
 
     /// Refines `x` against the residual of the flows, as long as that improves it.
     fn refine(&mut self, cancel: &CancelToken) -> Result<(), Error> {
-        let (n, unchanged, mut r) = (self.rhs.len(), Changes::default(), self.x.clone());
+        let (n, unchanged, mut r) = (self.b.len(), Changes::default(), self.x.clone());
         let measure = |base: &Self, x: &[f64], r: &mut [f64]| {
             let (x, r) = (x.as_chunks().0, r.as_chunks_mut().0);
             base.measure::<1>([(&unchanged, &base.islands)], x, r, |_, _| {})[0]
@@ -189,7 +189,7 @@ impl Base {
         kernel::vectorized(
             #[inline(always)]
             || {
-                for (row, (r, &b)) in r.iter_mut().zip(&self.rhs).enumerate() {
+                for (row, (r, &b)) in r.iter_mut().zip(&self.b).enumerate() {
                     let mut sum = [b; K];
                     for (col, a) in rows.entries(row) {
                         subtract_scaled(&mut sum, a, &x[col as usize]);
@@ -204,7 +204,7 @@ impl Base {
                 let products = self.row_after(changes, row).map(|(col, a)| a * x[col][lane]);
                 let (sum, magnitude) =
                     products.fold((0.0, 0.0), |s, it: f64| (s.0 + it, s.1 + it.abs()));
-                r[row][lane] = self.rhs_after(changes, row) - sum;
+                r[row][lane] = self.b_after(changes, row) - sum;
                 // The weight of an edited row may no longer be its norm.
                 scale[lane] += self.inverse.row_weights[row] * magnitude;
             }
@@ -219,8 +219,8 @@ impl Base {
         })
     }
 
-    pub fn rhs_after(&self, changes: &Changes, row: usize) -> f64 {
-        crate::network::edges::lookup(&changes.rhs, row as u32).unwrap_or(self.rhs[row])
+    pub fn b_after(&self, changes: &Changes, row: usize) -> f64 {
+        crate::network::edges::lookup(&changes.b, row as u32).unwrap_or(self.b[row])
     }
 
     /// Iterates over a row of a system without edges after `changes`, in no particular order.
@@ -263,7 +263,7 @@ impl Base {
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
         let a = self.inverse.factorization.matrix().clone();
-        let system = LinearSystem::new(a, self.rhs.clone()).map_err(Diagnosis::System)?;
+        let system = LinearSystem::new(a, self.b.clone()).map_err(Diagnosis::System)?;
         let (mut network, mut storage) = (Some(self.network.clone()), Storage::new(system));
         Network::apply(&mut network, case, &mut storage)?;
         let network = network.expect("an update does not remove the network");
@@ -279,7 +279,7 @@ impl Base {
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let (n, mut network) = (self.rhs.len(), self.network.clone());
+        let (n, mut network) = (self.b.len(), self.network.clone());
         network.assign(changes);
         let system = network.edges.as_ref().map_or_else(
             || {
@@ -287,7 +287,7 @@ impl Base {
                 for row in 0..n {
                     self.row_after(changes, row).for_each(|(col, it)| a.add_triplet(row, col, it));
                 }
-                (a.to_csr(), (0..n).map(|row| self.rhs_after(changes, row)).collect())
+                (a.to_csr(), (0..n).map(|row| self.b_after(changes, row)).collect())
             },
             |edges| edges.system(),
         );
@@ -299,7 +299,7 @@ impl Base {
 impl Changes {
     /// Returns the rows in which `A` or `b` is edited, ascending.
     fn rows(&self) -> Vec<usize> {
-        let rows = self.rhs.iter().map(|it| it.0 as usize);
+        let rows = self.b.iter().map(|it| it.0 as usize);
         let mut rows = Vec::from_iter(rows.chain(self.entries.iter().map(|it| it.0.row)));
         rows.sort_unstable();
         rows.dedup();

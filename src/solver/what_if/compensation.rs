@@ -40,8 +40,8 @@ impl Compensation {
         let (entries, mut source) = differences(base, changes, islands);
         let mut unknowns = Vec::from_iter(entries.iter().flat_map(|&(row, col, _)| [row, col]));
         // A source outside `R` is left to the refinement, which costs several times as much.
-        if !entries.is_empty() && changes.rhs.len() <= MAX_RANK / 2 {
-            unknowns.extend(changes.rhs.iter().map(|it| it.0));
+        if !entries.is_empty() && changes.b.len() <= MAX_RANK / 2 {
+            unknowns.extend(changes.b.iter().map(|it| it.0));
         }
         unknowns.sort_unstable();
         unknowns.dedup();
@@ -56,7 +56,7 @@ impl Compensation {
             .inverse
             .factorization
             .factor()?
-            .inverse_entries(&unknowns, aligned_block::<4>(scratch, base.rhs.len()));
+            .inverse_entries(&unknowns, aligned_block::<4>(scratch, base.b.len()));
         let mut capacitance = multiply(&delta, &z, size);
         (0..size).for_each(|index| capacitance[index * (size + 1)] += 1.0);
         let inverse = invert(capacitance, size)?;
@@ -104,8 +104,8 @@ fn differences(
     islands: &Islands,
 ) -> (Vec<Triplet>, Vec<(u32, f64)>) {
     let (mut entries, x) = (vec![], |node: u32| base.x[node as usize]);
-    let rhs = changes.rhs.iter().map(|&(node, value)| (node, value - base.rhs[node as usize]));
-    let mut source = Vec::from_iter(rhs);
+    let b = changes.b.iter().map(|&(node, value)| (node, value - base.b[node as usize]));
+    let mut source = Vec::from_iter(b);
     for &(position, value) in &changes.entries {
         let (row, col) = (position.row as u32, position.col as u32);
         let change = value - base.rows().value_at(position.row, col);

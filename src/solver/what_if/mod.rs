@@ -43,7 +43,7 @@ const MAX_RESIDUAL_GROWTH: f64 = 4.0;
 /// ```
 /// use weir_solver::{CancelToken, Edge, Limits, Network, NetworkDefinition, Report, Solver};
 ///
-/// let line = |name| Edge { limits: Limits::symmetric(0.8), ..Edge::new(name, 0, 1, 10.0) };
+/// let line = |name| Edge::new(name, 0, 1, 10.0).with_limits(Limits::symmetric(0.8));
 /// let edges = Some(vec![line("L1"), line("L2"), Edge::to_ground("G", 1, 20.0)]);
 /// let b = vec![1.0, -0.4];
 /// let definition = NetworkDefinition { order: 2, edges, b, ..Default::default() };
@@ -330,9 +330,8 @@ impl WhatIf {
     }
 
     fn changes(&self, case: &Update) -> Result<Changes, Error> {
-        let (rows, rhs) = (self.base.rows(), |row| self.base.rhs[row]);
-        let changes =
-            self.network().changes(case, rhs, |it| rows.value_at(it.row, it.col as u32))?;
+        let (rows, b) = (self.base.rows(), |row| self.base.b[row]);
+        let changes = self.network().changes(case, b, |it| rows.value_at(it.row, it.col as u32))?;
         Ok(Changes { limits: self.network().limit_changes(case)?, ..changes })
     }
 

@@ -16,7 +16,7 @@ use crate::types::orientation::Orientation;
 pub struct Sensitivities {
     pub output: OutputValue,
     /// `∂y/∂bᵢ`, where ground balances the change. Unknowns in islands are omitted.
-    pub rhs: Vec<RhsSensitivity>,
+    pub b: Vec<BSensitivity>,
     /// `∂y/∂t` when the weight and offset of an edge are multiplied by `1 + t`.
     pub edges: Vec<EdgeSensitivity>,
     /// `∂y/∂Aᵢⱼ` for the stored entries of a system without edges.
@@ -27,7 +27,7 @@ pub struct Sensitivities {
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
-pub struct RhsSensitivity {
+pub struct BSensitivity {
     pub unknown: Id,
     pub derivative: f64,
 }
@@ -75,13 +75,10 @@ impl WhatIf {
         z.push(0.0);
         let nodes = || (0..n).filter(|&node| !network.is_vacant(node));
         let grounded = nodes().filter(|&node| base.islands.of(node as u32).is_none());
-        let rhs = top(grounded, count, |node| z[node]);
-        let rhs = rhs.map(|(index, derivative)| RhsSensitivity {
-            unknown: network.label(index),
-            derivative,
-        });
-        let mut result =
-            Sensitivities { output, rhs: rhs.collect(), edges: vec![], entries: vec![] };
+        let b = top(grounded, count, |node| z[node]);
+        let b =
+            b.map(|(index, derivative)| BSensitivity { unknown: network.label(index), derivative });
+        let mut result = Sensitivities { output, b: b.collect(), edges: vec![], entries: vec![] };
         if let Some(edges) = &network.edges {
             let derivative = |edge: usize| {
                 let [from, to] = edges.topology.ends[edge].map(|node| node as usize);

@@ -270,7 +270,7 @@ fn forged_record_with_a_valid_checksum_is_rejected() {
         |it| it.stream.feeds.extend(it.stream.feeds.clone()),
         |it| it.stream.feeds[0].feed = serde_json::from_value(json!("a}:b")).unwrap(),
         |it| it.checkpoint.x[0] = f64::NAN,
-        |it| it.checkpoint.rhs[0] += 1.0,
+        |it| it.checkpoint.b[0] += 1.0,
         |it| it.checkpoint.matrix.data_mut()[0] = f64::INFINITY,
         |it| {
             it.checkpoint.network = None;

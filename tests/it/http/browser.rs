@@ -92,11 +92,11 @@ pub fn check_restart(
         .expect("cannot run node; install it with `.ci/run setup`");
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
-    send_update(r#"{"rhs_updates": [{"index": 1, "new_value": 20}]}"#);
+    send_update(r#"{"b_updates": [{"index": 1, "new_value": 20}]}"#);
     server.signal("-TERM");
     assert!(server.wait().unwrap().success());
     let _server = Process::start_at(server_address, &arguments);
-    send_update(r#"{"rhs_updates": [{"index": 0, "old_value": 4, "new_value": 12}]}"#);
+    send_update(r#"{"b_updates": [{"index": 0, "old_value": 4, "new_value": 12}]}"#);
     let observed: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
     assert!(node.wait().unwrap().success());
     for transport in ["source", "socket"] {

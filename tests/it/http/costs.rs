@@ -73,10 +73,10 @@ fn malformed_updates_report_the_invalid_fields() {
             &["/delta_costs/values/0"],
         ),
         (
-            r#"{"type": "solve_request", "rhs_updates": [{"index": 0, "new_value": 1e400}]}"#,
+            r#"{"type": "solve_request", "b_updates": [{"index": 0, "new_value": 1e400}]}"#,
             422,
             "invalid-request",
-            &["/type", "/rhs_updates/0/new_value"],
+            &["/type", "/b_updates/0/new_value"],
         ),
     ];
     for (body, status, code, expected) in cases {

@@ -52,7 +52,7 @@ fn files_can_be_uploaded_as_a_multipart_form() {
 }
 
 #[test]
-fn missing_rhs_defaults_to_ones_with_a_warning() {
+fn missing_b_defaults_to_ones_with_a_warning() {
     let server = TestServer::start();
     let url = server.url("/api/v1/solve-stream?method=direct");
     let body = format!("@{GRID}.mtx");

@@ -35,7 +35,7 @@ fn oracle(system: &LinearSystem) -> Vec<f64> {
         cols.iter().zip(values).for_each(|(&col, value)| entries[col as usize] = *value);
         entries
     });
-    dense_solution(&dense.collect(), system.rhs()).unwrap()
+    dense_solution(&dense.collect(), system.b()).unwrap()
 }
 
 /// Checks that the entries are in the requested order, lie within their error bounds and meet the
@@ -74,8 +74,8 @@ fn entries_of_a_dominant_system_have_proven_bounds() {
 fn confidence_allows_probabilistic_bounds_reproducible_by_seed() {
     let server = TestServer::start();
     let (matrix, _) = gallery::diagonally_dominant(20_000, 100_000, 4).unwrap().into_parts();
-    let rhs = matrix.diag().to_dense().iter().map(|d| d * (3.0 * d).sin()).collect();
-    let system = LinearSystem::new(matrix, rhs).unwrap();
+    let b = matrix.diag().to_dense().iter().map(|d| d * (3.0 * d).sin()).collect();
+    let system = LinearSystem::new(matrix, b).unwrap();
     let fields = |confidence: Value, seed: u64| json!({"entries": [77], "accuracy": 0.05, "confidence": confidence, "seed": seed});
     let reference = query_entries(&server, &system, json!({"entries": [77], "accuracy": 1e-9}));
     let reference = reference["entries"][0]["value"].as_f64().unwrap();

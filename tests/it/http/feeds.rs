@@ -107,7 +107,8 @@ fn feed_and_its_rejections_survive_a_kill() {
         || Process::start(&["--store", dir.path().to_str().unwrap(), "--durability", "sync"]);
     let mut server = start();
     let session = open(server.address, "", json!(["prices"]));
-    let stale = json!({"feed": "prices", "rhs_updates": [{"index": 0, "old_value": 3, "new_value": 1_000}]});
+    let stale =
+        json!({"feed": "prices", "b_updates": [{"index": 0, "old_value": 3, "new_value": 1_000}]});
     for update in [increment("prices", 1, None), stale] {
         assert_eq!(send(server.address, update)["durability"], "durable");
         assert_eq!(sum(server.address, &session), 1.0);

@@ -104,7 +104,7 @@ fn flows_follow_updates_of_edges_and_injections_on_every_transport() {
     let mut socket = Socket::open(server.address);
     let assignment = json!([{ "index": "north", "old_value": 1, "new_value": 2.5 }]);
     socket.send_json(
-        &json!({ "type": "cost_update", "session_id": session.id(), "rhs_updates": assignment }),
+        &json!({ "type": "cost_update", "session_id": session.id(), "b_updates": assignment }),
     );
     assert_eq!(socket.json()["system_version"], 3);
     session.assert_outputs(&[1.5, 1.0, 2.0, 0.25]);

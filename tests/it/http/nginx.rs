@@ -63,7 +63,7 @@ fn updates_and_streams_work_through_nginx() {
     assert!(frames.any(|frame| frame["type"] == "solution"));
     let mut socket = Socket::open(nginx.address);
     let updates = json!([{ "index": 0, "new_value": 3 }]);
-    let update = json!({ "type": "cost_update", "session_id": session, "rhs_updates": updates });
+    let update = json!({ "type": "cost_update", "session_id": session, "b_updates": updates });
     assert_eq!(socket.request(&update)["status"], "accepted");
     assert!(frames.any(|frame| frame["settled_version"] == 1));
 }

@@ -30,28 +30,28 @@ const SENDERS: usize = 3;
 /// The senders' own copy of the system.
 struct ReferenceSystem {
     dense: Vec<Vec<f64>>,
-    rhs: Vec<f64>,
+    b: Vec<f64>,
 }
 
 impl ReferenceSystem {
     fn new(system: &LinearSystem) -> Self {
-        Self { dense: to_dense(system), rhs: system.rhs().to_vec() }
+        Self { dense: to_dense(system), b: system.b().to_vec() }
     }
 
     fn apply(&mut self, update: &Update) {
-        self.rhs[update.row] += update.added;
+        self.b[update.row] += update.added;
         self.dense[update.row][update.row] = update.diagonal;
     }
 
     /// Returns `‖b − A x‖₂ / ‖b‖₂`.
     fn relative_residual(&self, x: &[f64]) -> f64 {
-        let residual = self.dense.iter().zip(&self.rhs).map(|(row, b)| {
+        let residual = self.dense.iter().zip(&self.b).map(|(row, b)| {
             b - row.iter().zip(x).map(|(value, unknown)| value * unknown).sum::<f64>()
         });
         let norm = |values: &mut dyn Iterator<Item = f64>| {
             values.map(|value| value * value).sum::<f64>().sqrt()
         };
-        norm(&mut residual.into_iter()) / norm(&mut self.rhs.iter().copied())
+        norm(&mut residual.into_iter()) / norm(&mut self.b.iter().copied())
     }
 }
 

@@ -57,14 +57,14 @@ fn settled_read_of_a_large_system_includes_prior_updates() {
     let session = open(&server, &poisson(SIDE, "hybrid", json!({"live": true, "tolerance": 1e-8})));
     let system = gallery::poisson_2d(SIDE, 0).unwrap();
     let order = SIDE * SIDE;
-    let (mut rhs, mut diagonal) = (vec![1.0; order], vec![4.0; order]);
+    let (mut b, mut diagonal) = (vec![1.0; order], vec![4.0; order]);
     for version in 1..=5_usize {
         let row = 9_973 * version;
         let update = json!({
             "delta_costs": {"indices": [row, row + 1], "values": [40, -7]},
             "matrix_updates": [{"row": row, "col": row, "old_value": 4, "new_value": 4.5}],
         });
-        (rhs[row], rhs[row + 1], diagonal[row]) = (41.0, -6.0, 4.5);
+        (b[row], b[row + 1], diagonal[row]) = (41.0, -6.0, 4.5);
         let accepted = send_update(&server, &session, "", &update);
         assert_eq!(accepted["system_version"], version);
         // With or without `at_least`, the first read must include the update.
@@ -79,11 +79,11 @@ fn settled_read_of_a_large_system_includes_prior_updates() {
                 let value = if col as usize == row { diagonal[row] } else { value };
                 value * x[col as usize]
             };
-            rhs[row] - cols.iter().zip(values).map(entry).sum::<f64>()
+            b[row] - cols.iter().zip(values).map(entry).sum::<f64>()
         });
         let norm = |squares: f64| squares.sqrt();
         let residual = norm(residual.map(|r| r * r).sum());
-        let threshold = 1e-8 * norm(rhs.iter().map(|b| b * b).sum());
+        let threshold = 1e-8 * norm(b.iter().map(|b| b * b).sum());
         assert!(
             residual <= threshold * (1.0 + 1e-6),
             "residual {residual:e} exceeds {threshold:e}"

@@ -76,7 +76,7 @@ fn json_system_round_trips_bit_for_bit() {
     assert_eq!(read["system_version"], 0);
     assert!(read["matrix"]["data"] == body["matrix"]["data"] && read["vector"] == body["vector"]);
 
-    update(server.address, &session, &json!({"rhs_updates": [{"index": 0, "new_value": -0.0}]}));
+    update(server.address, &session, &json!({"b_updates": [{"index": 0, "new_value": -0.0}]}));
     let text = get(server.address, &format!("{session}/system?at_least=1")).text();
     assert!(text.contains(r#""vector":[-0.0,"#));
     let line = format!("PUT {session}/system");

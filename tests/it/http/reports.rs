@@ -142,14 +142,14 @@ fn reports_are_accepted_in_arrays_ndjson_and_websockets() {
             session.id.clone(),
         )
     });
-    let update = json!({"rhs_updates": [{"index": 0, "new_value": 100}]});
+    let update = json!({"b_updates": [{"index": 0, "new_value": 100}]});
     let duplicate = with_field(in_array.clone(), "timestamp", "2025-09-19T19:26:51.605Z");
     let unknown = signed(&session, report("stranger", 1, 8.0), 9);
     let response = session.send(&json!([update, in_array, update, unknown, duplicate]));
     assert_eq!([&response["accepted"], &response["duplicates"]], [2, 1], "{response}");
     assert_eq!(
         problem_summary(&response["results"][2]["problem"]),
-        "409 reported-costs /2/rhs_updates/0/index"
+        "409 reported-costs /2/b_updates/0/index"
     );
     assert_eq!(problem_summary(&response["results"][3]["problem"]), "403 unknown-agent /3/node_id");
     let (headers, line) = ([("content-type", "application/x-ndjson")], format!("{in_line}\n"));

@@ -135,7 +135,7 @@ fn temporarily_singular_session_survives_restart() {
         let positions = [(0, 0), (0, 1), (1, 0), (1, 1), (2, 2)];
         let updates =
             positions.map(|(row, col)| json!({"row": row, "col": col, "new_value": value}));
-        json!({"matrix_updates": updates, "rhs_updates": [{"index": 0, "new_value": value}]})
+        json!({"matrix_updates": updates, "b_updates": [{"index": 0, "new_value": value}]})
     };
     assert_eq!(post_update(server.address, &sessions[1], &set_all(0.0)).0, 200);
     assert_eq!(post_update(server.address, &sessions[2], &set_all(1e-200)).0, 200);
@@ -144,12 +144,9 @@ fn temporarily_singular_session_survives_restart() {
     let (status, problem) = post_update(
         server.address,
         &sessions[0],
-        &json!({"rhs_updates": [{"index": 0, "new_value": 1e101}]}),
+        &json!({"b_updates": [{"index": 0, "new_value": 1e101}]}),
     );
-    assert_eq!(
-        (status, &problem["errors"][0]["pointer"]),
-        (422, &json!("/rhs_updates/0/new_value"))
-    );
+    assert_eq!((status, &problem["errors"][0]["pointer"]), (422, &json!("/b_updates/0/new_value")));
     server.signal("-TERM");
     assert!(server.wait().unwrap().success());
 
@@ -163,7 +160,7 @@ fn temporarily_singular_session_survives_restart() {
 }
 
 #[test]
-fn verify_succeeds_right_after_rhs_becomes_zero() {
+fn verify_succeeds_right_after_b_becomes_zero() {
     let server = TestServer::start();
     let session = open(
         server.address,
@@ -175,7 +172,7 @@ fn verify_succeeds_right_after_rhs_becomes_zero() {
         let updates = [0, 1].map(|index| json!({"index": index, "new_value": value}));
         let path = format!("{session}/costs");
         assert_eq!(
-            post_json(server.address, &path, &json!({"rhs_updates": updates}).to_string()).status,
+            post_json(server.address, &path, &json!({"b_updates": updates}).to_string()).status,
             200
         );
         let check = json!({"session_id": id, "exhaustive": true}).to_string();

@@ -70,7 +70,7 @@ fn lingering_session_ends_unless_its_subscriber_reconnects() {
             let from = solution["sequence"].as_u64().unwrap() + 1;
             let path = format!("/api/v1/sessions/{session}/stream?from_sequence={from}");
             let mut frames = get(server.address, &path).frames();
-            let update = r#"{"rhs_updates": [{"index": 0, "new_value": 3}]}"#;
+            let update = r#"{"b_updates": [{"index": 0, "new_value": 3}]}"#;
             let costs = format!("/api/v1/sessions/{session}/costs");
             assert_eq!(post_json(server.address, &costs, update).status, 200);
             assert!(frames.any(|frame| frame["settled_version"] == 1));
@@ -186,7 +186,7 @@ fn resumed_stream_replays_history_or_reports_a_gap() {
     let options = serde_json::json!({"live": true, "tolerance": 1e-9});
     let body = crate::http::systems::poisson(6, "hybrid", options);
     let send_update = |server: &TestServer, session: &str, value: usize| {
-        let update = format!(r#"{{"rhs_updates": [{{"index": 3, "new_value": {value}}}]}}"#);
+        let update = format!(r#"{{"b_updates": [{{"index": 3, "new_value": {value}}}]}}"#);
         let path = format!("/api/v1/sessions/{session}/costs");
         assert_eq!(post_json(server.address, &path, &update).status, 200);
     };

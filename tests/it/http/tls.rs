@@ -261,7 +261,7 @@ fn streams_survive_repeated_certificate_rotation() {
         for version in 1..=100 {
             certificate.renew();
             // This request uses a new connection that trusts only the new certificate.
-            let update = json!({"rhs_updates": [{"index": 7, "new_value": version}]}).to_string();
+            let update = json!({"b_updates": [{"index": 7, "new_value": version}]}).to_string();
             let response = post_json(server.address, &format!("{path}/costs"), &update).json();
             assert_eq!(response["system_version"], version, "{response}");
         }
@@ -425,7 +425,7 @@ fn https_nodes_relay_on_the_same_port_and_advertise_https() {
     let opened: Value =
         serde_json::from_str(&certificate.curl(&["-H", JSON, "-d", &body, &open])).unwrap();
     let session = format!("{second}/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());
-    let update = r#"{"rhs_updates": [{"index": 0, "new_value": 3}]}"#;
+    let update = r#"{"b_updates": [{"index": 0, "new_value": 3}]}"#;
     let response = certificate.curl(&["-H", JSON, "-d", update, &format!("{session}/costs")]);
     assert!(response.contains(r#""status":"accepted""#), "{response}");
     let status: Value = serde_json::from_str(&certificate.curl(&[&session])).unwrap();

@@ -37,7 +37,7 @@ fn cost_update(session: &str, index: usize, value: f64) -> Value {
     json!({
         "type": "cost_update",
         "session_id": session,
-        "rhs_updates": [{"index": index, "new_value": value}],
+        "b_updates": [{"index": index, "new_value": value}],
     })
 }
 
@@ -233,7 +233,7 @@ fn errors_are_reported_and_socket_stays_open() {
     }
     let stale = json!({
         "type": "cost_update", "session_id": session, "request_id": 1,
-        "rhs_updates": [{"index": 0, "old_value": 99, "new_value": 1}],
+        "b_updates": [{"index": 0, "old_value": 99, "new_value": 1}],
     });
     let rejected = socket.request(&stale);
     assert_eq!((&rejected["status"], &rejected["request_id"]), (&json!("rejected"), &json!(1)));

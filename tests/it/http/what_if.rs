@@ -101,7 +101,7 @@ fn case_equals_the_same_update_and_changes_nothing() {
     let storm = json!({
         "edge_updates": [{ "edge": "L3", "weight": 0 }, { "edge": 1, "weight": 7, "offset": 0.1 }],
         "delta_costs": { "indices": ["town"], "values": [-0.5] },
-        "rhs_updates": [{ "index": "north", "new_value": 2 }],
+        "b_updates": [{ "index": "north", "new_value": 2 }],
     });
     let entries = json!({
         "delta_matrix": { "rows": [0], "cols": [0], "values": [1.5] },
@@ -158,7 +158,7 @@ fn invalid_cases_keep_their_place_across_chunks() {
             json!({ "edge_updates": [{ "edge": 0, "weight": 1, "ofset": 1 }] }),
             "invalid-request",
         ),
-        (256, json!({ "rhs_updates": [{ "index": 4, "new_value": 1 }] }), ""),
+        (256, json!({ "b_updates": [{ "index": 4, "new_value": 1 }] }), ""),
         (299, many, "invalid-request"),
     ];
     invalid.iter().for_each(|(index, case, _)| cases[*index] = case.clone());
@@ -248,8 +248,8 @@ fn sensitivities_match_finite_differences() {
         let session = Session::open(&server, &system);
         let result = session.post("sensitivities", &json!({ "output": name, "largest": 2 })).json();
         let (edges, entries) = (&result["edges"][0], &result["entries"][0]);
-        let rhs = json!({ "indices": [result["rhs"][0]["unknown"]], "values": [STEP] });
-        let mut changes = vec![(&result["rhs"], json!({ "delta_costs": rhs }))];
+        let b = json!({ "indices": [result["b"][0]["unknown"]], "values": [STEP] });
+        let mut changes = vec![(&result["b"], json!({ "delta_costs": b }))];
         changes.push(match system["edges"]["name"].as_array() {
             Some(names) => {
                 let edge = names.iter().position(|name| *name == edges["edge"]).unwrap();

@@ -32,7 +32,7 @@ fn install_replica(version: u64, b: f64) -> ValidatorRequest {
 
 fn add(after: u64, value: f64) -> ValidatorRequest {
     let mut update = Update::default();
-    update.edit_rhs(0, Change::Add(value), None);
+    update.edit_b(0, Change::Add(value), None);
     ValidatorRequest::ApplyUpdates(vec![Arc::new(UpdateBatch {
         base_version: SystemVersion(after),
         updates: vec![update],

@@ -88,12 +88,12 @@ fn followed_entries_are_estimated_within_their_bounds_before_x_is_settled() {
         let (mut update, step) = (Update::new(), exact(version, 5) - exact(version - 1, 5));
         for col in (5..N).step_by(STRIDE) {
             for (row, value) in [(col - 1, -1.0), (col, 2.125), (col + 1, -1.0)] {
-                update.edit_rhs(row, Change::Add(value * step), None);
+                update.edit_b(row, Change::Add(value * step), None);
             }
         }
         if version == 4 {
             update.edit_entry(505, 505, Change::Add(1.0), None);
-            update.edit_rhs(505, Change::Add(exact(version, 505)), None);
+            update.edit_b(505, Change::Add(exact(version, 505)), None);
         }
         vec![SourcedUpdate::new(update, None)]
     };
@@ -150,9 +150,8 @@ fn estimates_change_no_bit_of_the_solution() {
             let _frames = node.subscribe(session, follow, None, &ClientSocket::default()).await;
             for version in 1..=4 {
                 let rows = 0..6usize.pow(version);
-                let update = rows
-                    .fold(&mut Update::new(), |it, k| it.set_rhs(37 * k, version.into()))
-                    .clone();
+                let update =
+                    rows.fold(&mut Update::new(), |it, k| it.set_b(37 * k, version.into())).clone();
                 node.apply_updates(session, vec![SourcedUpdate::new(update, None)]).await.unwrap();
                 read(version.into()).await.unwrap();
             }

@@ -58,7 +58,7 @@ fn opened() -> FrameBody {
         reasons: vec!["not symmetric".into(), "said \"quick\"".into()],
         tolerance: 1e-8,
         residual_threshold: 2.236e-8,
-        rhs_norm: 2.236,
+        b_norm: 2.236,
         max_iterations: 10_000,
         time_budget_ms: None,
         memory_usage_mb: 0.25,
@@ -131,8 +131,8 @@ pub fn verification_result() -> VerificationResult {
             5 => (-2e-6, false),
             _ => (0.0, true),
         };
-        let (magnitude, rhs, norm, entries) = (1.0, 1.0, 1.0, 5);
-        RowProbe { row, residual, magnitude, rhs, norm, entries, is_tracked, is_intact: true }
+        let (magnitude, b, norm, entries) = (1.0, 1.0, 1.0, 5);
+        RowProbe { row, residual, magnitude, b, norm, entries, is_tracked, is_intact: true }
     };
     let verdict = Verdict::from_probes(&claim, &[vec![3, 8], vec![5]], probe);
     VerificationResult {

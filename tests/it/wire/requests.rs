@@ -130,7 +130,7 @@ fn every_matrix_format_yields_the_same_system() {
         let session =
             prepare(&request_with_matrix(form)).unwrap_or_else(|p| panic!("{}", p.detail));
         assert_eq!(session.solver.matrix(), expected.solver.matrix(), "{form}");
-        assert_eq!(session.solver.rhs(), expected.solver.rhs(), "{form}");
+        assert_eq!(session.solver.b(), expected.solver.b(), "{form}");
         assert_eq!(session.warnings, [], "{form}");
     }
 }

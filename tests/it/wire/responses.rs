@@ -37,7 +37,7 @@ fn lines(documents: impl IntoIterator<Item = Vec<u8>>) -> String {
 #[test]
 fn problems() {
     let entry = ProblemEntry {
-        pointer: "/rhs_updates/0/old_value".into(),
+        pointer: "/b_updates/0/old_value".into(),
         detail: "expected 2, found 1".into(),
         expected: Some("2".into()),
         found: Some("1".into()),

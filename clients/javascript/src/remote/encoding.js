@@ -62,7 +62,7 @@ function encodeEdit(edit) {
   }
   return cols
     ? { matrix_updates: Array.from(values, (new_value, i) => ({ row: rows[i], col: cols[i], new_value })) }
-    : { rhs_updates: Array.from(values, (new_value, i) => ({ index: rows[i], new_value })) };
+    : { b_updates: Array.from(values, (new_value, i) => ({ index: rows[i], new_value })) };
 }
 
 export function decodeSystem({ matrix: { rows, data }, vector }) {

@@ -35,7 +35,7 @@ fn append(update: &mut Update, edit: Edit) -> &mut Update {
             let mut cols = cols.into_iter().flatten();
             rows.into_iter().zip(values).fold(update, |update, (row, value)| match cols.next() {
                 Some(col) => update.edit_entry(row, col, change.of(value), None),
-                None => update.edit_rhs(row, change.of(value), None),
+                None => update.edit_b(row, change.of(value), None),
             })
         }
         Edit::EdgeUpdates(edges) => edges

@@ -146,7 +146,7 @@ impl ChangeKind {
             let change = self.of(value);
             match &cols {
                 Some(cols) => update.edit_entry(row as usize, cols[k] as usize, change, None),
-                None => update.edit_rhs(row as usize, change, None),
+                None => update.edit_b(row as usize, change, None),
             };
         }
         update

@@ -85,7 +85,7 @@ impl Systems {
                 let solver = &self.get(id).solver;
                 let (pointers, cols, values) = solver.matrix().into_raw_storage();
                 output.indices.extend([pointers, cols]);
-                output.floats.extend([values, solver.rhs().to_vec()]);
+                output.floats.extend([values, solver.b().to_vec()]);
             }
             Request::Network { id } => {
                 let network = self.get(id).solver.network().map(Network::definition);
@@ -208,8 +208,8 @@ impl System {
 
     fn state(&mut self, indices: Option<Vec<u32>>, output: &mut Arrays) -> Value {
         let solver = &mut self.solver;
-        let (residual, bound, rhs_norm) =
-            (solver.residual_norm(), solver.error_bound(), solver.state().rhs_norm);
+        let (residual, bound, b_norm) =
+            (solver.residual_norm(), solver.error_bound(), solver.state().b_norm);
         output.floats.push_back(match indices {
             Some(indices) => solver.x_at(&indices),
             None => solver.iterate(),
@@ -221,7 +221,7 @@ impl System {
             "converged": solver.is_settled(),
             "iteration": solver.iterations(),
             "residualNorm": residual,
-            "relativeResidual": if rhs_norm > 0.0 { residual / rhs_norm } else { residual },
+            "relativeResidual": if b_norm > 0.0 { residual / b_norm } else { residual },
             "errorBound": bound.absolute,
             "errorBoundKind": bound.kind.as_str(),
             "strategy": self.strategy.map(|(name, elapsed)| json!({"name": name, "elapsedMs": elapsed.as_secs_f64() * 1e3})),

@@ -72,7 +72,7 @@ class RealForm:
         values = A.data[: A.nnz] * np.repeat(self._rotations[:n], np.diff(A.indptr))
         return sparse.bsr_array((_blocks(values), A.indices[: A.nnz], A.indptr), shape=(2 * n, 2 * n)).tocsr()
 
-    def rhs(self, b: Array) -> Vector:
+    def b(self, b: Array) -> Vector:
         """Return the real form of `b`, of shape (n,) or (n, k)."""
         return split((b.T * self._rotations[: len(b)]).T)
 
@@ -92,7 +92,7 @@ class RealForm:
         """Solve with ``A`` or ``A.T``."""
         with _complex_errors():
             if not transposed:
-                return join(solve_real(self.rhs(b), False))
+                return join(solve_real(self.b(b), False))
             # The transpose of the real form represents the conjugate transpose, in which the columns are rotated.
             y = join(solve_real(split(b.conj()), True))
         x: Array = (y.T * self._rotations[: len(b)].conj()).T
@@ -118,7 +118,7 @@ def _real_system(A: Any, b: Any, x0: Any) -> tuple[RealForm | None, Any, Vector,
     if dtype is np.float64:
         return None, matrix, vector, guess
     form = RealForm()
-    return form, form.matrix(matrix), form.rhs(vector), None if guess is None else split(guess)
+    return form, form.matrix(matrix), form.b(vector), None if guess is None else split(guess)
 
 
 def solve_system(solve_real: Callable[[Any, Vector, Vector | None], Solution], A: Any, b: Any, x0: Any) -> Solution:
@@ -171,9 +171,9 @@ class ComplexBackend:
         self._real.set(*self._form.entries(coords, values))
 
     def update(self, A: Any, b: Array | None) -> int:
-        A, b = None if A is None else self._form.matrix(A), None if b is None else self._form.rhs(b)
+        A, b = None if A is None else self._form.matrix(A), None if b is None else self._form.b(b)
         # The backend counts real entries, of which a complex one changes any number.
-        count = 0 if b is None else int(np.count_nonzero(join(b) != join(self._real.rhs())))
+        count = 0 if b is None else int(np.count_nonzero(join(b) != join(self._real.b())))
         if A is not None:
             differs = (A != self._real.matrix())[::2]
             count += (differs[:, ::2] + differs[:, 1::2]).nnz
@@ -182,7 +182,7 @@ class ComplexBackend:
 
     def replace(self, A: Any, b: Array) -> None:
         with self.lock:
-            self._real.replace(self._form.matrix(A), self._form.rhs(b))
+            self._real.replace(self._form.matrix(A), self._form.b(b))
 
     def read_system(self) -> tuple[Any, Array]:
         return self._form.restore(*self._real.read_system())
@@ -190,7 +190,7 @@ class ComplexBackend:
     def matrix(self) -> Any:
         return self.read_system()[0]
 
-    def rhs(self) -> Array:
+    def b(self) -> Array:
         return self.read_system()[1]
 
     def read_b(self) -> Array:

@@ -106,7 +106,7 @@ class Feed:
         names = ("row", "col", "new_value") if len(coords) == 2 else ("index", "new_value")
         items = zip(*(part.tolist() for part in (*coords, values)), strict=True)
         edits = [dict(zip(names, item, strict=True)) for item in items]
-        self._publish({"matrix_updates" if len(coords) == 2 else "rhs_updates": edits})
+        self._publish({"matrix_updates" if len(coords) == 2 else "b_updates": edits})
 
     def delete(self) -> None:
         """Delete the feed and the updates that it retains. Do nothing if it does not exist.

@@ -190,13 +190,13 @@ class InProcessBackend:
     def matrix(self) -> Any:
         return self.read_system()[0]
 
-    def rhs(self) -> Vector:
-        return self._open_solver().rhs()
+    def b(self) -> Vector:
+        return self._open_solver().b()
 
     def read_b(self) -> Vector:
         with self.lock:
             b = self._open_solver().network_b()
-            return self.rhs() if b is None else b
+            return self.b() if b is None else b
 
     def method(self) -> str:
         with self.lock:

@@ -151,7 +151,7 @@ class Backend(Protocol):
     def matrix(self) -> Any:
         """Return the current `A`, possibly from a cache. The caller holds the lock, and must not modify the result."""
 
-    def rhs(self) -> Vector:
+    def b(self) -> Vector:
         """Like `matrix`, for `b`."""
 
     def read_b(self) -> Vector:

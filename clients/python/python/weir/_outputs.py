@@ -257,7 +257,7 @@ class Sensitivities:
 def parse_sensitivities(result: Document) -> Sensitivities:
     return Sensitivities(
         output=OutputValue(*value_row(result["output"])),
-        b=_Largest({item["unknown"]: item["derivative"] for item in result["rhs"]}),
+        b=_Largest({item["unknown"]: item["derivative"] for item in result["b"]}),
         edges=_Largest({item["edge"]: item["derivative"] for item in result["edges"]}),
         entries=_Largest({(item["row"], item["col"]): item["derivative"] for item in result["entries"]}),
         version=result["system_version"],

@@ -359,7 +359,7 @@ class PageRank(Mapping[Any, float]):
         update = {
             "remove_nodes": [self._labels[node] for node in removed],
             "add_nodes": list(labels.values()),
-            "rhs_updates": [{"index": label, "new_value": self._teleportation(node)} for node, label in labels.items()],
+            "b_updates": [{"index": label, "new_value": self._teleportation(node)} for node, label in labels.items()],
             "matrix_updates": entries,
         }
         try:

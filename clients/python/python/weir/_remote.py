@@ -217,7 +217,7 @@ class RemoteBackend:
     def matrix(self) -> Any:
         return self._session.local_copy().matrix.array
 
-    def rhs(self) -> Vector:
+    def b(self) -> Vector:
         return self._session.local_copy().b
 
     def read_b(self) -> Vector:

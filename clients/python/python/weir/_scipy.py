@@ -127,7 +127,7 @@ def _solve_with_cache(matrix: Any, b: Array, options: dict[str, Any]) -> Outcome
     if method != "iterated":
         return factor.solve(b.ravel("F"), False).reshape(b.shape, order="F"), method, is_nearly_singular
     form = RealForm()
-    return join(_solve_with_cache(form.matrix(matrix), form.rhs(b), options)[0]), method, is_nearly_singular
+    return join(_solve_with_cache(form.matrix(matrix), form.b(b), options)[0]), method, is_nearly_singular
 
 
 def _solve_for_sparse(A: Any, b: Any, max_memory: int | None) -> Outcome:

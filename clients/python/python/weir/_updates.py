@@ -81,7 +81,7 @@ def set_update(*changes: tuple[Coords, Vector]) -> Update:
     """Build the update that sets entries. There can be one change for `A` and one for `b`."""
     arrays: dict[str, Array] = {}
     for coords, values in changes:
-        names = ("matrix_rows", "matrix_cols", "matrix_values") if len(coords) == 2 else ("rhs_indices", "rhs_values")
+        names = ("matrix_rows", "matrix_cols", "matrix_values") if len(coords) == 2 else ("b_indices", "b_values")
         if len(values):
             arrays.update(zip(names, (*coords, values), strict=True))
     return Update(arrays)

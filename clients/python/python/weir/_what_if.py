@@ -76,7 +76,7 @@ class Case:
             for key, item in zip([*keys, "values"], [*position, value]):
                 document.setdefault(field, {}).setdefault(key, []).append(item)
         for position, value in self._assigned.items():
-            field, keys = ("rhs_updates", ["index"]) if len(position) == 1 else ("matrix_updates", ["row", "col"])
+            field, keys = ("b_updates", ["index"]) if len(position) == 1 else ("matrix_updates", ["row", "col"])
             document.setdefault(field, []).append({**dict(zip(keys, position)), "new_value": value})
         return document
 

@@ -63,11 +63,11 @@ async fn run(mut call: Call) -> Outcome {
         }
         Arguments { matrix: None, matrix_file: None, session_id: Some(name) } => {
             let (session, _slot) = (call.resolve(&name).await?, download_slot(&call.access).await?);
-            let (SystemSnapshot { matrix, rhs, .. }, mut memory) =
+            let (SystemSnapshot { matrix, b, .. }, mut memory) =
                 call.access.node.reserved_system(session).await?;
             // The analysis transposes the matrix.
             memory.grow(memory.bytes())?;
-            let system = || LinearSystem::new(matrix, rhs).expect("a session's system is valid");
+            let system = || LinearSystem::new(matrix, b).expect("a session's system is valid");
             analyze(&call, memory, |_| Ok(system())).await?
         }
         _ => return Err(invalid_arguments("expected exactly one argument").into()),

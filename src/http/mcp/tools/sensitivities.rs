@@ -57,15 +57,15 @@ async fn run(mut call: Call) -> Outcome {
 
 fn describe(response: &SensitivitiesResponse) -> String {
     let SensitivitiesResponse { session_id, system_version, sensitivities } = response;
-    let weir_solver::Sensitivities { output, rhs, edges, entries } = sensitivities;
+    let weir_solver::Sensitivities { output, b, edges, entries } = sensitivities;
     let (version, output) = (system_version.0, describe_value(output));
     let mut text = format!("Session `{session_id}`, version {version}: {output}.");
-    let rhs = rhs.iter().map(|it| format!("b[{}]: {:.3e}", it.unknown, it.derivative));
+    let b = b.iter().map(|it| format!("b[{}]: {:.3e}", it.unknown, it.derivative));
     let edges = edges.iter().map(|it| format!("{}: {:.3e}", it.edge, it.derivative));
     let entries =
         entries.iter().map(|it| format!("A[{}, {}]: {:.3e}", it.row, it.col, it.derivative));
     for (title, items) in [
-        ("Per unit of b", Vec::from_iter(rhs)),
+        ("Per unit of b", Vec::from_iter(b)),
         ("Per relative increase of an edge's weight", edges.collect()),
         ("Per unit of A", entries.collect()),
     ] {

@@ -49,7 +49,7 @@ struct Arguments {
     delta_costs: Option<Value>,
     /// Each is {"index", "new_value", "old_value"?}, and sets an entry of `b`.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
-    rhs_updates: Option<Value>,
+    b_updates: Option<Value>,
     /// Values to add to entries of `A`.
     #[schemars(with = "Option<SparseMatrix>")]
     delta_matrix: Option<Value>,
@@ -137,7 +137,7 @@ async fn apply(
 ) -> Result<(SystemVersion, bool, Vec<Warning>), HttpProblem> {
     let body = request_body([
         ("delta_costs", arguments.delta_costs),
-        ("rhs_updates", arguments.rhs_updates),
+        ("b_updates", arguments.b_updates),
         ("delta_matrix", arguments.delta_matrix),
         ("matrix_updates", arguments.matrix_updates),
         ("edge_updates", arguments.edge_updates),

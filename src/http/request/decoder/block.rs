@@ -18,7 +18,7 @@ const BYTES_PER_VALUE: u64 = 24;
 
 /// Decoded right-hand sides, with their memory reservation and their position in the queue.
 pub struct BlockJob {
-    pub rhs: RightHandSides,
+    pub b: RightHandSides,
     pub reservation: Reservation,
     pub queue_permit: FairPermit,
 }
@@ -54,7 +54,7 @@ impl RequestDecoder {
             false if count_values(&body) > max_bytes as u64 / 8 => Err(body::too_large(max_bytes)),
             false => RightHandSides::from_json(&body),
         };
-        let (rhs, reservation) = self.decode_with(meter, unpack, estimate_bytes, prepare).await?;
-        Ok(BlockJob { rhs, reservation, queue_permit })
+        let (b, reservation) = self.decode_with(meter, unpack, estimate_bytes, prepare).await?;
+        Ok(BlockJob { b, reservation, queue_permit })
     }
 }

@@ -410,13 +410,13 @@ mod tests {
             false => 0.0,
         };
         let values = (0..n * n).map(|k| entry(k / n, k % n)).collect();
-        let rhs: Vec<f64> = (0..n).map(|i| 1.0 + i as f64).collect();
-        let system = LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs).unwrap();
+        let b: Vec<f64> = (0..n).map(|i| 1.0 + i as f64).collect();
+        let system = LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, b).unwrap();
         let factor = IncompleteFactor::compute(system.rows(), 0.0, PivotRule::NonZero).unwrap();
         let (mut x, mut r) = (vec![f64::NAN; n], vec![0.0; n]);
-        factor.solve(system.rhs(), &mut x);
-        system.rows().residual(&x, system.rhs(), &mut r);
-        assert!(norm2(&r) <= 1e-13 * norm2(system.rhs()), "n = {n}: {:e}", norm2(&r));
+        factor.solve(system.b(), &mut x);
+        system.rows().residual(&x, system.b(), &mut r);
+        assert!(norm2(&r) <= 1e-13 * norm2(system.b()), "n = {n}: {:e}", norm2(&r));
         assert_eq!(factor.memory_bytes(), predicted_bytes(system.rows()), "n = {n}");
     }
 

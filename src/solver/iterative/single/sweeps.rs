@@ -27,7 +27,7 @@ pub(super) struct Sweeps {
     /// The blocks that every sweep relaxes, in ascending order, and those that no row reads.
     coupled: Vec<u32>,
     unread: Vec<u32>,
-    rhs: Vec<Lanes>,
+    b: Vec<Lanes>,
     d: Vec<Lanes>,
     /// The last sweeps, oldest first, and the dot products of their residuals. Only the last `used`
     /// belong to this cycle.
@@ -64,20 +64,9 @@ impl Sweeps {
             firsts.filter(|it| group(*it.1 as usize) == wanted).map(|it| it.0).collect()
         });
         let matrix = SlicedMatrix::new(problem, layout, |row| [length(row)], Self::VECTORS)?;
-        let (rhs, d) = (matrix.layout.zeros(), matrix.layout.zeros());
+        let (b, d) = (matrix.layout.zeros(), matrix.layout.zeros());
         let (history, gram) = (vec![Sweep::default()], Default::default());
-        Ok(Self {
-            matrix,
-            coupled,
-            unread,
-            rhs,
-            d,
-            history,
-            gram,
-            used: 0,
-            count: 0,
-            last_norm: 0.0,
-        })
+        Ok(Self { matrix, coupled, unread, b, d, history, gram, used: 0, count: 0, last_norm: 0.0 })
     }
 
     /// Sets an entry. One that was 0 may couple its row and its column to the others.
@@ -95,8 +84,8 @@ impl Sweeps {
 
     /// Starts a cycle with one Jacobi step, which solves the rows that read no other unknown.
     pub fn load(&mut self, r: &[f64], norm: f64) {
-        self.matrix.layout.load(r, norm, &mut self.rhs);
-        let quotients = self.rhs.as_flattened().iter().zip(self.matrix.diagonal.as_flattened());
+        self.matrix.layout.load(r, norm, &mut self.b);
+        let quotients = self.b.as_flattened().iter().zip(self.matrix.diagonal.as_flattened());
         self.d.as_flattened_mut().iter_mut().zip(quotients).for_each(|(d, it)| *d = it.0 / it.1);
         (self.used, self.count, self.last_norm) = (0, 0, 0.0);
     }
@@ -104,14 +93,14 @@ impl Sweeps {
     pub fn unload(&mut self, norm: f64, x: &mut [f64]) {
         let unread = self.unread.iter().filter(|it| self.coupled.binary_search(it).is_err());
         let blocks = Vec::from_iter(unread.copied());
-        relax(&self.matrix, &blocks, &self.rhs, &mut self.d, &mut Sweep::default());
+        relax(&self.matrix, &blocks, &self.b, &mut self.d, &mut Sweep::default());
         self.matrix.layout.unload(&self.d, norm, x);
     }
 
     pub fn step(&mut self) -> Estimate {
         self.history.rotate_left(1);
         let sweep = self.history.last_mut().expect("there is room for one sweep");
-        let seen = relax(&self.matrix, &self.coupled, &self.rhs, &mut self.d, sweep);
+        let seen = relax(&self.matrix, &self.coupled, &self.b, &mut self.d, sweep);
         let rate = (seen.norm / std::mem::replace(&mut self.last_norm, seen.norm)).min(1.0);
         self.count += 1;
         if self.history.len() == 1 && self.count > 3 && rate > SLOW_RATE {
@@ -178,7 +167,7 @@ fn separate_neighbors(rows: &mut [u32]) {
 fn relax(
     matrix: &SlicedMatrix<1>,
     blocks: &[u32],
-    rhs: &[Lanes],
+    b: &[Lanes],
     d: &mut [Lanes],
     sweep: &mut Sweep,
 ) -> Estimate {
@@ -192,7 +181,7 @@ fn relax(
             let mut squares = [[0.0; LANES]; 2];
             for (block, (residual, value)) in blocks.iter().map(|it| *it as usize).zip(records) {
                 let (sum, own) =
-                    (matrix.subtract_product(simd, rhs[block], (block, 0), d), diagonal[block]);
+                    (matrix.subtract_product(simd, b[block], (block, 0), d), diagonal[block]);
                 let new = simd.div8(sum, own);
                 let seen = simd.mul8(own, simd.sub8(new, d[block]));
                 (d[block], *value, *residual) = (new, new, seen);

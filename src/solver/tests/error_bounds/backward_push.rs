@@ -35,7 +35,7 @@ impl Fixture {
 
     fn query(&self, entry: usize, accuracy: f64) -> EntryQuery<'_> {
         EntryQuery {
-            source: self.source(Basis::Rhs { rhs: self.system.rhs() }),
+            source: self.source(Basis::B { b: self.system.b() }),
             scaling: &self.scaling,
             quotient: self.quotient,
             entry,
@@ -59,12 +59,12 @@ impl Fixture {
                 dense[row * n + col as usize] = value;
             }
         }
-        exact::solution(&dense, self.system.rhs()).expect("an H-matrix is nonsingular")
+        exact::solution(&dense, self.system.b()).expect("an H-matrix is nonsingular")
     }
 }
 
 fn quotient(system: &LinearSystem, scaling: &ScalingVector, x: &[f64]) -> f64 {
-    ComponentwiseBound::new(scaling, system.rows(), system.rhs(), x).quotient_max()
+    ComponentwiseBound::new(scaling, system.rows(), system.b(), x).quotient_max()
 }
 
 /// Returns a system with a small, randomly scaled H-matrix that need not be diagonally dominant.
@@ -83,11 +83,11 @@ fn random_h_matrix(rng: &mut ChaCha8Rng) -> LinearSystem {
         values[i * n + i] =
             uniform_signed(rng).signum() * (off_diagonal / v[i] * (1.0 + gap) + 0.1 * scale);
     }
-    let rhs = match uniform_index(rng, 5) {
+    let b = match uniform_index(rng, 5) {
         0 => vec![0.0; n],
         _ => (0..n).map(|_| uniform_signed(rng)).collect(),
     };
-    LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs).unwrap()
+    LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, b).unwrap()
 }
 
 fn check_proven(estimate: &EntryEstimate, exact: &exact::Exact, accuracy: f64) {
@@ -120,7 +120,7 @@ fn push_bound_always_holds() {
         // Repeat the query, starting from an `x` that is accurate to five digits.
         let x: Vec<f64> =
             exact.iter().map(|x| x.to_f64() * (1.0 + 1e-5 * uniform_signed(&mut rng))).collect();
-        let source = fixture.source(Basis::Solution { rhs: fixture.system.rhs(), x: &x });
+        let source = fixture.source(Basis::Solution { b: fixture.system.b(), x: &x });
         let quotient = quotient(&fixture.system, &fixture.scaling, &x);
         let tightened = push(&EntryQuery { source, quotient, ..query }, &mut workspace).unwrap();
         check_proven(&tightened, &exact[entry], accuracy);
@@ -134,7 +134,7 @@ fn few_pushes_tighten_entry_of_approximate_solution() {
         gallery::with_known_solution(gallery::diagonally_dominant(5_000, 15_000, 3).unwrap(), 4);
     let fixture = Fixture::new(system);
     let x: Vec<f64> = solution.iter().map(|x| x + 1e-6 * (1e3 * x).sin()).collect();
-    let source = fixture.source(Basis::Solution { rhs: fixture.system.rhs(), x: &x });
+    let source = fixture.source(Basis::Solution { b: fixture.system.b(), x: &x });
     let quotient = quotient(&fixture.system, &fixture.scaling, &x);
     let initial_bound = fixture.scaling.v()[42] * quotient;
     let accuracy = initial_bound / 100.0;
@@ -196,8 +196,8 @@ fn check_coverage(
 fn page_rank_fixture() -> Fixture {
     let mut rng = ChaCha8Rng::seed_from_u64(3);
     let system = gallery::page_rank(12, 60_000, 2).unwrap();
-    let rhs = (0..system.order()).map(|_| uniform_signed(&mut rng)).collect();
-    Fixture::new(LinearSystem::new(system.into_parts().0, rhs).unwrap())
+    let b = (0..system.order()).map(|_| uniform_signed(&mut rng)).collect();
+    Fixture::new(LinearSystem::new(system.into_parts().0, b).unwrap())
 }
 
 #[test]
@@ -241,9 +241,9 @@ fn exhausted_budget_reports_achieved_bound() {
 }
 
 #[test]
-fn handles_1x1_system_decoupled_row_and_zero_rhs() {
-    let system = |n: usize, values: Vec<f64>, rhs: Vec<f64>| {
-        LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs).unwrap()
+fn handles_1x1_system_decoupled_row_and_zero_b() {
+    let system = |n: usize, values: Vec<f64>, b: Vec<f64>| {
+        LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, b).unwrap()
     };
     let mut workspace = PushWorkspace::default();
     let one = Fixture::new(system(1, vec![-4.0], vec![2.0]));
@@ -275,12 +275,9 @@ fn invalid_queries_are_rejected() {
     assert!(matches!(push_error(&query), EntryQueryError::Option { field: "relaxation", .. }));
     let query = EntryQuery { quotient: f64::INFINITY, ..fixture.query(1, 0.1) };
     assert!(matches!(push_error(&query), EntryQueryError::Option { field: "quotient", .. }));
-    let source = fixture.source(Basis::Rhs { rhs: &fixture.system.rhs()[1..] });
+    let source = fixture.source(Basis::B { b: &fixture.system.b()[1..] });
     let query = EntryQuery { source, ..fixture.query(1, 0.1) };
-    assert_eq!(
-        push_error(&query),
-        EntryQueryError::Length { field: "rhs", expected: 10, found: 9 }
-    );
+    assert_eq!(push_error(&query), EntryQueryError::Length { field: "b", expected: 10, found: 9 });
     let error = bidirectional(&fixture.query(1, 0.1), 1.0, 1, &mut workspace).unwrap_err();
     assert!(matches!(error, EntryQueryError::Option { field: "failure_probability", .. }));
 }

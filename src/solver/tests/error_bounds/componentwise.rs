@@ -24,15 +24,15 @@ pub struct ProvenBound {
 
 impl<'a> ComponentwiseBound<'a> {
     /// Computes the bound from the residual of every row, including rounding errors. One pass over
-    /// `A`. `rhs` and `x` must have length n.
-    pub fn new(scaling: &'a ScalingVector, rows: Rows, rhs: &[f64], x: &[f64]) -> Self {
+    /// `A`. `b` and `x` must have length n.
+    pub fn new(scaling: &'a ScalingVector, rows: Rows, b: &[f64], x: &[f64]) -> Self {
         let n = scaling.order();
         assert!(
-            [rows.count(), rhs.len(), x.len()] == [n; 3],
-            "the matrix, `rhs`, `x` and the scaling vector must have the same size"
+            [rows.count(), b.len(), x.len()] == [n; 3],
+            "the matrix, `b`, `x` and the scaling vector must have the same size"
         );
         let row_quotient =
-            |row| quotient(Residual::from_row(rows, row, rhs, x).magnitude(), scaling.w()[row]);
+            |row| quotient(Residual::from_row(rows, row, b, x).magnitude(), scaling.w()[row]);
         Self { scaling, quotient_max: (0..n).map(row_quotient).fold(0.0, f64::max) }
     }
 
@@ -86,7 +86,7 @@ mod tests {
         system: &LinearSystem,
         x: &[f64],
     ) -> ComponentwiseBound<'a> {
-        ComponentwiseBound::new(scaling, system.rows(), system.rhs(), x)
+        ComponentwiseBound::new(scaling, system.rows(), system.b(), x)
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_solution_of_zero_rhs_is_exact() {
+    fn zero_solution_of_zero_b_is_exact() {
         let (matrix, _) = gallery::poisson_2d(5, 1).unwrap().into_parts();
         let system = LinearSystem::new(matrix, vec![0.0; 25]).unwrap();
         let exact = ProvenBound { absolute: 0.0, relative: Some(0.0) };

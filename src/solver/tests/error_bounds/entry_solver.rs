@@ -38,7 +38,7 @@ fn to_dense(system: &LinearSystem) -> Dense {
 }
 
 fn oracle(system: &LinearSystem) -> Vec<f64> {
-    dense_solution(&to_dense(system), system.rhs()).expect("the test matrix is nonsingular")
+    dense_solution(&to_dense(system), system.b()).expect("the test matrix is nonsingular")
 }
 
 fn solve_directly(system: &LinearSystem) -> Vec<f64> {
@@ -165,8 +165,8 @@ fn dominant_grid_entries_are_proven_by_push_alone() {
 #[test]
 fn random_walks_meet_requested_confidence() {
     let (matrix, _) = gallery::diagonally_dominant(20_000, 100_000, 4).unwrap().into_parts();
-    let rhs = matrix.diag().to_dense().iter().map(|d| d * (3.0 * d).sin()).collect();
-    let system = LinearSystem::new(matrix, rhs).unwrap();
+    let b = matrix.diag().to_dense().iter().map(|d| d * (3.0 * d).sin()).collect();
+    let system = LinearSystem::new(matrix, b).unwrap();
     let reference =
         solve_entries(&system, &[77], options(AccuracyTarget::Relative(1e-9)))[0].value.unwrap();
     let (mut failed, mut sampled) = (0, 0);
@@ -215,10 +215,10 @@ fn estimated_bound_covers_true_error() {
         dense[i][(i + 7) % n] = -0.9;
         dense[i][(i + 3 * n - 5) % n] = 1.1 + 1e-6 * i as f64;
     }
-    let rhs: Vec<f64> = (0..n).map(|i| (i as f64 * 1.7).sin()).collect();
-    let system = system_from_dense(&dense, rhs);
+    let b: Vec<f64> = (0..n).map(|i| (i as f64 * 1.7).sin()).collect();
+    let system = system_from_dense(&dense, b);
     let flat: Vec<f64> = dense.concat();
-    let x = exact::solution(&flat, system.rhs()).unwrap();
+    let x = exact::solution(&flat, system.b()).unwrap();
     let entries: Vec<usize> = (0..n).collect();
     for result in solve_entries(&system, &entries, options(AccuracyTarget::Absolute(1e-12))) {
         assert_eq!(result.kind, BoundKind::Estimated, "{result:?}");
@@ -230,10 +230,10 @@ fn estimated_bound_covers_true_error() {
 
 #[test]
 fn error_is_estimated_when_factor_exceeds_memory() {
-    let (mut matrix, rhs) = power_grid("case1354pegase").into_parts();
+    let (mut matrix, b) = power_grid("case1354pegase").into_parts();
     // Make one diagonal entry negative and much smaller than the off-diagonal entries in its row.
     *matrix.get_mut(5, 5).unwrap() *= -0.01;
-    let system = LinearSystem::new(matrix, rhs).unwrap();
+    let system = LinearSystem::new(matrix, b).unwrap();
     let limited =
         EntryOptions { max_memory_bytes: 300_000, ..options(AccuracyTarget::Relative(1e-4)) };
     let result = solve_entries(&system, &[700], limited).remove(0);
@@ -270,8 +270,8 @@ fn hub(n: usize) -> LinearSystem {
     }
     push(0, 0, 1.02 * n as f64);
     let arrays = MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values };
-    let rhs = (0..n).map(|i| (i as f64).cos()).collect();
-    LinearSystem::assemble(n, n, arrays, rhs).unwrap()
+    let b = (0..n).map(|i| (i as f64).cos()).collect();
+    LinearSystem::assemble(n, n, arrays, b).unwrap()
 }
 
 #[test]
@@ -316,9 +316,9 @@ fn query_stops_at_deadline() {
 }
 
 #[test]
-fn handles_zero_rhs_1x1_and_singular_systems() {
-    let dense = |n: usize, values: Vec<f64>, rhs: Vec<f64>| {
-        LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, rhs).unwrap()
+fn handles_zero_b_1x1_and_singular_systems() {
+    let dense = |n: usize, values: Vec<f64>, b: Vec<f64>| {
+        LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, b).unwrap()
     };
     let accuracy = AccuracyTarget::Relative(1e-6);
     let zero = dense(2, vec![3.0, 1.0, 1.0, 3.0], vec![0.0; 2]);

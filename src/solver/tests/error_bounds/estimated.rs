@@ -56,7 +56,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
             for _ in 0..1 + uniform_index(&mut rng, 4) {
                 let (row, added) = (uniform_index(&mut rng, n), uniform_signed(&mut rng));
                 b[row] += added;
-                update.edit_rhs(row, Change::Set(b[row]), None);
+                update.edit_b(row, Change::Set(b[row]), None);
             }
             let (row, scale) = (uniform_index(&mut rng, n), 1.0 + 0.01 * uniform_signed(&mut rng));
             a[row][row] *= scale;
@@ -100,7 +100,7 @@ fn indefinite_grid_gets_useful_estimate() {
     let mut live = with_estimate(&system, MethodName::Hybrid).expect("the bound is an estimate");
     let before = live.iterate();
     let mut update = Update::default();
-    update.edit_rhs(100, Change::Add(1e-3), None);
+    update.edit_b(100, Change::Add(1e-3), None);
     live.apply(&update).unwrap();
     let bound = live.error_bound();
     assert_eq!(bound.kind, BoundKind::Estimated);
@@ -114,8 +114,8 @@ fn indefinite_grid_gets_useful_estimate() {
 /// Returns a system with the squared Poisson matrix, which is positive definite but not an
 /// H-matrix.
 fn biharmonic(side: usize) -> LinearSystem {
-    let (matrix, rhs) = gallery::poisson_2d(side, 1).unwrap().into_parts();
-    LinearSystem::new(&matrix * &matrix, rhs).unwrap()
+    let (matrix, b) = gallery::poisson_2d(side, 1).unwrap().into_parts();
+    LinearSystem::new(&matrix * &matrix, b).unwrap()
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn failed_scaling_search_falls_back_to_estimate() {
     let system = biharmonic(12);
     let mut live = with_estimate(&system, MethodName::Hybrid).expect("the bound is an estimate");
     let mut update = Update::default();
-    update.edit_rhs(17, Change::Add(0.5), None);
+    update.edit_b(17, Change::Add(0.5), None);
     live.apply(&update).unwrap();
     let bound = live.error_bound();
     assert_eq!(bound.kind, BoundKind::Estimated);

@@ -127,16 +127,16 @@ impl Exact {
 ///
 /// Source: Bareiss, *Sylvester's identity and multistep integer-preserving Gaussian elimination*,
 /// Mathematics of Computation 22 (1968).
-pub fn solution(matrix: &[f64], rhs: &[f64]) -> Option<Vec<Exact>> {
-    let n = rhs.len();
+pub fn solution(matrix: &[f64], b: &[f64]) -> Option<Vec<Exact>> {
+    let n = b.len();
     let exponents: Vec<i64> =
         matrix.chunks(n).map(|row| common_exponent(row.iter().copied())).collect();
-    let scaled = |i: usize| Dyadic::from_f64(rhs[i]).exponent - exponents[i];
-    let rhs_exponent = (0..n).filter(|i| rhs[*i] != 0.0).map(scaled).min().unwrap_or(0);
+    let scaled = |i: usize| Dyadic::from_f64(b[i]).exponent - exponents[i];
+    let b_exponent = (0..n).filter(|i| b[*i] != 0.0).map(scaled).min().unwrap_or(0);
     let mut rows: Vec<Vec<BigInt>> = (0..n)
         .map(|i| {
             let to_integer = |value: &f64| Dyadic::from_f64(*value).in_units_of(exponents[i]);
-            let right = Dyadic::from_f64(rhs[i]).in_units_of(exponents[i] + rhs_exponent);
+            let right = Dyadic::from_f64(b[i]).in_units_of(exponents[i] + b_exponent);
             matrix[i * n..(i + 1) * n].iter().map(to_integer).chain([right]).collect()
         })
         .collect();
@@ -148,7 +148,7 @@ pub fn solution(matrix: &[f64], rhs: &[f64]) -> Option<Vec<Exact>> {
     let exact = |numerator| Exact {
         numerator: signed(numerator),
         denominator: denominator.clone(),
-        exponent: rhs_exponent,
+        exponent: b_exponent,
     };
     Some(numerators.into_iter().map(exact).collect())
 }
@@ -207,8 +207,8 @@ fn solves_hilbert_system_exactly() {
     let matrix: Vec<f64> = (0..n * n).map(|k| scale / (k / n + k % n + 1) as f64).collect();
     assert!(matrix.iter().all(|value| value.fract() == 0.0));
     let alternating = |row: &[f64]| row.iter().enumerate().map(|(j, a)| [*a, -a][j % 2]).sum();
-    let rhs: Vec<f64> = matrix.chunks(n).map(alternating).collect();
-    let x = solution(&matrix, &rhs).unwrap();
+    let b: Vec<f64> = matrix.chunks(n).map(alternating).collect();
+    let x = solution(&matrix, &b).unwrap();
     for (k, x) in x.iter().enumerate() {
         let expected = [1.0, -1.0][k % 2];
         assert_eq!(

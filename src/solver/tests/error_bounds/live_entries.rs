@@ -42,7 +42,7 @@ fn solve_entries(live: &mut Solver, entries: &[usize], options: EntryOptions) ->
 
 /// Solves the current system in exact arithmetic.
 fn exact_solution(live: &Solver) -> Option<Vec<exact::Exact>> {
-    exact::solution(&to_dense(&current_system(live)).concat(), live.rhs())
+    exact::solution(&to_dense(&current_system(live)).concat(), live.b())
 }
 
 /// Returns a small, sparse system that is strictly diagonally dominant by rows.
@@ -64,7 +64,7 @@ fn random_update(rng: &mut ChaCha8Rng, n: usize) -> Update {
     let mut update = Update::default();
     for _ in 0..1 + uniform_index(rng, 3) {
         match uniform_index(rng, 3) {
-            0 => _ = update.edit_rhs(uniform_index(rng, n), Change::Add(uniform_signed(rng)), None),
+            0 => _ = update.edit_b(uniform_index(rng, n), Change::Add(uniform_signed(rng)), None),
             // This often adds a new entry, and sometimes destroys diagonal dominance.
             1 => {
                 let (row, col) = (uniform_index(rng, n), uniform_index(rng, n));
@@ -143,7 +143,7 @@ fn entry_from_factor_is_exact_up_to_rounding() {
         let n = system.order();
         let mut live = live_to_tolerance(system, 1e-4);
         let mut update = Update::default();
-        update.edit_rhs(3, Change::Add(2.0), None);
+        update.edit_b(3, Change::Add(2.0), None);
         live.apply(&update).unwrap();
         settle(&mut live).unwrap();
         // Update a symmetric pair of entries and `b` without settling. The query must apply them to
@@ -159,7 +159,7 @@ fn entry_from_factor_is_exact_up_to_rounding() {
             .unwrap();
         update.edit_entry(7, col, Change::Set(0.99 * a), None);
         update.edit_entry(col, 7, Change::Set(0.99 * a), None);
-        update.edit_rhs(9, Change::Add(-1.0), None);
+        update.edit_b(9, Change::Add(-1.0), None);
         live.apply(&update).unwrap();
         let entries = [0, 7, n - 1];
         let results = solve_entries(&mut live, &entries, options(AccuracyTarget::Absolute(1e-12)));

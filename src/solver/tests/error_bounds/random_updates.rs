@@ -25,7 +25,7 @@ fn random_scale(rng: &mut ChaCha8Rng, exponents: &[i32]) -> f64 {
 struct Model {
     n: usize,
     matrix: Vec<f64>,
-    rhs: Vec<f64>,
+    b: Vec<f64>,
     x: Vec<f64>,
 }
 
@@ -36,7 +36,7 @@ impl Model {
         let n = 1 + uniform_index(rng, 7);
         let v: Vec<f64> = (0..n).map(|_| 0.1 + uniform(rng)).collect();
         let mut matrix = vec![0.0; n * n];
-        let (row_scale, rhs_scale) = (random_scale(rng, exponents), random_scale(rng, exponents));
+        let (row_scale, b_scale) = (random_scale(rng, exponents), random_scale(rng, exponents));
         for i in 0..n {
             let row_scale =
                 if uniform(rng) < 0.1 { random_scale(rng, exponents) } else { row_scale };
@@ -52,8 +52,8 @@ impl Model {
             let decoupled_diagonal = if off_diagonal == 0.0 { row_scale } else { 0.0 };
             matrix[i * n + i] = sign * (off_diagonal / v[i] * (1.0 + gap) + decoupled_diagonal);
         }
-        let rhs = (0..n).map(|_| uniform_signed(rng) * rhs_scale).collect();
-        let mut model = Self { n, matrix, rhs, x: vec![0.0; n] };
+        let b = (0..n).map(|_| uniform_signed(rng) * b_scale).collect();
+        let mut model = Self { n, matrix, b, x: vec![0.0; n] };
         model.solve(rng);
         model
     }
@@ -61,7 +61,7 @@ impl Model {
     /// Sets `x` to the exact solution, either rounded or slightly perturbed.
     fn solve(&mut self, rng: &mut ChaCha8Rng) {
         let perturbation = [0.0, 1e-14, 1e-8, 1e-2][uniform_index(rng, 4)];
-        if let Some(exact) = exact::solution(&self.matrix, &self.rhs) {
+        if let Some(exact) = exact::solution(&self.matrix, &self.b) {
             let perturb =
                 |x: &exact::Exact| x.to_f64() * (1.0 + perturbation * uniform_signed(rng));
             let x: Vec<f64> = exact.iter().map(perturb).collect();
@@ -73,7 +73,7 @@ impl Model {
 
     fn system(&self) -> LinearSystem {
         let arrays = MatrixArrays::Dense { values: self.matrix.clone() };
-        LinearSystem::assemble(self.n, self.n, arrays, self.rhs.clone())
+        LinearSystem::assemble(self.n, self.n, arrays, self.b.clone())
             .expect("all values are finite")
     }
 
@@ -85,8 +85,8 @@ impl Model {
     fn update(&mut self, rng: &mut ChaCha8Rng) -> Update {
         let (n, row) = (self.n, uniform_index(rng, self.n));
         if uniform(rng) < 0.3 {
-            self.rhs[row] *= 1.0 + uniform_signed(rng);
-            return Update::new().set_rhs(row, self.rhs[row]).clone();
+            self.b[row] *= 1.0 + uniform_signed(rng);
+            return Update::new().set_b(row, self.b[row]).clone();
         }
         let col = uniform_index(rng, n);
         let old = self.matrix[row * n + col];
@@ -115,9 +115,9 @@ struct Coverage {
 impl Coverage {
     /// Asserts that the bounds on `x` and on each of its entries hold, and counts the case.
     fn check(&mut self, model: &Model, absolute: f64, relative: Option<f64>, entry_bounds: &[f64]) {
-        let exact = exact::solution(&model.matrix, &model.rhs);
+        let exact = exact::solution(&model.matrix, &model.b);
         let exact = exact.expect("a matrix with a proven bound is nonsingular");
-        let context = (&model.matrix, &model.rhs, &model.x);
+        let context = (&model.matrix, &model.b, &model.x);
         let (mut worst, mut norm) = (Exact::from_f64(0.0), Exact::from_f64(0.0));
         for (index, (exact, x)) in exact.into_iter().zip(&model.x).enumerate() {
             let error = exact::error(&exact, *x);
@@ -149,7 +149,7 @@ fn componentwise_bounds_hold_at_extreme_scales() {
         for _ in 0..40 {
             let Some(scaling) = model.find_scaling() else { break };
             let system = model.system();
-            let bound = ComponentwiseBound::new(&scaling, system.rows(), &model.rhs, &model.x);
+            let bound = ComponentwiseBound::new(&scaling, system.rows(), &model.b, &model.x);
             if let Some(overall) = bound.norm_bound(max_abs(&model.x)) {
                 let entries =
                     Vec::from_iter((0..model.n).map(|row| bound.entry_bound(row).unwrap()));

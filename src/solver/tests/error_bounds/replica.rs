@@ -22,17 +22,17 @@ fn residual_bounds_hold_even_at_rounding_level() {
             |_| rng.random_range(-1.0..1.0) * 10f64.powi(rng.random_range(exponents.clone()));
         let [values, x]: [Vec<f64>; 2] =
             [order * order, order].map(|count| (0..count).map(&mut sample).collect());
-        let rhs: Vec<f64> =
+        let b: Vec<f64> =
             values.chunks(order).map(|row| row.iter().zip(&x).map(|(a, x)| a * x).sum()).collect();
         let row_residual = |(row, b): (&[f64], &f64)| {
             row.iter().zip(&x).fold(Exact::from_f64(*b), |residual, (a, x)| {
                 residual.minus(&Exact::from_f64(*a).times(&Exact::from_f64(*x)))
             })
         };
-        let residual = sum_of_squares(values.chunks(order).zip(&rhs).map(row_residual));
-        let scale = sum_of_squares(rhs.iter().copied().map(Exact::from_f64));
+        let residual = sum_of_squares(values.chunks(order).zip(&b).map(row_residual));
+        let scale = sum_of_squares(b.iter().copied().map(Exact::from_f64));
         let system =
-            LinearSystem::assemble(order, order, MatrixArrays::Dense { values }, rhs).unwrap();
+            LinearSystem::assemble(order, order, MatrixArrays::Dense { values }, b).unwrap();
         let mut replica = Replica::from(system);
         let bounds = replica.residual_bounds(&x);
         let [norm, relative] =

@@ -77,7 +77,7 @@ impl Grid {
         let mut update = Update::default();
         for row in 0..self.b.len() {
             if self.b[row] != before.1[row] {
-                update.edit_rhs(row, Change::Set(self.b[row]), None);
+                update.edit_b(row, Change::Set(self.b[row]), None);
             }
             for col in 0..self.b.len() {
                 if self.a[row][col] != before.0[row][col] {
@@ -149,7 +149,7 @@ fn new_singularity_is_detected_even_if_x_still_solves() {
             match rng.below(3) {
                 0 => {
                     b[row] = rng.integer(3);
-                    update.edit_rhs(row, Change::Set(b[row]), None);
+                    update.edit_b(row, Change::Set(b[row]), None);
                 }
                 1 => {
                     a[row][other] = rng.integer(2);
@@ -158,7 +158,7 @@ fn new_singularity_is_detected_even_if_x_still_solves() {
                 _ => {
                     a[row] = a[other].clone();
                     b[row] = b[other];
-                    update.edit_rhs(row, Change::Set(b[row]), None);
+                    update.edit_b(row, Change::Set(b[row]), None);
                     for (col, value) in a[row].iter().enumerate() {
                         update.edit_entry(row, col, Change::Set(*value), None);
                     }
@@ -189,7 +189,7 @@ fn live_solve_settles_at_rounding_floor_like_cold_solve() {
     compare_with_cold(&mut live, &a, &b, "before the update");
     b[2] += 0.5;
     let mut update = Update::default();
-    update.edit_rhs(2, Change::Add(0.5), None);
+    update.edit_b(2, Change::Add(0.5), None);
     live.apply(&update).unwrap();
     drop(settle(&mut live));
     compare_with_cold(&mut live, &a, &b, "after the update");
@@ -225,7 +225,7 @@ fn factorization_is_reused_while_only_b_changes() {
             let mut update = Update::default();
             for (bus, load) in [(39, 0.25), (20, -0.25)] {
                 b[bus] += load;
-                update.edit_rhs(bus, Change::Add(load), None);
+                update.edit_b(bus, Change::Add(load), None);
             }
             live.apply(&update).unwrap();
             let setups = setups(&run(&mut live)).count();

@@ -39,7 +39,7 @@ fn random_update(rng: &mut TestRng, a: &mut Dense, b: &mut [f64], is_symmetric: 
     let mut update = Update::default();
     if rng.below(2) == 0 {
         b[i] += rng.integer(8) / 8.0;
-        update.edit_rhs(i, Change::Set(b[i]), None);
+        update.edit_b(i, Change::Set(b[i]), None);
         return update;
     }
     a[i][j] += rng.integer(4);

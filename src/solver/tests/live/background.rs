@@ -50,7 +50,7 @@ fn update_values(solver: &mut Solver, model: &mut Model, rng: &mut TestRng, coun
     for _ in 0..count {
         let (row, added) = (rng.below(model.order()), rng.number());
         let grown = model.entry(row, row) * (1.0 + 0.2 * added.abs());
-        model.update(solver, Update::new().add_rhs(row, added).set_entry(row, row, grown));
+        model.update(solver, Update::new().add_b(row, added).set_entry(row, row, grown));
     }
 }
 

@@ -34,12 +34,12 @@ impl History {
         assert!(version >= self.version, "version {version} is settled after {}", self.version);
         self.updates[self.version..version].iter().for_each(|update| self.model.apply(update));
         self.version = version;
-        let (found, rhs_norm) =
+        let (found, b_norm) =
             (self.model.residual_norm(&self.solver.iterate()), norm(&self.model.b));
-        let context = format!("‖r‖ = {found:e}, ‖b‖ = {rhs_norm:e}, {settlement:?}");
-        assert!(found <= 1e-8 * rhs_norm, "{context}");
+        let context = format!("‖r‖ = {found:e}, ‖b‖ = {b_norm:e}, {settlement:?}");
+        assert!(found <= 1e-8 * b_norm, "{context}");
         // The second term is the rounding error of the model's residual.
-        assert!(found <= settlement.residual_norm * (1.0 + 1e-6) + 1e-14 * rhs_norm, "{context}");
+        assert!(found <= settlement.residual_norm * (1.0 + 1e-6) + 1e-14 * b_norm, "{context}");
         assert!(settlement.residual_norm <= settlement.residual_threshold, "{context}");
         assert_eq!(self.solver.is_settled(), version == self.updates.len(), "{context}");
         Some(version)
@@ -80,12 +80,12 @@ fn mixed_update(rng: &mut TestRng, n: usize, method: MethodName, round: usize) -
         1 if method != Cg => {
             Update::new().add_entry(row, rng.below(n), 1e-3 * rng.number()).clone()
         }
-        _ => Update::new().add_rhs(row, 0.1 * rng.number()).clone(),
+        _ => Update::new().add_b(row, 0.1 * rng.number()).clone(),
     }
 }
 
 #[test]
-fn started_version_is_solved_despite_rhs_updates() {
+fn started_version_is_solved_despite_b_updates() {
     for (system, method, preconditioner) in [
         (gallery::poisson_2d(9, 1).unwrap(), Cg, PLAIN),
         (gallery::poisson_2d(9, 2).unwrap(), Cg, Ilu),
@@ -96,7 +96,7 @@ fn started_version_is_solved_despite_rhs_updates() {
         let (n, mut rng) = (system.order(), TestRng::seeded(7));
         let mut history = History::new(&system, preconditioned(method, preconditioner));
         let solved =
-            history.run(400, |_| Update::new().add_rhs(rng.below(n), 0.1 * rng.number()).clone());
+            history.run(400, |_| Update::new().add_b(rng.below(n), 0.1 * rng.number()).clone());
         assert!(
             solved.len() >= 8 && solved[solved.len() - 1].0 + 80 >= 400,
             "{method}: {solved:?}"
@@ -160,11 +160,11 @@ fn settlement_is_withdrawn_once_x_moves() {
     let mut history = History::new(&system, options_for(MethodName::GaussSeidel));
     settle(&mut history.solver).unwrap();
     assert_eq!(history.settled_version(), Some(0));
-    (0..900).for_each(|row| history.apply(Update::new().add_rhs(25 * row, 1.5).clone()));
+    (0..900).for_each(|row| history.apply(Update::new().add_b(25 * row, 1.5).clone()));
     assert_eq!(history.settled_version(), Some(0), "x has not changed");
     history.solver.step(0).unwrap();
     history.settled_version();
-    history.apply(Update::new().add_rhs(3, 1.5).clone());
+    history.apply(Update::new().add_b(3, 1.5).clone());
     while has_work(&history.solver) {
         history.settled_version();
         step(&mut history.solver);

@@ -16,7 +16,7 @@ fn precise() -> Options {
     Options { tolerance: 1e-14, ..options_for(MethodName::Direct) }
 }
 
-fn with_random_rhs(dense: &Dense, seed: u64) -> LinearSystem {
+fn with_random_b(dense: &Dense, seed: u64) -> LinearSystem {
     let mut rng = TestRng::seeded(seed ^ 0x5eed);
     system_from_dense(dense, dense.iter().map(|_| rng.number()).collect())
 }
@@ -102,21 +102,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn matrix_and_rhs_updates_match_dense_elimination(
+    fn matrix_and_b_updates_match_dense_elimination(
         shape in shapes(),
         n in 1_usize..40,
         symmetric: bool,
         indefinite: bool,
         seed: u64,
     ) {
-        let system = with_random_rhs(&shaped_matrix(shape, n, symmetric, indefinite, seed), seed);
+        let system = with_random_b(&shaped_matrix(shape, n, symmetric, indefinite, seed), seed);
         let (mut solver, mut model) = start_direct(&system);
         check_close(&mut solver, &model.solution(), 1e-11);
         let mut rng = TestRng::seeded(seed ^ 0xc4a);
         for _ in 0..40 {
             let (row, col, delta) = (rng.below(n), rng.below(n), 0.05 * rng.number());
             if rng.below(2) == 0 {
-                model.update(&mut solver, Update::new().add_rhs(row, delta));
+                model.update(&mut solver, Update::new().add_b(row, delta));
             } else if model.entry(row, col) != 0.0 {
                 // Preserve dominance, so that no pivot can vanish.
                 let growth = 0.05_f64.copysign(model.entry(row, row));
@@ -166,7 +166,7 @@ fn many_updates_of_asymmetric_grid_match_fresh_solve() {
 
 #[test]
 fn entries_can_be_inserted_inside_and_outside_the_fill() {
-    let system = with_random_rhs(&shaped_matrix(Shape::Chain, 12, true, false, 9), 9);
+    let system = with_random_b(&shaped_matrix(Shape::Chain, 12, true, false, 9), 9);
     let (mut solver, mut model) = start_direct(&system);
     for (row, col) in (0..144).map(|index| (index / 12, index % 12)) {
         if model.entry(row, col) == 0.0 {
@@ -185,17 +185,17 @@ fn matrices_that_need_pivoting_are_solved() {
     let mut grid = shaped_matrix(Shape::Grid, 36, false, true, 11);
     (0..36).step_by(7).for_each(|row| grid[row][row] = 1e-7);
     for a in [swap, growing, grid] {
-        let (mut solver, model) = start_direct(&with_random_rhs(&a, 11));
+        let (mut solver, model) = start_direct(&with_random_b(&a, 11));
         check_close(&mut solver, &model.solution(), 1e-13);
         // Reach the same matrix by updating one that needs no pivoting.
         let mut shifted = a.clone();
         (0..a.len()).for_each(|row| shifted[row][row] = 10.0);
-        let (mut solver, mut model) = start_direct(&with_random_rhs(&shifted, 11));
+        let (mut solver, mut model) = start_direct(&with_random_b(&shifted, 11));
         let restore = |update: &mut Update, row: usize| _ = update.set_entry(row, row, a[row][row]);
         for update in [
-            Update::new().add_rhs(0, 1.0).clone(),
+            Update::new().add_b(0, 1.0).clone(),
             update_for(0..a.len(), restore),
-            Update::new().add_rhs(1, 1.0).clone(),
+            Update::new().add_b(1, 1.0).clone(),
         ] {
             model.update(&mut solver, update);
             check_close(&mut solver, &model.solution(), 1e-13);
@@ -242,7 +242,7 @@ fn same_updates_give_same_bits_regardless_of_reads() {
         let mut solver = live_solver(&system, options_for(MethodName::Direct));
         for step in 0..100 {
             let row = step * 37 % system.order();
-            solver.apply(Update::new().add_rhs(row, 0.5).add_entry(row, row, 0.25)).unwrap();
+            solver.apply(Update::new().add_b(row, 0.5).add_entry(row, row, 0.25)).unwrap();
             settle(&mut solver).unwrap();
             if has_reads {
                 solver.entry(step).unwrap();

@@ -31,7 +31,7 @@ fn random_edits(
         let is_first = touched.insert((row, col));
         let (old, mut edit) = (old.filter(|_| is_first), Update::new());
         match col == n {
-            true => edit.edit_rhs(row, change, old),
+            true => edit.edit_b(row, change, old),
             false => edit.edit_entry(row, col, change, old),
         };
         model.apply(&edit);
@@ -99,11 +99,11 @@ fn memory_grows_in_proportion_to_inserted_entries() {
 
 #[test]
 fn invalid_update_changes_nothing() {
-    use UpdateField::{Entries, Rhs};
+    use UpdateField::{B, Entries};
     let system = gallery::diagonally_dominant(50, 250, 5).unwrap();
     let (mut solver, mut model) = start(&system, Options::default());
     let before = solver.solution();
-    let mut update = Update::new().add_rhs(3, 1.0).clone();
+    let mut update = Update::new().add_b(3, 1.0).clone();
     update.edit_entry(4, 4, Change::Set(9.0), Some(model.entry(4, 4)));
     update.edit_entry(7, 9, Change::Set(2.0), None);
     let valid = || update.clone();
@@ -114,15 +114,15 @@ fn invalid_update_changes_nothing() {
     };
     let (value, col) = (f64::INFINITY, usize::MAX);
     for (invalid, field, index, error) in [
-        (valid().set_rhs(50, 0.0), Rhs, 1, EditError::RowOutOfRange { row: 50, order: 50 }),
+        (valid().set_b(50, 0.0), B, 1, EditError::RowOutOfRange { row: 50, order: 50 }),
         (valid().set_entry(0, col, 0.0), Entries, 2, EditError::ColOutOfRange { col, order: 50 }),
         (valid().add_entry(0, 0, value), Entries, 2, EditError::NotFinite { value }),
         // The condition is compared with the value left by the earlier edit of the same entry.
         (&mut expecting(4, 4, 5.0), Entries, 2, EditError::Stale { current: 9.0, expected: 5.0 }),
         (&mut expecting(7, 9, -value), Entries, 2, EditError::OldValueNotFinite { value: -value }),
         (
-            valid().set_rhs(8, MAX_VALUE).add_rhs(8, MAX_VALUE),
-            Rhs,
+            valid().set_b(8, MAX_VALUE).add_b(8, MAX_VALUE),
+            B,
             2,
             EditError::TooLarge { value: 2.0 * MAX_VALUE },
         ),
@@ -161,11 +161,11 @@ fn transient_huge_values_cost_no_precision() {
     let system = gallery::diagonally_dominant(300, 1_500, 5).unwrap();
     let (mut solver, mut model) = start(&system, Options::default());
     for value in [1e12, 0.25] {
-        model.update(&mut solver, Update::new().set_rhs(17, value));
+        model.update(&mut solver, Update::new().set_b(17, value));
         check_solves(&mut solver, &model, &format!("b[17] = {value}"));
     }
     for value in [1e30, -3e25, 0.5, -1e30, 0.0, 1e-300] {
-        model.update(&mut solver, Update::new().set_entry(3, 9, value).set_rhs(5, value));
+        model.update(&mut solver, Update::new().set_entry(3, 9, value).set_b(5, value));
         if value.abs() < 1e10 {
             assert_true_residual(&mut solver, &model);
         }

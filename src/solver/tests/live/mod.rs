@@ -24,7 +24,7 @@ struct Model {
 
 impl Model {
     fn new(system: &LinearSystem) -> Self {
-        let (rows, b) = (system.matrix().outer_iterator(), system.rhs().to_vec());
+        let (rows, b) = (system.matrix().outer_iterator(), system.b().to_vec());
         Self { rows: rows.map(|row| row.iter().map(|(col, a)| (col, *a)).collect()).collect(), b }
     }
 
@@ -47,8 +47,8 @@ impl Model {
     }
 
     /// Sets an entry of `b`, and appends the edit to `update` as a compare-and-set.
-    fn set_rhs(&mut self, update: &mut Update, row: usize, value: f64) {
-        update.edit_rhs(row, Change::Set(value), Some(self.b[row]));
+    fn set_b(&mut self, update: &mut Update, row: usize, value: f64) {
+        update.edit_b(row, Change::Set(value), Some(self.b[row]));
         self.b[row] = value;
     }
 
@@ -57,7 +57,7 @@ impl Model {
             Change::Set(new) => *value = new,
             Change::Add(delta) => *value += delta,
         };
-        update.rhs().iter().for_each(|it| edit(&mut self.b[it.position.row], it.change));
+        update.b().iter().for_each(|it| edit(&mut self.b[it.position.row], it.change));
         for it in update.entries() {
             edit(self.rows[it.position.row].entry(it.position.col).or_default(), it.change);
         }
@@ -167,7 +167,7 @@ fn random_update(rng: &mut TestRng, model: &mut Model) -> Update {
     for _ in 0..1 + rng.below(3) {
         let (row, col) = (rng.below(n), rng.below(n));
         match rng.below(9) {
-            0..=3 => model.set_rhs(&mut update, row, 4.0 * rng.number()),
+            0..=3 => model.set_b(&mut update, row, 4.0 * rng.number()),
             4 => model.set_entry(&mut update, row, col, 0.3 * rng.number()),
             5 => model.set_entry(&mut update, row, col, -model.entry(row, col)),
             6 => model.set_entry(&mut update, row, col, 0.0),

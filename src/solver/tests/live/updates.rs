@@ -47,7 +47,7 @@ fn dominant_systems_match_dense_elimination_with_every_method() {
                 let mut update = Update::new();
                 for _ in 0..rng.below(5) {
                     let (row, col, weight) = (rng.below(n), rng.below(n), rng.number());
-                    update.add_rhs(row, rng.number());
+                    update.add_b(row, rng.number());
                     if row != col {
                         // The row stays dominant.
                         update.add_entry(row, col, weight).add_entry(row, row, weight.abs());
@@ -71,7 +71,7 @@ fn reported_residual_matches_x_at_every_step_of_wide_updates() {
         for round in 0..rounds {
             let mut update = Update::new();
             for row in 0..[n, n / 3, 1][round % 3] {
-                update.set_rhs(row, rng.number());
+                update.set_b(row, rng.number());
                 if round == 1 {
                     update.add_entry(row, (row * 7 + 13) % n, 0.25).add_entry(row, row, 0.25);
                 }
@@ -94,26 +94,26 @@ fn reported_residual_matches_x_at_every_step_of_wide_updates() {
 }
 
 #[test]
-fn zero_rhs_gives_zero_solution_and_accepts_further_updates() {
+fn zero_b_gives_zero_solution_and_accepts_further_updates() {
     let (mut solver, mut model) = start(&dominant(30, &mut TestRng::seeded(3)), Options::default());
-    model.update(&mut solver, Update::new().set_rhs_range(0, &[0.0; 30]));
+    model.update(&mut solver, Update::new().set_b_range(0, &[0.0; 30]));
     assert!(!solver.is_settled());
     settle(&mut solver).unwrap();
-    assert_eq!((solver.state().rhs_norm, solver.state().residual_threshold), (0.0, 0.0));
+    assert_eq!((solver.state().b_norm, solver.state().residual_threshold), (0.0, 0.0));
     assert_eq!(solver.iterate(), [0.0; 30]);
     let exact = ErrorBound { kind: BoundKind::Proven, absolute: 0.0, relative: Some(0.0) };
     assert_eq!(solver.error_bound(), exact);
-    model.update(&mut solver, Update::new().set_rhs(4, 1e-3));
+    model.update(&mut solver, Update::new().set_b(4, 1e-3));
     assert!(!solver.is_settled());
     check_solves(&mut solver, &model, "after a zero right-hand side");
 }
 
 #[test]
-fn tolerance_follows_rhs_scale() {
+fn tolerance_follows_b_scale() {
     let (mut solver, mut model) = start(&dominant(40, &mut TestRng::seeded(4)), Options::default());
     for factor in [1e3, 1e-6, 0.97, 1e5, 1e-3] {
         let scaled = Vec::from_iter(model.b.iter().map(|b| b * factor));
-        model.update(&mut solver, Update::new().set_rhs_range(0, &scaled));
+        model.update(&mut solver, Update::new().set_b_range(0, &scaled));
         let is_solved = model.residual_norm(&solver.iterate()) <= 1e-8 * norm(&model.b);
         assert!(is_solved || !solver.is_settled(), "{factor}");
         check_solves(&mut solver, &model, "scaled");
@@ -199,7 +199,7 @@ fn check_indefinite_grid(name: &str, steps: usize) {
     let mut by_factor = 0;
     for step in 0..steps {
         let row = rng.below(model.order());
-        let mut update = Update::new().add_rhs(row, 0.1 * rng.number()).clone();
+        let mut update = Update::new().add_b(row, 0.1 * rng.number()).clone();
         // Change the susceptance of a line: two diagonal and two off-diagonal entries.
         if let Some((&col, value)) = model.rows[row].iter().find(|(col, _)| **col != row) {
             let change = 0.05 * value * rng.number();
@@ -224,7 +224,7 @@ fn updates_of_a_hub_cost_no_more_than_an_iterative_solve() {
     settle(&mut solver).unwrap();
     let mut touched = vec![];
     for step in 0..60 {
-        model.update(&mut solver, Update::new().add_rhs(hub, [1e-2, -1e-2][step % 2]));
+        model.update(&mut solver, Update::new().add_b(hub, [1e-2, -1e-2][step % 2]));
         check_residual(&mut solver, &model, &format!("step {step}"));
         touched.push(take_work(&mut solver).touched_entries);
     }
@@ -244,7 +244,7 @@ fn singular_update_fails_and_later_fix_recovers() {
         };
         // Two equal rows with different right-hand sides, then a row of zeros.
         for row in [&a[3], &vec![0.0; n]] {
-            model.update(&mut solver, set_row(row).set_rhs(3, 1.0).set_rhs(4, -1.0));
+            model.update(&mut solver, set_row(row).set_b(3, 1.0).set_b(4, -1.0));
             let error = settle(&mut solver).expect_err("the system has no solution");
             assert_eq!(error.kind().code(), "singular", "{error}");
             assert!(!has_work(&solver) && solver.iterate().iter().all(|x| x.is_finite()));
@@ -259,7 +259,7 @@ fn singular_update_fails_and_later_fix_recovers() {
 fn unreachable_tolerance_settles_at_rounding_floor() {
     let options = Options { tolerance: 1e-17, ..Options::default() };
     let (mut solver, mut model) = start(&dominant(300, &mut TestRng::seeded(9)), options);
-    model.update(&mut solver, Update::new().set_rhs(7, 0.25));
+    model.update(&mut solver, Update::new().set_b(7, 0.25));
     settle(&mut solver).unwrap();
     let solution = solver.solution();
     assert!(solution.accuracy.rounding_limited && !has_work(&solver));

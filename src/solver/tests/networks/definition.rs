@@ -35,14 +35,14 @@ fn outputs_follow_random_updates_within_their_bounds() {
         // No update leaves a remainder in `A` or `b`, and a replay gives the same bits.
         let rebuilt = table.solver();
         assert_eq!(
-            (solver.matrix().to_dense(), solver.rhs()),
-            (rebuilt.matrix().to_dense(), rebuilt.rhs())
+            (solver.matrix().to_dense(), solver.b()),
+            (rebuilt.matrix().to_dense(), rebuilt.b())
         );
         let replayed =
             replay(network.as_ref().unwrap().system().unwrap(), &mut network, &log).unwrap();
         assert_eq!(
-            (replayed.matrix().to_dense(), replayed.rhs()),
-            (solver.matrix().to_dense(), solver.rhs())
+            (replayed.matrix().to_dense(), replayed.b()),
+            (solver.matrix().to_dense(), solver.b())
         );
         assert_eq!((network.as_ref(), solver.network()), (rebuilt.network(), rebuilt.network()));
         assert_eq!(network.clone().map(|it| Network::new(it.definition()).unwrap()), network);
@@ -101,10 +101,10 @@ fn rejected_update_changes_nothing_and_suggests_the_closest_name() {
     assert_eq!((error.index, error.is_unknown_name, error.closest), (1, true, Some("e1".into())));
     let mut stale = valid.clone();
     stale.replace_outputs(vec![spread()]);
-    stale.edit_rhs("n0", Change::Add(1.0), Some(7.0));
+    stale.edit_b("n0", Change::Add(1.0), Some(7.0));
     let overflowing = Update::new().set_edge(0, MAX_VALUE).set_edge(1, MAX_VALUE).clone();
     for update in
-        [&stale, &overflowing, valid.clone().set_entry(0, 0, 1.0), valid.clone().add_rhs(2, 1.0)]
+        [&stale, &overflowing, valid.clone().set_entry(0, 0, 1.0), valid.clone().add_b(2, 1.0)]
     {
         assert_eq!(solver.apply(update).unwrap_err().kind(), ErrorKind::InvalidUpdate);
     }
@@ -127,8 +127,8 @@ fn matrix_system_takes_labels_outputs_and_limits() {
             Network::new(NetworkDefinition { order: 2, labels, ..Default::default() }).unwrap(),
         )
         .unwrap();
-    let (mut update, mut later) = (Update::new().set_rhs(1, 4.0).clone(), Update::new());
-    later.edit_rhs("n0", Change::Add(4.0), None);
+    let (mut update, mut later) = (Update::new().set_b(1, 4.0).clone(), Update::new());
+    later.edit_b("n0", Change::Add(4.0), None);
     later.edit_entry("n1", "n1", Change::Set(2.0), None);
     later.replace_outputs(vec![spread()]);
     later.set_limits("spread", Limits { min: None, max: Some(0.5) });
@@ -148,7 +148,7 @@ fn replacing_b_sets_the_injection_and_keeps_the_offsets() {
     let mut solver = table.solver();
     table.injection = vec![3.0, 1.0];
     solver.replace(None, Some(&table.injection)).unwrap();
-    assert_eq!(solver.rhs(), [2.5, 1.5]);
+    assert_eq!(solver.b(), [2.5, 1.5]);
     table.check(&solver.outputs(&OutputSelection::All).unwrap());
 }
 

@@ -33,7 +33,7 @@ fn case_equals_the_exact_solution_of_the_changed_system() {
             let (row, col) = (random.below(n), random.below(n));
             let change = b[row] * random.number();
             (a[row][col], b[col]) = (a[row][col] + change, 2.0 * b[col]);
-            case.add_entry(row, col, change).set_rhs(col, b[col]);
+            case.add_entry(row, col, change).set_b(col, b[col]);
         }
         let result = evaluate(&what_if, &[case], &Report::LargestMoves(n)).remove(0);
         let x = exact::solution(&a.concat(), &b).unwrap();

@@ -36,7 +36,7 @@ fn assert_potentials(solver: &mut Solver, expected: [f64; 3]) {
 fn potentials_and_shifts_survive_updates() {
     let solver = &mut divider();
     assert_potentials(solver, [6.0, 2.5, 0.0]);
-    solver.apply(Update::new().set_edge("upper", 4.0).add_rhs("bottom", 9.0)).unwrap();
+    solver.apply(Update::new().set_edge("upper", 4.0).add_b("bottom", 9.0)).unwrap();
     assert_potentials(solver, [6.0, 4.0, 0.0]);
     for potential in [10.0, 20.0, 30.0] {
         let (mut update, before) = (Update::new(), solver.network().cloned());
@@ -46,7 +46,7 @@ fn potentials_and_shifts_survive_updates() {
             network_error(solver.apply(update.clone().ground("tap"))).field,
             NetworkField::Ground
         );
-        assert!(solver.apply(update.clone().add_rhs("?", 1.0)).is_err());
+        assert!(solver.apply(update.clone().add_b("?", 1.0)).is_err());
         assert_eq!(solver.network(), before.as_ref());
         solver.apply(&update).unwrap();
         assert_potentials(solver, [potential, potential / 2.0, 0.0]);

@@ -60,7 +60,7 @@ impl Table {
         for _ in 0..random.below(3) {
             let node = random.below(self.injection.len());
             self.injection[node] = random.integer(1) * 0.7;
-            update.edit_rhs(format!("n{node}"), Change::Set(self.injection[node]), None);
+            update.edit_b(format!("n{node}"), Change::Set(self.injection[node]), None);
         }
         update
     }

@@ -70,7 +70,7 @@ impl Graph {
         }
         let (node, value) = (self.node(random), random.eighths());
         *self.injections.get_mut(&node).unwrap() += value;
-        update.add_rhs(node, value);
+        update.add_b(node, value);
         update
     }
 
@@ -125,7 +125,7 @@ fn ten_thousand_structural_updates_match_a_solve_from_scratch_and_a_replay() {
             graph.check(&mut solver);
         }
         let (a, b) = replay(system, &mut network, &log).unwrap().into_parts();
-        assert_eq!((a.to_dense(), &b[..]), (solver.matrix().to_dense(), solver.rhs()));
+        assert_eq!((a.to_dense(), &b[..]), (solver.matrix().to_dense(), solver.b()));
         let restored = Network::restore(network.unwrap().definition()).unwrap();
         assert_eq!(Some(&restored), solver.network());
         solver.set_network(restored).unwrap();
@@ -176,13 +176,13 @@ fn rejected_structural_update_names_its_cause_and_changes_nothing() {
         (|it| it.add_node(""), NetworkField::AddNodes),
         (|it| it.add_edge(Edge::to_ground("z", "?", 1.0)), NetworkField::AddEdges),
         (|it| it.set_edge("?", 1.0), NetworkField::EdgeEdits),
-        (|it| it.set_rhs("?", 1.0), NetworkField::Rhs),
+        (|it| it.set_b("?", 1.0), NetworkField::BEdits),
     ];
     for has_edges in [true, false] {
         let ((mut graph, mut solver), random) =
             (Graph::new(has_edges, MethodName::Hybrid), &mut TestRng::seeded(3));
         let state =
-            |it: &Solver| (it.version(), it.network().cloned(), it.matrix(), it.rhs().to_vec());
+            |it: &Solver| (it.version(), it.network().cloned(), it.matrix(), it.b().to_vec());
         for step in 0..300 {
             let (update, before) = (graph.change(random, step, 20), state(&solver));
             for (damage, field) in damages {
@@ -200,7 +200,7 @@ fn vacant_position_rejects_edits_and_is_reused() {
     solver.apply(Update::new().add_node("a").set_entry("a", "a", 2.0).remove_node("n0")).unwrap();
     assert_eq!(solver.network().unwrap().labels().unwrap(), ["", "a"]);
     for update in [
-        Update::new().add_rhs(0, 1.0).clone(),
+        Update::new().add_b(0, 1.0).clone(),
         Update::new().set_entry(1, 0, 1.0).clone(),
         Update::new().remove_node(0).clone(),
     ] {

@@ -193,7 +193,7 @@ fn level_of_a_balanced_island_is_undetermined_but_its_differences_are_not() {
 fn query_changes_nothing_and_an_invalid_case_stops_no_other() {
     let mut solver = triangle().solver();
     solver.settle().unwrap();
-    let state = |it: &mut Solver| (it.version(), it.matrix(), it.rhs().to_vec(), it.iterate());
+    let state = |it: &mut Solver| (it.version(), it.matrix(), it.b().to_vec(), it.iterate());
     let (before, what_if, cancel) =
         (state(&mut solver), solver.what_if().unwrap(), CancelToken::new());
     let cases =
@@ -223,9 +223,9 @@ fn sensitivities_match_finite_differences() {
         change(&mut changed);
         (flow(&changed) - flow(&table)) / 1e-7
     };
-    assert_eq!((found.rhs.len(), found.edges.len()), (5, 7));
+    assert_eq!((found.b.len(), found.edges.len()), (5, 7));
     assert!(found.edges.is_sorted_by(|a, b| a.derivative.abs() >= b.derivative.abs()));
-    for (index, derivative) in found.rhs.iter().map(|it| (number(&it.unknown), it.derivative)) {
+    for (index, derivative) in found.b.iter().map(|it| (number(&it.unknown), it.derivative)) {
         assert!((slope(&|it| it.injection[index] += 1e-7) - derivative).abs() < 1e-6);
     }
     for (index, derivative) in found.edges.iter().map(|it| (number(&it.edge), it.derivative)) {
@@ -296,7 +296,7 @@ fn large_cases_are_refined_or_factorized() {
     loads.weights[20] = 0.0;
     loads.injection.iter_mut().for_each(|it| *it *= 1.1);
     lines.weights.iter_mut().step_by(2).for_each(|it| *it *= 2.0);
-    let scaled = Update::new().set_rhs_range(0, &loads.injection).clone();
+    let scaled = Update::new().set_b_range(0, &loads.injection).clone();
     let reinforced = lines
         .weights
         .iter()

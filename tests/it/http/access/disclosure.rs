@@ -19,7 +19,7 @@ fn rejected_update_reveals_current_values_only_with_the_read_permission() {
     let update = json!({
         "type": "cost_update",
         "session_id": opened["session_id"],
-        "rhs_updates": [{ "index": 0, "old_value": 1, "new_value": 2 }],
+        "b_updates": [{ "index": 0, "old_value": 1, "new_value": 2 }],
         "matrix_updates": [{ "row": 0, "col": 0, "old_value": 1, "new_value": 2 }],
     });
     for (key, is_revealed) in [(&owner, true), (&meter, false)] {

@@ -22,7 +22,7 @@ impl Oracle {
     /// Checks that each entry is within its proven error bound (plus the oracle's rounding error),
     /// and that the bound meets the relative `tolerance`.
     fn check_entries(&self, response: &Value, indices: &[usize], tolerance: f64) {
-        let x = dense_solution(&self.dense, &self.rhs).expect("the system is nonsingular");
+        let x = dense_solution(&self.dense, &self.b).expect("the system is nonsingular");
         let entries = response["entries"].as_array().unwrap();
         assert_eq!(entries.len(), indices.len(), "{response}");
         for (entry, &index) in entries.iter().zip(indices) {
@@ -56,7 +56,7 @@ fn entry_queries_reflect_previously_accepted_updates() {
             "delta_costs": {"indices": [row], "values": [2.5]},
             "matrix_updates": [{"row": row, "col": col, "new_value": value}],
         });
-        oracle.rhs[row] += 2.5;
+        oracle.b[row] += 2.5;
         oracle.dense[row][col] = value;
         let accepted = post_json(server.address, &costs_path(&session), &update.to_string());
         assert_eq!(accepted.json()["system_version"], version);
@@ -111,7 +111,7 @@ fn unreachable_accuracy_returns_the_best_bound_achieved() {
         ["over_budget", "precision_limit"].contains(&entry["end"].as_str().unwrap()),
         "{entry}"
     );
-    let x = dense_solution(&Oracle::new(&system).dense, system.rhs()).unwrap();
+    let x = dense_solution(&Oracle::new(&system).dense, system.b()).unwrap();
     let bound = entry["error_bound"]["absolute"].as_f64().unwrap();
     assert!((entry["value"].as_f64().unwrap() - x[3]).abs() <= bound + 1e-13, "{entry}");
     assert!(response["touched_entries"].as_u64().unwrap() <= 1_001, "{response}");

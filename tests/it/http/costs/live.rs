@@ -35,18 +35,18 @@ const SPEC_UPDATE_EXAMPLE: &str = r#"{
 /// elimination.
 pub struct Oracle {
     pub dense: Vec<Vec<f64>>,
-    pub rhs: Vec<f64>,
+    pub b: Vec<f64>,
 }
 
 impl Oracle {
     pub fn new(system: &LinearSystem) -> Self {
-        Self { dense: to_dense(system), rhs: system.rhs().to_vec() }
+        Self { dense: to_dense(system), b: system.b().to_vec() }
     }
 
     /// Waits until the session has settled at `version`, and compares its `x` with the dense
     /// solution.
     pub fn check(&self, server: &TestServer, session: &str, version: u64) {
-        let expected = dense_solution(&self.dense, &self.rhs).expect("the system is nonsingular");
+        let expected = dense_solution(&self.dense, &self.b).expect("the system is nonsingular");
         let x = settled_solution(server, session, version);
         let max_norm = expected.iter().fold(0.0f64, |max_norm, x| max_norm.max(x.abs()));
         for (row, (found, expected)) in x.iter().zip(&expected).enumerate() {
@@ -74,7 +74,7 @@ pub fn open_with(server: &TestServer, system: &LinearSystem, options: Value) -> 
     let data = json!({"values": values, "row_indices": rows, "col_indices": cols});
     let body = json!({
         "matrix": {"rows": system.order(), "cols": system.order(), "data": data},
-        "vector": system.rhs(),
+        "vector": system.b(),
         "options": options,
     });
     let created = post_json(server.address, "/api/v1/sessions", &body.to_string());
@@ -157,16 +157,16 @@ fn updated_solutions_match_dense_elimination() {
     let diagonal = oracle.dense[7][7];
     let single = json!({
         "delta_costs": {"indices": [3, 3, 9], "values": [0.5, 0.25, -2]},
-        "rhs_updates": [{"index": 4, "old_value": oracle.rhs[4], "new_value": 8}],
+        "b_updates": [{"index": 4, "old_value": oracle.b[4], "new_value": 8}],
         "matrix_updates": [
             {"row": 7, "col": 7, "old_value": diagonal, "new_value": 1.5 * diagonal},
             {"row": 0, "col": 59, "new_value": 0.25},
         ],
     });
     assert_eq!(post_update(&server, &session, &single)["system_version"], 1);
-    oracle.rhs[3] += 0.75;
-    oracle.rhs[9] -= 2.0;
-    oracle.rhs[4] = 8.0;
+    oracle.b[3] += 0.75;
+    oracle.b[9] -= 2.0;
+    oracle.b[4] = 8.0;
     oracle.dense[7][7] = 1.5 * diagonal;
     oracle.dense[0][59] = 0.25;
     oracle.check(&server, &session, 1);
@@ -191,7 +191,7 @@ fn updated_solutions_match_dense_elimination() {
     assert_eq!(pointers(&results[1]["problem"]), ["/1/matrix_updates/0/row"]);
     assert_eq!(results[3]["system_version"], results[2]["system_version"]);
     oracle.dense[0][59] = 0.0;
-    oracle.rhs[59] += 1.0;
+    oracle.b[59] += 1.0;
     oracle.check(&server, &session, 3);
 }
 
@@ -211,7 +211,7 @@ fn update_with_one_invalid_change_is_rejected_atomically() {
     assert_eq!(problem["errors"][0]["current"], current);
     let out_of_range = json!({
         "delta_costs": {"indices": [0, order], "values": [5, 5]},
-        "rhs_updates": [{"index": 0, "new_value": 1}, {"index": 99, "new_value": 1}],
+        "b_updates": [{"index": 0, "new_value": 1}, {"index": 99, "new_value": 1}],
         "matrix_updates": [
             {"row": 0, "col": order, "new_value": 1},
             {"row": 2, "col": 2, "old_value": current + 1.0, "new_value": 0},
@@ -220,7 +220,7 @@ fn update_with_one_invalid_change_is_rejected_atomically() {
     let problem = post_rejected(&server, &path, &out_of_range.to_string(), 422, "invalid-costs");
     let expected = [
         "/delta_costs/indices/1",
-        "/rhs_updates/1/index",
+        "/b_updates/1/index",
         "/matrix_updates/0/col",
         "/matrix_updates/1/old_value",
     ];
@@ -252,7 +252,7 @@ fn keyed_update_is_idempotent() {
     // Without an idempotency key, a retry cannot be distinguished from a new update.
     assert_eq!(update(json!({}))["system_version"], 4);
     assert_eq!(update(json!({}))["system_version"], 5);
-    oracle.rhs[4] += 5.0;
+    oracle.b[4] += 5.0;
     oracle.check(&server, &session, 5);
 }
 
@@ -285,7 +285,7 @@ fn reused_idempotency_key_with_different_changes_is_a_conflict() {
         );
         assert_eq!(pointers(&problem), [pointer]);
     }
-    oracle.rhs[4] += 2.0;
+    oracle.b[4] += 2.0;
     oracle.check(&server, &session, 2);
 }
 
@@ -322,7 +322,7 @@ fn keyed_update_stays_idempotent_after_many_other_updates() {
         let retry = serde_json::from_str(&line(number)).unwrap();
         assert_eq!(post_update(&server, &session, &retry)["status"], "duplicate");
     }
-    oracle.rhs[4] += UPDATE_COUNT as f64;
+    oracle.b[4] += UPDATE_COUNT as f64;
     oracle.check(&server, &session, UPDATE_COUNT as u64);
 }
 

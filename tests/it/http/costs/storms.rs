@@ -66,12 +66,12 @@ fn ten_thousand_lines_from_curl_are_acknowledged_in_order() {
     stdin.flush().unwrap();
     let first: Value = serde_json::from_str(&acks.next().unwrap().unwrap()).unwrap();
     assert_eq!((&first["line"], &first["status"]), (&json!(1), &json!("accepted")));
-    oracle.rhs[0] += 1.0;
+    oracle.b[0] += 1.0;
     let mut rest = String::new();
     for number in 2..=10_000u64 {
         let row = number as usize % 50;
         rest += &line(row, 0.001, number);
-        oracle.rhs[row] += 0.001;
+        oracle.b[row] += 0.001;
     }
     #[allow(
         clippy::disallowed_methods,
@@ -114,8 +114,8 @@ fn rejected_lines_do_not_affect_other_lines() {
     let statuses: Vec<&str> = acks.iter().filter_map(|ack| ack["status"].as_str()).collect();
     assert_eq!(statuses, ["accepted", "rejected", "rejected", "duplicate", "accepted"]);
     assert_eq!(acks[1]["problem"]["errors"][0]["current"], current);
-    oracle.rhs[3] += 1.0;
-    oracle.rhs[4] += 2.0;
+    oracle.b[3] += 1.0;
+    oracle.b[4] += 2.0;
     oracle.check(&server, &session, 2);
     // With `acknowledge=rejected`, the response contains only the rejections and the totals.
     let acks = send("?acknowledge=rejected");
@@ -140,7 +140,7 @@ fn lines_are_routed_to_their_sessions() {
             "delta_costs": {"indices": [row], "values": [number]},
         });
         body += &format!("{update}\n");
-        oracles[session_index].rhs[row] += number as f64;
+        oracles[session_index].b[row] += number as f64;
     }
     let acks: Vec<Value> =
         request(server.address, "POST /api/v1/swarm/costs", &NDJSON_HEADERS, body.as_bytes())
@@ -221,7 +221,7 @@ fn acknowledged_updates_survive_a_client_disconnect() {
     let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
     let body: String = (1..=2_000).map(|number| line(number as usize % 20, 0.5, number)).collect();
-    (1..=2_000).for_each(|number: usize| oracle.rhs[number % 20] += 0.5);
+    (1..=2_000).for_each(|number: usize| oracle.b[number % 20] += 0.5);
 
     let mut socket = start_chunked_request(&server, &costs_path(&session));
     socket.write_all(chunk(&body).as_bytes()).unwrap();

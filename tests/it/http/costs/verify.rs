@@ -25,7 +25,7 @@ fn number(response: &Value, field: &str) -> f64 {
 
 /// Computes the residual vector `b − A x`.
 fn residuals(oracle: &Oracle, x: &[f64]) -> Vec<f64> {
-    let rows = oracle.dense.iter().zip(&oracle.rhs);
+    let rows = oracle.dense.iter().zip(&oracle.b);
     rows.map(|(row, b)| b - row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>()).collect()
 }
 
@@ -41,13 +41,13 @@ fn verification_of_a_settled_state_matches_client_residuals() {
                 "delta_costs": {"indices": [version], "values": [0.5]},
                 "matrix_updates": [{"row": version, "col": 40 + version, "new_value": 0.125}],
             });
-            oracle.rhs[version] += 0.5;
+            oracle.b[version] += 0.5;
             oracle.dense[version][40 + version] = 0.125;
             post_json(server.address, &costs_path(&session), &update.to_string());
         }
         let x = settled_solution(&server, &session, version as u64);
         let residuals = residuals(&oracle, &x);
-        let threshold = 1e-10 * oracle.rhs.iter().map(|b| b * b).sum::<f64>().sqrt();
+        let threshold = 1e-10 * oracle.b.iter().map(|b| b * b).sum::<f64>().sqrt();
         let sampled = verify(server.address, &session, json!({}));
         assert_eq!(
             (&sampled["type"], &sampled["session_id"]),

@@ -54,7 +54,8 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
     assert!(owner.tools.len() == 9 && !json!(owner.tools).to_string().contains("_file"));
 
     let solved = owner.ok(SOLVE, small_system(json!({ "session_id": "grid" })));
-    let update = |name: &Value| json!({ "session_id": name, "rhs_updates": [{ "index": 0, "new_value": 1 }] });
+    let update =
+        |name: &Value| json!({ "session_id": name, "b_updates": [{ "index": 0, "new_value": 1 }] });
     assert_eq!(
         meter.ok("update_session", update(&solved["session_id"])),
         json!({ "system_version": 1, "duplicate": false })
@@ -93,7 +94,7 @@ fn tools_are_rate_limited_like_their_endpoints() {
     client.fails(SOLVE, small_system(json!({})), &["Retry in"]);
     client.ok(
         "update_session",
-        json!({ "session_id": "grid", "rhs_updates": [{ "index": 0, "new_value": 1 }] }),
+        json!({ "session_id": "grid", "b_updates": [{ "index": 0, "new_value": 1 }] }),
     );
     client.ok("read_entries", json!({ "session_id": "grid" }));
 }

@@ -30,7 +30,7 @@ fn compressed_file_that_exceeds_the_budget_is_rejected_before_it_is_loaded() {
     let before = peak_bytes(wire.lines.process.id());
     for (tool, arguments, is_rejected) in [
         (SOLVE, json!({ "matrix_file": "large.npy.gz" }), true),
-        (SOLVE, json!({ "matrix_file": "small.mtx.gz", "rhs_file": "large.npy.gz" }), true),
+        (SOLVE, json!({ "matrix_file": "small.mtx.gz", "b_file": "large.npy.gz" }), true),
         ("analyze_matrix", json!({ "matrix_file": "large.npy.gz" }), true),
         (SOLVE, json!({ "matrix_file": "small.mtx.gz" }), false),
     ] {

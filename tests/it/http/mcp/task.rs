@@ -28,7 +28,7 @@ fn grid_request() -> Value {
     let (system, _) = read_system(&Path::new(ROOT).join(GRID), None).unwrap();
     let body = request_for(&system, "hybrid", json!({ "live": true }));
     let mut request: Value = serde_json::from_str(&body).unwrap();
-    request["vector"] = json!(system.rhs());
+    request["vector"] = json!(system.b());
     request
 }
 

@@ -70,7 +70,7 @@ fn network_is_screened_and_updated_by_name() {
     let found = client.ok("sensitivities", json!({ "session_id": "s", "output": "L2" }));
     let flows = [&found["output"], &screened["worst"][0]["values"][0]];
     let [flow, predicted] = flows.map(|it| it["value"].as_f64().unwrap());
-    assert!((flow - predicted).abs() < 1e-12 && found["rhs"][0]["unknown"] == "north", "{found}");
+    assert!((flow - predicted).abs() < 1e-12 && found["b"][0]["unknown"] == "north", "{found}");
     let load = |k: usize| json!({ "delta_costs": { "indices": ["town"], "values": [k] } });
     let cases = Vec::from_iter((0..300).map(load));
     let many = json!({ "session_id": "s", "cases": cases, "report": { "outputs": "all" } });
@@ -257,7 +257,7 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
     }
     client.fails(
         SOLVE,
-        json!({ "matrix_file": "sub/a.mtx", "rhs_file": "../secret.txt" }),
+        json!({ "matrix_file": "sub/a.mtx", "b_file": "../secret.txt" }),
         &["is not a file below"],
     );
 }

@@ -223,7 +223,7 @@ fn tools() -> Vec<Case> {
         Case::tool("analyze_matrix", format!(r#"{{"matrix": {}}}"#, array(&row, 300)), TOOL_OK),
         Case::tool(
             "update_session",
-            format!(r#"{{"session_id": "grid", "rhs_updates": {nested}}}"#),
+            format!(r#"{{"session_id": "grid", "b_updates": {nested}}}"#),
             TOO_LARGE,
         ),
         Case::tool(

@@ -31,7 +31,7 @@ struct SessionModel {
     /// The session's URL path.
     session: String,
     matrix: Dense,
-    rhs: Vec<f64>,
+    b: Vec<f64>,
     /// Number of updates sent, used as the `sequence` of the idempotency key.
     sent: u64,
 }
@@ -88,12 +88,12 @@ impl SessionModel {
             entries[(row + 1) % ORDER] = rng.number();
             entries[row] = 2.0 + rng.eighths();
         }
-        let rhs: Vec<f64> = (0..ORDER).map(|_| rng.eighths()).collect();
-        let system = json!({"matrix": matrix, "vector": rhs, "options": {"live": true}});
+        let b: Vec<f64> = (0..ORDER).map(|_| rng.eighths()).collect();
+        let system = json!({"matrix": matrix, "vector": b, "options": {"live": true}});
         let opened = post_json(address, "/api/v1/sessions", &system.to_string());
         match opened.status {
             201 => {
-                Some(Self { session: opened.header("location")?.to_owned(), matrix, rhs, sent: 0 })
+                Some(Self { session: opened.header("location")?.to_owned(), matrix, b, sent: 0 })
             }
             // All slots are taken, and no session is idle enough to evict yet.
             503 | 429 => None,
@@ -103,15 +103,15 @@ impl SessionModel {
 
     /// Generates an update of one to three distinct entries.
     fn random_update(&self, rng: &mut TestRng) -> TestUpdate {
-        let (mut matrix, mut rhs) = (self.matrix.clone(), self.rhs.clone());
-        let (mut entries, mut rhs_updates, mut rows, mut values) = (vec![], vec![], vec![], vec![]);
+        let (mut matrix, mut b) = (self.matrix.clone(), self.b.clone());
+        let (mut entries, mut b_updates, mut rows, mut values) = (vec![], vec![], vec![], vec![]);
         let (mut stale, mut too_large) = (0, 0);
         let positions: BTreeSet<usize> =
             (0..1 + rng.below(3)).map(|_| rng.below(ORDER * (ORDER + 1))).collect();
         for position in positions {
             let (row, col) = (position % ORDER, position / ORDER);
             let new = random_value(rng);
-            let current = if col == ORDER { &mut rhs[row] } else { &mut matrix[row][col] };
+            let current = if col == ORDER { &mut b[row] } else { &mut matrix[row][col] };
             if col == ORDER && rng.below(2) == 0 {
                 *current += new;
                 too_large += usize::from(current.abs() > 1e100);
@@ -130,20 +130,18 @@ impl SessionModel {
             }
             *current = new;
             match col {
-                ORDER => {
-                    rhs_updates.push(json!({"index": row, "new_value": new, "old_value": old}))
-                }
+                ORDER => b_updates.push(json!({"index": row, "new_value": new, "old_value": old})),
                 _ => entries
                     .push(json!({"row": row, "col": col, "new_value": new, "old_value": old})),
             }
         }
         let body = json!({
             "delta_costs": {"indices": rows, "values": values},
-            "rhs_updates": rhs_updates,
+            "b_updates": b_updates,
             "matrix_updates": entries,
         });
         let outcome = match (stale, too_large) {
-            (0, 0) => Ok((matrix, rhs)),
+            (0, 0) => Ok((matrix, b)),
             (_, 0) => Err(409),
             _ => Err(422),
         };
@@ -153,21 +151,21 @@ impl SessionModel {
     /// Returns an update that sets every entry to its modeled value, with `old_value` as a
     /// precondition. The server rejects it unless its system matches the model.
     fn audit_update(&self) -> TestUpdate {
-        self.replacement(&self.matrix, &self.rhs)
+        self.replacement(&self.matrix, &self.b)
     }
 
-    fn replacement(&self, matrix: &Dense, rhs: &[f64]) -> TestUpdate {
+    fn replacement(&self, matrix: &Dense, b: &[f64]) -> TestUpdate {
         let changes = matrix.iter().flatten().zip(self.matrix.iter().flatten()).enumerate();
         let entries = changes.map(|(index, (new, old))| {
             json!({"row": index / ORDER, "col": index % ORDER, "new_value": new, "old_value": old})
         });
         let entries: Vec<Value> = entries.collect();
-        let rhs_updates = rhs.iter().zip(&self.rhs).enumerate();
-        let rhs_updates = rhs_updates
+        let b_updates = b.iter().zip(&self.b).enumerate();
+        let b_updates = b_updates
             .map(|(row, (new, old))| json!({"index": row, "new_value": new, "old_value": old}));
-        let rhs_updates: Vec<Value> = rhs_updates.collect();
-        let body = json!({"rhs_updates": rhs_updates, "matrix_updates": entries});
-        TestUpdate { body, outcome: Ok((matrix.clone(), rhs.to_vec())) }
+        let b_updates: Vec<Value> = b_updates.collect();
+        let body = json!({"b_updates": b_updates, "matrix_updates": entries});
+        TestUpdate { body, outcome: Ok((matrix.clone(), b.to_vec())) }
     }
 }
 
@@ -262,12 +260,12 @@ impl StressTest {
         };
         let model = &mut self.models[index];
         match outcome {
-            Ok((matrix, rhs)) => {
+            Ok((matrix, b)) => {
                 let status = response["status"].as_str().unwrap_or_default();
                 let is_applied = status == "accepted" || status == "duplicate" && may_be_applied;
                 assert!(is_applied, "response to {body}: {response}");
                 assert_eq!(response["durability"], "durable", "{response}");
-                (model.matrix, model.rhs) = (matrix, rhs);
+                (model.matrix, model.b) = (matrix, b);
             }
             Err(status) => assert_eq!(response["status"], status, "response to {body}: {response}"),
         }
@@ -402,8 +400,8 @@ impl StressTest {
             let matrix: Dense = (0..ORDER)
                 .map(|row| (0..ORDER).map(|col| if row == col { 9.0 } else { 0.5 }).collect())
                 .collect();
-            let rhs: Vec<f64> = (0..ORDER).map(|row| 1.0 + row as f64).collect();
-            let update = self.models[index].replacement(&matrix, &rhs);
+            let b: Vec<f64> = (0..ORDER).map(|row| 1.0 + row as f64).collect();
+            let update = self.models[index].replacement(&matrix, &b);
             self.send(index, update, Fault::None);
             let path = format!("{}/solution?settled=1", self.models[index].session);
             let start = self.clock.now();
@@ -417,7 +415,7 @@ impl StressTest {
                     "the session did not settle: {response}"
                 );
             };
-            let expected = dense_solution(&matrix, &rhs).unwrap();
+            let expected = dense_solution(&matrix, &b).unwrap();
             for (found, expected) in found["x"].as_array().unwrap().iter().zip(expected) {
                 assert!(
                     (found.as_f64().unwrap() - expected).abs() < 1e-7,

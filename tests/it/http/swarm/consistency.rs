@@ -54,7 +54,7 @@ fn socket_problems(node: &Node, session: &str, at_least: Option<u64>) -> [Value;
         let mut message =
             json!({"type": kind, "session_id": session.rsplit('/').next(), "at_least": at_least});
         if kind == "cost_update" {
-            message["rhs_updates"] = json!([]);
+            message["b_updates"] = json!([]);
         }
         let mut socket = Socket::open(node.address);
         socket.send_json(&message);

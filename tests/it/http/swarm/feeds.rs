@@ -45,7 +45,7 @@ fn feed_updates_apply_once_and_in_order_across_failovers() {
                 || &nodes[(victim + 1 + rng.below(if step < 20 { 3 } else { 2 })) % 3];
             // `old_value` makes this update valid only directly after its predecessor.
             let mut keyed = increment("a", amounts[0], Some(sequence));
-            keyed["rhs_updates"] =
+            keyed["b_updates"] =
                 json!([{"index": 1, "old_value": sequence, "new_value": sequence + 1}]);
             assert_eq!(send(any_node(), &keyed)["status"], "accepted");
             assert_eq!(send(any_node(), &increment("b", amounts[1], None))["status"], "accepted");

@@ -32,7 +32,7 @@ impl Outcomes {
     pub fn check(&self, initial: &LinearSystem, x: &[f64]) {
         for (row, entries) in initial.matrix().outer_iterator().enumerate() {
             let product: f64 = entries.iter().map(|(col, value)| value * x[col]).sum();
-            let added = (product - initial.rhs()[row]).round() as i64;
+            let added = (product - initial.b()[row]).round() as i64;
             let mut possible = BTreeSet::from([amounts(&self.durable, row).sum::<i64>()]);
             for amount in amounts(&self.unknown, row) {
                 possible = possible.iter().flat_map(|sum| [*sum, sum + amount]).collect();

@@ -165,7 +165,7 @@ fn relay_enforces_tenants_permissions_and_signed_links() {
     }
 
     assert_eq!(other.get(&session).status, 401);
-    let update = r#"{"rhs_updates": [{"index": 0, "new_value": 3}]}"#;
+    let update = r#"{"b_updates": [{"index": 0, "new_value": 3}]}"#;
     for (method, suffix, body, statuses) in [
         ("GET", "", "", [404, 200, 200]),
         ("GET", "/solution", "", [404, 200, 200]),

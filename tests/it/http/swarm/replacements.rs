@@ -62,10 +62,10 @@ fn validators_follow_nodes_that_arrive_and_leave() {
     let arrival = |label| json!({"add_nodes": [label], "matrix_updates": [{"row": label, "col": label, "new_value": 3}]});
     let steps =
         [(arrival("b"), 2, 4), (json!({"remove_nodes": ["a"]}), 1, 0), (arrival("c"), 3, 0)];
-    for (version, (update, diagonal, rhs)) in (1..).zip(steps) {
+    for (version, (update, diagonal, b)) in (1..).zip(steps) {
         post_json(nodes[2].address, &format!("{session}/costs"), &update.to_string());
         dir.write("response.json", request_certificate(&nodes[3], &session, json!({"nonce": "1"})));
-        dir.write("system.json", json!({"matrix": [[diagonal, 0], [0, 3]], "vector": [rhs, 0]}));
+        dir.write("system.json", json!({"matrix": [[diagonal, 0], [0, 3]], "vector": [b, 0]}));
         let args = "verify-certificate response.json --validators validators.json \
                     --matrix system.json --vector system.json";
         dir.assert_command(args, 0, &format!("version {version}"));

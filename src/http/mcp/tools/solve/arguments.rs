@@ -39,7 +39,7 @@ pub struct Arguments {
     /// of a .csv table of edges (from,to,weight or ohm), below the server's directory.
     matrix_file: Option<String>,
     /// The path of `b`. By default it is NAME_b.mtx next to NAME.mtx; without that, `b` is all ones.
-    rhs_file: Option<String>,
+    b_file: Option<String>,
     /// With `edges` or a .csv table: the labels of the nodes at potential 0.
     ground: Option<Vec<String>>,
     /// For a .csv table: the injections, each as NODE=AMOUNT.
@@ -117,7 +117,7 @@ impl Arguments {
     }
 
     fn system(&mut self, call: &Call) -> Result<Option<ReadSystem>, Problem> {
-        let has_file_options = self.rhs_file.is_some() || self.inject.is_some();
+        let has_file_options = self.b_file.is_some() || self.inject.is_some();
         let [labels, edges, outputs] =
             [&mut self.labels, &mut self.edges, &mut self.outputs].map(Option::take);
         let has_network = labels.is_some() || edges.is_some() || outputs.is_some();
@@ -140,14 +140,14 @@ impl Arguments {
                 SolveRequest::from_json_with_options(options, &body)?.assemble()
             }))),
             (None, None, Some(matrix)) if !has_network => {
-                let (root, vector) = (call.file_root()?, self.rhs_file.take());
+                let (root, vector) = (call.file_root()?, self.b_file.take());
                 let [ground, inject] = [ground, self.inject.take()].map(Option::unwrap_or_default);
                 let files = SystemFiles { matrix, vector, ground, inject };
                 Ok(Some(Box::new(move |options, memory| root.read(files, options, memory))))
             }
             _ => Err(call.file_root().err().unwrap_or_else(|| {
                 invalid_arguments("the system is given partly inline and partly as files")
-                    .with_hint("pass either `matrix` and `vector`, or `matrix_file` and `rhs_file`")
+                    .with_hint("pass either `matrix` and `vector`, or `matrix_file` and `b_file`")
             })),
         }
     }
