@@ -215,10 +215,11 @@ mod tests {
         let plot = SparsityPlot::new(&grid, "a<b");
         let svg = plot.to_svg();
         assert!(svg.contains("a&lt;b") && svg.contains("n = 9   33 nonzeros   40.74 %"));
-        let pattern = plot.pattern();
-        let dark = pattern.count(plot.color(1.0));
+        let mut png = png::Decoder::new(std::io::Cursor::new(plot.to_png())).read_info().unwrap();
+        let mut pixels = vec![0; png.output_buffer_size().unwrap()];
+        png.next_frame(&mut pixels).unwrap();
+        let dark = pixels.chunks(3).filter(|pixel| *pixel == plot.color(1.0)).count();
         assert_eq!(dark, 33 * plot.scale * plot.scale);
-        assert_eq!(&plot.to_png()[1..4], b"PNG");
     }
 
     #[test]

@@ -219,23 +219,6 @@ impl TraceLog {
         self.names.get(&session).map(String::as_str)
     }
 
-    /// Returns the actors' events for the named session, in order.
-    pub fn events_of(&self, session: &str) -> impl Iterator<Item = &Record> {
-        self.entries_of(session).filter_map(|entry| match entry {
-            TraceEntry::Event(record) => Some(record),
-            TraceEntry::Frame { .. } | TraceEntry::Note { .. } => None,
-        })
-    }
-
-    /// Returns the frames that the named session's client received, with their arrival times, in
-    /// order.
-    pub fn frames_of(&self, session: &str) -> impl Iterator<Item = (Moment, &Frame)> {
-        self.entries_of(session).filter_map(|entry| match entry {
-            TraceEntry::Frame { at, frame, .. } => Some((*at, &**frame)),
-            TraceEntry::Event(_) | TraceEntry::Note { .. } => None,
-        })
-    }
-
     /// Returns whether a session started the same epoch twice, which can happen only if the store
     /// loses a takeover.
     pub fn has_repeated_epoch(&self, session: SessionId) -> bool {
@@ -254,10 +237,6 @@ impl TraceLog {
             _ => None,
         });
         [0].into_iter().chain(restored)
-    }
-
-    fn entries_of(&self, session: &str) -> impl Iterator<Item = &TraceEntry> {
-        self.entries.iter().filter(move |entry| self.session(entry) == Some(session))
     }
 
     /// Checks a scenario's expectation that an event does (or never does) appear in the

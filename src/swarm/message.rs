@@ -36,7 +36,7 @@ use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 use crate::telemetry::LatencyCounts;
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
-pub const VERSION: u32 = 7;
+pub const VERSION: u32 = 8;
 /// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
 /// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;

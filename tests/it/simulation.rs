@@ -49,6 +49,24 @@ const DRIFT_SEED: u64 = 43;
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
 
+/// Returns the actors' events for the named session, in order.
+fn events_of<'a>(trace: &'a TraceLog, session: &str) -> impl Iterator<Item = &'a Record> {
+    trace.entries().iter().filter_map(move |entry| match entry {
+        TraceEntry::Event(record) if trace.session(entry) == Some(session) => Some(record),
+        _ => None,
+    })
+}
+
+/// Returns the frames that the named session's client received, with their arrival times.
+fn frames_of<'a>(trace: &'a TraceLog, session: &str) -> impl Iterator<Item = (Moment, &'a Frame)> {
+    trace.entries().iter().filter_map(move |entry| match entry {
+        TraceEntry::Frame { at, frame, .. } if trace.session(entry) == Some(session) => {
+            Some((*at, &**frame))
+        }
+        _ => None,
+    })
+}
+
 fn run(text: &str, seed: u64) -> RunOutcome {
     let scenario = Scenario::from_yaml(text).unwrap().with_base_dir(Path::new(SCENARIOS));
     runner::run(&scenario, seed).unwrap()
@@ -56,7 +74,7 @@ fn run(text: &str, seed: u64) -> RunOutcome {
 
 /// Returns the time of the first event of `session` that satisfies `predicate`.
 fn first_event_time(trace: &TraceLog, session: &str, predicate: impl Fn(&Event) -> bool) -> Moment {
-    let record = trace.events_of(session).find(|record| predicate(&record.event));
+    let record = events_of(trace, session).find(|record| predicate(&record.event));
     record.unwrap_or_else(|| panic!("no matching event for {session}: {trace}")).at
 }
 
@@ -66,7 +84,7 @@ fn session_end(trace: &TraceLog, session: &str) -> (Moment, EndReason) {
         Event::SessionEnded { reason, .. } => Some((record.at, reason)),
         _ => None,
     };
-    let end = trace.events_of(session).find_map(end);
+    let end = events_of(trace, session).find_map(end);
     end.unwrap_or_else(|| panic!("{session} never ended: {trace}"))
 }
 
@@ -76,7 +94,7 @@ fn collect_frames<'s, T>(
     session: &str,
     extract: impl Fn(&'s FrameBody) -> Option<T>,
 ) -> Vec<T> {
-    trace.frames_of(session).filter_map(|(_, frame)| extract(&frame.body)).collect()
+    frames_of(trace, session).filter_map(|(_, frame)| extract(&frame.body)).collect()
 }
 
 fn corrections(trace: &TraceLog, session: &str) -> Vec<(Correction, Cause)> {
@@ -226,7 +244,7 @@ fn periodic_verification_is_cheap_and_has_no_false_alarms() {
         Event::QuantumDone { elapsed, .. } => Some(elapsed.as_secs_f64() * 1e3),
         _ => None,
     };
-    let work_ms: f64 = outcome.trace.events_of("live").filter_map(quantum_ms).sum();
+    let work_ms: f64 = events_of(&outcome.trace, "live").filter_map(quantum_ms).sum();
     let verification_ms: f64 = live.iter().map(|check| check.verification_time_ms).sum();
     // Verification is budgeted at 2% of the solve time.
     assert!(
@@ -260,7 +278,7 @@ fn zero_interval_disables_verification() {
 
 /// Returns the end reason if the last frame that the client of `session` received is an end frame.
 fn last_end_reason(trace: &TraceLog, session: &str) -> Option<EndReason> {
-    match &trace.frames_of(session).last()?.1.body {
+    match &frames_of(trace, session).last()?.1.body {
         FrameBody::End(end) => Some(end.reason),
         _ => None,
     }
@@ -535,7 +553,7 @@ fn growth_waits_only_for_memory_about_to_be_released() {
     let (disconnected_at, reason) = session_end(&disconnected, "first");
     assert_eq!(reason, EndReason::SubscriberDisconnected);
     let last_quantum =
-        disconnected.events_of("first").filter(|record| is_quantum_done(&record.event)).last();
+        events_of(&disconnected, "first").filter(|record| is_quantum_done(&record.event)).last();
     assert!(
         disconnected_at < requested_at && requested_at < last_quantum.unwrap().at,
         "{disconnected}"
@@ -569,7 +587,7 @@ fn settled_version(frame: &Frame) -> Option<SystemVersion> {
 fn updates_during_setup_are_published_before_it_completes() {
     let trace = run(UPDATES_DURING_SETUP, 1).trace;
     let (mut latencies, mut setup_times, mut started_at) = (vec![], vec![], None);
-    for Record { at, event, .. } in trace.events_of("grid") {
+    for Record { at, event, .. } in events_of(trace, "grid") {
         match event {
             Event::SetupStarted { .. } => started_at = Some(*at),
             Event::SetupDone { .. } => {
@@ -580,7 +598,7 @@ fn updates_during_setup_are_published_before_it_completes() {
             Event::CostsAccepted { system_version, .. } if started_at.is_some() => {
                 let is_published =
                     |(_, frame): &(Moment, &Frame)| settled_version(frame) >= Some(*system_version);
-                let published = trace.frames_of("grid").find(is_published);
+                let published = frames_of(trace, "grid").find(is_published);
                 latencies.push(published.expect("every update is eventually settled").0.since(*at));
             }
             _ => {}
@@ -625,7 +643,7 @@ sessions:
     let done = first_event_time(&trace, "hasty", is_setup_done);
     assert!(done.since(ended) > Duration::from_secs(5), "{trace}");
     assert!(done < first_event_time(&trace, "hasty", is_expired), "{trace}");
-    let started = trace.events_of("hasty").filter(|record| is_setup_started(&record.event));
+    let started = events_of(trace, "hasty").filter(|record| is_setup_started(&record.event));
     assert_eq!(started.count(), 1);
 }
 
@@ -671,7 +689,7 @@ fn single_session_stays_on_one_worker() {
         Event::QuantumStarted { worker, .. } => Some(worker),
         _ => None,
     };
-    let workers: Vec<_> = trace.events_of("grid").filter_map(worker).collect();
+    let workers: Vec<_> = events_of(trace, "grid").filter_map(worker).collect();
     assert!(workers.len() > 100 && workers.iter().all(|worker| *worker == workers[0]));
 }
 
@@ -680,7 +698,7 @@ fn constant_storm_reports_earlier_versions_as_settled() {
     let outcome = run(CONSTANT_STORM, 1);
     assert_eq!(outcome.clients_done, 1);
     let (mut state_versions, mut signal_versions) = (vec![], vec![]);
-    for (_, frame) in outcome.trace.frames_of("grid") {
+    for (_, frame) in frames_of(&outcome.trace, "grid") {
         let versions = match &frame.body {
             FrameBody::IterationUpdate(_) => &mut state_versions,
             FrameBody::ConvergenceSignal(_) => &mut signal_versions,
@@ -737,8 +755,7 @@ fn unmet_expectation_is_a_violation() {
 #[test]
 fn updates_arrive_in_bursts() {
     let trace = run(ADVERSARIAL_UPDATES, 1).trace;
-    let accepted = trace
-        .events_of("grid")
+    let accepted = events_of(trace, "grid")
         .filter(|record| matches!(record.event, Event::CostsAccepted { .. }));
     let times: Vec<Moment> = accepted.map(|record| record.at).collect();
     // Each burst ends long before the next one starts.
@@ -832,7 +849,7 @@ faults:
 fn live_session_survives_restart_during_solve() {
     let outcome = run(RESTART_DURING_SOLVE, 1);
     assert_eq!(session_end(&outcome.trace, "grid").1, EndReason::Draining);
-    let restored = outcome.trace.events_of("grid").filter(|record| is_restored(&record.event));
+    let restored = events_of(&outcome.trace, "grid").filter(|record| is_restored(&record.event));
     assert_eq!(restored.count(), 1, "{}", outcome.trace);
     assert_eq!((outcome.clients_done, outcome.findings.violations), (1, vec![]));
 }

@@ -24,11 +24,6 @@ impl Canvas {
         }
     }
 
-    #[cfg(test)]
-    pub fn count(&self, color: Color) -> usize {
-        self.pixels.iter().filter(|pixel| **pixel == color).count()
-    }
-
     /// Encodes the canvas as an 8-bit RGB PNG.
     pub fn to_png(&self) -> Vec<u8> {
         let mut bytes = vec![];

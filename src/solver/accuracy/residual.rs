@@ -1,7 +1,6 @@
 //! One entry of a residual, with a bound on its rounding error.
 
 use crate::accuracy::rounding::{add_up, sum_slack};
-use crate::sparse::system::Rows;
 
 /// A computed residual entry `(b − A x)_i`, with a bound `slack` on its rounding error.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -11,11 +10,6 @@ pub struct Residual {
 }
 
 impl Residual {
-    pub fn from_row(rows: Rows, row: usize, b: &[f64], x: &[f64]) -> Self {
-        let (cols, values) = rows.row(row);
-        Self::from_terms(b[row], cols.iter().zip(values).map(|(&col, &a)| (a, x[col as usize])))
-    }
-
     /// Computes `b − Σ a x` from the `(a, x)` pairs of a row.
     pub fn from_terms(b: f64, products: impl Iterator<Item = (f64, f64)>) -> Self {
         let (mut value, mut magnitude, mut terms) = (b, b.abs(), 0);

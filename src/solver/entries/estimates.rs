@@ -46,7 +46,7 @@ pub(crate) fn estimate(
 
 /// The matrix and `x` of a live system, with a right-hand side that may be more recent.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct LiveSource<'a> {
+pub struct LiveSource<'a> {
     system: &'a System,
     b: &'a [f64],
 }
@@ -82,9 +82,5 @@ impl EntrySource for LiveSource<'_> {
 
     fn base(self, entry: usize) -> f64 {
         self.system.x()[entry]
-    }
-
-    fn lengths(self) -> Vec<(&'static str, usize)> {
-        vec![]
     }
 }

@@ -9,7 +9,7 @@
 
 mod accuracy;
 mod dual;
-mod estimates;
+pub(crate) mod estimates;
 mod estimator;
 mod full_solve;
 mod live;
@@ -27,7 +27,7 @@ pub use push::PushWorkspace;
 pub use solver::{
     BoundKind, EntryMethod, EntryOptions, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
 };
-pub use source::{Basis, CsrSource, EntrySource};
+pub use source::{CsrSource, EntrySource};
 
 use crate::accuracy::scaling_vector::ScalingVector;
 
@@ -109,8 +109,6 @@ impl EntryOutcome {
 pub enum EntryQueryError {
     #[error("`entry`: expected an index of `x` less than {order}, found {entry}")]
     OutOfRange { entry: usize, order: usize },
-    #[error("`{field}`: expected length {expected}, found {found}")]
-    Length { field: &'static str, expected: usize, found: usize },
     #[error(
         "the scaling vector is no longer valid (violated rows: {rows}); repair it or search for a \
          new one"
@@ -166,12 +164,7 @@ pub fn bidirectional<S: EntrySource>(
 
 fn check_query<S: EntrySource>(query: &EntryQuery<S>) -> Result<(), EntryQueryError> {
     let order = query.source.order();
-    let check_length = |field, found| match found == order {
-        true => Ok(()),
-        false => Err(EntryQueryError::Length { field, expected: order, found }),
-    };
-    check_length("scaling", query.scaling.order())?;
-    query.source.lengths().into_iter().try_for_each(|(field, found)| check_length(field, found))?;
+    assert_eq!(query.scaling.order(), order, "the scaling vector belongs to the matrix");
     if query.entry >= order {
         return Err(EntryQueryError::OutOfRange { entry: query.entry, order });
     }

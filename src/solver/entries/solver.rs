@@ -7,8 +7,8 @@ use crate::accuracy::rounding::div_up;
 use crate::analysis::Analysis;
 use crate::entries::full_solve::{Budget, FullSolve};
 use crate::entries::{
-    AccuracyTarget, Basis, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery,
-    EntryQueryError, PushWorkspace, bidirectional, push,
+    AccuracyTarget, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery, EntryQueryError,
+    PushWorkspace, bidirectional, push,
 };
 use crate::sparse::system::LinearSystem;
 use crate::types::accuracy;
@@ -288,9 +288,8 @@ impl<'a> EntrySolver<'a> {
             return Ok(None);
         };
         let share = push_context.push_budget / remaining_queries.max(1) as u64;
-        let basis = Basis::B { b: system.b() };
         let query = EntryQuery {
-            source: CsrSource { rows: system.rows(), basis },
+            source: CsrSource { rows: system.rows(), b: system.b() },
             scaling: &push_context.scaling,
             quotient: push_context.quotient,
             entry,

@@ -25,9 +25,6 @@ pub trait EntrySource: Copy {
     /// Returns entry `entry` of the known approximate solution `x`, or 0 if there is none. The
     /// estimated correction is added to it.
     fn base(self, entry: usize) -> f64;
-
-    /// Returns the name and length of each vector that must have length n.
-    fn lengths(self) -> Vec<(&'static str, usize)>;
 }
 
 /// Supplies the rows of a CSR matrix and its right-hand side for estimating single entries of `x`;
@@ -35,19 +32,7 @@ pub trait EntrySource: Copy {
 #[derive(Debug, Clone, Copy)]
 pub struct CsrSource<'a> {
     pub rows: Rows<'a>,
-    pub basis: Basis<'a>,
-}
-
-/// Whether single entries of the solution are computed from `b` alone, or as corrections to a known
-/// approximate `x`.
-#[derive(Debug, Clone, Copy)]
-pub enum Basis<'a> {
-    /// No approximate solution is known, so entries are computed from `b`.
-    B { b: &'a [f64] },
-    /// An approximate solution `x` is known. Its error is computed from `b − A x`, which is
-    /// evaluated on demand for each row.
-    #[cfg_attr(not(test), expect(dead_code, reason = "only tests construct it"))]
-    Solution { b: &'a [f64], x: &'a [f64] },
+    pub b: &'a [f64],
 }
 
 impl EntrySource for CsrSource<'_> {
@@ -73,23 +58,10 @@ impl EntrySource for CsrSource<'_> {
 
     #[inline(always)]
     fn b(self, row: usize) -> Residual {
-        match self.basis {
-            Basis::B { b } => Residual { value: b[row], slack: 0.0 },
-            Basis::Solution { b, x } => Residual::from_row(self.rows, row, b, x),
-        }
+        Residual { value: self.b[row], slack: 0.0 }
     }
 
-    fn base(self, entry: usize) -> f64 {
-        match self.basis {
-            Basis::B { .. } => 0.0,
-            Basis::Solution { x, .. } => x[entry],
-        }
-    }
-
-    fn lengths(self) -> Vec<(&'static str, usize)> {
-        match self.basis {
-            Basis::B { b } => vec![("b", b.len())],
-            Basis::Solution { b, x } => vec![("b", b.len()), ("x", x.len())],
-        }
+    fn base(self, _entry: usize) -> f64 {
+        0.0
     }
 }

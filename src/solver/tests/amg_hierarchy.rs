@@ -190,10 +190,10 @@ fn peak_memory_is_predicted_within_4x() {
         (gallery::convection_diffusion(300, 50.0, 1).unwrap(), Symmetry::General),
         (graph(50_000, 3, 1e-3), Symmetry::Symmetric),
     ] {
-        let hierarchy = build(&system, symmetry).unwrap();
         let predicted = Hierarchy::predicted_peak_bytes(system.nonzeros() as u64);
-        let (retained, peak) = (hierarchy.memory_bytes(), hierarchy.peak_bytes());
-        assert!(retained < peak && peak <= predicted && predicted < 4 * peak, "{peak} {predicted}");
+        let build_within = |bytes| Hierarchy::build(system.rows(), symmetry, bytes);
+        let retained = build_within(predicted).unwrap().memory_bytes();
+        assert!(build_within(retained.max(predicted / 4)).is_err(), "{retained} {predicted}");
         assert!(retained <= 26 * system.nonzeros() as u64 + (1 << 20), "{retained}");
     }
 }
@@ -201,9 +201,12 @@ fn peak_memory_is_predicted_within_4x() {
 #[test]
 fn memory_limit_is_checked_before_allocation() {
     let system = gallery::poisson_3d(20, 1).unwrap();
-    let peak = build(&system, Symmetry::Symmetric).unwrap().peak_bytes();
     let build_within = |bytes| Hierarchy::build(system.rows(), Symmetry::Symmetric, bytes);
-    assert_eq!(build_within(peak).unwrap().peak_bytes(), peak);
+    let mut peak = 0;
+    while let Err(AmgError::OutOfMemoryBudget { needed_bytes, .. }) = build_within(peak) {
+        peak = needed_bytes;
+    }
+    assert!(build_within(peak).unwrap().memory_bytes() < peak);
     for limit_bytes in (0..peak).step_by(peak as usize / 37).chain([peak - 1]) {
         match build_within(limit_bytes) {
             Err(AmgError::OutOfMemoryBudget { needed_bytes, limit_bytes: limit }) => {

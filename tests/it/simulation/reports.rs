@@ -3,7 +3,7 @@
 use weir::policy::invariants::Invariant::FalseReportsAreMasked;
 use weir::protocol::frame::FrameBody;
 
-use super::run;
+use super::{frames_of, run};
 
 const FALSE_REPORTS: &str = include_str!("../../../scenarios/false_reports.yaml");
 
@@ -14,9 +14,7 @@ fn minority_of_false_reports_is_masked_across_takeovers() {
         let outcome = run(FALSE_REPORTS, seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         checks += outcome.findings.check_counts.get(&FalseReportsAreMasked).unwrap_or(&0);
-        takeovers += outcome
-            .trace
-            .frames_of("grid")
+        takeovers += frames_of(&outcome.trace, "grid")
             .filter(|(_, it)| matches!(it.body, FrameBody::Restored(_)))
             .count();
     }

@@ -13,7 +13,7 @@ use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::TraceEntry;
 
-use super::{SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS, run};
+use super::{SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS, events_of, frames_of, run};
 use crate::live_sessions::live_session;
 use crate::sweep::sample_or_full;
 
@@ -66,9 +66,9 @@ fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
         let outcome = run(include_str!("../../../scenarios/networks.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         checked.extend(outcome.findings.check_counts.into_keys());
-        let events = outcome.trace.events_of("small");
+        let events = events_of(&outcome.trace, "small");
         evictions += events.filter(|it| matches!(it.event, Event::SessionEvicted { .. })).count();
-        for (_, frame) in outcome.trace.frames_of("small") {
+        for (_, frame) in frames_of(&outcome.trace, "small") {
             let FrameBody::Outputs(watched) = &frame.body else { continue };
             states.extend(watched.outputs.iter().map(|output| output.state.as_str()));
         }
@@ -88,7 +88,7 @@ fn cluster_invariants_hold_while_systems_are_replaced() {
         for seed in 1..=sample_or_full(4, 100) {
             let outcome = run(text, seed);
             assert_eq!(outcome.findings.violations, [], "seed {seed}");
-            for (_, frame) in outcome.trace.frames_of("grid") {
+            for (_, frame) in frames_of(&outcome.trace, "grid") {
                 match frame.body {
                     FrameBody::Restored(_) => restores += 1,
                     FrameBody::SystemReplaced(replaced) => _ = sizes.insert(replaced.unknowns),
@@ -231,7 +231,7 @@ fn check_failover(kind: &str, times_ms: impl Iterator<Item = u64>, limit: Durati
         let outcome = run(&node_failure_scenario(kind, at_ms), at_ms);
         assert_eq!(outcome.findings.violations, [], "at {at_ms} ms");
         let failed_at = Moment::default().after(Duration::from_millis(at_ms));
-        let frames = outcome.trace.frames_of("grid");
+        let frames = frames_of(&outcome.trace, "grid");
         let mut restored = frames.filter(|(_, frame)| matches!(frame.body, FrameBody::Restored(_)));
         let waited = restored.next().expect("the client reconnects").0.since(failed_at);
         assert!(waited < limit, "at {at_ms} ms: {waited:?}");

@@ -10,10 +10,12 @@ use crate::accuracy::ScalingVector;
 use crate::advanced::random::{uniform, uniform_index, uniform_signed};
 use crate::advanced::{LinearSystem, MatrixArrays};
 use crate::driver::search::{SearchLimits, find};
+use crate::entries::estimates::LiveSource;
 use crate::entries::{
-    AccuracyTarget, Basis, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery,
-    EntryQueryError, PushWorkspace, bidirectional, push,
+    AccuracyTarget, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery, EntryQueryError,
+    PushWorkspace, bidirectional, push,
 };
+use crate::system::System;
 use crate::tests::support::solve;
 use crate::{Options, gallery};
 
@@ -35,7 +37,7 @@ impl Fixture {
 
     fn query(&self, entry: usize, accuracy: f64) -> EntryQuery<'_> {
         EntryQuery {
-            source: self.source(Basis::B { b: self.system.b() }),
+            source: CsrSource { rows: self.system.rows(), b: self.system.b() },
             scaling: &self.scaling,
             quotient: self.quotient,
             entry,
@@ -46,8 +48,27 @@ impl Fixture {
         }
     }
 
-    fn source<'a>(&'a self, source: Basis<'a>) -> CsrSource<'a> {
-        CsrSource { rows: self.system.rows(), basis: source }
+    /// Runs `query` as a correction to the approximate solution `x`.
+    fn push_from(
+        &self,
+        x: &[f64],
+        query: &EntryQuery,
+        workspace: &mut PushWorkspace,
+    ) -> EntryEstimate {
+        let &EntryQuery { scaling, entry, accuracy, max_entries, relaxation, deadline, .. } = query;
+        let system = System::new(self.system.clone(), x.to_vec());
+        let (source, quotient) = (LiveSource::new(&system), quotient(&self.system, scaling, x));
+        let query = EntryQuery {
+            source,
+            scaling,
+            quotient,
+            entry,
+            accuracy,
+            max_entries,
+            relaxation,
+            deadline,
+        };
+        push(&query, workspace).unwrap()
     }
 
     fn exact(&self) -> Vec<exact::Exact> {
@@ -120,9 +141,7 @@ fn push_bound_always_holds() {
         // Repeat the query, starting from an `x` that is accurate to five digits.
         let x: Vec<f64> =
             exact.iter().map(|x| x.to_f64() * (1.0 + 1e-5 * uniform_signed(&mut rng))).collect();
-        let source = fixture.source(Basis::Solution { b: fixture.system.b(), x: &x });
-        let quotient = quotient(&fixture.system, &fixture.scaling, &x);
-        let tightened = push(&EntryQuery { source, quotient, ..query }, &mut workspace).unwrap();
+        let tightened = fixture.push_from(&x, &query, &mut workspace);
         check_proven(&tightened, &exact[entry], accuracy);
     }
     assert!(reached > 1_500, "{reached}");
@@ -134,12 +153,11 @@ fn few_pushes_tighten_entry_of_approximate_solution() {
         gallery::with_known_solution(gallery::diagonally_dominant(5_000, 15_000, 3).unwrap(), 4);
     let fixture = Fixture::new(system);
     let x: Vec<f64> = solution.iter().map(|x| x + 1e-6 * (1e3 * x).sin()).collect();
-    let source = fixture.source(Basis::Solution { b: fixture.system.b(), x: &x });
     let quotient = quotient(&fixture.system, &fixture.scaling, &x);
     let initial_bound = fixture.scaling.v()[42] * quotient;
     let accuracy = initial_bound / 100.0;
-    let query = EntryQuery { source, quotient, ..fixture.query(42, accuracy) };
-    let estimate = push(&query, &mut PushWorkspace::default()).unwrap();
+    let estimate =
+        fixture.push_from(&x, &fixture.query(42, accuracy), &mut PushWorkspace::default());
     assert!(estimate.outcome == EntryOutcome::Reached && estimate.pushes < 5_000, "{estimate:?}");
     assert!((estimate.value - solution[42]).abs() <= estimate.bound);
     assert!((estimate.value - solution[42]).abs() < 0.1 * (x[42] - solution[42]).abs());
@@ -275,9 +293,6 @@ fn invalid_queries_are_rejected() {
     assert!(matches!(push_error(&query), EntryQueryError::Option { field: "relaxation", .. }));
     let query = EntryQuery { quotient: f64::INFINITY, ..fixture.query(1, 0.1) };
     assert!(matches!(push_error(&query), EntryQueryError::Option { field: "quotient", .. }));
-    let source = fixture.source(Basis::B { b: &fixture.system.b()[1..] });
-    let query = EntryQuery { source, ..fixture.query(1, 0.1) };
-    assert_eq!(push_error(&query), EntryQueryError::Length { field: "b", expected: 10, found: 9 });
     let error = bidirectional(&fixture.query(1, 0.1), 1.0, 1, &mut workspace).unwrap_err();
     assert!(matches!(error, EntryQueryError::Option { field: "failure_probability", .. }));
 }

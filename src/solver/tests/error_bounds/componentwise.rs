@@ -31,8 +31,10 @@ impl<'a> ComponentwiseBound<'a> {
             [rows.count(), b.len(), x.len()] == [n; 3],
             "the matrix, `b`, `x` and the scaling vector must have the same size"
         );
-        let row_quotient =
-            |row| quotient(Residual::from_row(rows, row, b, x).magnitude(), scaling.w()[row]);
+        let row_quotient = |row| {
+            let terms = rows.entries(row).map(|(col, a)| (a, x[col as usize]));
+            quotient(Residual::from_terms(b[row], terms).magnitude(), scaling.w()[row])
+        };
         Self { scaling, quotient_max: (0..n).map(row_quotient).fold(0.0, f64::max) }
     }
 

@@ -4,19 +4,18 @@
 use super::error::AmgError;
 use crate::types::cancel::CancelToken;
 
-/// Counts the current and peak bytes used to build a multigrid hierarchy, and rejects reservations
+/// Counts the bytes used to build a multigrid hierarchy, and rejects reservations
 /// beyond the limit or after cancellation.
 #[derive(Debug, Clone)]
 pub(super) struct MemoryBudget {
     used_bytes: u64,
-    peak_bytes: u64,
     limit_bytes: u64,
     cancel: CancelToken,
 }
 
 impl MemoryBudget {
     pub fn new(limit_bytes: u64, cancel: CancelToken) -> Self {
-        Self { used_bytes: 0, peak_bytes: 0, limit_bytes, cancel }
+        Self { used_bytes: 0, limit_bytes, cancel }
     }
 
     /// Reserves `bytes` that are about to be allocated.
@@ -34,7 +33,6 @@ impl MemoryBudget {
             return Err(AmgError::OutOfMemoryBudget { needed_bytes, limit_bytes });
         }
         self.used_bytes = needed_bytes;
-        self.peak_bytes = self.peak_bytes.max(needed_bytes);
         Ok(())
     }
 
@@ -46,9 +44,5 @@ impl MemoryBudget {
 
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes
-    }
-
-    pub fn peak_bytes(&self) -> u64 {
-        self.peak_bytes
     }
 }

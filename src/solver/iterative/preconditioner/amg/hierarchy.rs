@@ -73,8 +73,6 @@ pub struct Hierarchy {
     coarsest_x: Vec<f32>,
     level_sizes: Vec<LevelSize>,
     memory_bytes: u64,
-    #[cfg_attr(not(test), expect(dead_code, reason = "read only by tests"))]
-    peak_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -206,7 +204,6 @@ impl Hierarchy {
             coarsest_x: vec![0.0; coarsest_rows],
             level_sizes,
             memory_bytes: budget.used_bytes(),
-            peak_bytes: budget.peak_bytes(),
         })
     }
 
@@ -319,12 +316,6 @@ impl Hierarchy {
 
     pub fn memory_bytes(&self) -> u64 {
         self.memory_bytes
-    }
-
-    /// Returns the most bytes that were reserved at once while the multigrid hierarchy was built.
-    #[cfg(test)]
-    pub fn peak_bytes(&self) -> u64 {
-        self.peak_bytes
     }
 }
 
