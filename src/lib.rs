@@ -1,22 +1,9 @@
-//! weir keeps large sparse linear systems `A x = b` solved while `A` and `b` change.
+//! The `weir` command, the tools for AI assistants and the simulator, on top of [`weir_server`].
 //!
-//! The code is layered, and each layer imports only from the layers to its left: `ids → solver →
-//! formats | layout → policy → protocol → runtime → stream | telemetry → session → swarm → node →
-//! http | simulation → cli`. See `ARCHITECTURE.md` for an overview, the invariants and where to
-//! start reading.
+//! This crate is optimized for a short build. Code that runs for every update belongs in the server.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod cli;
-pub mod http;
-pub mod ids;
-pub mod layout;
-pub mod node;
-pub mod policy;
-pub mod protocol;
-pub mod runtime;
-pub mod session;
+pub mod mcp;
 pub mod simulation;
-pub mod stream;
-pub mod swarm;
-pub mod telemetry;

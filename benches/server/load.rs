@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
-use weir::protocol::cluster::TimedOperation;
-use weir::runtime::measurement::LatencySample;
-use weir::telemetry::LatencyHistograms;
+use weir_server::protocol::cluster::TimedOperation;
+use weir_server::runtime::measurement::LatencySample;
+use weir_server::telemetry::LatencyHistograms;
 use weir_solver::gallery;
 
 use crate::http::{Client, Session, SolvedTimes, due_time, live_request, number_after, slow_solve};

@@ -8,13 +8,13 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
+use weir_server::layout::sparsity::DensityGrid;
+use weir_server::runtime::system_files::{FileError, read_matrix_file};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
 
 use crate::cli::sparsity_plot::{SparsityPlot, max_cells};
 use crate::cli::{OutputFormat, fail};
-use crate::layout::sparsity::DensityGrid;
-use crate::runtime::system_files::{FileError, read_matrix_file};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
+use weir_server::ids::SessionId;
+use weir_server::protocol::problem::ProblemKind;
+use weir_server::protocol::record::{EXPORT_MEDIA_TYPE, SessionRecord};
+use weir_server::protocol::status::{BackupManifest, SessionStatus};
+use weir_server::runtime::clock::Clock;
 
 use crate::cli::api_client::{ApiClient, ApiError};
 use crate::cli::{OutputFormat, fail};
-use crate::ids::SessionId;
-use crate::protocol::problem::ProblemKind;
-use crate::protocol::record::{EXPORT_MEDIA_TYPE, SessionRecord};
-use crate::protocol::status::{BackupManifest, SessionStatus};
-use crate::runtime::clock::Clock;
 use file::{BackupReader, BackupWriter, FileError};
 
 const TIMEOUT: Duration = Duration::from_secs(600);

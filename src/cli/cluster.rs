@@ -11,14 +11,14 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::{Either, select};
 use tokio::signal::unix::{SignalKind, signal};
+use weir_server::policy::quorum::quorum_size;
+use weir_server::runtime::clock::Clock;
 
 use crate::cli::duration::parse_lease;
 use crate::cli::keygen::{
     io_error_at, load_or_create_validator, read_validators, write_validators,
 };
 use crate::cli::serve::next_signal;
-use crate::policy::quorum::quorum_size;
-use crate::runtime::clock::Clock;
 
 /// How often the child processes are checked for exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -13,6 +13,12 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
+use weir_server::http::server::{HttpConfig, RunningServer, serve};
+use weir_server::ids::NodeId;
+use weir_server::node::Node;
+use weir_server::protocol::request_encoder::json_request;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::config::NodeConfig;
 use weir_solver::advanced::LinearSystem;
 
 use crate::cli::demo::client::{ClientError, SolveResponse, StreamSummary};
@@ -20,12 +26,6 @@ use crate::cli::demo::plot::ResidualPlot;
 use crate::cli::demo::screen::Screen;
 use crate::cli::demo::systems::{Grid, IEEE_118, PEGASE_9241};
 use crate::cli::text::{format_count, format_duration};
-use crate::http::server::{HttpConfig, RunningServer, serve};
-use crate::ids::NodeId;
-use crate::node::Node;
-use crate::protocol::request_encoder::json_request;
-use crate::runtime::clock::Clock;
-use crate::runtime::config::NodeConfig;
 
 const TOLERANCE: f64 = 1e-8;
 

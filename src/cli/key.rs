@@ -10,14 +10,14 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use clap::Args;
 use rand::RngExt;
-
-use crate::cli::{OutputFormat, fail};
-use crate::ids::NodeId;
-use crate::policy::access::Permission;
-use crate::protocol::access_file::{
+use weir_server::ids::NodeId;
+use weir_server::policy::access::Permission;
+use weir_server::protocol::access_file::{
     AccessFileError, AccessSettings, KEY_PREFIX, KeyHash, parse_request_limit, parse_stream_limit,
 };
-use crate::runtime::entropy::Entropy;
+use weir_server::runtime::entropy::Entropy;
+
+use crate::cli::{OutputFormat, fail};
 
 const EXAMPLES: &str = "\
 The key is printed to standard output. Its entry for access.yaml is added to the file given by --add, or else printed to standard error.

@@ -9,12 +9,12 @@ use std::process::ExitCode;
 
 use clap::Args;
 use rand::RngExt;
+use weir_server::ids::NodeId;
+use weir_server::protocol::keys::{Hex, SigningKey};
+use weir_server::protocol::validators::{ValidatorInfo, ValidatorSet};
+use weir_server::runtime::entropy::Entropy;
 
 use super::{OutputFormat, fail};
-use crate::ids::NodeId;
-use crate::protocol::keys::{Hex, SigningKey};
-use crate::protocol::validators::{ValidatorInfo, ValidatorSet};
-use crate::runtime::entropy::Entropy;
 
 /// Generate a signing key for a validator or an agent
 ///

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::Args;
 use tracing::level_filters::LevelFilter;
+use weir_server::http::server::HttpConfig;
+use weir_server::ids::NodeId;
+use weir_server::node::Node;
+use weir_server::protocol::byte_size::parse_bytes;
+use weir_server::runtime::config::NodeConfig;
+use weir_server::telemetry::{LogFormat, LogWriter};
 
 use crate::cli::memory::MemoryLimit;
-use crate::http::server::{HttpConfig, serve_mcp_on_stdio};
-use crate::ids::NodeId;
-use crate::node::Node;
-use crate::protocol::byte_size::parse_bytes;
-use crate::runtime::config::NodeConfig;
-use crate::telemetry::{LogFormat, LogWriter};
 
 /// A conversation can pause for days, so sessions last as long as the process.
 const NO_EXPIRY: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
@@ -55,7 +55,8 @@ pub fn run(arguments: &McpArguments) -> ExitCode {
     let limits = HttpConfig::new(([127, 0, 0, 1], 0).into(), cores);
     let system = actix::System::new();
     let served = system.block_on(async {
-        serve_mcp_on_stdio(&limits, Node::launch(&config, NodeId::default()), Path::new(".")).await
+        crate::mcp::serve_stdio(&limits, Node::launch(&config, NodeId::default()), Path::new("."))
+            .await
     });
     // Dropping the system would wait for the thread that reads standard input.
     std::mem::forget(system);

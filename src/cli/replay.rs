@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use weir_server::runtime::seeded_bug::SeededBug;
 
 use crate::cli::output::write_output;
 use crate::cli::simulate::{LoadedScenario, describe_violation, parse_bug};
 use crate::cli::text::format_count;
-use crate::runtime::seeded_bug::SeededBug;
 use crate::simulation::details::{Detail, MAX_STEPS};
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::protocol_trace::{self, Granularity, Line};

@@ -21,6 +21,15 @@ use std::time::Duration;
 use clap::{Args, Command, FromArgMatches};
 use futures_util::future::{Either, select};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use weir_server::http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
+use weir_server::http::transport::tls::TlsAcceptor;
+use weir_server::ids::NodeId;
+use weir_server::node::{Node, NodeError, NodeParts, RestoreSummary};
+use weir_server::protocol::byte_size::parse_bytes;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::config::NodeConfig;
+use weir_server::runtime::links::tls::TlsLinks;
+use weir_server::runtime::recording::Recording;
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::address::{parse_address, parse_host};
@@ -31,15 +40,6 @@ use crate::cli::serve::persistence::PersistenceArguments;
 use crate::cli::serve::workflow::Assignment;
 use crate::cli::workflow::Requirement;
 use crate::cli::{OutputFormat, fail};
-use crate::http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
-use crate::http::transport::tls::TlsAcceptor;
-use crate::ids::NodeId;
-use crate::node::{Node, NodeError, NodeParts, RestoreSummary};
-use crate::protocol::byte_size::parse_bytes;
-use crate::runtime::clock::Clock;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::links::tls::TlsLinks;
-use crate::runtime::recording::Recording;
 
 const EXAMPLES: &str = "\
 Most flags can also be set through the environment variable shown in their help.
@@ -251,6 +251,7 @@ impl ServeArguments {
             usize::try_from(limits.max_body_memory.unwrap_or(memory.buffers()))
                 .unwrap_or(usize::MAX);
         let http = HttpConfig {
+            extra_routes: crate::mcp::register,
             max_body_bytes,
             max_total_body_bytes: max_total_body_bytes.max(max_body_bytes),
             keep_alive: limits.keep_alive,

@@ -6,13 +6,15 @@ use std::time::Duration;
 use clap::Args;
 use comfy_table::{CellAlignment, Table};
 use serde_json::{Value, json};
+use weir_server::protocol::cluster::{
+    ClusterNode, ClusterStatus, DepartedNode, NodeReport, Severity,
+};
+use weir_server::protocol::status::HealthStatus;
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::api_client::{ApiClient, ApiError};
 use crate::cli::text::{format_count, format_duration, table};
 use crate::cli::{OutputFormat, fail};
-use crate::protocol::cluster::{ClusterNode, ClusterStatus, DepartedNode, NodeReport, Severity};
-use crate::protocol::status::HealthStatus;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 

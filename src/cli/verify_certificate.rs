@@ -9,15 +9,15 @@ use clap::Args;
 use serde::Deserialize;
 use weir_formats::matrix_file::{MatrixFileError, read_b};
 use weir_formats::matrix_market::MatrixMarketError;
+use weir_server::protocol::certificate::{Certificate, Statement, matrix_digest, vector_digest};
+use weir_server::protocol::solve::{SolveRequest, invalid_system};
+use weir_server::protocol::validators::ValidatorSet;
+use weir_server::runtime::system_files::read_matrix_file;
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{LinearSystem, Replica, assemble};
 
 use super::keygen::{io_error_at, read_validators, with_path};
 use super::{OutputFormat, fail};
-use crate::protocol::certificate::{Certificate, Statement, matrix_digest, vector_digest};
-use crate::protocol::solve::{SolveRequest, invalid_system};
-use crate::protocol::validators::ValidatorSet;
-use crate::runtime::system_files::read_matrix_file;
 
 const EXAMPLES: &str = "\
 Exit codes:

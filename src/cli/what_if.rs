@@ -6,6 +6,12 @@ use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::ProgressBar;
+use weir_server::ids::{SessionName, SystemVersion};
+use weir_server::protocol::problem::Problem;
+use weir_server::protocol::solve::SolveRequest;
+use weir_server::protocol::what_if::{CaseLine, Screening, WhatIfLine, WhatIfRequest, WorstCases};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::system_files::read_system;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{CancelToken, Network, Options, OutputSelection, OutputValue, Report, WhatIf};
 
@@ -13,12 +19,6 @@ use crate::cli::solve::input::{NetworkArguments, is_csv, open_table};
 use crate::cli::solve::progress;
 use crate::cli::text::{format_count, format_duration, plural, table};
 use crate::cli::{OutputFormat, fail};
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::problem::Problem;
-use crate::protocol::solve::SolveRequest;
-use crate::protocol::what_if::{CaseLine, Screening, WhatIfLine, WhatIfRequest, WorstCases};
-use crate::runtime::clock::Clock;
-use crate::runtime::system_files::read_system;
 
 const EXIT_CODES: &str = "\
 Exit codes:

@@ -1,10 +1,11 @@
 //! What the response to an update has promised its sender.
 
-use crate::ids::SystemVersion;
-use crate::policy::durability::{Persistence, epoch_of};
-use crate::runtime::moment::Moment;
-use crate::session::messages::UpdateVerdicts;
-use crate::session::solve::UpdateVerdict;
+use weir_server::ids::SystemVersion;
+use weir_server::policy::durability::{Persistence, epoch_of};
+use weir_server::runtime::moment::Moment;
+use weir_server::session::messages::UpdateVerdicts;
+use weir_server::session::solve::UpdateVerdict;
+
 use crate::simulation::store::Rollback;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

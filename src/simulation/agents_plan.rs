@@ -2,9 +2,9 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_server::policy::cost_merge::CostAggregation;
+use weir_server::policy::reports::MAX_AGENTS;
 
-use crate::policy::cost_merge::CostAggregation;
-use crate::policy::reports::MAX_AGENTS;
 use crate::simulation::duration::ScenarioDuration;
 
 /// Scenario settings for simulated agents, honest and Byzantine, that report values for the first

@@ -13,25 +13,24 @@ mod history;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use weir_solver::advanced::LinearSystem;
-
-use crate::ids::{NodeId, SessionId, SystemVersion};
-use crate::policy::durability::epoch_of;
-use crate::policy::invariants::Invariant::{
+use weir_server::ids::{NodeId, SessionId, SystemVersion};
+use weir_server::policy::durability::epoch_of;
+use weir_server::policy::invariants::Invariant::{
     self, NoFalseCertificates, QuorumsAreValid, ReplicasAreEqual,
 };
-use crate::protocol::certificate::{
+use weir_server::protocol::certificate::{
     Certificate, Digest, Statement, ValidatorSignature, Vote, VoteKind,
 };
-use crate::protocol::validators::ValidatorSet;
-use crate::runtime::event::Event;
-use crate::runtime::moment::Moment;
-use crate::runtime::recorder::Record;
+use weir_server::protocol::validators::ValidatorSet;
+use weir_server::runtime::event::Event;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::recorder::Record;
+use weir_solver::advanced::LinearSystem;
+
+use self::history::SystemHistory;
 use crate::simulation::checker::{ReferenceModel, vector_digest};
 use crate::simulation::findings::{CheckFailure, Findings};
 use crate::simulation::trace::{TraceEntry, TraceLog};
-
-use self::history::SystemHistory;
 
 /// Collects the votes that validators sign during a simulation, and checks at the end that no false
 /// or conflicting statement about a solution could have been certified. Clones share state. The

@@ -16,28 +16,27 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::LocalBoxFuture;
+use weir_server::ids::{NodeId, PublicKey, SessionId, SystemVersion};
+use weir_server::policy::durability::{epoch_of, epoch_start};
+use weir_server::protocol::certificate::{
+    Statement, ValidatorSignature, Vote, VoteKind, matrix_digest, vector_digest,
+};
+use weir_server::protocol::keys::SigningKey;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::links::{ByteStream, Links};
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::traced_message::Label;
+use weir_server::swarm::message::{CallId, Message, Operation, Request, Response};
+use weir_server::swarm::validator_message::{Proposal, ValidatorReply, ValidatorRequest};
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{LinearSystem, Replica};
 
-use crate::ids::{NodeId, PublicKey, SessionId, SystemVersion};
-use crate::policy::durability::{epoch_of, epoch_start};
-use crate::protocol::certificate::{
-    Statement, ValidatorSignature, Vote, VoteKind, matrix_digest, vector_digest,
-};
-use crate::protocol::keys::SigningKey;
-use crate::runtime::clock::Clock;
-use crate::runtime::links::{ByteStream, Links};
-use crate::runtime::moment::Moment;
-use crate::runtime::traced_message::Label;
+use self::stream::ByzantineStream;
 use crate::simulation::audit::Auditor;
 use crate::simulation::details::Activity;
 use crate::simulation::faults::{FaultKind, NodeFault};
 use crate::simulation::store::node_at;
 use crate::simulation::trace::Trace;
-use crate::swarm::message::{CallId, Message, Operation, Request, Response};
-use crate::swarm::validator_message::{Proposal, ValidatorReply, ValidatorRequest};
-
-use self::stream::ByzantineStream;
 
 /// Amount that a simulated Byzantine node adds to `x[0]` before it asks validators to certify the
 /// falsified solution.

@@ -4,13 +4,14 @@
 
 use std::time::Duration;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::node::NodeError;
-use crate::policy::invariants::Invariant;
-use crate::protocol::certificate::Statement;
-use crate::protocol::certification::{CertificateRequest, Freshness};
-use crate::runtime::clock::Clock;
-use crate::runtime::traced_message::Label;
+use weir_server::ids::{SessionId, SystemVersion};
+use weir_server::node::NodeError;
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::certificate::Statement;
+use weir_server::protocol::certification::{CertificateRequest, Freshness};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::traced_message::Label;
+
 use crate::simulation::audit::Auditor;
 use crate::simulation::findings::{CheckFailure, SharedFindings};
 use crate::simulation::pool::MachinePool;

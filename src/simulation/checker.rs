@@ -8,16 +8,16 @@
 
 use std::collections::BTreeMap;
 
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::certificate::Digest;
+use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
+use weir_server::protocol::keys::Hex;
+use weir_server::session::messages::SolutionState;
+use weir_server::session::solve::SourcedUpdate;
 use weir_solver::advanced::Edit;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{BoundKind, Change, ErrorBound, Update};
 
-use crate::policy::invariants::Invariant;
-use crate::protocol::certificate::Digest;
-use crate::protocol::frame::{EndReason, Frame, FrameBody};
-use crate::protocol::keys::Hex;
-use crate::session::messages::SolutionState;
-use crate::session::solve::SourcedUpdate;
 use crate::simulation::findings::CheckFailure;
 
 /// Largest number of unknowns n for which error bounds are checked with a dense solve (n³ / 3
@@ -334,12 +334,12 @@ fn proven_bound(state: &SolutionState) -> Option<ErrorBound> {
 mod tests {
     use std::sync::Arc;
 
+    use weir_server::ids::{FrameSequence, SessionId, SystemVersion};
+    use weir_server::protocol::frame::CostsAccepted;
+    use weir_server::protocol::timestamp::Timestamp;
     use weir_solver::{Accuracy, ErrorBound, gallery};
 
     use super::*;
-    use crate::ids::{FrameSequence, SessionId, SystemVersion};
-    use crate::protocol::frame::CostsAccepted;
-    use crate::protocol::timestamp::Timestamp;
 
     fn state(x: Vec<f64>, residual_norm: f64, absolute: f64) -> SolutionState {
         SolutionState {

@@ -10,17 +10,20 @@ use futures_util::FutureExt;
 use futures_util::future::{Either, join, join_all, select};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use weir_server::ids::{FrameSequence, SessionId};
+use weir_server::node::{NewSession, NodeError, OpenedSession};
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::follow::Follow;
+use weir_server::protocol::frame::{EndReason, FrameBody};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::traced_message::Label;
+use weir_server::session::messages::{OpenError, QueryError, SessionError};
+use weir_server::session::prepared::PreparedSession;
+use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_server::stream::outbound_queue::FrameBatch;
+use weir_server::swarm::labels;
 use weir_solver::advanced::LinearSystem;
 
-use crate::ids::{FrameSequence, SessionId};
-use crate::node::{NewSession, NodeError, OpenedSession};
-use crate::policy::invariants::Invariant;
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::{EndReason, FrameBody};
-use crate::runtime::clock::Clock;
-use crate::runtime::traced_message::Label;
-use crate::session::messages::{OpenError, QueryError, SessionError};
-use crate::session::prepared::PreparedSession;
 use crate::simulation::agents::Agents;
 use crate::simulation::audit::Auditor;
 use crate::simulation::certificate_client::CertificateClient;
@@ -35,9 +38,6 @@ use crate::simulation::session_plan::{ClientPlan, SessionPlan};
 use crate::simulation::subscriber_copy::{Selection, SubscriberCopy};
 use crate::simulation::trace::Trace;
 use crate::simulation::unkeyed::UnkeyedUpdates;
-use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
-use crate::stream::outbound_queue::FrameBatch;
-use crate::swarm::labels;
 
 /// A simulated client that opens one session, sends its updates, reads its stream and checks every
 /// frame against the invariants.

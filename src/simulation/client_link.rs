@@ -9,10 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
-use crate::runtime::watched::Watched;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::watched::Watched;
 
 /// Extra latency of each message on a slow link.
 const SLOW_LINK_DELAY: Duration = Duration::from_millis(20);

@@ -1,11 +1,12 @@
 //! What a run records on request, for protocol traces and reports. None of it affects the run or
 //! the text of its trace.
 
-use crate::ids::NodeId;
-use crate::runtime::measurement::LatencySample;
-use crate::runtime::moment::Moment;
-use crate::runtime::recording::RecordedEvent;
-use crate::runtime::traced_message::{Label, Party, TracedMessage};
+use weir_server::ids::NodeId;
+use weir_server::runtime::measurement::LatencySample;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::recording::RecordedEvent;
+use weir_server::runtime::traced_message::{Label, Party, TracedMessage};
+
 use crate::simulation::faults::{FaultKind, NodeFault};
 
 /// Maximum number of messages and notes of one run, which take about 100 MB.

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::policy::invariants::Invariant;
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
+use weir_server::policy::invariants::Invariant;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::moment::Moment;
 
 /// A failed correctness check in a simulation: the invariant that was violated, the client or node
 /// concerned, and a description.

@@ -6,13 +6,13 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use weir_server::ids::{NodeId, SessionId, SystemVersion};
+use weir_server::runtime::environment::FaultInjector;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::seeded_bug::SeededBug;
+use weir_server::runtime::traced_message::{Label, Party, Role};
 use weir_solver::advanced::MemoryFault;
 
-use crate::ids::{NodeId, SessionId, SystemVersion};
-use crate::runtime::environment::FaultInjector;
-use crate::runtime::moment::Moment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::traced_message::{Label, Party, Role};
 use crate::simulation::session_plan::MemoryFaultPlan;
 use crate::simulation::store::Store;
 use crate::simulation::subscriber_copy::{Selection, StateDigest};

@@ -1,63 +1,66 @@
 //! The labels of what clients receive, for protocol traces.
 
-use crate::node::{FeedReceipt, OpenedSession};
-use crate::protocol::certification::Certification;
-use crate::protocol::frame::{Frame, FrameBody};
-use crate::protocol::status::SessionStatus;
-use crate::runtime::traced_message::{Label, variant_name};
-use crate::session::labels::Labeled;
-use crate::session::messages::{ReadResult, SolutionState, UpdateVerdicts, Verification};
+use weir_server::node::{FeedReceipt, OpenedSession};
+use weir_server::protocol::certification::Certification;
+use weir_server::protocol::frame::{Frame, FrameBody};
+use weir_server::protocol::status::SessionStatus;
+use weir_server::runtime::traced_message::{Label, variant_name};
+use weir_server::session::labels::Labeled;
+use weir_server::session::messages::{ReadResult, SolutionState, UpdateVerdicts, Verification};
+use weir_server::stream::frame_channel::FrameReceiver;
+
 use crate::simulation::frame_format::describe;
-use crate::stream::frame_channel::FrameReceiver;
 
 /// A node's response to a client.
-pub trait ClientResponse: Labeled {
+pub trait ClientResponse {
+    fn label(&self) -> Label;
+
     fn opens_stream(&self) -> bool {
         false
     }
 }
 
-impl ClientResponse for UpdateVerdicts {}
-impl ClientResponse for Verification {}
-impl ClientResponse for Certification {}
-impl ClientResponse for ReadResult {}
-impl ClientResponse for SolutionState {}
-impl ClientResponse for SessionStatus {}
-impl ClientResponse for FeedReceipt {}
-impl ClientResponse for () {}
+macro_rules! labeled_by_the_server {
+    ($($response:ty),*) => {$(
+        impl ClientResponse for $response {
+            fn label(&self) -> Label {
+                Labeled::label(self)
+            }
+        }
+    )*};
+}
+
+labeled_by_the_server!(UpdateVerdicts, Verification, Certification);
+labeled_by_the_server!(ReadResult, SolutionState, SessionStatus);
 
 impl ClientResponse for OpenedSession {
+    fn label(&self) -> Label {
+        Label::new("Opened")
+    }
+
     fn opens_stream(&self) -> bool {
         self.frames.is_some()
     }
 }
 
 impl ClientResponse for FrameReceiver {
+    fn label(&self) -> Label {
+        Label::new("Subscribed")
+    }
+
     fn opens_stream(&self) -> bool {
         true
     }
 }
 
-impl Labeled for OpenedSession {
-    fn label(&self) -> Label {
-        Label::new("Opened")
-    }
-}
-
-impl Labeled for FrameReceiver {
-    fn label(&self) -> Label {
-        Label::new("Subscribed")
-    }
-}
-
-impl Labeled for FeedReceipt {
+impl ClientResponse for FeedReceipt {
     fn label(&self) -> Label {
         let verdicts = Vec::from_iter(self.verdicts.iter().map(variant_name));
         Label::new("FeedReceipt").detail(verdicts.join(", "))
     }
 }
 
-impl Labeled for () {
+impl ClientResponse for () {
     fn label(&self) -> Label {
         Label::new("Done")
     }

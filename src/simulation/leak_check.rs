@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use crate::policy::invariants::Invariant;
-use crate::runtime::clock::Clock;
+use weir_server::policy::invariants::Invariant;
+use weir_server::runtime::clock::Clock;
+
 use crate::simulation::findings::CheckFailure;
 use crate::simulation::machine::Machine;
 

@@ -7,8 +7,9 @@
 
 use std::time::Duration;
 
-use crate::policy::invariants::Invariant;
-use crate::runtime::seeded_bug::SeededBug;
+use weir_server::policy::invariants::Invariant;
+use weir_server::runtime::seeded_bug::SeededBug;
+
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::faults::NodeFault;
 use crate::simulation::findings::Violation;

@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::{mpsc, oneshot};
+use weir_server::ids::{NodeId, PublicKey};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::links::{ByteStream, Links};
+use weir_server::runtime::moment::Moment;
 
 use self::connection::{Connection, Socket};
 pub use self::decoder::Decoder;
-use crate::ids::{NodeId, PublicKey};
-use crate::runtime::clock::Clock;
-use crate::runtime::links::{ByteStream, Links};
-use crate::runtime::moment::Moment;
 use crate::simulation::store::node_at;
 use crate::simulation::trace::Trace;
 
@@ -224,10 +224,10 @@ mod tests {
     use futures_util::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::task::{LocalSet, spawn_local};
+    use weir_server::protocol::timestamp::Timestamp;
+    use weir_server::runtime::timeline::Timeline;
 
     use super::*;
-    use crate::protocol::timestamp::Timestamp;
-    use crate::runtime::timeline::Timeline;
 
     const LATENCY: Duration = Duration::from_micros(200);
     const SECOND: Duration = Duration::from_secs(1);

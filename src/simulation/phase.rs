@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::SessionId;
-use crate::runtime::event::Event;
+use weir_server::ids::SessionId;
+use weir_server::runtime::event::Event;
 
 /// What a session was doing when the simulator injected a fault: opening, solving, running a
 /// background setup or idling. Used for coverage statistics.

@@ -9,16 +9,15 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
+use weir_server::ids::{NodeId, SessionId};
+use weir_server::protocol::frame::Frame;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::event::Event;
+use weir_server::runtime::measurement::Measurement;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::origin::Scope;
+use weir_server::runtime::traced_message::{Label, Party, TracedMessage};
 
-use crate::ids::{NodeId, SessionId};
-use crate::protocol::frame::Frame;
-use crate::runtime::clock::Clock;
-use crate::runtime::event::Event;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::Scope;
-use crate::runtime::traced_message::{Label, Party, TracedMessage};
-use crate::session::labels::Labeled;
 use crate::simulation::findings::LossCause;
 use crate::simulation::injector::PlannedInjector;
 use crate::simulation::labels::{ClientResponse, frame_label};
@@ -146,7 +145,8 @@ impl MachinePool {
         let response = self.call(process, served).await;
         match &response {
             Some(response) => self.trace_received(process, session, || {
-                let (request, reply) = (label(), response.label());
+                let request = label();
+                let reply = response.as_ref().map_or_else(Label::error, T::label);
                 match request.kind == "Update" {
                     true => {
                         let detail = format!("{}, {}", request.detail, reply.detail);

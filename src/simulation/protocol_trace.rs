@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::ids::SessionId;
-use crate::runtime::moment::Moment;
-use crate::runtime::traced_message::{Label, Party, Role, TracedMessage};
+use weir_server::ids::SessionId;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::traced_message::{Label, Party, Role, TracedMessage};
+
 use crate::simulation::details::Step;
 use crate::simulation::trace::TraceLog;
 

@@ -8,10 +8,10 @@ use std::path::Path;
 use rand::RngExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_server::ids::NodeId;
+use weir_server::policy::durability::Durability;
+use weir_server::runtime::entropy::Entropy;
 
-use crate::ids::NodeId;
-use crate::policy::durability::Durability;
-use crate::runtime::entropy::Entropy;
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::faults::{FaultKind, NodeFault, RandomFaults};
 use crate::simulation::scenario_error::ScenarioError;

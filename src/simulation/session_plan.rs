@@ -8,13 +8,13 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_server::ids::{FeedName, FeedPosition, SessionName};
+use weir_server::policy::publish_interval::UpdateEvery;
+use weir_server::protocol::feeds::FeedCursor;
+use weir_server::protocol::stream_options::StreamOptions;
 use weir_solver::advanced::{FaultTarget, MemoryFault, PartialXLimit};
 use weir_solver::{MethodName, Options, PreconditionerName};
 
-use crate::ids::{FeedName, FeedPosition, SessionName};
-use crate::policy::publish_interval::UpdateEvery;
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::stream_options::StreamOptions;
 use crate::simulation::agents_plan::AgentsPlan;
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::scenario_error::ScenarioError;

@@ -18,20 +18,20 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-
-use crate::ids::{NodeId, PublicKey, SessionId, SessionName};
-use crate::policy::access::Tenant;
-use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
-use crate::policy::ownership::{Ownership, next_token};
-use crate::policy::roster::{Roster, RosterChange};
-use crate::protocol::record::{SessionRecord, UpdateRecord, split_cursors};
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::{
+use weir_server::ids::{NodeId, PublicKey, SessionId, SessionName};
+use weir_server::policy::access::Tenant;
+use weir_server::policy::names::{Binding, NameChange, NameKey, NameTable};
+use weir_server::policy::ownership::{Ownership, next_token};
+use weir_server::policy::roster::{Roster, RosterChange};
+use weir_server::protocol::record::{SessionRecord, UpdateRecord, split_cursors};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::seeded_bug::SeededBug;
+use weir_server::runtime::storage::{
     AcquireOutcome, LeaseStore, NodeAddress, Orphans, Storage, StorageError, StorageWrite,
     StoredSession, WriteFailures, fail_all,
 };
+
 use crate::simulation::findings::LossCause;
 use crate::simulation::scenario::StorePlan;
 use leases::MountedLeases;
@@ -795,10 +795,10 @@ impl Storage for MountedStore {
 #[cfg(test)]
 mod tests {
     use rand::SeedableRng;
+    use weir_server::protocol::timestamp::Timestamp;
+    use weir_server::runtime::timeline::Timeline;
 
     use super::*;
-    use crate::protocol::timestamp::Timestamp;
-    use crate::runtime::timeline::Timeline;
 
     fn storage_write(number: u64) -> StorageWrite {
         let session = SessionId::from_random_bits(1);

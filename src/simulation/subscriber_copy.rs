@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::RangeInclusive;
 
-use crate::ids::SystemVersion;
-use crate::policy::invariants::Invariant;
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::{Frame, FrameBody, XPartial};
+use weir_server::ids::SystemVersion;
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::follow::Follow;
+use weir_server::protocol::frame::{Frame, FrameBody, XPartial};
+
 use crate::simulation::findings::CheckFailure;
 
 /// The indices that a subscriber follows with [`Selection::Listed`].

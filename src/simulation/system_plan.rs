@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_server::runtime::system_files::{FileError, read_system};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
-use crate::runtime::system_files::{FileError, read_system};
 use crate::simulation::edge_table::EdgeTable;
 
 /// A generated test system, or a system read from a file.

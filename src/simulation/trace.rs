@@ -6,15 +6,16 @@ use std::fmt::{self, Write as _};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use crate::ids::{NodeId, SessionId, SystemVersion};
-use crate::policy::durability::epoch_of;
-use crate::protocol::frame::{Frame, FrameBody, XPartial};
-use crate::runtime::event::Event;
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::Scope;
-use crate::runtime::recorder::{EventSink, Record};
-use crate::runtime::recording::{RecordedEvent, notice};
-use crate::runtime::traced_message::{Label, Party, Role, TracedMessage};
+use weir_server::ids::{NodeId, SessionId, SystemVersion};
+use weir_server::policy::durability::epoch_of;
+use weir_server::protocol::frame::{Frame, FrameBody, XPartial};
+use weir_server::runtime::event::Event;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::origin::Scope;
+use weir_server::runtime::recorder::{EventSink, Record};
+use weir_server::runtime::recording::{RecordedEvent, notice};
+use weir_server::runtime::traced_message::{Label, Party, Role, TracedMessage};
+
 use crate::simulation::details::{Activity, Detail, Details, Step};
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::frame_format::describe;

@@ -5,12 +5,12 @@
 //! applied, `A x − b`, for a `b` without the unkeyed updates, shows how many were applied in each
 //! row.
 
+use weir_server::policy::invariants::Invariant;
+use weir_server::runtime::moment::Moment;
+use weir_server::session::messages::{SessionError, UpdateVerdicts};
+use weir_server::session::solve::UpdateVerdict;
 use weir_solver::{Change, Update};
 
-use crate::policy::invariants::Invariant;
-use crate::runtime::moment::Moment;
-use crate::session::messages::{SessionError, UpdateVerdicts};
-use crate::session::solve::UpdateVerdict;
 use crate::simulation::acknowledgement::Acknowledgement;
 use crate::simulation::findings::CheckFailure;
 use crate::simulation::store::Rollback;
@@ -109,9 +109,10 @@ impl UnkeyedUpdates {
 
 #[cfg(test)]
 mod tests {
+    use weir_server::ids::SystemVersion;
+    use weir_server::policy::durability::epoch_start;
+
     use super::*;
-    use crate::ids::SystemVersion;
-    use crate::policy::durability::epoch_start;
 
     #[test]
     fn applied_count_must_match_outcome() {

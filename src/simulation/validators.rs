@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rand::RngExt;
+use weir_server::ids::NodeId;
+use weir_server::protocol::keys::SigningKey;
+use weir_server::protocol::validators::{ValidatorInfo, ValidatorSet};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::entropy::Entropy;
+use weir_server::runtime::keyring::{Keyring, Signer};
+use weir_server::runtime::ledger::{Disk, Ledger};
 
-use crate::ids::NodeId;
-use crate::protocol::keys::SigningKey;
-use crate::protocol::validators::{ValidatorInfo, ValidatorSet};
-use crate::runtime::clock::Clock;
-use crate::runtime::entropy::Entropy;
-use crate::runtime::keyring::{Keyring, Signer};
-use crate::runtime::ledger::{Disk, Ledger};
 use crate::simulation::audit::Auditor;
 use crate::simulation::byzantine::Adversary;
 use crate::simulation::scenario::Scenario;

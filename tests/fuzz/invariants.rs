@@ -9,23 +9,23 @@ use std::sync::LazyLock;
 use std::task::{Context, Poll, Waker};
 
 use actix_web::http::header::HeaderValue;
-use weir::http::access::{Authenticator, Credential, KeySource};
-use weir::ids::SessionId;
-use weir::policy::verification::MAX_PROBES;
-use weir::protocol::access_file::AccessSettings;
-use weir::protocol::costs::{
+use weir_formats::matrix_market::{ReadLimits, read_b, read_matrix, write_matrix, write_vector};
+use weir_server::http::access::{Authenticator, Credential, KeySource};
+use weir_server::ids::SessionId;
+use weir_server::policy::verification::MAX_PROBES;
+use weir_server::protocol::access_file::AccessSettings;
+use weir_server::protocol::costs::{
     CostBody, CostOutcome, CostUpdate, InvalidUpdate, Line, LineBuffer, MAX_EDITS, MAX_NAME_BYTES,
     ParsedUpdate, read_body, read_line, write_acknowledgement, write_acknowledgements,
 };
-use weir::protocol::options::RequestOptions;
-use weir::protocol::problem::Problem;
-use weir::protocol::solve::SolveRequest;
-use weir::protocol::verification::{MAX_ROWS, RowSelection, VerifyRequest};
-use weir::runtime::clock::Clock;
-use weir::session::prepared::PreparedSession;
-use weir::swarm::chunk::ChunkReader;
-use weir::swarm::message::Message;
-use weir_formats::matrix_market::{ReadLimits, read_b, read_matrix, write_matrix, write_vector};
+use weir_server::protocol::options::RequestOptions;
+use weir_server::protocol::problem::Problem;
+use weir_server::protocol::solve::SolveRequest;
+use weir_server::protocol::verification::{MAX_ROWS, RowSelection, VerifyRequest};
+use weir_server::runtime::clock::Clock;
+use weir_server::session::prepared::PreparedSession;
+use weir_server::swarm::chunk::ChunkReader;
+use weir_server::swarm::message::Message;
 use weir_solver::advanced::{Edit, LinearSystem, Rows, SolverExt, assemble};
 use weir_solver::{Change, CsrMatrix, Update};
 
@@ -170,11 +170,11 @@ fn is_accepted(outcome: &CostOutcome) -> bool {
     matches!(outcome, CostOutcome::Accepted(..))
 }
 
-fn outcome_for(parsed: ParsedUpdate) -> (weir::protocol::costs::Receipt, CostOutcome) {
+fn outcome_for(parsed: ParsedUpdate) -> (weir_server::protocol::costs::Receipt, CostOutcome) {
     match parsed {
         Ok(update) => {
             assert_valid_update(&update);
-            (update.receipt, CostOutcome::Accepted(weir::ids::SystemVersion(1), None))
+            (update.receipt, CostOutcome::Accepted(weir_server::ids::SystemVersion(1), None))
         }
         Err(invalid) => {
             let InvalidUpdate { receipt, problem } = *invalid;

@@ -18,7 +18,7 @@ const LEVELS: [&[&str]; 13] = [
     &["swarm"],
     &["node"],
     &["http"],
-    &["simulation"],
+    &["mcp", "simulation"],
     &["cli"],
 ];
 
@@ -219,6 +219,7 @@ fn sources() -> Vec<Source> {
         .into_iter()
         .filter_map(|path| {
             let relative = path.strip_prefix(&root).ok()?;
+            let relative = relative.strip_prefix("server").unwrap_or(relative);
             let first = relative.components().next()?.as_os_str().to_str()?;
             let layer = first.trim_end_matches(".rs").to_owned();
             let text = fs::read_to_string(&path).ok()?;

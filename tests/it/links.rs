@@ -7,19 +7,21 @@ use std::time::Duration;
 use bytes::BytesMut;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use weir::ids::{PublicKey, SessionId};
-use weir::policy::access::Caller;
-use weir::protocol::follow::Follow;
-use weir::runtime::links::tls::TlsLinks;
-use weir::runtime::links::{ByteStream, Links};
-use weir::runtime::storage::Storage;
-use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
-use weir::session::messages::Unknowns;
-use weir::swarm::chunk::{ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
-use weir::swarm::message::{
+use weir_server::ids::{PublicKey, SessionId};
+use weir_server::policy::access::Caller;
+use weir_server::protocol::follow::Follow;
+use weir_server::runtime::links::tls::TlsLinks;
+use weir_server::runtime::links::{ByteStream, Links};
+use weir_server::runtime::storage::Storage;
+use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_server::session::messages::Unknowns;
+use weir_server::swarm::chunk::{
+    ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk,
+};
+use weir_server::swarm::message::{
     CallId, Message, Operation, Query, Reply, Request, Response, Subscription, VERSION,
 };
-use weir::swarm::node_error::NodeError;
+use weir_server::swarm::node_error::NodeError;
 
 use crate::http::client::{get, post_json};
 use crate::http::process::Process;

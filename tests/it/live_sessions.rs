@@ -3,16 +3,16 @@
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use weir::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
-use weir::node::{NewSession, Node, OpenedSession};
-use weir::protocol::follow::Follow;
-use weir::protocol::frame::{EndReason, Frame, FrameBody};
-use weir::protocol::status::SessionState;
-use weir::protocol::stream_options::StreamOptions;
-use weir::runtime::config::NodeConfig;
-use weir::session::messages::{SessionError, Unknowns};
-use weir::session::solve::{SourcedUpdate, UpdateVerdict};
-use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_server::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
+use weir_server::node::{NewSession, Node, OpenedSession};
+use weir_server::protocol::follow::Follow;
+use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
+use weir_server::protocol::status::SessionState;
+use weir_server::protocol::stream_options::StreamOptions;
+use weir_server::runtime::config::NodeConfig;
+use weir_server::session::messages::{SessionError, Unknowns};
+use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::{EditError, LinearSystem, Mode, PartialXLimit, SolverExt};
 use weir_solver::{BoundKind, Change, MethodName, Options, Solver, Update, gallery};
 

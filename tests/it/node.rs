@@ -4,15 +4,15 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use weir::ids::{NodeId, SessionId};
-use weir::node::{NewSession, Node, NodeError, OpenedSession};
-use weir::policy::publish_interval::UpdateEvery;
-use weir::protocol::follow::Follow;
-use weir::protocol::frame::{EndReason, Frame, FrameBody};
-use weir::protocol::stream_options::StreamOptions;
-use weir::runtime::clock::Clock;
-use weir::runtime::config::NodeConfig;
-use weir::stream::frame_channel::ClientSocket;
+use weir_server::ids::{NodeId, SessionId};
+use weir_server::node::{NewSession, Node, NodeError, OpenedSession};
+use weir_server::policy::publish_interval::UpdateEvery;
+use weir_server::protocol::follow::Follow;
+use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
+use weir_server::protocol::stream_options::StreamOptions;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::config::NodeConfig;
+use weir_server::stream::frame_channel::ClientSocket;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, PartialXLimit, SolverExt};
 use weir_solver::{MethodName, Options, Solver, gallery};
 

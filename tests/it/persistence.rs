@@ -3,17 +3,17 @@
 
 use std::sync::atomic::Ordering;
 
-use weir::ids::SystemVersion;
-use weir::node::{NewSession, Node, NodeError, NodeParts};
-use weir::policy::durability::{Durability, Persistence};
-use weir::protocol::frame::FrameBody;
-use weir::protocol::record::{SessionRecord, UpdateRecord};
-use weir::protocol::stream_options::StreamOptions;
-use weir::runtime::config::NodeConfig;
-use weir::runtime::storage::Storage;
-use weir::session::messages::UpdateVerdicts;
-use weir::session::solve::{SourcedUpdate, UpdateVerdict};
-use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_server::ids::SystemVersion;
+use weir_server::node::{NewSession, Node, NodeError, NodeParts};
+use weir_server::policy::durability::{Durability, Persistence};
+use weir_server::protocol::frame::FrameBody;
+use weir_server::protocol::record::{SessionRecord, UpdateRecord};
+use weir_server::protocol::stream_options::StreamOptions;
+use weir_server::runtime::config::NodeConfig;
+use weir_server::runtime::storage::Storage;
+use weir_server::session::messages::UpdateVerdicts;
+use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 

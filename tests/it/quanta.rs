@@ -3,12 +3,12 @@
 use std::mem::take;
 use std::time::Duration;
 
-use weir::policy::publish_interval::UpdateEvery;
-use weir::policy::scheduling::{Lane, QuantumBudget};
-use weir::runtime::clock::Clock;
-use weir::runtime::stopwatch::{Stopwatch, WorkCost};
-use weir::session::query::{EntriesQuery, Query, QueryResult, RowSample};
-use weir::session::solve::{QuantumInput, QuantumReport, Solve, SourcedUpdate};
+use weir_server::policy::publish_interval::UpdateEvery;
+use weir_server::policy::scheduling::{Lane, QuantumBudget};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::stopwatch::{Stopwatch, WorkCost};
+use weir_server::session::query::{EntriesQuery, Query, QueryResult, RowSample};
+use weir_server::session::solve::{QuantumInput, QuantumReport, Solve, SourcedUpdate};
 use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{CancelToken, MethodName, Options, OutputSelection, Solver, Update, gallery};

@@ -3,15 +3,15 @@
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir::ids::{FrameSequence, NodeId, SessionId};
-use weir::node::{NewSession, Node};
-use weir::protocol::follow::Follow;
-use weir::protocol::frame::{FrameBody, Gap};
-use weir::protocol::status::SessionState;
-use weir::protocol::stream_options::StreamOptions;
-use weir::runtime::config::NodeConfig;
-use weir::session::solve::SourcedUpdate;
-use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_server::ids::{FrameSequence, NodeId, SessionId};
+use weir_server::node::{NewSession, Node};
+use weir_server::protocol::follow::Follow;
+use weir_server::protocol::frame::{FrameBody, Gap};
+use weir_server::protocol::status::SessionState;
+use weir_server::protocol::stream_options::StreamOptions;
+use weir_server::runtime::config::NodeConfig;
+use weir_server::session::solve::SourcedUpdate;
+use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 

@@ -15,18 +15,18 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use weir::ids::SystemVersion;
-use weir::policy::correction::{Cause, DriftKind};
-use weir::policy::invariants::Invariant;
-use weir::protocol::frame::{EndReason, Frame, FrameBody};
-use weir::protocol::problem::ProblemKind;
-use weir::protocol::verification::VerificationResult;
-use weir::runtime::event::{Event, LeaveReason, RemovalReason};
-use weir::runtime::moment::Moment;
-use weir::runtime::recorder::Record;
 use weir::simulation::runner::{self, RunOutcome};
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::{TraceEntry, TraceLog};
+use weir_server::ids::SystemVersion;
+use weir_server::policy::correction::{Cause, DriftKind};
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
+use weir_server::protocol::problem::ProblemKind;
+use weir_server::protocol::verification::VerificationResult;
+use weir_server::runtime::event::{Event, LeaveReason, RemovalReason};
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::recorder::Record;
 use weir_solver::advanced::{Correction, Strategy};
 
 use crate::sweep::sample_or_full;
@@ -587,7 +587,7 @@ fn settled_version(frame: &Frame) -> Option<SystemVersion> {
 fn updates_during_setup_are_published_before_it_completes() {
     let trace = run(UPDATES_DURING_SETUP, 1).trace;
     let (mut latencies, mut setup_times, mut started_at) = (vec![], vec![], None);
-    for Record { at, event, .. } in events_of(trace, "grid") {
+    for Record { at, event, .. } in events_of(&trace, "grid") {
         match event {
             Event::SetupStarted { .. } => started_at = Some(*at),
             Event::SetupDone { .. } => {
@@ -598,7 +598,7 @@ fn updates_during_setup_are_published_before_it_completes() {
             Event::CostsAccepted { system_version, .. } if started_at.is_some() => {
                 let is_published =
                     |(_, frame): &(Moment, &Frame)| settled_version(frame) >= Some(*system_version);
-                let published = frames_of(trace, "grid").find(is_published);
+                let published = frames_of(&trace, "grid").find(is_published);
                 latencies.push(published.expect("every update is eventually settled").0.since(*at));
             }
             _ => {}
@@ -643,7 +643,7 @@ sessions:
     let done = first_event_time(&trace, "hasty", is_setup_done);
     assert!(done.since(ended) > Duration::from_secs(5), "{trace}");
     assert!(done < first_event_time(&trace, "hasty", is_expired), "{trace}");
-    let started = events_of(trace, "hasty").filter(|record| is_setup_started(&record.event));
+    let started = events_of(&trace, "hasty").filter(|record| is_setup_started(&record.event));
     assert_eq!(started.count(), 1);
 }
 
@@ -689,7 +689,7 @@ fn single_session_stays_on_one_worker() {
         Event::QuantumStarted { worker, .. } => Some(worker),
         _ => None,
     };
-    let workers: Vec<_> = events_of(trace, "grid").filter_map(worker).collect();
+    let workers: Vec<_> = events_of(&trace, "grid").filter_map(worker).collect();
     assert!(workers.len() > 100 && workers.iter().all(|worker| *worker == workers[0]));
 }
 
@@ -755,7 +755,7 @@ fn unmet_expectation_is_a_violation() {
 #[test]
 fn updates_arrive_in_bursts() {
     let trace = run(ADVERSARIAL_UPDATES, 1).trace;
-    let accepted = events_of(trace, "grid")
+    let accepted = events_of(&trace, "grid")
         .filter(|record| matches!(record.event, Event::CostsAccepted { .. }));
     let times: Vec<Moment> = accepted.map(|record| record.at).collect();
     // Each burst ends long before the next one starts.

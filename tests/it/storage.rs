@@ -11,14 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use weir::ids::{PublicKey, SessionId, SystemVersion};
-use weir::policy::access::Tenant;
-use weir::policy::ownership::Ownership;
-use weir::policy::roster::{Roster, RosterChange};
-use weir::protocol::record::UpdateRecord;
-use weir::runtime::storage::folder::FolderStorage;
-use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
-use weir::runtime::storage::{
+use weir_server::ids::{PublicKey, SessionId, SystemVersion};
+use weir_server::policy::access::Tenant;
+use weir_server::policy::ownership::Ownership;
+use weir_server::policy::roster::{Roster, RosterChange};
+use weir_server::protocol::record::UpdateRecord;
+use weir_server::runtime::storage::folder::FolderStorage;
+use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_server::runtime::storage::{
     AcquireOutcome, NodeAddress, Storage, StorageError, StorageWrite, StoredSession, WriteFailures,
 };
 use weir_solver::{Change, Update};

@@ -8,11 +8,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use weir::ids::SessionId;
-use weir::policy::access::Tenant;
-use weir::policy::roster::{Roster, RosterChange};
-use weir::runtime::storage::folder::FolderStorage;
-use weir::runtime::storage::{
+use weir_server::ids::SessionId;
+use weir_server::policy::access::Tenant;
+use weir_server::policy::roster::{Roster, RosterChange};
+use weir_server::runtime::storage::folder::FolderStorage;
+use weir_server::runtime::storage::{
     AcquireOutcome, Storage, StorageError, StorageWrite, WriteFailures, fail_all,
 };
 

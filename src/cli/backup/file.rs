@@ -6,7 +6,7 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::protocol::record::{FORMAT_VERSION, RecordError, SessionRecord};
+use weir_server::protocol::record::{FORMAT_VERSION, RecordError, SessionRecord};
 
 const SIGNATURE: &[u8; 12] = b"weir backup\n";
 

@@ -4,12 +4,12 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use serde_json::Value;
+use weir_server::runtime::clock::Clock;
 use weir_solver::advanced::LinearSystem;
 
 use crate::cli::demo::client::{self, parse_numbers, request};
 use crate::cli::demo::systems::{self, Grid};
 use crate::cli::demo::{DemoError, TOLERANCE};
-use crate::runtime::clock::Clock;
 
 /// Number of updates that the demo sends to its live session. Each changes one entry of `b`.
 pub const UPDATE_COUNT: usize = 20_000;

@@ -4,11 +4,11 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use owo_colors::{OwoColorize, Stream};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::moment::Moment;
 
 use crate::cli::demo::plot::ResidualPlot;
 use crate::cli::output::Stdout;
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
+use weir_server::telemetry::{LatencyHistograms, LatencySummary};
 
 use crate::cli::output::write_file;
 use crate::cli::report::timeline::Timeline;
 use crate::cli::text::{format_count, format_duration, table};
-use crate::telemetry::{LatencyHistograms, LatencySummary};
 
 const TEMPLATE: &str = include_str!("../../../dashboards/report.html");
 const STYLES: [&str; 2] = [

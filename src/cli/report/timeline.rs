@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use weir_server::ids::SessionId;
+use weir_server::runtime::recording::RecordedEvent;
 
 use crate::cli::text::{format_duration, plural};
-use crate::ids::SessionId;
-use crate::runtime::recording::RecordedEvent;
 use crate::simulation::details::Activity;
 use crate::simulation::faults::{FaultKind, NodeFault};
 

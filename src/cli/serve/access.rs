@@ -7,14 +7,13 @@ use std::sync::Arc;
 
 use clap::{ArgAction, Args};
 use rand::RngExt;
-
-use crate::http::access::{Authenticator, KeySource, TrustedProxy};
-use crate::ids::NodeId;
-use crate::policy::quota::{Limit, Quota};
-use crate::protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
-use crate::runtime::clock::Clock;
-use crate::runtime::entropy::Entropy;
-use crate::runtime::storage::Storage;
+use weir_server::http::access::{Authenticator, KeySource, TrustedProxy};
+use weir_server::ids::NodeId;
+use weir_server::policy::quota::{Limit, Quota};
+use weir_server::protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::entropy::Entropy;
+use weir_server::runtime::storage::Storage;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Authentication")]

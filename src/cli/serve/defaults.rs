@@ -3,11 +3,10 @@
 use std::num::NonZeroU64;
 
 use clap::{ArgAction, Args, ValueEnum, value_parser};
-
-use crate::http::server::RequestDefaults;
-use crate::policy::verification::{DEFAULT_INTERVAL, DEFAULT_PROBES, MAX_PROBES};
-use crate::protocol::options::RequestOptions;
-use crate::protocol::stream_format::StreamFormat;
+use weir_server::http::server::RequestDefaults;
+use weir_server::policy::verification::{DEFAULT_INTERVAL, DEFAULT_PROBES, MAX_PROBES};
+use weir_server::protocol::options::RequestOptions;
+use weir_server::protocol::stream_format::StreamFormat;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Defaults for requests")]

@@ -9,15 +9,15 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use rand::RngExt;
 use rustix::system::uname;
+use weir_server::ids::{NodeId, PublicKey};
+use weir_server::policy::durability::Durability;
+use weir_server::runtime::entropy::Entropy;
+use weir_server::runtime::storage::folder::FolderStorage;
+use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage, RedisUrl};
+use weir_server::runtime::storage::{Storage, StorageError};
 
 use crate::cli::address::parse_reachable;
 use crate::cli::duration::{parse_lease, parse_limit};
-use crate::ids::{NodeId, PublicKey};
-use crate::policy::durability::Durability;
-use crate::runtime::entropy::Entropy;
-use crate::runtime::storage::folder::FolderStorage;
-use crate::runtime::storage::redis::{NodeIdentity, RedisStorage, RedisUrl};
-use crate::runtime::storage::{Storage, StorageError};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Persistence and clustering")]

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use weir_server::protocol::byte_size::parse_bytes;
+use weir_server::protocol::keys::Hex;
+use weir_server::protocol::validators::ValidatorSet;
+use weir_server::runtime::keyring::{Keyring, Signer};
+use weir_server::runtime::ledger::Ledger;
 
 use crate::cli::keygen::{read_key, read_validators, with_path};
-use crate::protocol::byte_size::parse_bytes;
-use crate::protocol::keys::Hex;
-use crate::protocol::validators::ValidatorSet;
-use crate::runtime::keyring::{Keyring, Signer};
-use crate::runtime::ledger::Ledger;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Certificates")]

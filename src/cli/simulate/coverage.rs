@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use weir_server::policy::invariants::Invariant;
+
 use crate::cli::text::{format_count, table};
-use crate::policy::invariants::Invariant;
 use crate::simulation::faults::FaultKind;
 use crate::simulation::machine::FaultStats;
 use crate::simulation::phase::Phase;

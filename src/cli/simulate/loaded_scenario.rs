@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::protocol::spelling::closest;
-use crate::runtime::seeded_bug::SeededBug;
+use weir_server::protocol::spelling::closest;
+use weir_server::runtime::seeded_bug::SeededBug;
+
 use crate::simulation::details::Detail;
 use crate::simulation::minimize::{MinimalCase, minimize};
 use crate::simulation::runner::{self, RunOutcome};

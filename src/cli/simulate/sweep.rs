@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
+use weir_server::policy::invariants::Invariant;
+use weir_server::runtime::clock::Clock;
+use weir_server::telemetry::LatencyHistograms;
 
 use crate::cli::output::write_file;
 use crate::cli::report::page::latency_table;
@@ -16,15 +19,12 @@ use crate::cli::simulate::{
     LoadedScenario, SimulateArguments, coverage, describe_violation, has_passed, report,
 };
 use crate::cli::text::{format_count, format_duration};
-use crate::policy::invariants::Invariant;
-use crate::runtime::clock::Clock;
 use crate::simulation::details::Detail;
 use crate::simulation::faults::FaultKind;
 use crate::simulation::findings::LossCause;
 use crate::simulation::machine::FaultStats;
 use crate::simulation::minimize::MinimalCase;
 use crate::simulation::runner::RunOutcome;
-use crate::telemetry::LatencyHistograms;
 
 /// An inclusive range of random seeds, written `FIRST..LAST`. A scenario is simulated once with
 /// each.

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::stopwatch::{Stopwatch, WorkCost};
 use weir_solver::advanced::{MethodSwitch, Preparation, Progress, SolverExt, StepReport};
 use weir_solver::{Error, Solver};
-
-use crate::runtime::clock::Clock;
-use crate::runtime::stopwatch::{Stopwatch, WorkCost};
 
 /// Why a command-line solve ended: it converged, the solver gave up, the time limit passed, or the
 /// user pressed Ctrl-C.

@@ -5,6 +5,12 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use weir_server::protocol::entries::{
+    ComputedEntries, EntriesOptions, EntriesSource, MAX_ENTRIES, compute, to_json,
+};
+use weir_server::protocol::warning::Warning;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::system_files::{BSource, read_system};
 use weir_solver::advanced::Decimal;
 use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryOptions, EntryOutcome, EntryResult,
@@ -13,12 +19,6 @@ use weir_solver::advanced::entries::{
 use crate::cli::solve::{InputError, SolveArguments};
 use crate::cli::text::{format_count, format_duration};
 use crate::cli::{OutputFormat, fail};
-use crate::protocol::entries::{
-    ComputedEntries, EntriesOptions, EntriesSource, MAX_ENTRIES, compute, to_json,
-};
-use crate::protocol::warning::Warning;
-use crate::runtime::clock::Clock;
-use crate::runtime::system_files::{BSource, read_system};
 
 /// Parses a relative accuracy in (0, 1).
 pub fn parse_relative_accuracy(text: &str) -> Result<f64, String> {

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use clap::Args;
 use weir_formats::edge_table::{self, EdgeTable, EdgeTableError, Injection};
+use weir_server::runtime::system_files::{BSource, read_system};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Edge, Id, Options, Undetermined, solve};
 
 use crate::cli::solve::report::Potential;
 use crate::cli::solve::{InputError, SolveArguments};
-use crate::runtime::system_files::{BSource, read_system};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Networks (edge table: .csv)")]

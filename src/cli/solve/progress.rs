@@ -5,13 +5,13 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use weir_server::policy::convergence::{ConvergenceTracker, Measurement};
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::moment::Moment;
 use weir_solver::Solver;
 use weir_solver::advanced::{MethodSwitch, Preparation, Progress, SolverExt};
 
 use crate::cli::solve::driver::Observer;
-use crate::policy::convergence::{ConvergenceTracker, Measurement};
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
 
 const TICKS: u64 = 1_000;
 const REDRAW_INTERVAL: Duration = Duration::from_millis(50);

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use owo_colors::{AnsiColors, OwoColorize, Stream};
 use serde::Serialize;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::system_files::BSource;
 use weir_solver::advanced::Decimal;
 use weir_solver::advanced::analysis::{Analysis, Definiteness, DominanceKind};
 use weir_solver::advanced::{LinearSystem, MethodSwitch, SolverExt};
@@ -14,9 +17,6 @@ use weir_solver::{BoundKind, Error, ErrorBound, Options, Solver, Undetermined};
 use crate::cli::solve::driver::{EndReason, RunOutcome};
 use crate::cli::solve::input::Network;
 use crate::cli::text::{format_count, format_duration, table};
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
-use crate::runtime::system_files::BSource;
 
 /// A stopwatch with the time that `weir solve` spent on each phase: reading, analysis, setup and
 /// iteration.

@@ -7,6 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 use serde_json::{Value, json};
+use weir_server::protocol::access_file::{AccessSettings, KeyHash};
 
 use super::kubernetes::{object, workload_name};
 use super::spec::Workflow;
@@ -14,7 +15,6 @@ use crate::cli::key::{add_key, generate_key};
 use crate::cli::keygen::{
     io_error_at, load_or_create_validator, read_validators, with_path, write_validators,
 };
-use crate::protocol::access_file::{AccessSettings, KeyHash};
 
 /// Returns the Secrets, after creating the files that `directory` lacks.
 ///

@@ -6,14 +6,14 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command};
+use weir_server::policy::quorum::quorum_size;
+use weir_server::protocol::validators::MAX_VALIDATORS;
+use weir_server::runtime::config::NodeConfig;
 
 use super::document::{Document, Field};
 use super::fields::{FIXED_FIELDS, FLAG_FIELDS, REQUESTS, SESSIONS, TOKENS};
 use super::quantity::{parse_cores, parse_memory};
 use crate::cli::memory::MemoryLimit;
-use crate::policy::quorum::quorum_size;
-use crate::protocol::validators::MAX_VALIDATORS;
-use crate::runtime::config::NodeConfig;
 
 const MAX_FILE_BYTES: u64 = 64 << 10;
 /// Kubernetes appends a hash to the name of a StatefulSet, and the result must fit in a label.

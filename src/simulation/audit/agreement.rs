@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use weir_server::ids::SystemVersion;
+use weir_server::policy::invariants::Invariant::AgreementIsTrue;
+use weir_server::protocol::frame::{Frame, FrameBody};
+use weir_server::runtime::event::Event;
+use weir_server::runtime::recorder::Record;
+
 use super::VersionKey;
-use crate::ids::SystemVersion;
-use crate::policy::invariants::Invariant::AgreementIsTrue;
-use crate::protocol::frame::{Frame, FrameBody};
-use crate::runtime::event::Event;
-use crate::runtime::recorder::Record;
 use crate::simulation::findings::Findings;
 use crate::simulation::trace::{TraceEntry, TraceLog};
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::SystemVersion;
-use crate::policy::durability::{epoch_of, epoch_start};
-use crate::session::solve::SourcedUpdate;
+use weir_server::ids::SystemVersion;
+use weir_server::policy::durability::{epoch_of, epoch_start};
+use weir_server::session::solve::SourcedUpdate;
+
 use crate::simulation::checker::ReferenceModel;
 
 #[derive(Debug)]

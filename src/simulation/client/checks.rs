@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use weir_server::ids::SessionId;
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::frame::{EndReason, Frame, FrameBody, Solution};
+use weir_server::session::messages::SolutionState;
+use weir_server::stream::outbound_queue::FrameBatch;
 use weir_solver::Accuracy;
 
 use super::Client;
-use crate::ids::SessionId;
-use crate::policy::invariants::Invariant;
-use crate::protocol::frame::{EndReason, Frame, FrameBody, Solution};
-use crate::session::messages::SolutionState;
 use crate::simulation::checker::{ReferenceModel, SequenceChecker, corruption_claim, is_warning};
 use crate::simulation::findings::CheckFailure;
 use crate::simulation::machine::Process;
-use crate::stream::outbound_queue::FrameBatch;
 
 /// Time that a node has to get back under its memory limit.
 const MEMORY_GRACE_PERIOD: Duration = Duration::from_secs(1);

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use weir_server::node::NodeError;
+use weir_server::policy::durability::epoch_of;
+use weir_server::policy::invariants::Invariant;
+use weir_server::runtime::traced_message::Label;
+use weir_server::session::messages::SolutionState;
+
 use super::{CostSender, SendError};
-use crate::node::NodeError;
-use crate::policy::durability::epoch_of;
-use crate::policy::invariants::Invariant;
-use crate::runtime::traced_message::Label;
-use crate::session::messages::SolutionState;
 use crate::simulation::checker::ReferenceModel;
 use crate::simulation::findings::CheckFailure;
 use crate::simulation::machine::Process;

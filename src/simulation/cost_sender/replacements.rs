@@ -5,13 +5,13 @@
 //! epoch, and replays them in the order of the versions that the session reports.
 
 use rand::RngExt;
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::system::SystemSnapshot;
+use weir_server::session::messages::SolutionState;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
 use super::CostSender;
-use crate::policy::invariants::Invariant;
-use crate::protocol::system::SystemSnapshot;
-use crate::session::messages::SolutionState;
 use crate::simulation::checker::ReferenceModel;
 use crate::simulation::findings::CheckFailure;
 use crate::simulation::machine::Process;

@@ -4,9 +4,10 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use weir_server::ids::NodeId;
+use weir_server::runtime::traced_message::Label;
+
 use super::{FaultStats, Inner, Machine};
-use crate::ids::NodeId;
-use crate::runtime::traced_message::Label;
 use crate::simulation::details::Activity;
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::faults::{CLOCK_SKEW_MICROS, FaultKind, NodeFault, SLOW_COMMIT_DELAY};

@@ -8,13 +8,13 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use weir_server::ids::NodeId;
+use weir_server::runtime::clock::{Clock, Sleep};
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::recorder::EventSink;
 
 use super::tap::Tap;
 use super::{Network, State};
-use crate::ids::NodeId;
-use crate::runtime::clock::{Clock, Sleep};
-use crate::runtime::moment::Moment;
-use crate::runtime::recorder::EventSink;
 
 /// Maximum number of unread bytes per direction. It is small so that small scenarios exercise
 /// backpressure.

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use weir_server::ids::{NodeId, SessionId};
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::traced_message::{Label, Party, Role, TracedMessage};
+use weir_server::session::labels::Labeled;
+use weir_server::swarm::message::{CallId, Message, Operation};
+
 use super::Decoder;
-use crate::ids::{NodeId, SessionId};
-use crate::runtime::moment::Moment;
-use crate::runtime::traced_message::{Label, Party, Role, TracedMessage};
-use crate::session::labels::Labeled;
 use crate::simulation::trace::Trace;
-use crate::swarm::message::{CallId, Message, Operation};
 
 pub struct Tap {
     trace: Trace,

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::follow::Follow;
+use weir_server::protocol::frame::FrameBody;
+use weir_server::protocol::system::SystemSnapshot;
+use weir_server::protocol::watch::Watch;
+use weir_server::stream::frame_channel::ClientSocket;
+use weir_server::swarm::labels;
 use weir_solver::{CancelToken, Options, OutputSelection, OutputValue, Report, Update, WhatIf};
 
 use super::checks::{Expectation, check_case, check_nodes, check_outputs, check_sensitivities};
 use super::{NetworkSession, Observation};
-use crate::policy::invariants::Invariant;
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::FrameBody;
-use crate::protocol::system::SystemSnapshot;
-use crate::protocol::watch::Watch;
 use crate::simulation::checker::SequenceChecker;
 use crate::simulation::edge_table::EdgeTable;
 use crate::simulation::subscriber_copy::LabeledCopy;
-use crate::stream::frame_channel::ClientSocket;
-use crate::swarm::labels;
 
 /// Longest pause between two queries, or after a batch of frames.
 const MAX_PAUSE: Duration = Duration::from_millis(80);

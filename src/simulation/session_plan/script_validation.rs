@@ -1,9 +1,9 @@
 //! The requirements on a session that has a script.
 
 use serde_json::Value;
+use weir_server::ids::{FeedName, SessionName};
 
 use super::{ClientPlan, SessionPlan};
-use crate::ids::{FeedName, SessionName};
 use crate::simulation::duration::ScenarioDuration;
 use crate::simulation::scenario_error::ScenarioError;
 use crate::simulation::script_plan::{Action, ScriptStep};

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 
+use weir_server::ids::{NodeId, PublicKey};
+use weir_server::runtime::seeded_bug::SeededBug;
+use weir_server::runtime::storage::{LeaseRenewal, LeaseStore, Peer, StorageError};
+
 use super::{Lease, Store, Writer, node_address, socket_address};
-use crate::ids::{NodeId, PublicKey};
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::{LeaseRenewal, LeaseStore, Peer, StorageError};
 
 /// One node process's access to the leases in the simulated store.
 pub(super) struct MountedLeases {

@@ -7,9 +7,10 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use weir_server::ids::{NodeId, SessionId, SystemVersion};
+use weir_server::runtime::moment::Moment;
+
 use super::{Contents, SessionEntry, Store, Writer};
-use crate::ids::{NodeId, SessionId, SystemVersion};
-use crate::runtime::moment::Moment;
 use crate::simulation::findings::LossCause;
 
 /// Time within which an owner that can reach the store must rewrite lost data.

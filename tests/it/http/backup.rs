@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir::protocol::record::{EXPORT_MEDIA_TYPE, SessionRecord};
+use weir_server::protocol::record::{EXPORT_MEDIA_TYPE, SessionRecord};
 use weir_solver::CsrMatrix;
 
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};

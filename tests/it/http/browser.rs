@@ -156,7 +156,10 @@ fn start_page_gets_every_module_of_the_package_but_no_webassembly() {
             let file = path.strip_prefix(&root).unwrap().display();
             let served = get(server.address, &format!("/client/{file}")).text();
             let source = std::fs::read_to_string(&path).unwrap();
-            assert!(served == source, "add {file} to `CLIENT_MODULES` in src/http/api/pages.rs");
+            assert!(
+                served == source,
+                "add {file} to `CLIENT_MODULES` in src/server/http/api/pages.rs"
+            );
         }
     }
     assert_eq!(get(server.address, "/client/weir.wasm").status, 404);

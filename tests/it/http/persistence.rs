@@ -10,10 +10,10 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
-use weir::ids::SessionId;
-use weir::protocol::request_encoder::json_request;
-use weir::runtime::storage::folder::FolderStorage;
-use weir::runtime::storage::{Storage, StorageWrite};
+use weir_server::ids::SessionId;
+use weir_server::protocol::request_encoder::json_request;
+use weir_server::runtime::storage::folder::FolderStorage;
+use weir_server::runtime::storage::{Storage, StorageWrite};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use weir::protocol::request::JoinRequest;
-use weir::protocol::request_encoder::json_request;
+use weir_server::protocol::request::JoinRequest;
+use weir_server::protocol::request_encoder::json_request;
 use weir_solver::gallery;
 
 use crate::files::gzip;

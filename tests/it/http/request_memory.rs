@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use weir::http::router::OPENAPI_DOCUMENT;
+use weir_server::http::router::OPENAPI_DOCUMENT;
 
 use crate::http::access::{ApiKey, access_yaml, problem_code};
 use crate::http::client::{Response, get, request};

@@ -4,14 +4,14 @@ use std::fs;
 use std::sync::Arc;
 
 use serde_json::json;
-use weir::ids::{SessionId, SystemVersion};
-use weir::protocol::certificate::{
+use weir_server::ids::{SessionId, SystemVersion};
+use weir_server::protocol::certificate::{
     Statement, ValidatorSignature, VoteKind, matrix_digest, vector_digest,
 };
-use weir::protocol::keys::{Hex, SigningKey};
-use weir::protocol::validators::ValidatorSet;
-use weir::swarm::message::{Operation, Response};
-use weir::swarm::validator_message::{
+use weir_server::protocol::keys::{Hex, SigningKey};
+use weir_server::protocol::validators::ValidatorSet;
+use weir_server::swarm::message::{Operation, Response};
+use weir_server::swarm::validator_message::{
     DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
 };
 use weir_solver::advanced::{LinearSystem, MatrixArrays};

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use weir::policy::invariants::Invariant;
-use weir::runtime::event::Event;
-use weir::runtime::recorder::Record;
-use weir::runtime::seeded_bug::SeededBug;
 use weir::simulation::faults::FaultKind;
 use weir::simulation::runner::{self, RunOutcome};
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::TraceEntry;
+use weir_server::policy::invariants::Invariant;
+use weir_server::runtime::event::Event;
+use weir_server::runtime::recorder::Record;
+use weir_server::runtime::seeded_bug::SeededBug;
 
 use super::{BYZANTINE, run};
 

@@ -4,11 +4,11 @@
 use std::fs;
 use std::time::Duration;
 
-use weir::runtime::seeded_bug::SeededBug;
 use weir::simulation::details::Detail;
 use weir::simulation::protocol_trace::{Granularity, Line, lines, to_text};
 use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
+use weir_server::runtime::seeded_bug::SeededBug;
 
 use super::{BYZANTINE, CRASH, SCENARIOS, weir};
 use crate::sweep::sample_or_full;

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use weir::http::server::{HttpConfig, RunningServer, bind, serve_on_socket};
-use weir::ids::{FrameSequence, SessionId};
-use weir::node::{NewSession, Node, NodeParts, OpenedSession};
-use weir::policy::publish_interval::UpdateEvery;
-use weir::protocol::follow::Follow;
-use weir::protocol::ndjson::write_frame;
-use weir::runtime::config::NodeConfig;
-use weir::runtime::links::tls::TlsLinks;
-use weir::runtime::storage::redis::{NodeIdentity, RedisStorage};
 use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
-use weir::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_server::http::server::{HttpConfig, RunningServer, bind, serve_on_socket};
+use weir_server::ids::{FrameSequence, SessionId};
+use weir_server::node::{NewSession, Node, NodeParts, OpenedSession};
+use weir_server::policy::publish_interval::UpdateEvery;
+use weir_server::protocol::follow::Follow;
+use weir_server::protocol::ndjson::write_frame;
+use weir_server::runtime::config::NodeConfig;
+use weir_server::runtime::links::tls::TlsLinks;
+use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::{MethodName, gallery};
 
 use super::HEARTBEATS;

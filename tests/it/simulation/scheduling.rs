@@ -1,14 +1,14 @@
 //! What clients receive while long solves occupy the workers, in virtual time.
 
-use weir::ids::{SessionId, SystemVersion};
-use weir::node::{NewSession, Node};
-use weir::protocol::follow::Follow;
-use weir::protocol::frame::FrameBody;
-use weir::session::messages::{Challenge, Unknowns};
-use weir::session::solve::SourcedUpdate;
 use weir::simulation::runner::with_nodes;
 use weir::simulation::scenario::Scenario;
-use weir::stream::frame_channel::ClientSocket;
+use weir_server::ids::{SessionId, SystemVersion};
+use weir_server::node::{NewSession, Node};
+use weir_server::protocol::follow::Follow;
+use weir_server::protocol::frame::FrameBody;
+use weir_server::session::messages::{Challenge, Unknowns};
+use weir_server::session::solve::SourcedUpdate;
+use weir_server::stream::frame_channel::ClientSocket;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Change, MethodName, Update, gallery};
 

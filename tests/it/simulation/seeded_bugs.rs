@@ -1,11 +1,11 @@
 //! The invariant checker detects every seeded bug, and the minimizer reduces the failing run.
 //! The minimizer repeats a run dozens of times, so only the full sweep minimizes every bug.
 
-use weir::policy::invariants::Invariant;
-use weir::runtime::seeded_bug::SeededBug;
 use weir::simulation::minimize::minimize;
 use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
+use weir_server::policy::invariants::Invariant;
+use weir_server::runtime::seeded_bug::SeededBug;
 
 use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
 use crate::sweep::sample_or_full;

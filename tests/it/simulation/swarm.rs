@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use weir::policy::invariants::Invariant;
-use weir::protocol::frame::FrameBody;
-use weir::runtime::event::Event;
-use weir::runtime::moment::Moment;
-use weir::runtime::recorder::Record;
 use weir::simulation::findings::LossCause;
 use weir::simulation::runner;
 use weir::simulation::scenario::Scenario;
 use weir::simulation::trace::TraceEntry;
+use weir_server::policy::invariants::Invariant;
+use weir_server::protocol::frame::FrameBody;
+use weir_server::runtime::event::Event;
+use weir_server::runtime::moment::Moment;
+use weir_server::runtime::recorder::Record;
 
 use super::{SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS, events_of, frames_of, run};
 use crate::live_sessions::live_session;

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use weir::ids::{FeedName, FeedPosition};
-use weir::policy::access::Tenant;
-use weir::protocol::feeds::FeedSummary;
-use weir::runtime::clock::Clock;
-use weir::runtime::feed_log::{
+use weir_server::ids::{FeedName, FeedPosition};
+use weir_server::policy::access::Tenant;
+use weir_server::protocol::feeds::FeedSummary;
+use weir_server::runtime::clock::Clock;
+use weir_server::runtime::feed_log::{
     AppendOutcome, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog, MAX_FEEDS,
     MAX_TOMBSTONES, NewEntry, Page,
 };
-use weir::runtime::storage::Storage;
-use weir::runtime::storage::folder::FolderStorage;
-use weir::runtime::storage::local_feeds::LocalFeeds;
+use weir_server::runtime::storage::Storage;
+use weir_server::runtime::storage::folder::FolderStorage;
+use weir_server::runtime::storage::local_feeds::LocalFeeds;
 
 use crate::storage::{HOUR, Redis, open_storage};
 

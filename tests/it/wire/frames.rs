@@ -3,28 +3,28 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use weir::http::router::OPENAPI_DOCUMENT;
-use weir::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
-use weir::policy::correction::{Cause, DriftKind};
-use weir::policy::verification::Verdict;
-use weir::protocol::certification::SwarmConsensus;
-use weir::protocol::frame::{
+use weir_server::http::router::OPENAPI_DOCUMENT;
+use weir_server::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
+use weir_server::policy::correction::{Cause, DriftKind};
+use weir_server::policy::verification::Verdict;
+use weir_server::protocol::certification::SwarmConsensus;
+use weir_server::protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied, CorrectionCause,
     CorrectionEffect, CostsAccepted, DurabilityChanged, End, EndReason, Frame, FrameBody, Gap,
     Heartbeat, IterationUpdate, LastVerification, LiveStatus, MethodChanged, Performance, Prepared,
     Restored, SessionOpened, SettledVersion, Solution, StrategyStats, StreamError, SystemReplaced,
     XPartial,
 };
-use weir::protocol::frame_encoder::{FrameEncoder, shared_text};
-use weir::protocol::ndjson;
-use weir::protocol::problem::ProblemKind;
-use weir::protocol::published_frames::PublishedFrames;
-use weir::protocol::stream_format::StreamFormat;
-use weir::protocol::timestamp::Timestamp;
-use weir::protocol::verification::VerificationResult;
-use weir::protocol::warning::Warning;
-use weir::protocol::watch::WatchedOutputs;
-use weir::swarm::message::{CallId, Message, Response};
+use weir_server::protocol::frame_encoder::{FrameEncoder, shared_text};
+use weir_server::protocol::ndjson;
+use weir_server::protocol::problem::ProblemKind;
+use weir_server::protocol::published_frames::PublishedFrames;
+use weir_server::protocol::stream_format::StreamFormat;
+use weir_server::protocol::timestamp::Timestamp;
+use weir_server::protocol::verification::VerificationResult;
+use weir_server::protocol::warning::Warning;
+use weir_server::protocol::watch::WatchedOutputs;
+use weir_server::swarm::message::{CallId, Message, Response};
 use weir_solver::advanced::Claim;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
@@ -599,7 +599,7 @@ fn chunked_labels_equal_the_whole_line() {
             _ => unreachable!(),
         }
         let mut whole = vec![];
-        weir::protocol::ndjson::write_line(&mut whole, &frame(7, body.clone()));
+        weir_server::protocol::ndjson::write_line(&mut whole, &frame(7, body.clone()));
         assert!(
             serde_json::from_slice::<serde_json::Value>(&whole)
                 .unwrap()

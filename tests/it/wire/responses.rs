@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use weir::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
-use weir::policy::access::Permission;
-use weir::policy::durability::Persistence;
-use weir::protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
-use weir::protocol::costs::{
+use weir_server::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
+use weir_server::policy::access::Permission;
+use weir_server::policy::durability::Persistence;
+use weir_server::protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
+use weir_server::protocol::costs::{
     CostAcknowledgement, CostAcknowledgements, CostOutcome, OutcomeCounts, Receipt,
     write_acknowledgement, write_acknowledgements, write_stream_end,
 };
-use weir::protocol::entries::{self, ComputedEntries, EntriesOptions, EntriesSource};
-use weir::protocol::json::to_vec;
-use weir::protocol::problem::{Problem, ProblemEntry, ProblemExtensions, ProblemKind};
-use weir::protocol::timestamp::Timestamp;
-use weir::protocol::verification::VerifyResponse;
-use weir::protocol::warning::Warning;
+use weir_server::protocol::entries::{self, ComputedEntries, EntriesOptions, EntriesSource};
+use weir_server::protocol::json::to_vec;
+use weir_server::protocol::problem::{Problem, ProblemEntry, ProblemExtensions, ProblemKind};
+use weir_server::protocol::timestamp::Timestamp;
+use weir_server::protocol::verification::VerifyResponse;
+use weir_server::protocol::warning::Warning;
 use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryMethod, EntryOutcome, EntryResult, EntrySetup,
 };

@@ -1,9 +1,0 @@
-//! Request parsing: URL parameters, content negotiation, and reading and decoding of bodies.
-
-pub(super) mod body;
-pub(super) mod decoder;
-pub(super) mod fair_semaphore;
-pub(super) mod form;
-pub(super) mod negotiation;
-pub(super) mod params;
-pub mod raw;

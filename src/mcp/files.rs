@@ -1,0 +1,155 @@
+//! The files that `weir mcp` may read: those below the directory in which it was started.
+
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use weir_formats::numpy::inflated_bytes;
+use weir_server::http::request::raw::{
+    estimate_file_bytes, estimate_json_bytes, estimate_table_bytes,
+};
+use weir_server::policy::request_memory::Reservation;
+use weir_server::protocol::network::NetworkParts;
+use weir_server::protocol::options::RequestOptions;
+use weir_server::protocol::problem::{Problem, ProblemKind};
+use weir_server::protocol::solve::{PreparedSolve, SolveRequest};
+use weir_server::protocol::warning::Warning;
+use weir_server::runtime::system_files::{
+    BSource, open, read_matrix_file, read_system, sibling_b_path,
+};
+use weir_solver::advanced::LinearSystem;
+
+/// Memory that is reserved per byte of a decompressed file until its contents are known.
+const EXPANSION: u64 = 8;
+
+/// A directory, as an absolute path without symbolic links.
+#[derive(Debug, Clone)]
+pub struct FileRoot(PathBuf);
+
+/// The files that hold a system, as relative or absolute paths.
+#[derive(Debug)]
+pub struct SystemFiles {
+    pub matrix: String,
+    pub vector: Option<String>,
+    /// For a table of edges, the grounded nodes and the injected currents.
+    pub ground: Vec<String>,
+    pub inject: Vec<String>,
+}
+
+impl FileRoot {
+    pub fn new(directory: &Path) -> io::Result<Self> {
+        directory.canonicalize().map(Self)
+    }
+
+    /// Reads a system, after adding its size to `memory`. This blocks.
+    ///
+    /// # Errors
+    /// Fails if a file is outside the root, unreadable, invalid or too large.
+    pub fn read(
+        &self,
+        files: SystemFiles,
+        options: RequestOptions,
+        memory: &mut Reservation,
+    ) -> Result<PreparedSolve, Problem> {
+        let SystemFiles { matrix, vector, ground, inject } = files;
+        let (is_edge_table, named) = (is_edge_table(&matrix), self.0.join(&matrix));
+        let matrix = self.resolve(Path::new(&matrix))?;
+        if is_edge_table && vector.is_none() {
+            let bytes = |texts: Vec<String>| texts.into_iter().map(String::into_bytes).collect();
+            let edges = load(&matrix, estimate_table_bytes, memory)?;
+            let parts = NetworkParts { edges, ground: bytes(ground), inject: bytes(inject) };
+            return SolveRequest::from_network(&parts, options)?.assemble();
+        }
+        if is_edge_table || !ground.is_empty() || !inject.is_empty() {
+            let detail =
+                "a .csv table of edges takes `ground` and `inject`; other files take `b_file`";
+            return Err(invalid(detail.to_owned()));
+        }
+        if matrix.extension().is_some_and(|it| it == "json") && vector.is_none() {
+            let body = load(&matrix, estimate_json_bytes, memory)?;
+            let request =
+                SolveRequest::from_json_with_options(options.clone(), &body)?.assemble()?;
+            return Ok(PreparedSolve { options: options.solve, stream: options.stream, ..request });
+        }
+        // If the matrix is a symbolic link, the file next to the link comes first.
+        let sibling = || sibling_b_path(&named).or_else(|| sibling_b_path(&matrix));
+        let vector = vector.map(PathBuf::from).or_else(sibling);
+        let vector = vector.map(|path| self.resolve(&path)).transpose()?;
+        for path in vector.iter().chain([&matrix]) {
+            load(path, estimate_array_bytes, memory)?;
+        }
+        let (system, source) =
+            read_system(&matrix, vector.as_deref()).map_err(|error| invalid(error.to_string()))?;
+        let RequestOptions { solve, stream, mut warnings } = options;
+        if source == BSource::Ones {
+            let detail = "no right-hand side was found, so b is all ones; pass `b_file`".to_owned();
+            warnings.push(Warning { pointer: String::new(), detail });
+        }
+        Ok(PreparedSolve {
+            system,
+            network: None,
+            initial_guess: None,
+            options: solve,
+            stream,
+            warnings,
+        })
+    }
+
+    /// Reads only a matrix, with a placeholder for `b`. This blocks.
+    ///
+    /// # Errors
+    /// Fails like [`read`](Self::read), and for a table of edges.
+    pub fn read_matrix(
+        &self,
+        path: &str,
+        memory: &mut Reservation,
+    ) -> Result<LinearSystem, Problem> {
+        if is_edge_table(path) {
+            return Err(invalid("a table of edges has no matrix until it is grounded".to_owned())
+                .with_hint("solve it first, and then pass its `session_id`"));
+        }
+        let path = self.resolve(Path::new(path))?;
+        load(&path, estimate_array_bytes, memory)?;
+        read_matrix_file(&path).map_err(|error| invalid(error.to_string()))
+    }
+
+    /// Returns the real path of a regular file below the root. The error does not reveal whether a
+    /// file outside the root exists.
+    fn resolve(&self, path: &Path) -> Result<PathBuf, Problem> {
+        let resolved = self.0.join(path).canonicalize().ok();
+        resolved.filter(|file| file.starts_with(&self.0) && file.is_file()).ok_or_else(|| {
+            invalid(format!("`{}` is not a file below {}", path.display(), self.0.display()))
+                .with_hint("use a file in that directory; a symbolic link must not lead out of it")
+        })
+    }
+}
+
+/// Returns the decompressed contents of a file, and adds their size and `estimate_bytes` of them to
+/// `memory`. The file is measured first, because its compressed size says nothing.
+fn load(
+    path: &Path,
+    estimate_bytes: fn(&[u8]) -> u64,
+    memory: &mut Reservation,
+) -> Result<Vec<u8>, Problem> {
+    let open =
+        |max_bytes| open(path).map(|it| it.take(max_bytes)).map_err(|it| invalid(it.to_string()));
+    let unreadable = |error: io::Error| invalid(format!("{}: {error}", path.display()));
+    let (before, max_bytes) = (memory.bytes(), memory.limit_bytes() / EXPANSION);
+    let size = io::copy(&mut open(max_bytes + 1)?, &mut io::sink()).map_err(unreadable)?;
+    memory.grow(EXPANSION * size)?;
+    let mut contents = Vec::with_capacity(size as usize);
+    open(size)?.read_to_end(&mut contents).map_err(unreadable)?;
+    memory.resize((before + size).saturating_add(estimate_bytes(&contents)))?;
+    Ok(contents)
+}
+
+fn estimate_array_bytes(file: &[u8]) -> u64 {
+    estimate_file_bytes(file, None).max(inflated_bytes(file).unwrap_or(0))
+}
+
+fn is_edge_table(path: &str) -> bool {
+    path.to_ascii_lowercase().ends_with(".csv")
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(ProblemKind::InvalidRequest, detail)
+}

@@ -1,0 +1,19 @@
+//! The Model Context Protocol (MCP) server, for both Streamable HTTP and standard I/O.
+//!
+//! Its tools are adapters like the HTTP endpoints: they parse their arguments with the same
+//! parsers, and reach the node through the same [`Access`](weir_server::http::access::Access).
+
+mod executor;
+mod files;
+mod handler;
+mod output;
+mod pages;
+mod schema;
+mod stdio;
+mod summary;
+mod tool;
+mod tools;
+mod transport;
+
+pub use stdio::serve_stdio;
+pub use transport::register;

@@ -1,0 +1,121 @@
+//! The resource that holds a session's `x`, in pages.
+
+use serde::{Deserialize, Serialize};
+use weir_server::http::access::Access;
+use weir_server::http::api::solution::read_current;
+use weir_server::http::error::HttpProblem;
+use weir_server::http::request::params::DEFAULT_WAIT;
+use weir_server::ids::{SessionName, SystemVersion};
+use weir_server::policy::access::Permission;
+use weir_server::protocol::accuracy::ErrorBoundDef;
+use weir_server::protocol::json::is_default;
+use weir_server::protocol::problem::{Problem, ProblemKind};
+use weir_server::session::messages::{ReadResult, Unknowns};
+use weir_solver::ErrorBound;
+
+use crate::mcp::summary;
+use crate::mcp::tool::{invalid_arguments, session_name};
+
+pub const TEMPLATE: &str = "weir://sessions/{session_id}/x{?start,version}";
+pub const DESCRIPTION: &str = "The solution x of a session, 500 entries at a time from index \
+    `start`. Each page has the URI of the `next` one.";
+/// A number has at most 25 characters with its comma.
+const PAGE_ENTRIES: u32 = 500;
+
+pub fn uri(session: SessionName) -> String {
+    format!("weir://sessions/{session}/x")
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Query {
+    #[serde(default)]
+    start: u32,
+    /// Keeps a reader from combining the pages of different systems.
+    version: Option<SystemVersion>,
+}
+
+#[derive(Serialize)]
+struct Page<'a> {
+    session_id: SessionName,
+    system_version: SystemVersion,
+    settled: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    missed_feed_updates: bool,
+    unknowns: usize,
+    #[serde(with = "ErrorBoundDef")]
+    error_bound: ErrorBound,
+    start: u32,
+    x: &'a [f64],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<&'a Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+/// Waits for the current solution of the session `name`. Returns it, and whether it is settled.
+///
+/// # Errors
+/// Fails if the session cannot be read.
+pub async fn read_named(
+    access: &Access,
+    name: SessionName,
+    unknowns: &Unknowns,
+) -> Result<(ReadResult, bool), HttpProblem> {
+    let read = async {
+        let session = access.node.resolve(Permission::Read, name).await?;
+        Ok(read_current(access, session, None, DEFAULT_WAIT, unknowns).await?)
+    };
+    access.charge_if_unknown(name, Box::pin(read)).await
+}
+
+/// Returns the page that `uri` names, as JSON.
+///
+/// # Errors
+/// Fails if the URI is invalid, the session has no solution, or its version has changed.
+pub async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
+    let (name, Query { start, version }) = parse(uri)?;
+    let ids = (start..start.saturating_add(PAGE_ENTRIES)).map(|index| (index as usize).into());
+    let page = Unknowns { ids: Some(ids.collect()), with_labels: true };
+    let (result, settled) = read_named(access, name, &page).await?;
+    let (status, state) = (&result.status, summary::solution(&result)?);
+    let (SystemVersion(current), unknowns) = (status.system_version, status.unknowns);
+    if version.is_some_and(|version| version != status.system_version) {
+        let detail = format!("the session has changed, and is now at version {current}");
+        return Err(invalid_arguments(detail).with_hint("start again from the first page").into());
+    }
+    if start as usize >= unknowns {
+        return Err(invalid_arguments(format!(
+            "start: expected less than {unknowns}, found {start}"
+        ))
+        .into());
+    }
+    let end = start as usize + state.x.len();
+    let page = Page {
+        session_id: status.session_id,
+        system_version: status.system_version,
+        settled,
+        missed_feed_updates: status.missed_feed_updates,
+        unknowns,
+        error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
+        start,
+        x: &state.x,
+        labels: result.labels.as_deref(),
+        // The internal ID cannot refer to a later session of the same name.
+        next: (end < unknowns).then(|| {
+            format!("{}?start={end}&version={current}", self::uri(status.internal_id.into()))
+        }),
+    };
+    Ok(serde_json::to_string(&page).expect("a page has only string keys"))
+}
+
+fn parse(uri: &str) -> Result<(SessionName, Query), HttpProblem> {
+    let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
+    let name = path.strip_prefix("weir://sessions/").and_then(|rest| rest.strip_suffix("/x"));
+    let name = name.ok_or_else(|| {
+        Problem::new(ProblemKind::NotFound, format!("expected a URI of the form {TEMPLATE}"))
+    })?;
+    let query = serde_urlencoded::from_str(query)
+        .map_err(|error| invalid_arguments(format!("invalid query in the URI: {error}")))?;
+    Ok((session_name(name)?, query))
+}

@@ -1,0 +1,70 @@
+//! The JSON Schemas of tools. They have no `$ref`, no schema `true` and no `format`, because widely
+//! used clients reject each of these.
+
+use schemars::generate::SchemaSettings;
+use schemars::transform::{RecursiveTransform, Transform};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde_json::{Map, Value};
+use weir_server::protocol::request;
+use weir_server::protocol::schema::{non_null, normalize, optional_fields};
+
+// An object whose fields the argument's description lists, which is shorter than a schema.
+#[derive(JsonSchema)]
+pub struct AnyObject {}
+
+pub fn input<T: JsonSchema>() -> Map<String, Value> {
+    generate::<T>(SchemaSettings::draft2020_12().for_deserialize(), &[])
+}
+
+/// Gives only the names and types of the top-level fields. The rest would double the size of the
+/// list of tools, which an agent reads in every conversation.
+pub fn output<T: JsonSchema>() -> Map<String, Value> {
+    const OMITTED: [&str; 7] =
+        ["description", "required", "minimum", "maximum", "maxLength", "pattern", "enum"];
+    let mut schema = generate::<T>(SchemaSettings::draft2020_12().for_serialize(), &OMITTED);
+    for field in fields(&mut schema) {
+        hide_fields(field);
+    }
+    schema
+}
+
+/// Describes a struct or a tagged enum as just an object, also in an array.
+fn hide_fields(schema: &mut Map<String, Value>) {
+    if schema.remove("oneOf").is_some() {
+        schema.insert("type".to_owned(), "object".into());
+    }
+    schema.retain(|keyword, _| !["properties", "additionalProperties"].contains(&&**keyword));
+    if let Some(Value::Object(items)) = schema.get_mut("items") {
+        hide_fields(items);
+    }
+}
+
+fn fields(schema: &mut Map<String, Value>) -> impl Iterator<Item = &mut Map<String, Value>> {
+    let fields = schema.get_mut("properties").and_then(Value::as_object_mut);
+    fields.into_iter().flat_map(Map::values_mut).filter_map(Value::as_object_mut)
+}
+
+fn generate<T: JsonSchema>(mut settings: SchemaSettings, omitted: &[&str]) -> Map<String, Value> {
+    (settings.inline_subschemas, settings.meta_schema) = (true, None);
+    let mut schema = settings.into_generator().into_root_schema_for::<T>();
+    let simplify = |schema: &mut Schema| {
+        normalize(schema);
+        optional_fields(schema).for_each(non_null);
+        for keyword in omitted.iter().chain(&["title", "format", "examples"]) {
+            schema.remove(*keyword);
+        }
+    };
+    RecursiveTransform(simplify).transform(&mut schema);
+    schema.remove("description");
+    std::mem::take(schema.ensure_object())
+}
+
+/// The options of the HTTP API that matter without a stream.
+pub fn solver_options(generator: &mut SchemaGenerator) -> Schema {
+    const LISTED: [&str; 4] = ["tolerance", "max_iterations", "preconditioner", "persistent"];
+    let mut schema = request::Options::json_schema(generator);
+    let options = schema.get_mut("properties").and_then(Value::as_object_mut);
+    options.expect("`Options` is a struct").retain(|name, _| LISTED.contains(&name.as_str()));
+    schema.remove("description");
+    schema
+}

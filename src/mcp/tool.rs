@@ -1,0 +1,124 @@
+//! The definition of a tool, and what a call to it is given.
+
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+use rmcp::model::{ProgressNotificationParam, ProgressToken, ToolAnnotations};
+use rmcp::{Peer, RoleServer};
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+use weir_server::http::access::Access;
+use weir_server::http::error::HttpProblem;
+use weir_server::ids::{SessionId, SessionName};
+use weir_server::policy::access::Permission;
+use weir_server::protocol::problem::{Problem, ProblemKind};
+
+use crate::mcp::files::FileRoot;
+use crate::mcp::output::Output;
+
+pub type Outcome = Result<Output, HttpProblem>;
+
+/// The arguments that refer to files, which only `weir mcp` offers.
+const FILE_ARGUMENTS: [&str; 4] = ["matrix_file", "b_file", "ground", "inject"];
+
+pub struct Tool {
+    pub name: &'static str,
+    pub title: &'static str,
+    pub description: &'static str,
+    /// Callers without this permission do not see the tool.
+    pub permission: Permission,
+    /// Whether a call counts as a request for the rate limit, like the equivalent endpoint.
+    pub is_rate_limited: bool,
+    pub effect: Effect,
+    pub input: fn() -> Map<String, Value>,
+    pub output: fn() -> Map<String, Value>,
+    pub run: fn(Call) -> LocalBoxFuture<'static, Outcome>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    ReadOnly,
+    /// Creates a session, and changes no other.
+    Additive,
+    Destructive,
+}
+
+impl Tool {
+    pub fn describe(&self, files: Option<&FileRoot>) -> rmcp::model::Tool {
+        let mut input = (self.input)();
+        if let (None, Some(Value::Object(properties))) = (files, input.get_mut("properties")) {
+            properties.retain(|name, _| !FILE_ARGUMENTS.contains(&name.as_str()));
+        }
+        let annotations = ToolAnnotations::new()
+            .read_only(self.effect == Effect::ReadOnly)
+            .destructive(self.effect == Effect::Destructive)
+            .open_world(false);
+        rmcp::model::Tool::new(self.name, self.description, input)
+            .with_title(self.title)
+            .with_raw_output_schema(Arc::new((self.output)()))
+            .with_annotations(annotations)
+    }
+}
+
+pub struct Call {
+    pub access: Access,
+    pub arguments: Map<String, Value>,
+    /// `None` over HTTP.
+    pub files: Option<FileRoot>,
+    /// Present if the client has asked for progress notifications.
+    pub progress: Option<(Peer<RoleServer>, ProgressToken)>,
+}
+
+impl Call {
+    /// Takes the arguments. One that is `null` counts as omitted.
+    ///
+    /// # Errors
+    /// Names the argument that is missing, unknown or of the wrong type.
+    pub fn parse<T: DeserializeOwned>(&mut self) -> Result<T, Problem> {
+        let mut arguments = std::mem::take(&mut self.arguments);
+        arguments.retain(|_, value| !value.is_null());
+        serde_path_to_error::deserialize(Value::Object(arguments)).map_err(|error| {
+            invalid_arguments(error.to_string()).with_hint("follow the tool's input schema")
+        })
+    }
+
+    /// Returns the directory of the files that this call may read.
+    ///
+    /// # Errors
+    /// Fails over HTTP.
+    pub fn file_root(&self) -> Result<FileRoot, Problem> {
+        self.files.clone().ok_or_else(|| {
+            invalid_arguments("files cannot be read over HTTP").with_hint(
+                "pass `matrix`, or upload the file with `POST /api/v1/sessions` and pass its `session_id`",
+            )
+        })
+    }
+
+    /// Returns the internal ID of the session `name`, which the caller must be able to read.
+    pub async fn resolve(&self, name: &str) -> Result<SessionId, HttpProblem> {
+        Ok(self.access.node.resolve(Permission::Read, session_name(name)?).await?)
+    }
+
+    /// Notifies the client of progress. `step` must increase from one notification to the next.
+    pub async fn report_progress(&self, step: u64, message: String) {
+        if let Some((peer, token)) = &self.progress {
+            let progress = ProgressNotificationParam::new(token.clone(), step as f64);
+            // A client that has disconnected also cancels the call.
+            let _ = peer.notify_progress(progress.with_message(message)).await;
+        }
+    }
+}
+
+pub fn session_name(name: &str) -> Result<SessionName, HttpProblem> {
+    weir_server::http::request::params::parse_session_name(name)
+}
+
+pub fn invalid_arguments(detail: impl Into<String>) -> Problem {
+    Problem::new(ProblemKind::InvalidRequest, detail.into())
+}
+
+/// Encodes the fields that are present as the body of the equivalent HTTP request.
+pub fn request_body<const N: usize>(fields: [(&str, Option<Value>); N]) -> Vec<u8> {
+    let present = fields.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    Value::from_iter(present).to_string().into_bytes()
+}

@@ -1,0 +1,28 @@
+//! The tools, one per file.
+
+mod analyze;
+mod delete;
+mod list;
+mod read;
+mod sensitivities;
+mod solve;
+mod update;
+mod verify;
+mod what_if;
+
+pub use list::list_page;
+
+use crate::mcp::tool::Tool;
+
+/// The order is stable, so that clients can cache the prompts that contain this list.
+pub static TOOLS: [Tool; 9] = [
+    solve::TOOL,
+    verify::TOOL,
+    analyze::TOOL,
+    update::TOOL,
+    read::TOOL,
+    what_if::TOOL,
+    sensitivities::TOOL,
+    list::TOOL,
+    delete::TOOL,
+];

@@ -1,0 +1,174 @@
+//! The arguments of `sublinear_solver_stream`, and the session that they describe.
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use weir_server::http::error::HttpProblem;
+use weir_server::policy::request_memory::{Purpose, Reservation};
+use weir_server::protocol::options::RequestOptions;
+use weir_server::protocol::problem::Problem;
+use weir_server::protocol::request::{Matrix, Vector};
+use weir_server::protocol::solve::{PreparedSolve, SolveRequest};
+use weir_server::session::prepared::PreparedSession;
+use weir_solver::{Id, MethodName};
+
+use crate::mcp::files::SystemFiles;
+use crate::mcp::schema;
+use crate::mcp::summary::{MAX_ENTRIES, Selection};
+use crate::mcp::tool::{Call, invalid_arguments, request_body};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Arguments {
+    #[schemars(with = "Option<Matrix>")]
+    matrix: Option<Value>,
+    /// The right-hand side `b`.
+    #[schemars(with = "Option<Vector>")]
+    vector: Option<Value>,
+    /// A name for each unknown.
+    #[schemars(with = "Option<Vec<String>>")]
+    labels: Option<Value>,
+    /// Instead of `matrix`: the arrays `name`, `from`, `to` (null is ground), `weight`, and
+    /// optionally `offset` and `limit`. An edge carries `weight·(x[from] − x[to]) + offset`.
+    #[schemars(with = "Option<schema::AnyObject>")]
+    edges: Option<Value>,
+    /// Linear functions of x, each {"name", "indices", "values", "min"?, "max"?}.
+    #[schemars(with = "Option<Vec<schema::AnyObject>>")]
+    outputs: Option<Value>,
+    /// Instead of `matrix`: the path of a Matrix Market, Harwell-Boeing, .npz, .npy or .json file, or
+    /// of a .csv table of edges (from,to,weight or ohm), below the server's directory.
+    matrix_file: Option<String>,
+    /// The path of `b`. By default it is NAME_b.mtx next to NAME.mtx; without that, `b` is all ones.
+    b_file: Option<String>,
+    /// With `edges` or a .csv table: the labels of the nodes at potential 0.
+    ground: Option<Vec<String>>,
+    /// For a .csv table: the injections, each as NODE=AMOUNT.
+    inject: Option<Vec<String>>,
+    /// The default, `hybrid`, chooses a method that suits the matrix.
+    #[schemars(with = "Option<MethodName>")]
+    method: Option<Value>,
+    #[serde(default)]
+    pub stream_options: StreamOptions,
+    /// A short name for the new session or, without a system, the session to report on.
+    session_id: Option<String>,
+    /// Labels or zero-based indices of the entries of `x` to return. By default, the largest ones.
+    #[schemars(length(max = MAX_ENTRIES))]
+    pub entries: Option<Vec<Id>>,
+    #[serde(default)]
+    #[schemars(schema_with = "schema::solver_options")]
+    options: Map<String, Value>,
+}
+
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct StreamOptions {
+    /// Keep the session live, so that it accepts updates.
+    #[schemars(extend("default" = true))]
+    real_time: bool,
+    /// Check the solution by recomputing rows of `b − A x`.
+    #[schemars(with = "bool", extend("default" = true))]
+    pub verification_enabled: Option<bool>,
+    /// Return a certificate that a quorum of the cluster's validators has signed.
+    #[schemars(extend("default" = false))]
+    pub swarm_coordination: bool,
+}
+
+impl Default for StreamOptions {
+    fn default() -> Self {
+        Self { real_time: true, verification_enabled: None, swarm_coordination: false }
+    }
+}
+
+pub enum Target {
+    New(Box<PreparedSession>),
+    Existing(String),
+}
+
+type ReadSystem =
+    Box<dyn FnOnce(RequestOptions, &mut Reservation) -> Result<PreparedSolve, Problem> + Send>;
+
+impl Arguments {
+    /// Reads and analyzes the system on the blocking pool, if there is one.
+    pub async fn target(
+        mut self,
+        call: &Call,
+        selection: &Selection,
+    ) -> Result<Target, HttpProblem> {
+        let Some(read) = self.system(call)? else {
+            return match (self.session_id, self.method.is_none() && self.options.is_empty()) {
+                (Some(name), true) => Ok(Target::Existing(name)),
+                (Some(_), false) => {
+                    Err(invalid_arguments("an existing session keeps its `method` and `options`")
+                        .with_hint("omit them, or pass the system under a new `session_id`")
+                        .into())
+                }
+                (None, _) => Err(no_system(call).into()),
+            };
+        };
+        let (options, selection) =
+            (self.request_options(call.access.defaults.options.clone())?, selection.clone());
+        let mut memory = call.access.node.reservation(Purpose::Input);
+        let prepare = move || {
+            let request = read(options, &mut memory)?;
+            selection.check(request.system.order())?;
+            PreparedSession::try_from(request)
+        };
+        Ok(Target::New(Box::new(call.access.decoder.decode_in_background(prepare).await??)))
+    }
+
+    fn system(&mut self, call: &Call) -> Result<Option<ReadSystem>, Problem> {
+        let has_file_options = self.b_file.is_some() || self.inject.is_some();
+        let [labels, edges, outputs] =
+            [&mut self.labels, &mut self.edges, &mut self.outputs].map(Option::take);
+        let has_network = labels.is_some() || edges.is_some() || outputs.is_some();
+        let ground = self.ground.take();
+        match (self.matrix.take(), self.vector.take(), self.matrix_file.take()) {
+            (None, None, None) if !has_file_options && !has_network && ground.is_none() => Ok(None),
+            (None, Some(_), None) if self.session_id.is_some() && !has_network => {
+                Err(invalid_arguments("`vector` was given without `matrix`")
+                    .with_hint("to change `b` of an existing session, call `update_session`"))
+            }
+            (matrix, vector, None) if !has_file_options => Ok(Some(Box::new(|options, _| {
+                let body = request_body([
+                    ("matrix", matrix),
+                    ("vector", vector),
+                    ("labels", labels),
+                    ("edges", edges),
+                    ("ground", ground.map(Value::from)),
+                    ("outputs", outputs),
+                ]);
+                SolveRequest::from_json_with_options(options, &body)?.assemble()
+            }))),
+            (None, None, Some(matrix)) if !has_network => {
+                let (root, vector) = (call.file_root()?, self.b_file.take());
+                let [ground, inject] = [ground, self.inject.take()].map(Option::unwrap_or_default);
+                let files = SystemFiles { matrix, vector, ground, inject };
+                Ok(Some(Box::new(move |options, memory| root.read(files, options, memory))))
+            }
+            _ => Err(call.file_root().err().unwrap_or_else(|| {
+                invalid_arguments("the system is given partly inline and partly as files")
+                    .with_hint("pass either `matrix` and `vector`, or `matrix_file` and `b_file`")
+            })),
+        }
+    }
+
+    fn request_options(self, defaults: RequestOptions) -> Result<RequestOptions, Problem> {
+        let StreamOptions { real_time, verification_enabled, swarm_coordination } =
+            self.stream_options;
+        let mut options = self.options;
+        options.extend(self.method.map(|method| ("method".to_owned(), method)));
+        options.extend(self.session_id.map(|name| ("session_id".to_owned(), name.into())));
+        options.insert("live".to_owned(), real_time.into());
+        options
+            .extend(verification_enabled.map(|it| ("verification_enabled".to_owned(), it.into())));
+        options.insert("swarm_enabled".to_owned(), swarm_coordination.into());
+        defaults.with_json(Value::Object(options).to_string().as_bytes(), "options")
+    }
+}
+
+fn no_system(call: &Call) -> Problem {
+    let file = if call.files.is_some() { "`matrix_file`, " } else { "" };
+    invalid_arguments("no system was given").with_hint(format!(
+        "pass `matrix` and `vector`, {file}or the `session_id` of an existing session"
+    ))
+}

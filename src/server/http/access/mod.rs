@@ -1,0 +1,526 @@
+//! Access control. A handler can reach the node only through an [`Access`], so the caller's
+//! permissions, tenant and limits apply to everything it does.
+
+mod authenticator;
+mod proxies;
+mod request_context;
+mod rule;
+mod signatures;
+mod signed_link;
+mod tokens;
+
+use std::future::pending;
+
+use std::ops::Deref;
+use std::rc::Rc;
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use actix_web::body::MessageBody;
+use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
+use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
+use actix_web::middleware::Next;
+use actix_web::web::Data;
+use actix_web::{Error, FromRequest, HttpMessage, HttpRequest};
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+
+pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, StreamPermit};
+pub use proxies::TrustedProxy;
+pub use request_context::{REQUEST_ID, RequestContext, RoutedRequest};
+pub use rule::{AccessRule, AccessRules};
+
+use crate::http::access::authenticator::Identity;
+use crate::http::access::proxies::client_address;
+use crate::http::error::HttpProblem;
+use crate::http::request::decoder::RequestDecoder;
+use crate::http::state::AppState;
+use crate::http::transport::connection::Connection;
+use crate::ids::{SessionId, SessionName, SystemVersion};
+use crate::node::{Node, NodeError};
+use crate::policy::access::{Caller, Permission, Tenant};
+use crate::policy::quota::{QuotaState, Subject};
+use crate::protocol::costs::CurrentValues;
+use crate::protocol::frame::{End, EndReason};
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::status::Health;
+use crate::runtime::event::Event;
+use crate::runtime::measurement::Measurement;
+use crate::runtime::moment::Moment;
+use crate::runtime::origin::Scope;
+
+/// Interval at which the credential of an open stream or a long request is revalidated.
+const REVALIDATION_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a stream stays open while the issuer of its token is unavailable.
+const ISSUER_OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(300);
+
+/// The gate between HTTP handlers and the node: holds the node handle, the authenticator and the
+/// trusted proxies, so that handlers reach the node only through an [`Access`].
+pub struct AccessControl {
+    node: Node,
+    /// Checks the credentials and rate limits of requests. `None` if authentication is disabled.
+    authenticator: Option<Arc<Authenticator>>,
+    proxies: Vec<TrustedProxy>,
+}
+
+impl AccessControl {
+    pub fn new(
+        node: Node,
+        authenticator: Option<Arc<Authenticator>>,
+        proxies: Vec<TrustedProxy>,
+    ) -> Self {
+        Self { node, authenticator, proxies }
+    }
+
+    /// Returns whether authentication is disabled.
+    pub fn is_disabled(&self) -> bool {
+        self.authenticator.is_none()
+    }
+
+    /// Returns the URLs of the trusted token issuers.
+    pub fn issuers(&self) -> Vec<String> {
+        self.authenticator.as_ref().map_or_else(Vec::new, |it| it.issuers())
+    }
+
+    /// Completes the context of a request that has been routed.
+    pub fn route<'c>(
+        &self,
+        request: &HttpRequest,
+        context: &'c RequestContext,
+    ) -> &'c RoutedRequest {
+        context.route(|| {
+            RoutedRequest::new(
+                request,
+                client_address(request, &self.proxies),
+                self.node.telemetry(),
+            )
+        })
+    }
+
+    /// Adds an event to the node's event stream.
+    pub fn record(&self, scope: &Scope, event: Event) {
+        self.node.record(scope, event);
+    }
+
+    /// Returns whether requests wait until the node has restored its sessions.
+    pub fn is_restoring(&self) -> bool {
+        self.node.is_restoring()
+    }
+
+    /// Returns the node's health without its details. Needs no credential.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`].
+    pub async fn public_health(&self) -> Result<Health, NodeError> {
+        let health = Health::new(self.node.health().await?, self.node.outdated_ms());
+        Ok(Health { status: health.status, version: None, node: None })
+    }
+}
+
+/// An extractor that authenticates a request and gives its handler access to the node. Cheap to
+/// clone.
+#[derive(Clone)]
+pub struct Access {
+    /// A node handle restricted to the caller's tenant and permissions.
+    pub node: Node,
+    /// Reads request bodies within the caller's share and quota.
+    pub decoder: Rc<RequestDecoder>,
+    pub state: Data<AppState>,
+    rule: AccessRule,
+    auth: Option<Rc<AuthContext>>,
+    request: Rc<RequestContext>,
+}
+
+/// The credential, caller identity and client address of an authenticated request, saved so that a
+/// long request or stream can be revalidated and rate limited later.
+struct AuthContext {
+    authenticator: Arc<Authenticator>,
+    credential: Credential,
+    identity: Identity,
+    address: Option<Subject>,
+    authenticated_at: Moment,
+}
+
+impl Deref for Access {
+    type Target = AppState;
+
+    fn deref(&self) -> &AppState {
+        &self.state
+    }
+}
+
+impl FromRequest for Access {
+    type Error = HttpProblem;
+    type Future = LocalBoxFuture<'static, Result<Self, HttpProblem>>;
+
+    fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
+        let request = request.clone();
+        async move { Ok(Self::authenticate(&request).await?) }.boxed_local()
+    }
+}
+
+impl Access {
+    /// Returns all permissions, for a client that has started this process.
+    pub fn unrestricted(node: Node, state: Data<AppState>) -> Self {
+        let decoder = decoder_for(&node, &state);
+        Self {
+            node,
+            decoder,
+            state,
+            rule: AccessRule::AUTHENTICATED,
+            auth: None,
+            request: Rc::default(),
+        }
+    }
+
+    /// Checks the permission that the endpoint's [`AccessRule`] requires. A handler calls this
+    /// after it has validated the URL and headers, and before it reads the body or uses the node.
+    ///
+    /// # Errors
+    /// 403 if the caller lacks the permission.
+    pub fn authorize(&self) -> Result<(), NodeError> {
+        self.rule.permission.map_or(Ok(()), |permission| self.node.require(permission))
+    }
+
+    /// Checks the endpoint's permission like [`authorize`](Self::authorize), and returns the
+    /// internal ID of the session that has `name`.
+    ///
+    /// # Errors
+    /// 403 if the caller lacks the permission, 404 if there is no such name, 503 if the store is
+    /// unavailable.
+    pub async fn authorize_session(&self, name: SessionName) -> Result<SessionId, NodeError> {
+        self.node.resolve(self.rule.permission.unwrap_or(Permission::Read), name).await
+    }
+
+    /// Returns whether the caller has presented a signed link.
+    pub fn is_link_holder(&self) -> bool {
+        self.auth.as_ref().is_some_and(|auth| auth.identity.caller.session_scope.is_some())
+    }
+
+    /// Returns whether the caller may learn values of `A` and `b` from a rejected update.
+    pub fn current_values(&self) -> CurrentValues {
+        match self.node.require(Permission::Read) {
+            Ok(()) => CurrentValues::Shown,
+            Err(_) => CurrentValues::Hidden,
+        }
+    }
+
+    /// Makes reads and updates fail if system version `version` of their session has been lost (in
+    /// a restart or failover) or has not been reached.
+    #[must_use]
+    pub fn at_least(self, version: Option<SystemVersion>) -> Self {
+        Self { node: self.node.at_least(version), ..self }
+    }
+
+    /// Prepares to send the request's next batch of updates, of which only a sample is traced.
+    #[must_use]
+    pub fn for_update_batch(self) -> Self {
+        match self.request.next_batch_origin() {
+            Some(origin) => Self { node: self.node.with_origin(origin), ..self },
+            None => self,
+        }
+    }
+
+    /// Logs and counts `problem` if it denies a message. The response to a request is counted anyway.
+    pub fn record_denial(&self, problem: ProblemKind) {
+        if matches!(problem.status(), 401 | 403 | 429) {
+            self.node.record(
+                &self.request.scope(),
+                Event::MessageDenied(problem, self.request.requester()),
+            );
+        }
+    }
+
+    pub fn measure(&self, measurement: Measurement) {
+        self.node.measure(measurement);
+    }
+
+    /// Authenticates a request to an endpoint that allows anonymous callers. Returns `None`, and
+    /// charges no quota, if authentication is enabled and the request has no credential.
+    ///
+    /// # Errors
+    /// Fails like the extractor if a credential is present.
+    pub async fn optional(
+        request: &HttpRequest,
+        control: &AccessControl,
+    ) -> Result<Option<Self>, Problem> {
+        let header = request.headers().get(AUTHORIZATION);
+        match Credential::from_request_parts(header, request.query_string()) {
+            Ok(None) if !control.is_disabled() => Ok(None),
+            Ok(_) | Err(_) => Self::authenticate(request).await.map(Some),
+        }
+    }
+
+    async fn authenticate(request: &HttpRequest) -> Result<Self, Problem> {
+        let access = Self::for_request(request).await?;
+        if let Some(connection) = request.conn_data::<Connection>() {
+            connection.mark_authenticated();
+        }
+        Ok(access)
+    }
+
+    async fn for_request(request: &HttpRequest) -> Result<Self, Problem> {
+        let (control, state) =
+            (request.app_data::<Data<AccessControl>>(), request.app_data::<Data<AppState>>());
+        let (control, state) =
+            control.zip(state).expect("`AccessControl` and `AppState` are registered at startup");
+        control.node.restored().await;
+        let (state, rule) = (state.clone(), AccessRule::for_request(request));
+        let context = request.extensions().get::<Rc<RequestContext>>().cloned().unwrap_or_default();
+        let routed = control.route(request, &context);
+        let (origin, client) = (Arc::clone(&routed.origin), routed.client);
+        let Some(authenticator) = &control.authenticator else {
+            if request.headers().contains_key("x-forwarded-for") {
+                static PROXY_WARNING: Once = Once::new();
+                PROXY_WARNING.call_once(|| {
+                    tracing::warn!(
+                        event = "unprotected_proxy",
+                        "requests arrive through a proxy, but authentication is disabled, so \
+                         every client of the proxy has full access; start the server with \
+                         `--access`"
+                    );
+                });
+            }
+            context.set_caller(&Caller::anonymous());
+            let node = control.node.clone().with_origin(origin);
+            let decoder = decoder_for(&node, &state);
+            return Ok(Self { node, decoder, state, rule, auth: None, request: context });
+        };
+        let header = request.headers().get(AUTHORIZATION);
+        let credential = Credential::from_request_parts(header, request.query_string());
+        let address = client.map(Subject::from_address);
+        let presented = credential.as_ref().ok().and_then(Option::as_ref);
+        let (result, quota_states) =
+            authenticator.authenticate(presented, address.as_ref(), rule.is_rate_limited).await;
+        request.extensions_mut().insert(quota_states);
+        let (credential, identity) = match result {
+            // A malformed header counts as a failed attempt, so the rate limit takes precedence.
+            Err(problem) if problem.kind == ProblemKind::QuotaExceeded => return Err(problem),
+            result => (credential?, result?),
+        };
+        let authenticator = Arc::clone(authenticator);
+        context.set_caller(&identity.caller);
+        let node = control.node.for_caller(Arc::clone(&identity.caller)).with_origin(origin);
+        let authenticated_at = state.clock.now();
+        let credential = credential.expect("authentication fails without a credential");
+        let auth = Some(Rc::new(AuthContext {
+            authenticator,
+            credential,
+            identity,
+            address,
+            authenticated_at,
+        }));
+        let decoder = decoder_for(&node, &state);
+        Ok(Self { node, decoder, state, rule, auth, request: context })
+    }
+
+    /// Returns the same caller's access under a new token, which replaces one that is about to
+    /// expire.
+    ///
+    /// # Errors
+    /// Fails if the token is invalid, belongs to another caller or has fewer permissions.
+    pub async fn reauthenticate(&self, token: String) -> Result<Self, Problem> {
+        let Some(auth) = &self.auth else { return Ok(self.clone()) };
+        let AuthContext { authenticator, identity: previous, address, .. } = &**auth;
+        let credential = Credential::Bearer(token);
+        let (result, _) =
+            authenticator.authenticate(Some(&credential), address.as_ref(), true).await;
+        let identity = result?;
+        let (new_caller, old_caller) = (&identity.caller, &previous.caller);
+        let is_same = match old_caller.session_scope {
+            // A caller that connected with a link may switch to any credential that can access the
+            // session.
+            Some(session) => new_caller.can_access(session, &old_caller.tenant),
+            None => {
+                (&new_caller.tenant, &new_caller.name) == (&old_caller.tenant, &old_caller.name)
+            }
+        };
+        if !is_same || !new_caller.permissions.contains_all(old_caller.permissions) {
+            let detail = "the token belongs to another caller or has fewer permissions than the previous one";
+            return Err(Problem::new(ProblemKind::InvalidCredentials, detail)
+                .with_hint("open a new WebSocket for this token"));
+        }
+        let node = self.node.for_caller(Arc::clone(&identity.caller));
+        let (authenticator, address) = (Arc::clone(authenticator), address.clone());
+        let authenticated_at = self.clock.now();
+        let auth = Some(Rc::new(AuthContext {
+            authenticator,
+            credential,
+            identity,
+            address,
+            authenticated_at,
+        }));
+        let decoder = decoder_for(&node, &self.state);
+        Ok(Self { node, decoder, auth, ..self.clone() })
+    }
+
+    /// Checks that the credential is still valid, unless the request was authenticated less than
+    /// `REVALIDATION_INTERVAL` ago. Call this after a step that can take long, such as reading a
+    /// body or waiting for a solution.
+    ///
+    /// # Errors
+    /// 401 if the credential has expired, was revoked or has different permissions now, 503 if its
+    /// issuer is unavailable.
+    pub async fn revalidate(&self) -> Result<(), Problem> {
+        let Some(auth) = &self.auth else { return Ok(()) };
+        if self.clock.now().since(auth.authenticated_at) < REVALIDATION_INTERVAL {
+            return Ok(());
+        }
+        let found = auth.authenticator.identify(&auth.credential).await?;
+        match found.caller == auth.identity.caller {
+            true => Ok(()),
+            false => Err(permissions_changed()),
+        }
+    }
+
+    /// Charges one request to the caller's quotas. Used for messages on an open WebSocket.
+    ///
+    /// # Errors
+    /// 429 if a quota is exhausted.
+    pub fn check_rate_limit(&self) -> Result<(), Problem> {
+        let Some(auth) = &self.auth else { return Ok(()) };
+        auth.authenticator.check_rate_limit(&auth.identity)
+    }
+
+    /// Runs a `request` for the session `name` that is otherwise exempt from the rate limit, and
+    /// charges it if there is no such session. Looking for one costs several calls to the store.
+    ///
+    /// # Errors
+    /// Those of `request`, or 429 if the quota is exhausted and this node cannot locate the session.
+    pub async fn charge_if_unknown<T>(
+        &self,
+        name: SessionName,
+        request: impl Future<Output = Result<T, HttpProblem>>,
+    ) -> Result<T, HttpProblem> {
+        let Some(auth) = &self.auth else { return request.await };
+        if self.node.can_locate(name).await {
+            return request.await;
+        }
+        // Charge in advance, or any number of concurrent requests would reach the store.
+        self.check_rate_limit()?;
+        let result = request.await;
+        if !result.as_ref().is_err_and(|problem| problem.0.kind == ProblemKind::UnknownSession) {
+            auth.authenticator.refund_request(&auth.identity);
+        }
+        result
+    }
+
+    /// Acquires a permit for one open stream. Returns `None` if authentication is disabled.
+    ///
+    /// # Errors
+    /// 429 if a limit on concurrent streams is reached.
+    pub fn acquire_stream_permit(&self) -> Result<Option<StreamPermit>, Problem> {
+        let Some(auth) = &self.auth else { return Ok(None) };
+        auth.authenticator.acquire_stream_permit(&auth.identity).map(Some)
+    }
+
+    /// Resolves when the caller loses access: its token or link has expired or was revoked, its API
+    /// key was removed, its permissions have changed, or its issuer has been unavailable for too
+    /// long. Checks every `REVALIDATION_INTERVAL`. Never resolves if authentication is disabled.
+    pub async fn revoked(self) -> Problem {
+        let Some(auth) = &self.auth else { return pending().await };
+        let AuthContext { authenticator, credential, identity, .. } = &**auth;
+        let (mut expires_s, mut validated_at) = (identity.expires_s, self.clock.now());
+        loop {
+            let now = Duration::from_micros(self.clock.wall().unix_microseconds.unsigned_abs());
+            let remaining = expires_s.map(|at| Duration::from_secs(at).saturating_sub(now));
+            self.clock
+                .sleep(remaining.map_or(REVALIDATION_INTERVAL, |remaining| {
+                    remaining.min(REVALIDATION_INTERVAL)
+                }))
+                .await;
+            match authenticator.identify(credential).await {
+                Ok(found) if found.caller == identity.caller => {
+                    (expires_s, validated_at) = (found.expires_s, self.clock.now());
+                }
+                Ok(_) => return permissions_changed(),
+                // Tolerate an issuer outage for the grace period, unless the token expires.
+                Err(unavailable) if unavailable.kind == ProblemKind::IssuerUnavailable => {
+                    let is_expired = remaining.is_some_and(|remaining| remaining.is_zero());
+                    if is_expired
+                        || self.clock.now().since(validated_at) > ISSUER_OUTAGE_GRACE_PERIOD
+                    {
+                        return unavailable;
+                    }
+                }
+                Err(problem) => return problem,
+            }
+        }
+    }
+
+    /// Returns a future that yields the stream's `end` frame when the caller loses access, or
+    /// `None` if authentication is disabled.
+    pub fn end_on_revocation(&self, session: SessionId) -> Option<LocalBoxFuture<'static, End>> {
+        self.auth.as_ref()?;
+        let access = self.clone();
+        let end_frame = async move {
+            let problem = access.clone().revoked().await;
+            // The caller was allowed to read this status until a moment ago.
+            let status = access.node.status(session).await.ok();
+            End {
+                reason: EndReason::AccessEnded,
+                detail: problem.detail,
+                iterations: status.as_ref().map_or(0, |status| status.iteration),
+                residual_is_bound: status.as_ref().is_some_and(|status| status.residual_is_bound),
+                residual_norm: status.as_ref().and_then(|status| status.residual_norm),
+                relative_residual: status.as_ref().and_then(|status| status.relative_residual),
+                elapsed_ms: status.as_ref().map_or(0.0, |status| status.elapsed_ms),
+                flops: status.as_ref().map_or(0, |status| status.flops),
+            }
+        };
+        Some(end_frame.boxed_local())
+    }
+
+    /// Creates a signed link that grants read access to `session`, and returns it with its expiry
+    /// in Unix seconds. Returns `None` if authentication is disabled.
+    pub fn create_link(
+        &self,
+        session: SessionId,
+        tenant: &Tenant,
+        lifetime: Duration,
+    ) -> Option<(String, u64)> {
+        let AuthContext { authenticator, identity, .. } = &**self.auth.as_ref()?;
+        Some(authenticator.create_link(session, tenant, lifetime, identity))
+    }
+}
+
+fn decoder_for(node: &Node, state: &AppState) -> Rc<RequestDecoder> {
+    Rc::new(RequestDecoder::new(Arc::clone(&state.decoder_pools), node.clone()))
+}
+
+fn permissions_changed() -> Problem {
+    let detail =
+        "the permissions of the API key or token have changed; send a new request or reconnect";
+    Problem::new(ProblemKind::InvalidCredentials, detail)
+}
+
+/// Middleware that adds the `RateLimit` and `RateLimit-Policy` headers (IETF draft
+/// `ratelimit-headers`, revision 12).
+pub async fn add_rate_limit_headers<B: MessageBody>(
+    request: ServiceRequest,
+    next: Next<B>,
+) -> Result<ServiceResponse<B>, Error> {
+    let mut response = next.call(request).await?;
+    let quota_states = response.request().extensions_mut().remove::<Vec<QuotaState>>();
+    write_rate_limit_headers(response.headers_mut(), &quota_states.unwrap_or_default());
+    Ok(response)
+}
+
+fn write_rate_limit_headers(headers: &mut HeaderMap, quota_states: &[QuotaState]) {
+    if quota_states.is_empty() {
+        return;
+    }
+    let list_header = |format_item: fn(&QuotaState) -> String| {
+        let text = quota_states.iter().map(format_item).collect::<Vec<_>>().join(", ");
+        HeaderValue::from_str(&text).expect("policy names and numbers are valid in a header")
+    };
+    let policies = list_header(|QuotaState { policy, quota, .. }| {
+        format!("\"{policy}\";q={};w={}", quota.requests, quota.window.as_secs())
+    });
+    let usage = list_header(|QuotaState { policy, remaining, full_after, .. }| {
+        format!("\"{policy}\";r={remaining};t={}", full_after.as_secs_f64().ceil())
+    });
+    headers.insert(HeaderName::from_static("ratelimit-policy"), policies);
+    headers.insert(HeaderName::from_static("ratelimit"), usage);
+}

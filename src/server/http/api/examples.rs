@@ -1,0 +1,51 @@
+//! `GET /examples/{file}`: real-world power grids as networks, for the start page and any other
+//! client.
+
+use actix_web::HttpResponse;
+use actix_web::http::Method;
+use actix_web::web::Path;
+
+use crate::http::access::AccessRule;
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::request::SolveRequest;
+
+/// The name and text of each file, which is the body of a request that creates a session.
+const FILES: [(&str, &str); 2] = [
+    ("ieee118.json", include_str!("../../../../scenarios/systems/ieee118.json")),
+    ("case9241pegase.json", include_str!("../../../../scenarios/systems/case9241pegase.json")),
+];
+
+pub const GET_EXAMPLE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/examples/{file}",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(example),
+    operation: |operation| {
+        let schema = operation.components.request::<SolveRequest>();
+        operation
+            .named("getExample", Tag::Server, "Download an example system")
+            .description(&format!("Available files: {}.", file_names().join(", ")))
+            .response(200, "A request that creates the grid as a network, in MW")
+            .content(200, "application/json", schema)
+            .problems(&[ProblemKind::NotFound])
+    },
+};
+
+async fn example(file: Path<String>) -> Result<HttpResponse, HttpProblem> {
+    let found = FILES.into_iter().find(|(name, _)| *name == file.as_str());
+    let (_, text) = found.ok_or_else(|| {
+        Problem::new(ProblemKind::NotFound, "unknown example file")
+            .with_hint(format!("use one of: {}", file_names().join(", ")))
+    })?;
+    Ok(HttpResponse::Ok()
+        .content_type("application/json")
+        .insert_header(("cache-control", "no-cache"))
+        .body(text.trim_end()))
+}
+
+fn file_names() -> [&'static str; FILES.len()] {
+    FILES.map(|(name, _)| name)
+}

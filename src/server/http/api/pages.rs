@@ -1,0 +1,283 @@
+//! Human-readable pages and their scripts: the start page, the status page, the API reference and
+//! the explanations of problem types.
+
+use std::sync::LazyLock;
+
+use actix_web::HttpResponse;
+use actix_web::http::Method;
+use actix_web::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, ContentType};
+use actix_web::web::Path;
+
+use crate::http::access::AccessRule;
+use crate::http::endpoint::Endpoint;
+use crate::http::error::HttpProblem;
+use crate::http::openapi::Tag;
+use crate::http::transport::text_body::static_text_body;
+use crate::protocol::problem::{Problem, ProblemKind};
+
+static START_PAGE: LazyLock<String> =
+    LazyLock::new(|| inline_assets(include_str!("../../../../dashboards/start.html")));
+
+static STATUS_PAGE: LazyLock<String> =
+    LazyLock::new(|| inline_assets(include_str!("../../../../dashboards/status.html")));
+
+/// Replaces the links to scripts and style sheets in `page` with their contents.
+fn inline_assets(page: &str) -> String {
+    ASSETS.iter().fold(page.to_owned(), |page, (file, text)| match file.ends_with(".css") {
+        true => {
+            let link = format!(r#"<link rel="stylesheet" href="{file}">"#);
+            page.replace(&link, &format!("<style>\n{text}</style>"))
+        }
+        false => {
+            let link = format!(r#"<script src="{file}"></script>"#);
+            page.replace(&link, &format!("<script>\n{text}</script>"))
+        }
+    })
+}
+
+/// Expands to the path and contents of a file in `dashboards`.
+macro_rules! asset {
+    ($file:literal) => {
+        ($file, include_str!(concat!("../../../../dashboards/", $file)))
+    };
+}
+
+const ASSETS: [(&str, &str); 19] = [
+    asset!("start/style.css"),
+    asset!("start/dom.js"),
+    asset!("start/format.js"),
+    asset!("start/access.js"),
+    asset!("start/examples.js"),
+    asset!("start/backend.js"),
+    asset!("start/network.js"),
+    asset!("start/picture.js"),
+    asset!("start/chart.js"),
+    asset!("start/session.js"),
+    asset!("start/editor.js"),
+    asset!("start/screening.js"),
+    asset!("start/snippets.js"),
+    asset!("start/upload.js"),
+    asset!("start/session_list.js"),
+    asset!("start/main.js"),
+    asset!("status/style.css"),
+    asset!("status/views.js"),
+    asset!("status/main.js"),
+];
+
+/// Expands to the path and contents of a source file of the JavaScript package.
+macro_rules! module {
+    ($file:literal) => {
+        ($file, include_str!(concat!("../../../../clients/javascript/src/", $file)))
+    };
+}
+
+/// The JavaScript package without `weir.wasm`, so that the server builds with Rust alone.
+const CLIENT_MODULES: &[(&str, &str)] = &[
+    module!("errors.js"),
+    module!("index.js"),
+    module!("input.js"),
+    module!("latest.js"),
+    module!("local.js"),
+    module!("network.js"),
+    module!("remote.js"),
+    module!("remote/encoding.js"),
+    module!("remote/http.js"),
+    module!("remote/live.js"),
+    module!("remote/problems.js"),
+    module!("remote/queries.js"),
+    module!("remote/replica.js"),
+    module!("remote/session.js"),
+    module!("signals.js"),
+    module!("remote/solution.js"),
+    module!("remote/subscription.js"),
+    module!("remote/updates.js"),
+    module!("wasm.js"),
+];
+
+const DOCS_PAGE: &str = include_str!("../../../../dashboards/docs.html");
+
+/// A Content Security Policy that forbids loading anything from other origins.
+const SAME_ORIGIN_CSP: &str = "default-src 'none'; script-src 'self' 'unsafe-inline'; style-src \
+     'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+     frame-ancestors 'none'";
+
+pub const GET_START_PAGE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(start_page),
+    operation: |operation| {
+        operation
+            .named("getStartPage", Tag::Server, "Open the start page")
+            .description(
+                "An interactive dashboard that visualizes live sessions and lets you update them.",
+            )
+            .text(200, "text/html", "The start page")
+    },
+};
+
+pub const HEAD_START_PAGE: Endpoint = Endpoint {
+    method: Method::HEAD,
+    path: "/",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(start_page),
+    operation: |operation| {
+        operation
+            .named("headStartPage", Tag::Server, "Get the start page headers")
+            .description("Like `GET /`, but without a response body.")
+            .response(200, "The page exists")
+    },
+};
+
+async fn start_page() -> HttpResponse {
+    html_response(&START_PAGE)
+}
+
+pub const GET_STATUS_PAGE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/status",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(status_page),
+    operation: |operation| {
+        operation
+            .named("getStatusPage", Tag::Server, "Open the status page")
+            .description(
+                "Shows the alerts, nodes, validators, recent latencies and sessions of the server \
+                 or its cluster. The page asks for an API key if the server requires one.",
+            )
+            .text(200, "text/html", "The status page")
+    },
+};
+
+async fn status_page() -> HttpResponse {
+    html_response(&STATUS_PAGE)
+}
+
+pub const GET_DOCS: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/docs",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(docs),
+    operation: |operation| {
+        operation
+            .named("getDocs", Tag::Server, "Open the API reference")
+            .description(
+                "Serves this reference. It works offline and can send requests to the server.",
+            )
+            .text(200, "text/html", "The API reference")
+    },
+};
+
+async fn docs() -> HttpResponse {
+    html_response(DOCS_PAGE)
+}
+
+pub const GET_DOCS_SCRIPT: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/api/v1/docs/scalar.js",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(docs_script),
+    operation: |operation| {
+        operation
+            .named("getDocsScript", Tag::Server, "Get the API reference script")
+            .description("The Scalar OpenAPI viewer, which is embedded in the server.")
+            .text(200, "text/javascript", "The script")
+    },
+};
+
+async fn docs_script() -> HttpResponse {
+    static SCRIPT: LazyLock<String> = LazyLock::new(|| {
+        let bytes = scalar_api_reference::get_asset("scalar.js");
+        String::from_utf8(bytes.expect("the crate embeds its script")).expect("the script is UTF-8")
+    });
+    HttpResponse::Ok()
+        .content_type("text/javascript; charset=utf-8")
+        .insert_header((CACHE_CONTROL, "max-age=3600"))
+        .body(static_text_body(&SCRIPT))
+}
+
+pub const GET_CLIENT_MODULE: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/client/{path}",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(client_module),
+    operation: |operation| {
+        operation
+            .named("getClientModule", Tag::Server, "Get a module of the JavaScript client")
+            .description(
+                "The ES modules of the `weir-solver` package, whose entry point is `index.js`. The \
+                 WebAssembly solver is not included, so only `connect` works.",
+            )
+            .text(200, "text/javascript", "The module")
+            .problems(&[ProblemKind::NotFound])
+    },
+};
+
+async fn client_module(path: Path<String>) -> Result<HttpResponse, HttpProblem> {
+    let found = CLIENT_MODULES.iter().find(|(file, _)| *file == path.as_str());
+    let (_, text) = found.ok_or_else(|| {
+        Problem::new(ProblemKind::NotFound, "unknown module")
+            .with_hint("import `/client/index.js`; the server does not have `weir.wasm`")
+    })?;
+    Ok(HttpResponse::Ok()
+        .content_type("text/javascript; charset=utf-8")
+        .insert_header((CACHE_CONTROL, "no-cache"))
+        .body(*text))
+}
+
+fn html_response(text: &'static str) -> HttpResponse {
+    HttpResponse::Ok()
+        .insert_header(ContentType::html())
+        .insert_header((CONTENT_SECURITY_POLICY, SAME_ORIGIN_CSP))
+        .body(static_text_body(text))
+}
+
+pub const GET_PROBLEM: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/problems/{code}",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(problem),
+    operation: |operation| {
+        operation
+            .named("getProblem", Tag::Server, "Explain a problem type")
+            .description(
+                "Describes an error and how to fix it. The `type` of every problem document links \
+                 here.",
+            )
+            .text(200, "text/plain", "The explanation")
+            .problems(&[ProblemKind::NotFound])
+    },
+};
+
+async fn problem(code: Path<String>) -> Result<HttpResponse, HttpProblem> {
+    let kind = ProblemKind::ALL.into_iter().find(|kind| kind.code() == code.as_str());
+    let kind = kind.ok_or_else(|| {
+        let known: Vec<&str> = ProblemKind::ALL.into_iter().map(ProblemKind::code).collect();
+        Problem::new(ProblemKind::NotFound, "unknown problem type")
+            .with_hint(format!("use one of: {}", known.join(", ")))
+    })?;
+    let text = format!(
+        "{}\n\n{}\n\nStatus {}, type /problems/{}\n",
+        kind.title(),
+        kind.explanation(),
+        kind.status(),
+        kind.code()
+    );
+    Ok(HttpResponse::Ok().insert_header(ContentType::plaintext()).body(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_inline_all_assets() {
+        let pages = [START_PAGE.as_str(), STATUS_PAGE.as_str()].concat();
+        for link in ["<script src=", r#"<link rel="stylesheet""#] {
+            assert!(!pages.contains(link), "an asset is missing from `ASSETS`");
+        }
+        for (file, text) in ASSETS {
+            assert!(pages.contains(text), "{file} is not inlined");
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The HTTP layer: thin adapters that turn requests into messages for a
+//! [`Node`](crate::node::Node), and frames into bytes. The logic lives in the layers below.
+
+pub mod access;
+pub mod api;
+mod endpoint;
+pub mod error;
+mod middleware;
+mod openapi;
+pub mod request;
+pub mod router;
+pub mod server;
+pub mod state;
+pub mod transport;
+mod websocket;

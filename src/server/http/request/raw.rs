@@ -1,0 +1,244 @@
+//! Decompressed request bodies before parsing, and upper bounds on the memory that parsing needs.
+
+use weir_formats::matrix_file::declared_entries;
+use weir_formats::numpy;
+
+use crate::protocol::json::JsonReader;
+use crate::protocol::network::NetworkParts;
+use crate::protocol::options::RequestOptions;
+use crate::protocol::problem::Problem;
+use crate::protocol::solve::SolveRequest;
+
+/// Memory per JSON array item. An item takes at least two bytes of text and becomes a value and a
+/// CSR index (8 + 4 bytes). Other formats have two or three items per entry and need less per item.
+/// The analysis may transpose the pattern (4 bytes). Each matrix row also has a vector item, whose
+/// unused share covers the per-row data of the analysis.
+const BYTES_PER_ITEM: u64 = 16;
+/// Memory per line of a matrix file. In a symmetric matrix, a line becomes two COO entries (16
+/// bytes each) and then two CSR entries (12 bytes each). The analysis runs after the COO entries
+/// are freed. Harwell-Boeing files have many entries per line, so their declared entry count is
+/// used instead.
+const BYTES_PER_MATRIX_LINE: u64 = 56;
+/// Bytes of decoded memory to reserve per line of an uploaded right-hand side file: one `f64`.
+const BYTES_PER_VECTOR_LINE: u64 = 8;
+/// Memory per line of an edge table, apart from the text of its node names. A line adds an edge,
+/// four COO and four CSR entries, and up to two nodes, each stored in a list and in an index.
+/// Measured: 450 bytes in a grid, and 730 if every line adds two nodes.
+const BYTES_PER_EDGE: u64 = 1_024;
+/// Memory per node of a system of edges. Measured: 220 bytes.
+const BYTES_PER_NODE: u64 = 256;
+/// Memory per JSON array item of `edges`, of which an edge takes at least three. Measured: 88 bytes.
+const BYTES_PER_EDGE_ITEM: u64 = 96;
+/// Memory per JSON array item, and per string, of labels and outputs. Measured: 30 to 52 bytes.
+const BYTES_PER_TERM_ITEM: u64 = 64;
+/// Memory per label or name apart from its text: up to three copies, and an entry in an index.
+const BYTES_PER_STRING: u64 = 192;
+
+/// The unparsed contents of a solve request.
+#[derive(Debug)]
+pub enum RawRequest {
+    /// A JSON body, with the options from the query string.
+    Json(Vec<u8>, RequestOptions),
+    Files {
+        matrix: Vec<u8>,
+        vector: Option<Vec<u8>>,
+        initial_guess: Option<Vec<u8>>,
+        options: RequestOptions,
+    },
+    Network(NetworkParts, RequestOptions),
+}
+
+impl RawRequest {
+    /// Returns an upper bound on the memory for the decoded arrays, in bytes. It counts items
+    /// rather than input bytes, because the shortest tokens expand the most. Takes time linear in
+    /// the input size.
+    pub fn max_decoded_bytes(&self) -> u64 {
+        match self {
+            Self::Json(text, _) => estimate_json_bytes(text),
+            Self::Files { matrix, vector, initial_guess, .. } => {
+                estimate_file_bytes(matrix, vector.as_deref())
+                    + estimate_vector_bytes(initial_guess.as_deref())
+            }
+            Self::Network(NetworkParts { edges, .. }, _) => estimate_table_bytes(edges),
+        }
+    }
+
+    /// Parses the request and frees its text.
+    ///
+    /// # Errors
+    /// Returns a problem that lists every error found.
+    pub fn decode(self) -> Result<SolveRequest, Problem> {
+        match self {
+            Self::Json(text, options) => SolveRequest::from_json_with_options(options, &text),
+            Self::Files { matrix, vector, initial_guess, options } => {
+                let request = SolveRequest::from_files(&matrix, vector.as_deref(), options)?;
+                match initial_guess {
+                    Some(file) => request.with_initial_guess(&file),
+                    None => Ok(request),
+                }
+            }
+            Self::Network(parts, options) => SolveRequest::from_network(&parts, options),
+        }
+    }
+}
+
+/// Returns an upper bound on the memory for the decoded arrays of a JSON text, in bytes.
+pub fn estimate_json_bytes(text: &[u8]) -> u64 {
+    // The letters of a field name can also be spelled with escapes.
+    let markers = [r#""edges""#, r#""labels""#, r#""outputs""#, r#""limits""#, r"\u006", r"\u007"];
+    if markers.iter().all(|it| memchr::memmem::find(text, it.as_bytes()).is_none()) {
+        return BYTES_PER_ITEM * max_json_items(text);
+    }
+    estimate_network_bytes(text)
+        .unwrap_or_else(|| BYTES_PER_NODE * max_json_items(text) + estimate_string_bytes(text))
+}
+
+/// Estimates each field of a JSON object at its own rate. Returns `None` if the text is malformed.
+fn estimate_network_bytes(text: &[u8]) -> Option<u64> {
+    let mut reader = JsonReader::new(std::str::from_utf8(text).ok()?, "");
+    let (mut bytes, mut unknowns, mut bytes_per_unknown) = (0, 0, BYTES_PER_ITEM);
+    let is_object = reader.object("an object", |reader, name| {
+        let start = text.len() - reader.bytes_left();
+        reader.skip()?;
+        let value = &text[start..text.len() - reader.bytes_left()];
+        let (items, name_bytes) = (max_json_items(value), 3 * value.len() as u64);
+        match name {
+            "matrix" => bytes += BYTES_PER_ITEM * items,
+            "vector" => unknowns = items,
+            "edges" => {
+                bytes += BYTES_PER_EDGE_ITEM * items + name_bytes;
+                bytes_per_unknown = BYTES_PER_NODE;
+            }
+            _ => bytes += BYTES_PER_TERM_ITEM * (items + count(value, b'"') / 2) + name_bytes,
+        }
+        Ok(())
+    });
+    is_object.ok()?.then_some(bytes + bytes_per_unknown * unknowns)
+}
+
+/// Returns an upper bound on the memory for the labels and names in a JSON text, in bytes.
+pub(crate) fn estimate_string_bytes(text: &[u8]) -> u64 {
+    BYTES_PER_STRING * count(text, b'"') / 2 + 3 * text.len() as u64
+}
+
+/// Returns an upper bound on the number of array items in a JSON text.
+pub(crate) fn max_json_items(text: &[u8]) -> u64 {
+    1 + count(text, b',')
+}
+
+/// Returns an upper bound on the memory for a decoded matrix file and vector file, in bytes.
+pub fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
+    let entries = match declared_entries(matrix) {
+        Some(declared) => declared,
+        None => 1 + count(matrix, b'\n'),
+    };
+    BYTES_PER_MATRIX_LINE.saturating_mul(entries).saturating_add(estimate_vector_bytes(vector))
+}
+
+/// Returns an upper bound on the memory for a decoded table of edges, in bytes.
+pub fn estimate_table_bytes(edges: &[u8]) -> u64 {
+    // A CSV record can also end with a carriage return alone.
+    let pairs = memchr::memmem::find_iter(edges, b"\r\n").count() as u64;
+    let lines = 1 + count(edges, b'\n') + count(edges, b'\r') - pairs;
+    BYTES_PER_EDGE * lines + 4 * edges.len() as u64
+}
+
+/// Returns an upper bound on the memory for a JSON text as a tree of values, which the MCP SDK
+/// copies while it parses a message.
+pub fn estimate_tree_bytes(text: &[u8]) -> u64 {
+    let containers = count(text, b'[') + count(text, b'{');
+    256 * max_json_items(text) + 1_024 * containers + estimate_string_bytes(text)
+}
+
+fn estimate_vector_bytes(file: Option<&[u8]>) -> u64 {
+    let lines = |file| numpy::declared_entries(file).unwrap_or_else(|| 1 + count(file, b'\n'));
+    BYTES_PER_VECTOR_LINE * file.map_or(0, lines)
+}
+
+fn count(text: &[u8], separator: u8) -> u64 {
+    // The count of a 255-byte chunk fits in a `u8`, which lets the compiler vectorize the loop.
+    let chunks = text.chunks(255);
+    chunks.map(|chunk| u64::from(chunk.iter().map(|&b| u8::from(b == separator)).sum::<u8>())).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_solver::advanced::MatrixArrays;
+
+    use super::*;
+
+    /// Returns the memory used by the arrays of `request` and the CSR matrix built from them.
+    fn actual_bytes(request: &SolveRequest) -> usize {
+        let vectors =
+            8 * (request.vector.len() + request.initial_guess.as_ref().map_or(0, Vec::len));
+        vectors
+            + match &request.arrays {
+                // Converted to CSR in place.
+                MatrixArrays::Dense { values } => 12 * values.len(),
+                MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
+                    4 * (row_pointers.len() + col_indices.len()) + 8 * values.len()
+                }
+                MatrixArrays::CompressedColumns { col_pointers, row_indices, values } => {
+                    4 * (col_pointers.len() + row_indices.len()) + 20 * values.len()
+                }
+                MatrixArrays::Coordinates { values, .. } => 28 * values.len(),
+            }
+    }
+
+    fn check(raw: RawRequest) {
+        let expected = raw.max_decoded_bytes();
+        let actual = actual_bytes(&raw.decode().unwrap()) as u64;
+        assert!(actual <= expected, "used {actual} bytes, estimated {expected}");
+        assert!(expected <= 4 * actual, "used {actual} bytes, estimated {expected}");
+    }
+
+    #[test]
+    fn estimate_covers_densest_inputs() {
+        let ones = |count: usize| vec!["1"; count].join(",");
+        let (flat, vector) = (ones(900), ones(30));
+        let rows = vec![format!("[{}]", ones(30)); 30].join(",");
+        for matrix in [
+            format!("[{rows}]"),
+            format!(r#"{{"rows": 30, "cols": 30, "data": {{"values": [{flat}]}}}}"#),
+            format!(
+                r#"{{"rows": 30, "cols": 30, "data":
+                {{"values": [{flat}], "row_indices": [{flat}], "col_indices": [{flat}]}}}}"#
+            ),
+            format!(
+                r#"{{"rows": 30, "cols": 30, "data":
+                {{"values": [{flat}], "row_indices": [{flat}], "col_pointers": [{vector},1]}}}}"#
+            ),
+        ] {
+            check(RawRequest::Json(
+                format!(r#"{{"matrix": {matrix}, "vector": [{vector}]}}"#).into_bytes(),
+                RequestOptions::default(),
+            ));
+        }
+        let entries: String = (2..=300).map(|row| format!("{row} 1\n")).collect();
+        let header = "%%MatrixMarket matrix coordinate pattern symmetric\n300 300 299\n";
+        check(RawRequest::Files {
+            matrix: format!("{header}{entries}").into_bytes(),
+            vector: Some(b"1\n".repeat(300)),
+            initial_guess: None,
+            options: RequestOptions::default(),
+        });
+        // The strict lower triangle of a 9 × 9 matrix, at one byte per entry.
+        let indices: String =
+            (2..=9).flat_map(|from| from..=9).map(|row: u8| row.to_string()).collect();
+        let header = "Title\n2 1 1 0\nPSA 9 9 36 0\n(10I3) (40I1)\n1 9 16 22 27 31 34 36 37 37\n";
+        check(RawRequest::Files {
+            matrix: format!("{header}{indices}\n").into_bytes(),
+            vector: None,
+            initial_guess: None,
+            options: RequestOptions::default(),
+        });
+    }
+
+    #[test]
+    fn separators_are_counted_across_chunks() {
+        for size in [0, 1, 254, 255, 256, 1_000] {
+            assert_eq!(count(&vec![b','; size], b','), size as u64);
+            assert_eq!(count(&vec![b'.'; size], b','), 0);
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Delivery of a session's frames to its subscribers: publishing, conflation for slow subscribers,
+//! and resumption after a lost connection.
+
+pub mod frame_channel;
+pub mod frame_history;
+mod latest_state;
+pub mod outbound_queue;
+
+pub mod position;
+pub(crate) mod publisher;
+mod selection;
