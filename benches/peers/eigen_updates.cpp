@@ -60,10 +60,10 @@ int main(int argc, char **argv) {
     auto pointers = read<uint32_t>(file, sizes[0] + 1);
     auto columns = read<uint32_t>(file, sizes[1]);
     auto values = read<double>(file, sizes[1]);
-    auto b = read<double>(file, sizes[0]);
+    auto rhs = read<double>(file, sizes[0]);
     std::vector<int> outer(pointers.begin(), pointers.end()), inner(columns.begin(), columns.end());
     Matrix matrix = Eigen::Map<Matrix>(sizes[0], sizes[0], sizes[1], outer.data(), inner.data(), values.data());
-    Vector b = Eigen::Map<Vector>(b.data(), b.size()), x = Vector::Zero(b.size());
+    Vector b = Eigen::Map<Vector>(rhs.data(), rhs.size()), x = Vector::Zero(rhs.size());
     double seconds = atof(argv[2]);
     TimedSolver timed{{}, matrix};
     double started = cpu_seconds();

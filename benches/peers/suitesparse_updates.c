@@ -61,7 +61,7 @@ int main(int argc, char **argv) {
     uint64_t *sizes = read_array(file, 8, 2);
     int n = (int)sizes[0], entries = (int)sizes[1];
     int *pointers = read_array(file, 4, n + 1), *rows = read_array(file, 4, entries);
-    double *values = read_array(file, 8, entries), *b = read_array(file, 8, n);
+    double *values = read_array(file, 8, entries), *rhs = read_array(file, 8, n);
     double *times = malloc(sizeof(double) * batches);
 
     cholmod_common common;
@@ -86,7 +86,7 @@ int main(int argc, char **argv) {
         for (int k = 0; k < BATCH; k++) {
             int row = random_below(n);
             ((int *)pattern->i)[0] = row;
-            ((double *)b->x)[row] = 1e-3 * b[row];
+            ((double *)b->x)[row] = 1e-3 * rhs[row];
             cholmod_solve2(CHOLMOD_A, factor, b, pattern, &x, &reached, &y, &e, &common);
             ((double *)b->x)[row] = 0.0;
         }
@@ -96,9 +96,9 @@ int main(int argc, char **argv) {
 
     int *inverse = malloc(sizeof(int) * n);
     for (int k = 0; k < n; k++) inverse[((int *)factor->Perm)[k]] = k;
-    cholmod_dense *dense_b = cholmod_zeros(n, 1, CHOLMOD_REAL, &common);
-    for (int k = 0; k < n; k++) ((double *)dense_b->x)[k] = b[k];
-    cholmod_dense *permuted = cholmod_solve(CHOLMOD_P, factor, dense_b, &common);
+    cholmod_dense *dense_rhs = cholmod_zeros(n, 1, CHOLMOD_REAL, &common);
+    for (int k = 0; k < n; k++) ((double *)dense_rhs->x)[k] = rhs[k];
+    cholmod_dense *permuted = cholmod_solve(CHOLMOD_P, factor, dense_rhs, &common);
     cholmod_dense *forward = cholmod_solve(CHOLMOD_L, factor, permuted, &common);
     cholmod_dense *delta = cholmod_zeros(n, 1, CHOLMOD_REAL, &common);
     cholmod_sparse *branch = cholmod_allocate_sparse(n, 1, 2, 1, 1, 0, CHOLMOD_REAL, &common);
@@ -137,14 +137,14 @@ int main(int argc, char **argv) {
     int repeats = batches < 200 ? batches : 200;
     double *refactor_times = malloc(sizeof(double) * repeats), *solution = malloc(sizeof(double) * n);
     for (int repeat = 0; repeat < repeats; repeat++) {
-        for (int k = 0; k < n; k++) solution[k] = b[k];
+        for (int k = 0; k < n; k++) solution[k] = rhs[k];
         double started = cpu_seconds();
         klu_tsolve(symbolic, numeric, n, 1, solution, &klu);
         times[repeat] = cpu_seconds() - started;
     }
     double solve = median(times, repeats);
     for (int repeat = 0; repeat < repeats; repeat++) {
-        for (int k = 0; k < n; k++) solution[k] = b[k];
+        for (int k = 0; k < n; k++) solution[k] = rhs[k];
         double started = cpu_seconds();
         if (!klu_refactor(pointers, rows, values, symbolic, numeric, &klu)) return 6;
         klu_tsolve(symbolic, numeric, n, 1, solution, &klu);
