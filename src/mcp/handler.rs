@@ -22,6 +22,7 @@ use crate::mcp::executor::Executor;
 use crate::mcp::files::FileRoot;
 use crate::mcp::output::{describe, shorten, to_result};
 use crate::mcp::pages;
+use crate::mcp::summary::resource_uri;
 use crate::mcp::tool::{Call, Outcome, Tool};
 use crate::mcp::tools::{TOOLS, list_page};
 
@@ -130,7 +131,7 @@ impl ServerHandler for Handler {
         let page = self.run(&context, list).await??;
         let resources = page.sessions.iter().map(|session| {
             let name = session.position().0;
-            Resource::new(pages::uri(name), format!("x of {name}"))
+            Resource::new(resource_uri(name), format!("x of {name}"))
                 .with_mime_type("application/json")
         });
         let mut list = ListResourcesResult::with_all_items(resources.collect());

@@ -13,7 +13,7 @@ use weir_server::protocol::problem::{Problem, ProblemKind};
 use weir_server::session::messages::{ReadResult, Unknowns};
 use weir_solver::ErrorBound;
 
-use crate::mcp::summary;
+use crate::mcp::summary::{self, resource_uri};
 use crate::mcp::tool::{invalid_arguments, session_name};
 
 pub const TEMPLATE: &str = "weir://sessions/{session_id}/x{?start,version}";
@@ -21,10 +21,6 @@ pub const DESCRIPTION: &str = "The solution x of a session, 500 entries at a tim
     `start`. Each page has the URI of the `next` one.";
 /// A number has at most 25 characters with its comma.
 const PAGE_ENTRIES: u32 = 500;
-
-pub fn uri(session: SessionName) -> String {
-    format!("weir://sessions/{session}/x")
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -103,7 +99,7 @@ pub async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
         labels: result.labels.as_deref(),
         // The internal ID cannot refer to a later session of the same name.
         next: (end < unknowns).then(|| {
-            format!("{}?start={end}&version={current}", self::uri(status.internal_id.into()))
+            format!("{}?start={end}&version={current}", resource_uri(status.internal_id.into()))
         }),
     };
     Ok(serde_json::to_string(&page).expect("a page has only string keys"))

@@ -16,7 +16,6 @@ use weir_server::session::messages::{ReadResult, SolutionState, Unknowns};
 use weir_solver::{ErrorBound, Id, MethodName};
 
 use crate::mcp::output::shorten;
-use crate::mcp::pages;
 use crate::mcp::tool::invalid_arguments;
 
 pub const MAX_ENTRIES: usize = 100;
@@ -149,7 +148,7 @@ impl Summary {
             residual: Residual { residual_norm, relative_residual, residual_is_bound, converged },
             error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
             entries: entries(result, &state.x),
-            resource: pages::uri(status.session_id),
+            resource: resource_uri(status.session_id),
             warnings: notes.iter().map(|note| shorten(note)).collect(),
             heading: match selection.0.ids {
                 None if status.unknowns > LARGEST_ENTRIES => "Largest entries",
@@ -208,4 +207,9 @@ impl fmt::Display for Summary {
         write!(f, "{}: {}", self.heading, Vec::from_iter(entries).join(", "))?;
         self.warnings.iter().try_for_each(|warning| write!(f, "\nWarning: {warning}"))
     }
+}
+
+/// Returns the URI of the first page of a session's `x`.
+pub fn resource_uri(session: SessionName) -> String {
+    format!("weir://sessions/{session}/x")
 }
