@@ -73,7 +73,7 @@ fn wrong_declared_archive_sizes_are_rejected() {
 fn files_without_a_system_are_rejected() {
     let b = read_case("b.npy");
     for (file, expected) in [
-        (read_case("changes.npz"), "no array `format`; it contains only `delta_indices`"),
+        (read_case("changes.npz"), "no array `format`; it contains only `b_indices`"),
         // A vector is read as a matrix with one column.
         (b.clone(), "4 (the matrix must be square)"),
         (b[..140].to_vec(), "does not match the data size"),

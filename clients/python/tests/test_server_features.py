@@ -9,12 +9,12 @@ import subprocess
 import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pytest
 import weir
 from helpers import find_binary, start_server
-from nacl.signing import SigningKey
 from weir import aio
 
 pytestmark = pytest.mark.server
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.server
 A, b = np.array([[4.0, 1], [1, 3]]), np.array([1.0, 2])
 
 
-def signer(key: SigningKey) -> Callable[[bytes], bytes]:
+def signer(key: Any) -> Callable[[bytes], bytes]:
     return lambda message: key.sign(message).signature
 
 
@@ -121,6 +121,8 @@ def test_reports_are_aggregated_until_they_are_withdrawn(server: weir.Server) ->
 
 
 def test_signed_reports_are_verified_and_weighted(server: weir.Server) -> None:
+    from nacl.signing import SigningKey  # Not installed where only the in-process tests run.
+
     key, system = SigningKey.generate(), server.live(np.eye(2), b, labels=["a", "é"])
     server.register_agent("north", bytes(key.verify_key))
     system.report("south", [0, 1], 0)
