@@ -193,7 +193,11 @@ fn large_kkt_system_is_not_reported_singular() {
 
 #[test]
 fn regular_block_that_is_singular_to_working_precision_gets_no_small_bound() {
-    for (side, sign) in [(3, 1.0), (3, -1.0), (29, 1.0), (29, -1.0)] {
+    check_bound_of_nearly_singular_block_beside_cube(3);
+}
+
+fn check_bound_of_nearly_singular_block_beside_cube(side: usize) {
+    for sign in [1.0, -1.0] {
         let (a, mut b) = gallery::poisson_3d(side, 1).unwrap().into_parts();
         let n = b.len() as u32;
         let corner = 1.0 + f64::EPSILON;
@@ -205,5 +209,12 @@ fn regular_block_that_is_singular_to_working_precision_gets_no_small_bound() {
         // The exact solution of the block is [2, 0].
         let error = (solution.x[n as usize] - 2.0).abs();
         assert!(error <= solution.accuracy.error_bound.absolute, "side {side}, sign {sign}");
+    }
+}
+
+mod heavy {
+    #[test]
+    fn nearly_singular_block_of_a_large_system_gets_no_small_bound() {
+        super::check_bound_of_nearly_singular_block_beside_cube(29);
     }
 }
