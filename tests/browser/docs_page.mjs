@@ -25,11 +25,10 @@ await withPage(async page => {
   await page.getByRole('button', { name: /Test Request.*post.*solve-stream/i }).click();
   const client = page.getByRole('dialog', { name: 'API Client' });
   await capture('client');
-  const [response] = await Promise.all([
-    page.waitForResponse(response => response.url().includes('/solve-stream')),
-    client.getByRole('button', { name: /^Send/ }).first().click(),
-  ]);
+  await client.getByRole('button', { name: /^Send/ }).first().click();
   await client.getByText('200 OK').first().waitFor();
+  // Chromium does not always keep the body of a streamed response, so this reads what the page displays.
+  await client.getByText('"type": "end"').waitFor();
   await capture('response');
-  return { errors, external_requests, solved: await response.text() };
+  return { errors, external_requests, solved: await client.innerText() };
 }, { viewport: { width: 1400, height: 900 } });

@@ -92,5 +92,5 @@ fn api_reference_works_offline_and_sends_requests() {
     let page = run_in_browser(&server, "docs_page.mjs");
     assert_eq!(page["errors"], json!([]));
     assert_eq!(page["external_requests"], json!([]));
-    assert!(page["solved"].as_str().unwrap().contains(r#""reason":"converged""#), "{page}");
+    assert!(page["solved"].as_str().unwrap().contains(r#""reason": "converged""#), "{page}");
 }
