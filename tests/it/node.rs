@@ -345,6 +345,19 @@ async fn deleted_session_releases_memory_when_its_quantum_completes() {
 }
 
 #[actix_web::test]
+async fn memory_of_a_deleted_session_is_available_to_the_next_request() {
+    let requests =
+        [300; 5].map(|side| subscribed_session(side, MethodName::Jacobi, StreamOptions::default()));
+    let max_memory_bytes = 2 * requests[0].solver.memory_bytes() - 1;
+    let config = NodeConfig { max_memory_bytes, ..NodeConfig::for_cores(2) };
+    let node = Node::launch(&config, NodeId::default());
+    for request in requests {
+        let opened = node.open(request).await.unwrap();
+        node.delete(opened.session).await.unwrap();
+    }
+}
+
+#[actix_web::test]
 async fn elapsed_time_stops_when_session_ends() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let opened =

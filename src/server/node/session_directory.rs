@@ -209,17 +209,10 @@ impl SessionDirectory {
         load
     }
 
-    /// Returns the memory of `pool` that cannot be freed by purging or evicting sessions.
-    fn unreclaimable_bytes(&self, pool: &Pool) -> u64 {
-        let Load { memory_bytes, purgeable_bytes, idle_bytes, evicting_bytes, .. } =
-            self.load(pool);
-        memory_bytes - purgeable_bytes - idle_bytes - evicting_bytes
-    }
-
     fn free_capacity(&self) -> FreeCapacity {
-        let Load { idle_sessions, evicting_sessions, .. } = self.load(&Pool::Node);
-        let active = self.running.saturating_sub(idle_sessions + evicting_sessions);
-        let used_bytes = self.unreclaimable_bytes(&Pool::Node);
+        let load = self.load(&Pool::Node);
+        let active = self.running.saturating_sub(load.idle_sessions + load.evicting_sessions);
+        let used_bytes = load.unreclaimable_bytes();
         FreeCapacity {
             sessions: self.capacity.max_running_sessions.saturating_sub(active) as u64,
             bytes: self.capacity.max_memory_bytes.saturating_sub(used_bytes),
@@ -526,12 +519,13 @@ impl Handler<GetMemoryAllowance> for SessionDirectory {
     type Result = MessageResult<GetMemoryAllowance>;
 
     fn handle(&mut self, message: GetMemoryAllowance, _: &mut Self::Context) -> Self::Result {
-        // The memory of an idle session already counts as reclaimable.
-        let is_active = |entry: &&Entry| !entry.is_evictable() && entry.eviction_waiters.is_none();
+        // The memory of an idle or ending session already counts as reclaimable.
+        let is_active =
+            |it: &&Entry| !it.is_idle && !it.is_terminating() && it.eviction_waiters.is_none();
         let entry = self.sessions.get(&message.0);
         let own = entry.filter(is_active).map_or(0, |it| it.memory_bytes);
         let allowance_in = |pool: Pool| {
-            let others = self.unreclaimable_bytes(&pool).saturating_sub(own);
+            let others = self.load(&pool).unreclaimable_bytes().saturating_sub(own);
             let limit_bytes = self.capacity_of(&pool).max_memory_bytes;
             let free_bytes = limit_bytes.saturating_sub(others);
             MemoryAllowance { free_bytes, limit_bytes, is_quota: pool != Pool::Node }

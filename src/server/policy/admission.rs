@@ -35,6 +35,14 @@ pub struct Load {
     pub releasing_bytes: u64,
 }
 
+impl Load {
+    /// Returns the memory that remains in use after every possible purge, eviction and release.
+    pub fn unreclaimable_bytes(self) -> u64 {
+        let pending_bytes = self.evicting_bytes + self.releasing_bytes;
+        self.memory_bytes - self.purgeable_bytes - self.idle_bytes - pending_bytes
+    }
+}
+
 /// The limits on sessions and memory of a node, or of one tenant on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
@@ -52,9 +60,8 @@ pub enum Admission {
     PurgeOldestEnded,
     /// Evict the idle session that uses the most memory, then retry.
     EvictLargestIdle,
-    /// Try to admit the new session again once another session's eviction, already in progress, has
-    /// freed capacity.
-    AwaitEviction,
+    /// Retry when a session that is ending or being evicted has freed its capacity.
+    AwaitRelease,
     Reject(Overload),
 }
 
@@ -153,7 +160,7 @@ impl MemoryAllowance {
 
 /// Decides whether to admit a new session that needs `needed_bytes` of memory.
 pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
-    let Load { evicting_sessions, idle_sessions, purgeable_bytes, .. } = load;
+    let Load { evicting_sessions, idle_sessions, .. } = load;
     let free_bytes = capacity.max_memory_bytes.saturating_sub(load.memory_bytes);
     let too_many_running = load.running_sessions >= capacity.max_running_sessions;
     let too_many_ended = load.ended_sessions > capacity.max_ended_sessions;
@@ -165,9 +172,8 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     if remaining - idle_sessions >= capacity.max_running_sessions {
         return Admission::Reject(Overload::Sessions { limit: capacity.max_running_sessions });
     }
-    let available_without_eviction =
-        free_bytes.saturating_add(purgeable_bytes + load.evicting_bytes);
-    if needed_bytes > available_without_eviction.saturating_add(load.idle_bytes) {
+    let available_bytes = capacity.max_memory_bytes.saturating_sub(load.unreclaimable_bytes());
+    if needed_bytes > available_bytes {
         return Admission::Reject(Overload::Memory {
             needed_bytes,
             free_bytes,
@@ -177,12 +183,12 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     let needs_space = needed_bytes > free_bytes || too_many_ended;
     if needs_space && load.ended_sessions > 0 {
         Admission::PurgeOldestEnded
-    } else if needed_bytes > available_without_eviction
+    } else if needed_bytes > available_bytes.saturating_sub(load.idle_bytes)
         || remaining >= capacity.max_running_sessions
     {
         Admission::EvictLargestIdle
     } else {
-        Admission::AwaitEviction
+        Admission::AwaitRelease
     }
 }
 
@@ -211,7 +217,7 @@ pub fn decide_after_growth(load: Load, capacity: Capacity) -> GrowthDecision {
         GrowthDecision::AwaitRelease
     } else if retained_bytes - load.purgeable_bytes <= capacity.max_memory_bytes {
         GrowthDecision::PurgeOldestEnded
-    } else if retained_bytes - load.purgeable_bytes - load.idle_bytes <= capacity.max_memory_bytes {
+    } else if load.unreclaimable_bytes() <= capacity.max_memory_bytes {
         GrowthDecision::EvictLargestIdle
     } else {
         GrowthDecision::EndSession
@@ -262,12 +268,30 @@ mod tests {
     fn waits_for_pending_evictions_before_evicting_more() {
         let evicting =
             |load: Load, evicting_bytes| Load { evicting_sessions: 1, evicting_bytes, ..load };
-        check(evicting(node_load(1, 0, 90), 20), Admission::AwaitEviction);
-        check(evicting(node_load(2, 0, 40), 20), Admission::AwaitEviction);
+        check(evicting(node_load(1, 0, 90), 20), Admission::AwaitRelease);
+        check(evicting(node_load(2, 0, 40), 20), Admission::AwaitRelease);
         let load = evicting(node_load(2, 0, 90), 10);
         check(Load { idle_sessions: 1, idle_bytes: 10, ..load }, Admission::EvictLargestIdle);
         let load = evicting(node_load(2, 0, 90), 20);
-        check(Load { idle_sessions: 1, idle_bytes: 10, ..load }, Admission::AwaitEviction);
+        check(Load { idle_sessions: 1, idle_bytes: 10, ..load }, Admission::AwaitRelease);
+    }
+
+    #[test]
+    fn pending_release_delays_admission_without_changing_its_outcome() {
+        for memory_bytes in 20..130 {
+            let after = Load { idle_sessions: 1, idle_bytes: 20, ..node_load(1, 0, memory_bytes) };
+            for releasing_bytes in 1..200 {
+                let memory_bytes = memory_bytes + releasing_bytes;
+                let before = Load { memory_bytes, releasing_bytes, ..after };
+                match admit(after, CAPACITY, 30) {
+                    Admission::Admit if memory_bytes > 70 => check(before, Admission::AwaitRelease),
+                    Admission::Reject(_) => {
+                        assert!(matches!(admit(before, CAPACITY, 30), Admission::Reject(_)))
+                    }
+                    decision => check(before, decision),
+                }
+            }
+        }
     }
 
     fn check_growth(

@@ -1,5 +1,5 @@
-//! Admission control. A new session is admitted, rejected, or queued briefly while idle sessions
-//! are evicted.
+//! Admission control. A new session is admitted, rejected, or queued briefly while other sessions
+//! end or are evicted.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,12 +45,12 @@ struct QueuedOpen {
     reply: oneshot::Sender<OpenResult>,
 }
 
-/// Whether a new session starts now, waits for evictions to free capacity, or is rejected.
+/// Whether a new session starts now, waits for capacity, or is rejected.
 enum AdmissionDecision {
     /// The session starts, with its part of its tenant's stored bytes if it is persisted.
     Admit(Option<Arc<StoredBytes>>),
-    /// The new session is queued, because evictions in progress will free enough capacity in this
-    /// pool, unless a session declines to be evicted.
+    /// The new session is queued, because sessions that are ending or being evicted will free
+    /// enough capacity in this pool, unless one declines to be evicted.
     Wait(Pool),
     Reject(OpenError),
 }
@@ -76,7 +76,7 @@ impl SessionDirectory {
                     Admission::Admit => break,
                     Admission::PurgeOldestEnded => self.purge_oldest_ended(&pool),
                     Admission::EvictLargestIdle => self.evict_largest_idle(&pool),
-                    Admission::AwaitEviction => return Ok(AdmissionDecision::Wait(pool)),
+                    Admission::AwaitRelease => return Ok(AdmissionDecision::Wait(pool)),
                     Admission::Reject(overload) => return Err(pool.error(overload)),
                 }
             }
@@ -129,7 +129,8 @@ impl SessionDirectory {
         let can_adapt = solver.options().method == MethodName::Hybrid;
         let can_wait = checkpoint.is_some() && !can_adapt;
         let free_bytes_in = |pool: &Pool| {
-            let other_sessions_bytes = if can_wait { 0 } else { self.unreclaimable_bytes(pool) };
+            let other_sessions_bytes =
+                if can_wait { 0 } else { self.load(pool).unreclaimable_bytes() };
             let used_bytes = other_sessions_bytes.saturating_add(memory_bytes + vector_bytes);
             self.capacity_of(pool).max_memory_bytes.saturating_sub(used_bytes)
         };

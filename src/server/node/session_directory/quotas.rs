@@ -62,7 +62,7 @@ impl SessionDirectory {
             Admission::Admit
             | Admission::PurgeOldestEnded
             | Admission::EvictLargestIdle
-            | Admission::AwaitEviction => Ok(()),
+            | Admission::AwaitRelease => Ok(()),
         }
     }
 
