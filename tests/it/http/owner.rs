@@ -60,11 +60,16 @@ impl Owner {
         let NodeConfig { stall_timeout, max_session_duration, max_history_bytes, .. } = *node;
         // Responses are charged to the node that sends them.
         let max_request_memory_bytes = node.max_request_memory_bytes;
-        let event_loops = node.event_loops;
+        let NodeConfig { event_loops, session_idle_timeout, .. } = *node;
         let defaults =
             NodeConfig { event_loops, max_request_memory_bytes, ..NodeConfig::for_cores(2) };
-        let forwarded =
-            NodeConfig { stall_timeout, max_session_duration, max_history_bytes, ..defaults };
+        let forwarded = NodeConfig {
+            stall_timeout,
+            max_session_duration,
+            session_idle_timeout,
+            max_history_bytes,
+            ..defaults
+        };
         assert_eq!(
             format!("{node:?}"),
             format!("{forwarded:?}"),
@@ -75,6 +80,7 @@ impl Owner {
             &format!("--http-threads={event_loops}"),
             &format!("--stall-timeout={}ms", stall_timeout.as_millis()),
             &format!("--max-session-duration={}ms", max_session_duration.as_millis()),
+            &format!("--max-idle={}ms", session_idle_timeout.as_millis()),
             &format!("--history-size={max_history_bytes}B"),
         ])
     }
