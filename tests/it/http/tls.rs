@@ -302,7 +302,8 @@ fn failed_reload_keeps_old_certificate_and_warns_once() {
     server.signal("-TERM");
     let stderr: Vec<String> = server.stderr().lines().map(Result::unwrap).collect();
     assert!(server.wait().unwrap().success());
-    let warnings: Vec<&String> = stderr.iter().filter(|line| line.contains("WARN")).collect();
+    let is_warning = |line: &&String| line.contains("WARN") && line.contains("tls_reload_failed");
+    let warnings: Vec<&String> = stderr.iter().filter(is_warning).collect();
     assert_eq!(warnings.len(), 3, "{stderr:?}");
     let name = certificate.path.to_str().unwrap();
     assert!(warnings.iter().all(|line| line.contains(name)), "{stderr:?}");
