@@ -163,7 +163,7 @@ def laplacian(side, dimensions):
 
 @pytest.mark.parametrize(
     "side, dimensions, query",
-    [(34, 3, "method=direct"), (450, 2, "method=direct&live=true"), (400, 2, "live=true"), (450, 2, "method=gmres&restart=60&tolerance=0.9")],
+    [(40, 3, "method=direct"), (450, 2, "method=direct&live=true"), (400, 2, "live=true"), (450, 2, "method=gmres&restart=60&tolerance=0.9")],
 )
 def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, side, dimensions, query):
     container, A = ready(start()), laplacian(side, dimensions)
