@@ -401,7 +401,7 @@ impl Node {
         let shared = store.as_ref().filter(|store| store.is_shared);
         let release_all = shared.map(|store| store.address.clone().recipient());
         let shared = shared.map(|store| store.address.clone().recipient());
-        let names = Arc::new(Names::new(shared));
+        let names = Arc::new(Names::new(index.clone(), shared));
         let delete_stored = store.as_ref().map(|store| store.address.clone().recipient());
         let dependencies = SessionDependencies {
             threads,

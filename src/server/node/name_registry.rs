@@ -17,6 +17,7 @@ use crate::node::messages::SyncName;
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
 use crate::protocol::stream_options::StreamOptions;
+use crate::session::session_index::SessionIndex;
 
 /// Number of released names to remember, in case the store loses their release.
 const MAX_RELEASED: usize = 1_000;
@@ -38,17 +39,19 @@ pub struct Names {
     /// The names of the sessions that this node owns, including evicted ones.
     pub(super) owned: Mutex<BTreeMap<SessionId, (NameKey, Binding)>>,
     released: Mutex<VecDeque<(NameKey, SessionId)>>,
+    resident: SessionIndex,
     pub(super) shared: Option<Recipient<SyncName>>,
     /// The number of resets of the store before the owned names were last verified.
     pub(super) verified_resets: AtomicU64,
 }
 
 impl Names {
-    pub fn new(shared: Option<Recipient<SyncName>>) -> Self {
+    pub fn new(resident: SessionIndex, shared: Option<Recipient<SyncName>>) -> Self {
         Self {
             table: Mutex::default(),
             owned: Mutex::default(),
             released: Mutex::default(),
+            resident,
             shared,
             verified_resets: AtomicU64::default(),
         }
@@ -118,6 +121,10 @@ impl Names {
     /// Frees the name of a session that this node has removed. A shared store is updated in the
     /// background. If that fails, the next client that creates or deletes the name frees it.
     pub fn release(&self, session: SessionId) {
+        // An ended session is retained for some time after its records are deleted.
+        if self.resident.get(session).is_some() {
+            return;
+        }
         let Some((key, _)) = lock(&self.owned).remove(&session) else { return };
         let change = Some(NameChange::Release(session));
         lock(&self.table).apply(&key, change);
