@@ -307,6 +307,9 @@ impl State {
         self.now = now;
         match input {
             Input::Started => self.start(),
+            Input::Updates { updates, reply_to, .. } if updates.is_empty() => {
+                self.on_empty_batch(reply_to)
+            }
             Input::Updates { updates, span, reply_to } => self.on_updates(updates, span, reply_to),
             Input::Feed(request) => self.on_feed(request),
             Input::Query { query, reply_to } => self.on_query(query, reply_to),

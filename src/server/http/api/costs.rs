@@ -7,13 +7,12 @@ mod pending_updates;
 mod stream;
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::time::Duration;
 
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::join_all;
 use serde_json::json;
 
 pub use crate::http::api::costs::pending_updates::{
@@ -59,9 +58,6 @@ const BYTES_PER_ERROR: u64 = 512;
 
 /// How long each batch of an update array waits for capacity in its session's queue.
 const ARRAY_BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Timeout for checking that a session accepts updates before a stream starts.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(20);
 
 pub const UPDATE_COSTS: Endpoint = Endpoint {
     method: Method::POST,
@@ -270,17 +266,12 @@ fn count_unreadable(access: &Access, problem: &Problem) {
 }
 
 /// Checks that `session` accepts updates by sending it an empty batch, so that a stream can fail
-/// before it starts. Rejections are immediate, so a timeout (the session is in a long step) counts
-/// as success.
+/// before it starts.
 async fn check_accepts_updates(access: &Access, session: SessionName) -> Result<(), Problem> {
     let session =
         access.node.resolve(Permission::Change, session).await.map_err(SessionError::from)?;
-    let probe = pin!(access.node.apply_updates(session, vec![]));
-    let timeout = pin!(access.clock.sleep(PROBE_TIMEOUT));
-    match select(probe, timeout).await {
-        Either::Left((result, _)) => Ok(result.map(drop)?),
-        Either::Right(_) => Ok(()),
-    }
+    access.node.apply_updates(session, vec![]).await?;
+    Ok(())
 }
 
 async fn handle_single(

@@ -264,6 +264,17 @@ fn updates_from_disconnected_sender_are_skipped() {
 }
 
 #[test]
+fn empty_batch_does_not_wait_for_a_running_quantum() {
+    let mut session = TestSession::with_system(grid(4), false);
+    let (reply_to, _reply) = oneshot::channel();
+    let update = Input::Updates { updates: vec![cost_update(0)], span: None, reply_to };
+    // These effects are not executed, so the quantum never finishes.
+    drop(session.state.handle(update, session.now));
+    assert!(session.state.lifecycle.solve_mut().is_none(), "the solve is on a worker");
+    assert!(session.apply(&[vec![]])[0].is_ok());
+}
+
+#[test]
 fn updates_apply_during_and_after_failed_background_setup() {
     let mut session = TestSession::with_system(grid_without_proof(), false);
     assert_eq!(session.setups.len(), 1, "the search for a scaling vector runs in the background");

@@ -9,7 +9,7 @@ use crate::runtime::measurement::Measurement;
 use crate::runtime::origin::SpanIds;
 use crate::runtime::storage::StorageError;
 use crate::session::effect::{Effect, Timer, UpdateReply};
-use crate::session::messages::SessionError;
+use crate::session::messages::{SessionError, UpdateVerdicts};
 use crate::session::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
 use crate::session::state::State;
 use crate::session::state::lifecycle::Lifecycle;
@@ -35,6 +35,16 @@ impl State {
             // If the solve is on a worker, the updates go with the next quantum.
             self.request_quantum();
         }
+    }
+
+    /// Tells a client whether the session accepts updates, without waiting for the solver.
+    pub(super) fn on_empty_batch(&mut self, reply_to: oneshot::Sender<UpdateReply>) {
+        let accepted = UpdateVerdicts { verdicts: vec![], persistence: None };
+        let reply = self.update_rejection().map_or(Ok(accepted), Err);
+        if reply.is_ok() {
+            self.record_activity();
+        }
+        self.effects.push(Effect::ReplyToUpdates(reply_to, reply));
     }
 
     /// Returns the error with which the session currently rejects updates, if any.
