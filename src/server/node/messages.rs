@@ -259,7 +259,12 @@ pub struct Drain;
 /// after a lease expiry. The reply is the given session's error in this commit, if any.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<(), StorageError>")]
-pub struct FlushStore(pub SessionId);
+pub struct FlushStore {
+    pub session: SessionId,
+    /// Whether to delete the session in this commit. If the deletion were a separate message, an
+    /// earlier commit could receive its error.
+    pub deletes: bool,
+}
 
 /// SessionDirectory → SessionStore, during a drain: all sessions have ended, so release them for
 /// other nodes to take over.

@@ -650,7 +650,7 @@ impl Node {
             // Once the session replies, it has sent its first checkpoint to the store. Write
             // failures are reported elsewhere.
             let _ = self.status_local(session).await;
-            let _ = store.address.send(FlushStore(session)).await;
+            let _ = store.address.send(FlushStore { session, deletes: false }).await;
             if store.health.oversized().contains(&session) {
                 self.inner.directory.send(DeleteSession(session)).await?;
                 return Err(SessionError::StoreFull.into());

@@ -585,7 +585,10 @@ impl Handler<FlushStore> for SessionStore {
     type Result = Result<(), StorageError>;
 
     fn handle(&mut self, message: FlushStore, ctx: &mut Self::Context) -> Self::Result {
-        self.commit(ctx).remove(&message.0).map_or(Ok(()), Err)
+        if message.deletes {
+            self.handle(DeleteStored(message.session), ctx);
+        }
+        self.commit(ctx).remove(&message.session).map_or(Ok(()), Err)
     }
 }
 

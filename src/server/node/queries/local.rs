@@ -22,9 +22,9 @@ use crate::runtime::storage::StorageError;
 use crate::runtime::traced_message::{Label, Role};
 use crate::session::labels::Labeled;
 use crate::session::messages::{
-    ApplyUpdates, DeleteStored, Export, GetLabels, GetResiduals, GetSessionStatus, OpenError,
-    QueryEntries, QueryError, QueryOutputs, QuerySystem, ReadResult, ReadSolution,
-    RequestCertificate, SessionError, SessionHandle, SolutionError, Unknowns, Verify,
+    ApplyUpdates, Export, GetLabels, GetResiduals, GetSessionStatus, OpenError, QueryEntries,
+    QueryError, QueryOutputs, QuerySystem, ReadResult, ReadSolution, RequestCertificate,
+    SessionError, SessionHandle, SolutionError, Unknowns, Verify,
 };
 use crate::session::query::{NetworkQueryError, SessionPicture};
 use crate::swarm::message::{Query, Reply, Response};
@@ -287,16 +287,11 @@ impl Node {
         loop {
             match self.inner.directory.send(DeleteSession(session)).await? {
                 DeleteOutcome::Deleted => {
-                    if let Some(store) = store
-                        && !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords)
-                    {
-                        // Delete the records now, because the session may take a while to do so
-                        // itself.
-                        store.address.do_send(DeleteStored(session));
-                    }
+                    // Delete the records now, because the session may take a while to do so itself.
+                    let deletes = !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords);
                     // If another node has taken over the session in the meantime, loop to find the
                     // new owner.
-                    if self.flush_deletion(store, session).await? {
+                    if self.flush_deletion(store, FlushStore { session, deletes }).await? {
                         return Ok(());
                     }
                 }
@@ -304,11 +299,11 @@ impl Node {
                 DeleteOutcome::NotFound
                     if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
                 {
-                    self.flush_deletion(store, session).await?;
+                    self.flush_deletion(store, FlushStore { session, deletes: false }).await?;
                     self.find_to_delete(session).await?;
                 }
                 DeleteOutcome::NotFound => {
-                    self.flush_deletion(store, session).await?;
+                    self.flush_deletion(store, FlushStore { session, deletes: false }).await?;
                     return Err(NodeError::UnknownSession(session));
                 }
                 // Retry regardless of how the eviction or restore ends.
@@ -331,10 +326,11 @@ impl Node {
     async fn flush_deletion(
         &self,
         store: Option<&StoreHandle>,
-        session: SessionId,
+        flush: FlushStore,
     ) -> Result<bool, NodeError> {
+        let session = flush.session;
         let flushed = match store {
-            Some(store) => store.address.send(FlushStore(session)).await?,
+            Some(store) => store.address.send(flush).await?,
             None => Ok(()),
         };
         match &flushed {
