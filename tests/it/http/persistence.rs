@@ -336,17 +336,21 @@ fn sessions_and_streams_resume_after_graceful_restart() {
 
     let stream = format!("/api/v1/sessions/{session}/stream");
     let mut frames = get(server.address, &stream).frames();
-    let mut sender = Sender::new(0);
+    let (mut sender, mut was_pending) = (Sender::new(0), false);
     for _ in 0..5 {
         let update = sender.random_update();
         let text = sender.request_body(&session, &update);
         let response = post_json(server.address, "/api/v1/swarm/costs", &text).json();
-        assert_eq!(
-            (&response["status"], &response["durability"], &response["durable_within_ms"]),
-            (&"accepted".into(), &"pending".into(), &50.into())
-        );
+        assert_eq!(response["status"], "accepted");
+        // While a write takes longer than the interval, the response waits for the store.
+        if response["durability"] != "durable" {
+            assert_eq!(response["durability"], "pending");
+            assert_eq!(response["durable_within_ms"], 50);
+            was_pending = true;
+        }
         reference.apply(&update);
     }
+    assert!(was_pending);
     let seen = loop {
         let frame = frames.next().unwrap();
         if frame["settled_version"] == 5 {

@@ -27,7 +27,7 @@ use weir_server::runtime::clock::Clock;
 
 use crate::http::client::get;
 use crate::http::process::Process;
-use crate::http::swarm::node::{IDENTITY, Node, idempotency_key};
+use crate::http::swarm::node::{IDENTITY, Node, eventually, idempotency_key};
 use crate::storage::Redis;
 
 #[test]
@@ -37,7 +37,7 @@ fn update_is_not_reported_pending_while_redis_is_frozen() {
     let node = Node::start(&redis, "");
     let session = node.open(IDENTITY);
     let send = || node.add(&session, json!({})).json()["durability"].clone();
-    assert_eq!(send(), "pending");
+    eventually("the store keeps up", || (send() == "pending").then_some(()));
     redis.signal("-STOP");
     std::thread::scope(|scope| {
         scope.spawn(|| {
