@@ -1,7 +1,7 @@
 """Benchmarks the sequences of sparse systems that real packages solve, such as pandapower, FiPy and QuTiP.
 
 `record` installs the packages into an environment of their own, runs each workload with SciPy, and
-stores its calls of `spsolve`, `splu` and `factorized`. `replay` repeats those calls with each solver,
+stores its calls of the solvers of `scipy.sparse.linalg`. `replay` repeats those calls with each solver,
 and reports the solver's CPU time, without the rest of the program. Every replay runs in a new
 process, so it starts with empty caches. Every answer is checked. `programs` times the whole
 workloads, with and without `python -m weir`.
@@ -12,6 +12,7 @@ from __future__ import annotations
 import common  # isort: skip
 
 import argparse
+import copy
 import functools
 import math
 import multiprocessing
@@ -20,7 +21,8 @@ import subprocess
 import sys
 import tempfile
 import venv
-from collections.abc import Collection
+import warnings
+from collections.abc import Callable, Collection
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from statistics import geometric_mean
@@ -28,11 +30,20 @@ from statistics import geometric_mean
 import numpy as np
 from common import ROOT, digits, timed
 from peers import systems
-from peers.in_process import Cholmod, Klu, Pardiso, has_small_residual, is_symmetric
+from peers.in_process import (
+    TOLERANCE,
+    Cholmod,
+    Klu,
+    Pardiso,
+    has_small_backward_error,
+    has_small_residual,
+    is_symmetric,
+)
 from peers.sequences import DropIn, Live, PlainPardiso, Reuse
+from scipy import sparse
 from scipy.sparse import linalg
 from workloads import recording
-from workloads.programs import WORKLOADS
+from workloads.programs import ILL_CONDITIONED, SENSITIVE_TO_ROUNDING, WORKLOADS
 
 import weir
 
@@ -88,21 +99,46 @@ def calls_of(name: str) -> list[recording.Call]:
     return recording.load(RECORDINGS / f"{name}.npz")
 
 
-def replay(calls: list[recording.Call], solver: DropIn, limit_ms: float = math.inf) -> float | None:
+def dense(values: np.ndarray | sparse.spmatrix) -> np.ndarray:
+    return values.toarray() if sparse.issparse(values) else values
+
+
+def meets_tolerance(call: recording.Call, b: np.ndarray, x: np.ndarray) -> bool:
+    return has_small_residual(call.A, b, x, call.options.get("rtol", TOLERANCE))
+
+
+def is_backward_stable(call: recording.Call, b: np.ndarray, x: np.ndarray) -> bool:
+    return has_small_backward_error(call.A, b, x)
+
+
+def bind(call: recording.Call, solver: DropIn, factor: object) -> Callable[[], object]:
+    """Returns a function that makes the call with the solver, on copies of the arguments."""
+    if call.function == "solve":
+        return functools.partial(factor.solve, solver.prepare_rhs(call.b))
+    function = solver.splu_with_u if call.reads_u else solver.function(call.function)
+    arguments = [solver.prepare(call.A)]
+    if call.b is not None:
+        arguments.append(solver.prepare_rhs(call.b))
+    options = copy.deepcopy(call.options)
+    if factor is not None:
+        options["M"] = linalg.LinearOperator(call.A.shape, factor.solve, dtype=call.A.dtype)
+    return functools.partial(function, *arguments, **options)
+
+
+def replay(
+    calls: list[recording.Call], solver: DropIn, limit_ms: float = math.inf, is_correct: Callable = meets_tolerance
+) -> float | None:
     """Returns the solver's time for all calls in milliseconds, or None once it exceeds the limit."""
     last_use = {call.factor: position for position, call in enumerate(calls)}
     factors, total_ms = {}, 0.0
     for position, call in enumerate(calls):
-        if call.function == "splu":
-            factors[position], ms = timed(solver.splu, solver.prepare(call.A), **call.options)
-        else:
-            if call.function == "spsolve":
-                x, ms = timed(solver.spsolve, solver.prepare(call.A), call.b.copy("F"), **call.options)
-            else:
-                factor = factors.pop(call.factor) if last_use[call.factor] == position else factors[call.factor]
-                x, ms = timed(factor.solve, call.b.copy("F"))
-            if not has_small_residual(call.A, call.b, x.reshape(call.b.shape)):
-                raise WrongAnswer(f"call {position} has a large residual")
+        result, ms = timed(bind(call, solver, factors.get(call.factor)))
+        if call.function in recording.FACTORIZATIONS:
+            factors[position] = result
+        elif not is_correct(call, dense(call.b), dense(result).reshape(call.b.shape)):
+            raise WrongAnswer(f"call {position} has a large residual")
+        if last_use[call.factor] == position:
+            factors.pop(call.factor, None)
         total_ms += ms
         if total_ms > limit_ms:
             return None
@@ -110,9 +146,15 @@ def replay(calls: list[recording.Call], solver: DropIn, limit_ms: float = math.i
 
 
 def replay_in_child(name: str, solver: str, limit_ms: float) -> float | None:
+    warnings.simplefilter("ignore")
+    os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # CHOLMOD prints that a matrix is not positive definite.
     A, b = systems.poisson(10)
     replay([recording.Call("spsolve", A, b=b)], SOLVERS[solver]())  # Loads the library.
-    return replay(calls_of(name), SOLVERS[solver](), limit_ms)
+    is_correct = is_backward_stable if name in ILL_CONDITIONED else meets_tolerance
+    try:
+        return replay(calls_of(name), SOLVERS[solver](), limit_ms, is_correct)
+    except (np.linalg.LinAlgError, weir.WeirError) as error:
+        raise WrongAnswer(str(error)) from None
 
 
 def measure(name: str, solver: str, limit_ms: float) -> float | None:
@@ -124,7 +166,9 @@ def compare(name: str) -> dict:
     calls = calls_of(name)
     matrices = {id(call.A): call.A for call in calls}.values()
     symmetric = all(A.dtype == float and is_symmetric(A) for A in matrices)
-    unsuitable = ("PARDISO",) if symmetric else CHOLESKY  # The symmetric workloads are all positive definite.
+    unsuitable = ["PARDISO"] if symmetric else [*CHOLESKY]
+    if not any(hasattr(weir, call.function) for call in calls if call.function in recording.SCIPY):
+        unsuitable.append("drop-in")  # It would run only SciPy's code, and differ only by noise.
     samples: dict[str, list[float]] = {solver: [] for solver in SOLVERS if solver not in unsuitable}
     active, wrong = list(samples), []
     for _ in range(ROUNDS):
@@ -134,14 +178,18 @@ def compare(name: str) -> dict:
             try:
                 ms = measure(name, solver, 2 * best_ms if solver in WITH_REUSE else math.inf)
             except WrongAnswer as error:
-                if solver in ("SciPy", *VARIANTS):
+                if solver in ("SciPy", "drop-in"):
                     raise SystemExit(f"{solver} returned a wrong answer in {name}: {error}") from None
+                if solver == "PARDISO Cholesky":  # A matrix is not positive definite.
+                    samples["PARDISO"] = []
+                    active.append("PARDISO")
                 wrong.append(solver)
                 ms, samples[solver] = None, []
             samples[solver] += [ms] if ms else []
             if not ms or sum(samples[solver]) > REPEAT_MS:
                 active.remove(solver)
     times = {solver: min(rounds, default=None) for solver, rounds in samples.items()}
+    times.setdefault("drop-in", times["SciPy"])
     common.print_progress(name, {f"weir {it}" if it in VARIANTS else it: ms for it, ms in times.items()})
     return {
         "unknowns": max(A.shape[0] for A in matrices),
@@ -169,16 +217,16 @@ def markdown(results: dict) -> str:
         speedups.append([ms and times["SciPy"] / ms for ms in columns])
         cells = [digits(ms) if ms else "–" for ms in columns]
         cells[2] = common.fastest_cell(reuse)
-        cells[3:] = [f"**{cell}**" if ms > times["SciPy"] else cell for cell, ms in zip(cells[3:], columns[3:])]
+        cells[3:] = [f"**{cell}**" if ms and ms > times["SciPy"] else cell for cell, ms in zip(cells[3:], columns[3:])]
         rows.append([f"`{name}`", *(f"{result[key]:,}" for key in ("unknowns", "matrices", "solves")), *cells])
     means = [[*filter(None, column)] for column in zip(*speedups)]
     means = [f"{geometric_mean(column):.2f}" if column else "–" for column in means]
     rows.append(["speedup over SciPy, geometric mean", "", "", "", *means])
     solvers = "SciPy (ms)", "pypardiso (ms)", "best with reuse (ms)", "weir's drop-ins (ms)", "`weir.live` (ms)"
-    live = geometric_mean(common.speedup(result | {"weir": result["variants"]["live"]}) for result in results.values())
-    summary = (
-        f"{common.summary(list(results.values()), 'workloads')} That is for the drop-ins; `weir.live` has {live:.2f}."
-    )
+    summary = common.summary(list(results.values()), "workloads")
+    live = [result | {"weir": result["variants"]["live"]} for result in results.values() if result["variants"]["live"]]
+    if live:
+        summary += f" That is for the drop-ins; `weir.live` has {geometric_mean(map(common.speedup, live)):.2f}."
     table = common.table(["workload", "unknowns", "matrices", "solves", *solvers], rows)
     return "\n\n".join([summary, table, *common.wrong_answers(results)])
 
@@ -200,7 +248,8 @@ def compare_programs(names: Collection[str]) -> str:
     for name in names:
         rounds = [(run_program(name), run_program(name, "-m", "weir")) for _ in range(2)]
         (plain_ms, expected), (patched_ms, found) = (min(runs, key=lambda run: run[0]) for runs in zip(*rounds))
-        np.testing.assert_allclose(found, expected, rtol=0, atol=1e-6 * np.nanmax(abs(expected)), err_msg=name)
+        if name not in SENSITIVE_TO_ROUNDING:
+            np.testing.assert_allclose(found, expected, rtol=0, atol=1e-6 * np.nanmax(abs(expected)), err_msg=name)
         replays = [[measure(name, solver, math.inf) for solver in ("SciPy", "drop-in")] for _ in range(2)]
         speedups.append([np.divide(*np.min(replays, axis=0)), plain_ms / patched_ms])
         common.print_progress(name, {"SciPy": plain_ms, "weir": patched_ms})
@@ -219,6 +268,7 @@ def main() -> None:
     replaying = commands.add_parser("replay", help=text, description=text)
     common.add_row_options(replaying)
     common.add_run_options(replaying)
+    common.add_store_option(replaying)
     text = "time the whole programs, with and without `python -m weir`"
     common.add_row_options(commands.add_parser("programs", help=text, description=text))
     arguments = parser.parse_args()
@@ -228,7 +278,10 @@ def main() -> None:
         print(compare_programs(common.select(arguments, WORKLOADS)))
     else:
         names = common.select(arguments, WORKLOADS, QUICK if arguments.quick else ())
-        common.show(arguments, "applications", run(names), markdown)
+        results = run(names)
+        common.show(arguments, "applications", results, markdown)
+        if arguments.store:
+            common.store("applications", common.read_results(common.RESULTS)["applications"] | results)
 
 
 if __name__ == "__main__":

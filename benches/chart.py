@@ -5,6 +5,7 @@ import math
 from applications import WITH_REUSE
 
 WIDTH, TOP, ROW, LEFT, RIGHT = 640, 84, 16, 165, 575
+TICKS = 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50, 100
 INK, MUTED, GRID, WEIR, PEER = "#1f2328", "#59636e", "#d1d9e0", "#54aeff", "#953800"
 
 
@@ -42,7 +43,7 @@ def svg(results: dict) -> str:
         bar(16, 34, 62) + text(40, 62, "weir, with unchanged calls"),
         dot(215, 62) + text(225, 62, "best of KLU, CHOLMOD and PARDISO, with handwritten reuse"),
     ]
-    for tick in (it for it in (1, 2, 5, 10, 20, 50) if it <= high):
+    for tick in (ratio for ratio in TICKS if low <= ratio <= high):
         shapes.append(f'<path d="M{position(tick):.0f} {TOP - 12}V{bottom - 8}" stroke="{GRID}"/>')
         shapes.append(text(position(tick), bottom + 7, f"{tick}×", fill=MUTED, anchor="middle"))
     for y, (ratio, peer, name) in zip(range(TOP, bottom, ROW), sorted(rows, reverse=True)):

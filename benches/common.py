@@ -7,9 +7,11 @@ those of other `variants` of weir, in milliseconds. A solver that failed or was 
 import argparse
 import json
 import os
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Collection
+from datetime import datetime, timezone
 from fnmatch import fnmatch
 from pathlib import Path
 from statistics import geometric_mean
@@ -23,6 +25,7 @@ os.environ.update(dict.fromkeys(THREAD_LIMITS.split(), "1"))
 os.environ["OMPI_MCA_ess_singleton_isolated"] = "1"
 
 ROOT = Path(__file__).parents[1]
+RESULTS = ROOT / "benches/results.json"
 COMPARISON_COLUMNS = "weir (ms)", "fastest alternative (ms)", "speedup"
 
 T = TypeVar("T")
@@ -91,7 +94,7 @@ def print_progress(row: str, times: dict[str, float | None]) -> None:
 def wrong_answers(results: dict) -> list[str]:
     """Returns a paragraph that names the alternatives whose answers failed the check, if there are any."""
     cases = [f"{solver} in `{name}`" for name, result in results.items() for solver in result["wrong"]]
-    return [f"Excluded for a wrong answer: {', '.join(cases)}."] if cases else []
+    return [f"Excluded for an error or a wrong answer: {', '.join(cases)}."] if cases else []
 
 
 def changes(stored: dict, results: dict) -> str:
@@ -102,6 +105,7 @@ def changes(stored: dict, results: dict) -> str:
             f"`{name}` {variant}".strip(): (ms, fastest(result["alternatives"])[1] / ms)
             for name, result in results.items()
             for variant, ms in (result.get("variants") or {"": result["weir"]}).items()
+            if ms
         }
 
     before, rows, ratios = rows_of(stored), [], []
@@ -126,7 +130,8 @@ def changes(stored: dict, results: dict) -> str:
 def read_results(path: str | Path) -> dict:
     try:
         results = json.loads(Path(path).read_text())
-        if [changes(results[part], {}) for part in results.keys() & {"applications", "cold", "loop", "what_if"}]:
+        parts = results.keys() & {"applications", "cold", "loop", "what_if"}
+        if [changes(results[part], {}) for part in parts] or "matrices" in results:
             return results
     except OSError as error:
         raise argparse.ArgumentTypeError(f"cannot read {path}: {error.strerror}") from None
@@ -140,6 +145,19 @@ def write_results(path: Path, results: dict) -> None:
     path.write_text(json.dumps(rounded, indent=1, ensure_ascii=False) + "\n")
 
 
+def today() -> str:
+    return datetime.now(timezone.utc).date().isoformat()
+
+
+def store(part: str, results: dict) -> None:
+    """Replaces one part of the stored results, and redraws the benchmark page and the chart."""
+    stored = read_results(RESULTS)
+    stored[part] = results
+    stored["setup"]["measured_separately"][part] = today()
+    write_results(RESULTS, stored)
+    subprocess.run([sys.executable, ROOT / "benches/report.py", "--redraw"], check=True)
+
+
 def output_path(path: str) -> Path:
     file = Path(path).resolve()
     if file.is_dir() or not file.parent.is_dir() or not os.access(file.parent, os.W_OK):
@@ -149,10 +167,18 @@ def output_path(path: str) -> Path:
 
 def add_run_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--quick", action="store_true", help="run a representative subset of the rows")
+    add_result_options(parser)
+
+
+def add_result_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--compare", type=read_results, metavar="FILE", help="print each row's change against stored results"
     )
     parser.add_argument("--save", type=output_path, metavar="FILE", help="store the results, for a later --compare")
+
+
+def add_store_option(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--store", action="store_true", help="update benches/results.json and the benchmark page")
 
 
 def add_row_options(parser: argparse.ArgumentParser) -> None:
@@ -175,8 +201,14 @@ def select(arguments: argparse.Namespace, names: Collection[str], quick: Collect
     return selected
 
 
-def show(arguments: argparse.Namespace, part: str, results: dict, markdown: Callable[[dict], str]) -> None:
+def show(
+    arguments: argparse.Namespace,
+    part: str,
+    results: dict,
+    markdown: Callable[[dict], str],
+    compare: Callable[[dict, dict], str] = changes,
+) -> None:
     """Prints the results of one part of the report, and applies --save and --compare."""
-    print(changes(arguments.compare.get(part, {}), results) if arguments.compare else markdown(results))
+    print(compare(arguments.compare.get(part, {}), results) if arguments.compare else markdown(results))
     if arguments.save:
         write_results(arguments.save, {part: results})

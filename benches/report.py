@@ -1,17 +1,19 @@
 """Runs the benchmarks of docs/reference/benchmarks.md, and regenerates its tables and the README's chart.
 
 A full run stores its raw results in benches/results.json. With --quick, --compare or --save, the
-repository is left unchanged. The benchmark page lists the requirements.
+repository is left unchanged. The benchmark page lists the requirements. The real matrices are not in
+the repository, so their stored results are retained unless --matrices names a folder.
 """
 
 import argparse
+import multiprocessing
 import os
 import platform
 import re
 import shlex
 import shutil
 import time
-from datetime import datetime, timezone
+from concurrent.futures import ProcessPoolExecutor
 from importlib.metadata import version
 from pathlib import Path
 
@@ -22,11 +24,11 @@ import cold
 import common
 import load_profile
 import loop
+import matrices
 import n1
-from common import ROOT
+from common import RESULTS, ROOT
 from peers.in_process import library_versions
 
-RESULTS = ROOT / "benches/results.json"
 PAGE = ROOT / "docs/reference/benchmarks.md"
 CHART = ROOT / "docs/images/speed.svg"
 PACKAGES = {
@@ -39,19 +41,29 @@ PACKAGES = {
 }
 # Applications and cold solves fork, so they run before this process has used any solver.
 PYTHON_PARTS = {"applications": applications, "cold": cold, "loop": loop}
-PARTS = PYTHON_PARTS | {"what_if": n1, "server": load_profile}
+PARTS = PYTHON_PARTS | {"matrices": matrices, "what_if": n1, "server": load_profile}
+CHANGES = {"matrices": matrices.changes, "server": load_profile.changes}
+"""The parts that `common.changes` cannot compare."""
 
 
-def run(server_bench: str) -> dict:
+def run_matrices(sequences: dict[str, list[Path]]) -> dict:
+    """Measures the real matrices in a child process, because that both forks and uses the solvers."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as process:
+        return process.submit(matrices.run, sequences).result()
+
+
+def run(server_bench: str, sequences: dict[str, list[Path]] | None) -> dict:
     hints = {n1.SERVER: "run `cargo build --release`", "redis-server": "install it"}
     for program, hint in (hints | dict.fromkeys(shlex.split(server_bench)[:1], "see --server-bench")).items():
         if not shutil.which(program):
             raise SystemExit(f"{program} is missing; {hint}")
     started = time.monotonic()
-    results = {name: part.run() for name, part in PYTHON_PARTS.items()}
+    results = {"matrices": run_matrices(sequences)} if sequences else {}
+    results |= {name: part.run() for name, part in PYTHON_PARTS.items()}
     results |= {"what_if": n1.run(), "server": load_profile.run(server_bench)}
     results["setup"] = {
-        "date": datetime.now(timezone.utc).date().isoformat(),
+        "date": common.today(),
+        "measured_separately": {},
         "minutes": round((time.monotonic() - started) / 60),
         "cpu": re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())[1],
         "cores": os.cpu_count(),
@@ -62,10 +74,20 @@ def run(server_bench: str) -> dict:
     return results
 
 
+def retain_matrices(results: dict, stored: dict) -> None:
+    """Adds the stored results of the real matrices, and their date, to a run that has none."""
+    if "matrices" not in results:
+        results["matrices"] = stored["matrices"]
+        date = stored["setup"]["measured_separately"].get("matrices", stored["setup"]["date"])
+        results["setup"]["measured_separately"]["matrices"] = date
+
+
 def describe(setup: dict) -> str:
     versions = ", ".join(f"{name} {number}" for name, number in setup["versions"].items())
     machine = f"{setup['cores']} cores ({setup['cpu']})"
-    return f"The run took {setup['minutes']} minutes on {setup['date']}, on {machine}. Versions: {versions}."
+    text = f"The run took {setup['minutes']} minutes on {setup['date']}, on {machine}. Versions: {versions}."
+    separate = ", ".join(f"the {part} on {date}" for part, date in setup["measured_separately"].items())
+    return f"{text} Measured separately: {separate}." if separate else text
 
 
 def write_page(results: dict) -> None:
@@ -78,8 +100,8 @@ def write_page(results: dict) -> None:
 
 
 def print_results(results: dict, stored: dict | None) -> None:
-    for name in filter(results.get, ["server", "what_if", *PYTHON_PARTS]):
-        changes = load_profile.changes if name == "server" else common.changes
+    for name in filter(results.get, ["server", "what_if", "matrices", *PYTHON_PARTS]):
+        changes = CHANGES.get(name, common.changes)
         table = changes(stored.get(name, {}), results[name]) if stored else PARTS[name].markdown(results[name])
         print(f"## {name}\n\n{table}\n")
 
@@ -91,7 +113,12 @@ def main() -> None:
     parser.add_argument(
         "--server-bench", default=load_profile.COMMAND, metavar="COMMAND", help="runs the server benchmark: %(default)s"
     )
+    parser.add_argument(
+        "--matrices", type=matrices.sequences_in, metavar="FOLDER", help="also measure the real matrices in this folder"
+    )
     arguments = parser.parse_args()
+    if arguments.matrices and (arguments.redraw or arguments.quick):
+        parser.error("--matrices needs a full run; use benches/matrices.py to measure only them")
     if arguments.redraw and arguments.quick:
         parser.error("--redraw measures nothing, so it cannot be combined with --quick")
     os.chdir(ROOT)
@@ -100,12 +127,13 @@ def main() -> None:
     elif arguments.quick:
         results = {name: part.run(part.QUICK) for name, part in PYTHON_PARTS.items()}
     else:
-        results = run(arguments.server_bench)
+        results = run(arguments.server_bench, arguments.matrices)
     if arguments.save:
         common.write_results(arguments.save, results)
     if arguments.quick or arguments.compare or arguments.save:
         print_results(results, arguments.compare)
     else:
+        retain_matrices(results, common.read_results(RESULTS))
         common.write_results(RESULTS, results)
         results = common.read_results(RESULTS)  # Rounded, so that --redraw gives the same page.
         write_page(results)

@@ -2,7 +2,7 @@
 
 A direct solver analyzes and factorizes a CSR matrix when it is created. `refactorize` takes new
 values on the same pattern, and `solve` takes b of shape (n,), or (n, k) in Fortran order.
-A and b have the same type, which may be complex except for CHOLMOD and PETSc.
+A and b have the same type, which may be complex except for CHOLMOD, UMFPACK and PETSc.
 """
 
 from __future__ import annotations
@@ -19,11 +19,16 @@ from scipy import sparse
 from scipy.sparse import linalg
 
 TOLERANCE = 1e-8
+BACKWARD_TOLERANCE = 1e-12
 MAX_ITERATIONS = 5_000
 COMMON_BYTES = 8192
 """More than the size of SuiteSparse's settings structures."""
 KLU_SCALE_OFFSET = 48
 """The position of `scale` in `klu_common`."""
+UMFPACK_CONTROL, UMFPACK_IRSTEP = 20, 7
+"""The length of UMFPACK's settings, and the position of its limit on refinement steps."""
+UMFPACK_AT = 1
+"""The transposed system, for `umfpack_di_solve`."""
 SOR_LOCAL_FORWARD_SWEEP = 4
 CHOLMOD_A, CHOLMOD_DLT, CHOLMOD_L = 0, 3, 4
 """The systems that `cholmod_solve2` solves."""
@@ -34,9 +39,15 @@ def is_symmetric(A: sparse.csr_array) -> bool:
     return bool(abs(A - A.T).max() <= 1e-14 * abs(A.data).max())
 
 
-def has_small_residual(A: sparse.csr_array, b: np.ndarray, x: np.ndarray) -> bool:
+def has_small_residual(A: sparse.csr_array, b: np.ndarray, x: np.ndarray, tolerance: float = TOLERANCE) -> bool:
     norms = functools.partial(np.linalg.norm, axis=0)
-    return bool(np.all(norms(b - A @ x) <= 10 * TOLERANCE * norms(b)))
+    return bool(np.all(norms(b - A @ x) <= 10 * tolerance * norms(b)))
+
+
+def has_small_backward_error(A: sparse.csr_array, b: np.ndarray, x: np.ndarray) -> bool:
+    """Checks a solution of a system that is too ill-conditioned for a small residual."""
+    scale = linalg.norm(A, np.inf) * abs(x).max(axis=0) + abs(b).max(axis=0)
+    return bool(np.isfinite(x).all() and np.all(abs(b - A @ x).max(axis=0) <= BACKWARD_TOLERANCE * scale))
 
 
 def library_versions() -> dict[str, str]:
@@ -197,6 +208,34 @@ class Klu:
     def solve(self, b: np.ndarray) -> np.ndarray:
         x, n = b.copy("F"), self.order
         self._solve(self.symbolic, self.numeric, n, x.size // n, _address(x), *self.conjugate, self.common)
+        return x
+
+
+class Umfpack:
+    """UMFPACK without iterative refinement. It reads CSR as the transpose in CSC."""
+
+    def __init__(self, A: sparse.csr_array) -> None:
+        self.umfpack = _load("umfpack")
+        self.control = (c_double * UMFPACK_CONTROL)()
+        self.umfpack.umfpack_di_defaults(self.control)
+        self.control[UMFPACK_IRSTEP] = 0
+        self.symbolic, self.numeric = c_void_p(), c_void_p()
+        arrays = map(_address, (A.indptr, A.indices, A.data))
+        self.umfpack.umfpack_di_symbolic(*A.shape, *arrays, byref(self.symbolic), self.control, None)
+        self.refactorize(A)
+        weakref.finalize(self, self.umfpack.umfpack_di_free_symbolic, byref(self.symbolic))
+        weakref.finalize(self, self.umfpack.umfpack_di_free_numeric, byref(self.numeric))
+
+    def refactorize(self, A: sparse.csr_array) -> None:
+        self.umfpack.umfpack_di_free_numeric(byref(self.numeric))
+        arrays = map(_address, (A.indptr, A.indices, A.data))
+        self.umfpack.umfpack_di_numeric(*arrays, self.symbolic, byref(self.numeric), self.control, None)
+
+    def solve(self, b: np.ndarray) -> np.ndarray:
+        """Solves for one right-hand side."""
+        x = np.zeros_like(b)
+        vectors = _address(x), _address(b)
+        self.umfpack.umfpack_di_solve(UMFPACK_AT, None, None, None, *vectors, self.numeric, self.control, None)
         return x
 
 

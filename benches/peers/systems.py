@@ -30,6 +30,15 @@ def on_pattern(A: sparse.sparray, pattern: sparse.csr_array) -> sparse.csr_array
     return sparse.csr_array((values, pattern.indices, pattern.indptr), pattern.shape)
 
 
+def with_diagonal(A: sparse.csr_array) -> sparse.csr_array:
+    """Stores the whole diagonal, as PARDISO requires for a symmetric matrix."""
+    entries = A.tocoo()
+    diagonal = np.arange(A.shape[0])
+    positions = np.append(entries.row, diagonal), np.append(entries.col, diagonal)
+    values = np.append(entries.data, np.zeros(len(diagonal)))
+    return canonical(sparse.coo_array((values, positions), A.shape))[0]
+
+
 def _stencil(side: int, west: float = 0, south: float = 0) -> sparse.csr_array:
     """Returns the 5-point Laplacian on a square grid, plus upwind convection."""
     lines = [

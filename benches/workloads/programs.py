@@ -13,6 +13,10 @@ from scipy import sparse
 from scipy.sparse import linalg
 
 WORKLOADS = {}
+ILL_CONDITIONED = "openmdao_beam", "sklearn_lle"
+"""Even SciPy's solutions have large residuals in these workloads."""
+SENSITIVE_TO_ROUNDING = ("openmdao_beam",)
+"""The optimizer stops before it converges, so its result differs between solvers."""
 
 
 def workload(function):
@@ -421,5 +425,198 @@ def simpeg_resistivity():
             gradient = simulation.Jtvec(model, (simulation.dpred(model, fields) - observed) / observed**2, fields)
             model = model - 0.1 * gradient / abs(gradient).max()
         return model
+
+    return run
+
+
+@workload
+def openmdao_beam():
+    """20 iterations of sizing a cantilever of 100 elements for five load cases, with adjoint gradients."""
+    import openmdao.api as om
+    from openmdao.test_suite.test_examples.beam_optimization.multipoint_beam_group import MultipointBeamGroup
+
+    def run():
+        group = MultipointBeamGroup(E=1.0, L=1.0, b=0.1, volume=0.01, num_elements=100, num_cp=10, num_load_cases=5)
+        problem = om.Problem(model=group, reports=False)
+        problem.driver = om.ScipyOptimizeDriver(optimizer="SLSQP", maxiter=20, disp=False)
+        problem.setup()
+        problem.run_driver()
+        return problem["interp.h"].copy()
+
+    return run
+
+
+def bumpy_sphere(subdivisions):
+    import trimesh
+
+    mesh = trimesh.creation.icosphere(subdivisions)
+    x, y, z = mesh.vertices.T
+    radius = 1 + 0.2 * np.sin(4 * x) * np.cos(3 * y) + 0.1 * np.sin(7 * z + x)
+    return np.array(mesh.vertices) * radius[:, None] * [1.4, 1.0, 0.8], np.array(mesh.faces)
+
+
+@workload
+def lapy_geodesics():
+    """Geodesic distances from three vertices by the heat method. Its Poisson problem has no boundary."""
+    from lapy import TriaMesh, diffgeo, heat
+
+    mesh = TriaMesh(*bumpy_sphere(5))
+    return lambda: [diffgeo.compute_geodesic_f(mesh, heat.diffusion(mesh, [k], m=1.0)) for k in (0, 500, 7000)]
+
+
+@workload
+def sklearn_lle():
+    """Locally linear embedding of 6,000 points: eigsh in shift-invert mode at 0, on a singular matrix."""
+    from sklearn.datasets import make_swiss_roll
+    from sklearn.manifold import LocallyLinearEmbedding
+
+    points = make_swiss_roll(6_000, noise=0.1, random_state=0)[0]
+    return lambda: abs(LocallyLinearEmbedding(n_neighbors=12, random_state=0).fit_transform(points))
+
+
+@workload
+def spreg_lag():
+    """Maximum likelihood for a spatial lag model of 900 regions, with log-determinants from `splu(A).U`."""
+    import libpysal
+    import spreg
+
+    weights, random = libpysal.weights.lat2W(30, 30, rook=False), np.random.default_rng(0)
+    weights.transform = "r"
+    X = random.normal(size=(900, 3))
+    noisy = X @ [1, -0.5, 0.3] + random.normal(size=900)
+    y = linalg.spsolve(sparse.identity(900, format="csr") - 0.6 * weights.sparse, noisy)[:, None]
+
+    def run():
+        model = spreg.ML_Lag(y, X, weights, method="LU", spat_impacts=None)
+        return [model.betas.ravel(), model.std_err]
+
+    return run
+
+
+@workload
+def integrate_bvp():
+    """Continuation of a boundary layer flow in 40 steps with `solve_bvp`, on 2,000 nodes."""
+    from scipy.integrate import solve_bvp
+
+    def run():
+        x = np.linspace(0, 10, 2000)
+        y, shear = np.array([x - 1 + np.exp(-x), 1 - np.exp(-x), np.exp(-x)]), []
+        for beta in np.linspace(1, -0.18, 40):
+            result = solve_bvp(
+                lambda x, f, beta=beta: np.array([f[1], f[2], -f[0] * f[2] - beta * (1 - f[1] ** 2)]),
+                lambda start, end: np.array([start[0], start[1], end[1] - 1]),
+                x,
+                y,
+                tol=1e-6,
+                max_nodes=20_000,
+            )
+            x, y = result.x, result.y
+            shear.append(y[2, 0])
+        return shear
+
+    return run
+
+
+def blobs(shape, seed=0):
+    from scipy import ndimage
+
+    field = ndimage.gaussian_filter(np.random.default_rng(seed).normal(size=shape), 4)
+    return field / field.std()
+
+
+@workload
+def skimage_walker():
+    """Random walker segmentation of 300 × 300 pixels into three classes, with the default of CG and Jacobi."""
+    from skimage.segmentation import random_walker
+
+    classes, random = np.digitize(blobs((300, 300)), [-0.5, 0.5]), np.random.default_rng(1)
+    image = classes + random.normal(0, 0.25, classes.shape)
+    seeds = np.where(random.random(classes.shape) < 0.005, classes + 1, 0)
+    return lambda: random_walker(image, seeds, return_full_prob=True)
+
+
+def aquifer(size):
+    import discretize
+
+    mesh = discretize.TensorMesh([size] * 3)
+    mesh.set_cell_gradient_BC("dirichlet")
+    conductivity = sparse.diags(mesh.average_cell_to_face @ np.exp(1.5 * blobs((size,) * 3).ravel()))
+    well = 1.0 * (np.linalg.norm(mesh.cell_centers - 0.5, axis=1) < 0.1)
+    return mesh, conductivity, well
+
+
+@workload
+def discretize_groundwater():
+    """Ten time steps of pumping from an aquifer of 30³ cells, by CG with Jacobi from the previous solution."""
+    mesh, conductivity, well = aquifer(30)
+
+    def run():
+        A = (200 * sparse.identity(mesh.n_cells) - mesh.face_divergence @ conductivity @ mesh.cell_gradient).tocsr()
+        jacobi, head = sparse.diags(1 / A.diagonal()), np.zeros(mesh.n_cells)
+        for _ in range(10):
+            head, failed = linalg.cg(A, 200 * head - well, x0=head, rtol=1e-8, M=jacobi)
+            assert not failed
+        return head
+
+    return run
+
+
+@workload
+def discretize_transport():
+    """Five time steps of a plume in a drift on 30³ cells, by BiCGStab without a preconditioner."""
+    mesh, conductivity, well = aquifer(30)
+
+    def run():
+        drift = sparse.diags(mesh.face_normals @ [1.0, 0.3, 0]) @ mesh.average_cell_to_face
+        flux = drift - 0.03 * conductivity @ mesh.cell_gradient
+        A, plume = (20 * sparse.identity(mesh.n_cells) + mesh.face_divergence @ flux).tocsr(), well
+        for _ in range(5):
+            plume, failed = linalg.bicgstab(A, 20 * plume, x0=plume, rtol=1e-8)
+            assert not failed
+        return plume
+
+    return run
+
+
+@workload
+def discretize_pollutant():
+    """Steady concentrations from six sources in a wind on 160 × 160 cells, by GMRES with one `spilu`."""
+    import discretize
+
+    mesh = discretize.TensorMesh([160, 160])
+    mesh.set_cell_gradient_BC("dirichlet")
+    wind = np.sum(mesh.face_normals * np.c_[mesh.faces[:, 1], 0.3 * np.sin(6 * mesh.faces[:, 0])], axis=1)
+    spots = np.random.default_rng(0).uniform(0.1, 0.9, (6, 2))
+    sources = [1.0 * (np.linalg.norm(mesh.cell_centers - spot, axis=1) < 0.03) for spot in spots]
+
+    def run():
+        flux = sparse.diags(wind) @ mesh.average_cell_to_face - 0.02 * mesh.cell_gradient
+        A = (mesh.face_divergence @ flux).tocsc()
+        M = linalg.LinearOperator(A.shape, linalg.spilu(A).solve)
+        results = [linalg.gmres(A, source, rtol=1e-8, M=M) for source in sources]
+        assert not any(failed for _, failed in results)
+        return [x for x, _ in results]
+
+    return run
+
+
+@workload
+def river_routing():
+    """200 steps of Muskingum routing through 20,000 reaches, with `spsolve_triangular`."""
+    random, n = np.random.default_rng(0), 20_000
+    downstream = np.minimum(np.arange(n - 1) + random.geometric(0.02, n - 1), n - 1)
+    inflow = sparse.csr_array((np.ones(n - 1), (downstream, np.arange(n - 1))), (n, n))
+    travel = random.uniform(0.8, 2, n)
+    c1, c2, c3 = np.array([0.5 - 0.2 * travel, 0.5 + 0.2 * travel, 0.8 * travel - 0.5]) / (0.8 * travel + 0.5)
+    A = sparse.csr_array(sparse.eye_array(n) - sparse.diags_array(c1) @ inflow)
+    A.indices, A.indptr = sparse.safely_cast_index_arrays(A)  # SciPy 1.16 needs 32-bit indices.
+    runoff = random.random(n)
+
+    def run():
+        flow = np.zeros(n)
+        for step in range(200):
+            lateral = (c1 + c2) * runoff * (1 + np.sin(step / 20))
+            flow = linalg.spsolve_triangular(A, c2 * (inflow @ flow) + c3 * flow + lateral, lower=True)
+        return flow
 
     return run

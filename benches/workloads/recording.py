@@ -1,4 +1,4 @@
-"""Records the calls of SciPy's sparse direct solvers that a workload makes, and reads them back.
+"""Records the calls of SciPy's sparse solvers that a workload makes, and reads them back.
 
 `applications.py record` runs this module in the environment of the workloads:
 
@@ -14,6 +14,7 @@ import sys
 import warnings
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -23,20 +24,46 @@ from scipy.sparse import linalg
 
 from .programs import WORKLOADS
 
-SCIPY = {name: getattr(linalg, name) for name in ("spsolve", "splu", "factorized")}
+FACTORIZATIONS = "splu", "spilu"
+KRYLOV = "cg", "bicgstab", "gmres"
+SCIPY = {
+    name: getattr(linalg, name) for name in ("spsolve", "spsolve_triangular", "factorized", *FACTORIZATIONS, *KRYLOV)
+}
+
+Matrix = sparse.csr_matrix | sparse.csc_matrix | sparse.dia_matrix
 
 
 @dataclass
 class Call:
-    """A call of `spsolve(A, b)`, of `splu(A)`, or of `solve(b)` on the result of an `splu`."""
+    """A call of a function of `scipy.sparse.linalg`, or of `solve(b)` on the result of an `splu`."""
 
     function: str
-    A: sparse.csr_matrix | sparse.csc_matrix
+    A: Matrix
     """The same object in all calls with equal matrices."""
     options: dict = field(default_factory=dict)
     factor: int | None = None
-    """For `solve`, the position of its `splu` among the calls."""
-    b: np.ndarray | None = None
+    """The position among the calls of the `splu` of a `solve`, or of the `spilu` that preconditions a Krylov solver."""
+    b: np.ndarray | Matrix | None = None
+    reads_u: bool = False
+    """For `splu`, whether the program reads the factor U."""
+
+
+class RecordedFactor:
+    """The result of an `splu` in a workload."""
+
+    def __init__(self, recorder: Recorder, position: int, factor: linalg.SuperLU) -> None:
+        self.recorder, self.position, self.factor = recorder, position, factor
+
+    @property
+    def U(self):
+        self.recorder.calls[self.position]["reads_u"] = True
+        return self.factor.U
+
+    def solve(self, b, trans="N"):
+        if trans != "N":
+            raise NotImplementedError("transposed solves are not recorded")
+        self.recorder.add_solve(self.position, b)
+        return self.factor.solve(b)
 
 
 class Recorder:
@@ -44,26 +71,67 @@ class Recorder:
 
     def __init__(self) -> None:
         self.arrays, self.calls = {}, []
+        self.is_in_spsolve = False
+        self.applied_spilu: int | None = None
+        for function in KRYLOV:
+            setattr(self, function, partial(self._iterate, function))
 
     def spsolve(self, A, b, **options):
-        self.calls.append({"function": "spsolve", "A": self._matrix(A), "options": options, "b": self._array(b)})
-        return SCIPY["spsolve"](A, b, **options)
+        self._add("spsolve", A, options, b=self._operand(b))
+        self.is_in_spsolve = True
+        try:
+            return SCIPY["spsolve"](A, b, **options)
+        finally:
+            self.is_in_spsolve = False
+
+    def spsolve_triangular(self, A, b, **options):
+        self._add("spsolve_triangular", A, options, b=self._operand(b))
+        return SCIPY["spsolve_triangular"](A, b, **options)
 
     def splu(self, A, **options):
-        position, matrix = len(self.calls), self._matrix(A)
-        factor = SCIPY["splu"](A, **options)
-        self.calls.append({"function": "splu", "A": matrix, "options": options})
+        position = self._add("splu", A, options)
+        return RecordedFactor(self, position, SCIPY["splu"](A, **options))
 
-        def solve(b, trans="N"):
-            if trans != "N":
-                raise NotImplementedError("transposed solves are not recorded")
-            self.calls.append({"function": "solve", "A": matrix, "factor": position, "b": self._array(b)})
+    def factorized(self, A):
+        if self.is_in_spsolve:  # SciPy's spsolve calls it for a sparse b.
+            return SCIPY["splu"](A).solve
+        return self.splu(A).solve
+
+    def spilu(self, A, **options):
+        position = self._add("spilu", A, options)
+        factor = SCIPY["spilu"](A, **options)
+
+        def solve(b):
+            self.applied_spilu = position
             return factor.solve(b)
 
         return SimpleNamespace(solve=solve)
 
-    def factorized(self, A):
-        return self.splu(A).solve
+    def add_solve(self, factor: int, b) -> None:
+        self.calls.append({"function": "solve", "A": self.calls[factor]["A"], "factor": factor, "b": self._array(b)})
+
+    def _iterate(self, function: str, A, b, x0=None, M=None, **options):
+        is_operator = M is not None and not sparse.issparse(M)
+        operands = {"x0": x0, "M": None if is_operator else M}
+        stored = {name: self._operand(value) for name, value in operands.items() if value is not None}
+        position = self._add(function, A, options, b=self._array(np.ravel(b)), operands=stored)
+        self.applied_spilu = None
+        result = SCIPY[function](A, b, x0, M=M, **options)
+        if is_operator and self.applied_spilu is None:
+            raise NotImplementedError("a preconditioner must be a sparse matrix or the result of spilu")
+        self.calls[position]["factor"] = self.applied_spilu
+        return result
+
+    def _add(self, function: str, A, options: dict, **fields) -> int:
+        """Records a call, and returns its position."""
+        self.calls.append({"function": function, "A": self._matrix(A), "options": options, **fields})
+        return len(self.calls) - 1
+
+    def _operand(self, values) -> str | dict:
+        if not sparse.issparse(values):
+            return self._array(values)
+        layout = values.format if values.format in ("csr", "csc", "dia") else "csc"
+        return {"layout": layout, "shape": values.shape, "csr": self._matrix(values.tocsr())[1:]}
 
     def _array(self, values) -> str:
         values = np.array(values)
@@ -85,11 +153,12 @@ def prepare(name: str) -> Callable[[], object]:
 
 def record(name: str, path: Path) -> None:
     application, recorder = prepare(name), Recorder()
-    # Many modules have imported the functions by name.
+    # Many modules have imported the functions, some under another name.
+    replacements = {id(original): getattr(recorder, function) for function, original in SCIPY.items()}
     for module in list(sys.modules.values()):
-        for function, original in SCIPY.items():
-            if getattr(module, "__dict__", {}).get(function) is original:
-                setattr(module, function, getattr(recorder, function))
+        for variable, value in list(getattr(module, "__dict__", {}).items()):
+            if id(value) in replacements:
+                setattr(module, variable, replacements[id(value)])
     application()
     if not recorder.calls:
         raise SystemExit(f"{name} did not call SciPy's solvers; check the versions in requirements.txt")
@@ -103,13 +172,23 @@ def load(path: Path) -> list[Call]:
         arrays = dict(file)
     for array in arrays.values():
         array.flags.writeable = False  # Matrices share them, and SciPy sorts indices in place.
+
+    def operand(stored: str | dict) -> np.ndarray | Matrix:
+        if isinstance(stored, str):
+            return arrays[stored]
+        parts = tuple(arrays[key] for key in stored["csr"])
+        return sparse.csr_matrix(parts, tuple(stored["shape"]), copy=True).asformat(stored["layout"])
+
     matrices, calls = {}, []
     for call in json.loads(arrays["calls"].item()):
         layout, *parts = key = tuple(call["A"])
         if key not in matrices:
             order = len(arrays[parts[2]]) - 1
             matrices[key] = getattr(sparse, f"{layout}_matrix")(tuple(map(arrays.get, parts)), (order, order))
-        calls.append(Call(**call | {"A": matrices[key], "b": arrays.get(call.get("b"))}))
+        for name, stored in call.pop("operands", {}).items():
+            call["options"][name] = operand(stored)
+        b = operand(call["b"]) if "b" in call else None
+        calls.append(Call(**call | {"A": matrices[key], "b": b}))
     return calls
 
 

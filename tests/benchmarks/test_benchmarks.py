@@ -15,6 +15,7 @@ import loop
 import networkx
 import numpy as np
 import pytest
+import scipy.linalg
 from peers import changes, systems
 from peers.in_process import Cholmod, Klu, Pardiso
 from peers.sequences import DropIn, Reuse
@@ -137,6 +138,42 @@ def calls(tmp_path: Path) -> list[recording.Call]:
 def test_every_solver_replays_a_recording(calls: list[recording.Call]) -> None:
     for solver in applications.SOLVERS.keys() - applications.CHOLESKY:
         assert applications.replay(calls[:20], applications.SOLVERS[solver]()) > 0
+
+
+def test_every_solver_replays_krylov_solvers_sparse_right_hand_sides_and_reads_of_u(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    A, b = systems.poisson(6)
+    module = SimpleNamespace(**recording.SCIPY, renamed_splu=linalg.splu)
+
+    def program() -> None:
+        module.cg(A, b, x0=b, rtol=1e-3, M=sparse.diags_array(1 / A.diagonal()))
+        module.gmres(A, b, rtol=1e-8, M=linalg.LinearOperator(A.shape, module.spilu(A.tocsc()).solve))
+        module.spsolve(A.tocsc(), sparse.eye_array(36, format="csc"))
+        module.renamed_splu(A.tocsc()).U.diagonal()
+        module.spsolve_triangular(sparse.tril(A, format="csr"), b, lower=True)
+
+    # The recorder replaces the functions in every module that it finds.
+    monkeypatch.setattr(recording, "sys", SimpleNamespace(modules={"program": module}))
+    monkeypatch.setattr(recording, "prepare", lambda name: program)
+    recording.record("program", tmp_path / "calls.npz")
+    calls = recording.load(tmp_path / "calls.npz")
+    cg, _, gmres, spsolve, splu, _ = calls
+    assert cg.options["M"].format == "dia" and np.array_equal(cg.options["x0"], b)
+    assert calls[gmres.factor].function == "spilu" and sparse.issparse(spsolve.b) and splu.reads_u
+    for solver in applications.SOLVERS.keys() - applications.CHOLESKY:
+        assert applications.replay(calls, applications.SOLVERS[solver]()) > 0
+
+
+def test_an_ill_conditioned_replay_is_checked_by_its_backward_error() -> None:
+    A = sparse.csr_matrix(scipy.linalg.hilbert(11))
+    calls = [recording.Call("spsolve", A, b=np.cos(np.arange(11) * np.pi))]
+    with pytest.raises(applications.WrongAnswer):
+        applications.replay(calls, DropIn(linalg))
+    assert applications.replay(calls, DropIn(linalg), is_correct=applications.is_backward_stable) > 0
+    wrong = DropIn(SimpleNamespace(spsolve=lambda A, b: b))
+    with pytest.raises(applications.WrongAnswer):
+        applications.replay(calls, wrong, is_correct=applications.is_backward_stable)
 
 
 def test_a_cold_solver_that_is_right_only_once_has_no_time() -> None:
