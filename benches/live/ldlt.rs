@@ -72,5 +72,5 @@ impl UpdateSolver for Ldlt {
 /// Views the CSR pattern of `a` as CSC, which is valid because `a` is symmetric.
 fn pattern(a: &CsrMatrix) -> SymbolicSparseColMatRef<'_, u32> {
     let rows = Rows::from_matrix(a);
-    SymbolicSparseColMatRef::new_checked(a.rows(), a.cols(), rows.pointers, None, rows.indices)
+    SymbolicSparseColMatRef::new_checked(a.rows(), a.cols(), rows.pointers(), None, rows.indices())
 }

@@ -150,8 +150,8 @@ fn write_system(name: System, system: &LinearSystem) -> io::Result<PathBuf> {
     write_arrays(
         &format!("{name}.csr"),
         [system.order(), system.nonzeros()],
-        &[rows.pointers, rows.indices].concat(),
-        &[rows.values, system.b()].concat(),
+        &[rows.pointers(), rows.indices()].concat(),
+        &[rows.values(), system.b()].concat(),
     )
 }
 

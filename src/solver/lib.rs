@@ -18,6 +18,29 @@
 //! }
 //! ```
 //!
+//! # A Newton loop
+//!
+//! If all values of `A` change at once, use a [`Factorization`]. It analyzes the pattern once, and
+//! checks every solution by its backward error. This loop solves `x² + y = 3` and `x + y² = 5`:
+//!
+//! ```
+//! use weir_solver::{Factorization, MatrixRef};
+//!
+//! let jacobian = |[x, y]: [f64; 2]| [2.0 * x, 1.0, 1.0, 2.0 * y];
+//! let mut point = [2.0, 3.0];
+//! let values = jacobian(point);
+//! let mut lu = Factorization::new(MatrixRef::from_csr(2, &[0, 2, 4], &[0, 1, 0, 1], &values))?;
+//! for _ in 0..8 {
+//!     let [x, y] = point;
+//!     let mut step = [3.0 - x * x - y, 5.0 - x - y * y];
+//!     lu.refactorize(&jacobian(point))?;
+//!     lu.solve_in_place(&mut step)?;
+//!     point = [x + step[0], y + step[1]];
+//! }
+//! assert!((point[0] - 1.0).abs() < 1e-14 && (point[1] - 2.0).abs() < 1e-14);
+//! # Ok::<(), weir_solver::Error>(())
+//! ```
+//!
 //! # Where to start
 //!
 //! | task | use |
@@ -26,9 +49,9 @@
 //! | keep a system solved | [`Solver`], [`Update`] |
 //! | define a system by named edges, and read flows | [`Network`], [`Solver::outputs`] |
 //! | screen outages, or rank what influences an output | [`WhatIf`] |
+//! | factorize, refactorize and solve a real or complex system | [`Factorization`], [`MatrixRef`] |
 //! | solve for many right-hand sides, or with `Aᵀ` | [`Factorization`], [`Solver::solve_block`] |
-//! | solve a complex system | [`ComplexFactorization`] |
-//! | compute a determinant | [`Factorization::slogdet`] |
+//! | compute a determinant | [`slogdet`], [`Factorization::slogdet`] |
 //! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
 //! | check the accuracy of `x` | [`ErrorBound`], [`Accuracy`] |
@@ -101,8 +124,11 @@ extern crate self as weir_solver;
 pub use error::{Error, ErrorKind};
 pub use factor::determinant::{Complex64, LogDeterminant};
 pub use factorization::{
-    BlockSolution, Cached, ComplexFactorization, Factorization, FactorizationCache, Reuse,
+    BlockSolution, Cached, Factorization, FactorizationCache, MatrixRef, Refine, Reuse, Scalar,
+    SolveOptions, SolveReport, SparseIndex, SymbolicFactorization, slogdet, slogdet_with,
 };
+/// The version of `faer` whose matrices this crate accepts.
+pub use faer;
 pub use network::Network;
 pub use network::islands::Island;
 pub use network::outputs::{LimitState, OutputSelection, OutputValue};

@@ -276,11 +276,11 @@ fn try_prepare(request: Result<SolveRequest, Problem>) -> bool {
 fn assert_well_formed(matrix: &CsrMatrix) {
     assert!(matrix.is_csr() && matrix.rows() == matrix.cols() && matrix.rows() > 0);
     let rows = Rows::from_matrix(matrix);
-    assert_eq!(rows.pointers.len(), matrix.rows() + 1);
-    assert_eq!(rows.pointers[0], 0);
-    assert_eq!(rows.pointers[matrix.rows()] as usize, rows.values.len());
-    assert_eq!(rows.indices.len(), rows.values.len());
-    assert!(rows.pointers.is_sorted());
+    assert_eq!(rows.pointers().len(), matrix.rows() + 1);
+    assert_eq!(rows.pointers()[0], 0);
+    assert_eq!(rows.pointers()[matrix.rows()] as usize, rows.values().len());
+    assert_eq!(rows.indices().len(), rows.values().len());
+    assert!(rows.pointers().is_sorted());
     for row in 0..matrix.rows() {
         let cols = rows.cols(row);
         assert!(
@@ -289,7 +289,7 @@ fn assert_well_formed(matrix: &CsrMatrix) {
         );
         assert!(cols.last().is_none_or(|last| (*last as usize) < matrix.cols()));
     }
-    assert!(rows.values.iter().all(|value| value.is_finite()));
+    assert!(rows.values().iter().all(|value| value.is_finite()));
 }
 
 fn assert_round_trip(matrix: &CsrMatrix) {
@@ -300,9 +300,9 @@ fn assert_round_trip(matrix: &CsrMatrix) {
     let reparsed =
         assemble(parsed.rows, parsed.cols, parsed.arrays).expect("the written matrix is valid");
     let (actual, expected) = (Rows::from_matrix(&reparsed), Rows::from_matrix(matrix));
-    assert_eq!((actual.pointers, actual.indices), (expected.pointers, expected.indices));
+    assert_eq!((actual.pointers(), actual.indices()), (expected.pointers(), expected.indices()));
     let bits = |values: &[f64]| values.iter().map(|value| value.to_bits()).collect::<Vec<_>>();
-    assert_eq!(bits(actual.values), bits(expected.values));
+    assert_eq!(bits(actual.values()), bits(expected.values()));
 }
 
 /// Parses `bytes` both as the chunk stream of a cluster link and as a single message. Returns

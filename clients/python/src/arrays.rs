@@ -1,43 +1,99 @@
 //! Conversion of NumPy arrays and SciPy matrices to the solver's input types.
 
 use std::borrow::Cow;
-use std::fmt::Display;
 
 use numpy::{Element, PyArray1, PyArrayMethods, PyReadonlyArray1, PyUntypedArrayMethods};
 use pyo3::exceptions::PyTypeError;
 use pyo3::intern;
 use pyo3::prelude::*;
-use weir_solver::Matrix;
+use weir_solver::{Matrix, MatrixRef, Scalar};
 
-/// Copies a square SciPy matrix in CSR or CSC format with `float64` values. The solver validates
-/// its indices and values.
-pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
-    with_values(a, &a.getattr(intern!(a.py(), "data"))?)
+/// The arrays of a square SciPy matrix in CSR or CSC format. The solver validates their contents.
+struct Compressed<'py, T: Element> {
+    n: usize,
+    layout: Layout,
+    /// The pointers and the indices.
+    structure: Structure<'py>,
+    values: PyReadonlyArray1<'py, T>,
 }
 
-/// Copies the part `real` or `imag` of such a matrix with `complex128` values.
-pub fn part(a: &Bound<'_, PyAny>, name: &str) -> PyResult<Matrix> {
-    with_values(a, &a.getattr(intern!(a.py(), "data"))?.getattr(name)?)
+enum Layout {
+    Rows,
+    Columns,
 }
 
-fn with_values(a: &Bound<'_, PyAny>, values: &Bound<'_, PyAny>) -> PyResult<Matrix> {
-    let py = a.py();
-    let (n, _): (usize, usize) = a.getattr(intern!(py, "shape"))?.extract()?;
-    let format = a.getattr(intern!(py, "format"))?;
-    let layout = match format.extract()? {
-        "csr" => Layout::Rows,
-        "csc" => Layout::Columns,
-        other => return Err(PyTypeError::new_err(format!("expected CSR or CSC, found {other}"))),
-    };
-    let pointers = a.getattr(intern!(py, "indptr"))?;
-    let indices = a.getattr(intern!(py, "indices"))?;
-    let values = vector(&values.extract()?)?;
-    match (pointers.cast::<PyArray1<i32>>(), indices.cast::<PyArray1<i32>>()) {
-        (Ok(pointers), Ok(indices)) => {
-            compressed(layout, n, &pointers.try_readonly()?, &indices.try_readonly()?, values)
+enum Structure<'py> {
+    Narrow([PyReadonlyArray1<'py, i32>; 2]),
+    Wide([PyReadonlyArray1<'py, i64>; 2]),
+}
+
+/// Evaluates `$body` with the `$pointers` and the `$indices` of a matrix as slices.
+macro_rules! with_structure {
+    ($matrix:expr, $pointers:ident, $indices:ident => $body:expr) => {
+        match &$matrix.structure {
+            Structure::Narrow([pointers, indices]) => {
+                let $pointers = &*elements(pointers)?;
+                let $indices = &*elements(indices)?;
+                $body
+            }
+            Structure::Wide([pointers, indices]) => {
+                let $pointers = &*elements(pointers)?;
+                let $indices = &*elements(indices)?;
+                $body
+            }
         }
-        _ => compressed(layout, n, &as_int64(&pointers)?, &as_int64(&indices)?, values),
+    };
+}
+
+impl<'py, T: Element> Compressed<'py, T> {
+    fn of(a: &Bound<'py, PyAny>) -> PyResult<Self> {
+        let py = a.py();
+        let (n, _): (usize, usize) = a.getattr(intern!(py, "shape"))?.extract()?;
+        let format = a.getattr(intern!(py, "format"))?;
+        let layout = match format.extract()? {
+            "csr" => Layout::Rows,
+            "csc" => Layout::Columns,
+            other => {
+                return Err(PyTypeError::new_err(format!("expected CSR or CSC, found {other}")));
+            }
+        };
+        let pointers = a.getattr(intern!(py, "indptr"))?;
+        let indices = a.getattr(intern!(py, "indices"))?;
+        let structure = match (pointers.cast::<PyArray1<i32>>(), indices.cast::<PyArray1<i32>>()) {
+            (Ok(pointers), Ok(indices)) => {
+                Structure::Narrow([pointers.try_readonly()?, indices.try_readonly()?])
+            }
+            _ => Structure::Wide([as_int64(&pointers)?, as_int64(&indices)?]),
+        };
+        Ok(Self { n, layout, structure, values: a.getattr(intern!(py, "data"))?.extract()? })
     }
+}
+
+/// Copies a square SciPy matrix in CSR or CSC format with `float64` values.
+pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
+    let a = Compressed::of(a)?;
+    let values = vector(&a.values)?;
+    with_structure!(a, pointers, indices => {
+        let pointers = pointers.iter().copied();
+        let indices = indices.iter().copied();
+        Ok(match a.layout {
+            Layout::Rows => Matrix::from_csr(a.n, pointers, indices, values),
+            Layout::Columns => Matrix::from_csc(a.n, pointers, indices, values),
+        })
+    })
+}
+
+/// Calls `borrow` with the arrays of such a matrix, whose values have the type `T`.
+pub fn with_matrix<T: Scalar + Element, R>(
+    a: &Bound<'_, PyAny>,
+    borrow: impl FnOnce(MatrixRef<T>) -> PyResult<R>,
+) -> PyResult<R> {
+    let a = Compressed::of(a)?;
+    let values = &*elements(&a.values)?;
+    with_structure!(a, pointers, indices => borrow(match a.layout {
+        Layout::Rows => MatrixRef::from_csr(a.n, pointers, indices, values),
+        Layout::Columns => MatrixRef::from_csc(a.n, pointers, indices, values),
+    }))
 }
 
 /// Returns the elements of an array, which are copied unless they are contiguous and aligned.
@@ -63,27 +119,6 @@ pub fn vector(array: &PyReadonlyArray1<'_, f64>) -> PyResult<Vec<f64>> {
 /// Copies indices that are known to be non-negative.
 pub fn indices(array: &PyReadonlyArray1<'_, i64>) -> PyResult<Vec<usize>> {
     Ok(elements(array)?.iter().map(|&index| index as usize).collect())
-}
-
-#[derive(Clone, Copy)]
-enum Layout {
-    Rows,
-    Columns,
-}
-
-fn compressed<I: Element + TryInto<u32> + Copy + Display>(
-    layout: Layout,
-    n: usize,
-    pointers: &PyReadonlyArray1<'_, I>,
-    indices: &PyReadonlyArray1<'_, I>,
-    values: Vec<f64>,
-) -> PyResult<Matrix> {
-    let (pointers, indices) = (elements(pointers)?, elements(indices)?);
-    let (pointers, indices) = (pointers.iter().copied(), indices.iter().copied());
-    Ok(match layout {
-        Layout::Rows => Matrix::from_csr(n, pointers, indices, values),
-        Layout::Columns => Matrix::from_csc(n, pointers, indices, values),
-    })
 }
 
 fn as_int64<'py>(array: &Bound<'py, PyAny>) -> PyResult<PyReadonlyArray1<'py, i64>> {

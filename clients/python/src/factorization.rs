@@ -1,15 +1,16 @@
 //! The factorization behind `spsolve`, `factorized` and `splu`.
 
-use std::sync::Arc;
-
-use numpy::{PyArray1, PyReadonlyArray1};
+use numpy::{Element, PyArray1, PyArrayMethods, PyReadonlyArray1};
+use pyo3::exceptions::PyValueError;
+use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use weir_solver::{BlockSolution, Cached, Complex64, FactorizationCache, Orientation, Reuse};
+use weir_solver::{
+    BlockSolution, CancelToken, Complex64, Error, FactorizationCache, LogDeterminant, Orientation,
+    Refine, Reuse, Scalar, SolveOptions,
+};
 
 use crate::{arrays, call, memory, options};
-
-type Array<'py, T> = Bound<'py, PyArray1<T>>;
 
 /// A result, the name of how it was obtained, and whether the matrix is nearly singular.
 type Described<T> = (T, &'static str, bool);
@@ -38,108 +39,178 @@ impl Cache {
         a: &Bound<'_, PyAny>,
         options: &Bound<'_, PyDict>,
     ) -> PyResult<Described<Factorization>> {
-        let (options, matrix) = (options::from_dict(options, entries(a)?)?, arrays::matrix(a)?);
-        let cached = call::run(a.py(), |cancel| self.0.factorize(matrix, &options, cancel))?;
-        Ok(describe(cached.value.is_iterative(), cached, Factorization))
+        match is_complex(a)? {
+            true => self.factorize_as(a, options, Typed::Complex),
+            false => self.factorize_as(a, options, Typed::Real),
+        }
     }
 
-    fn factorize_complex(
-        &self,
-        a: &Bound<'_, PyAny>,
-        options: &Bound<'_, PyDict>,
-    ) -> PyResult<Described<ComplexFactorization>> {
-        let options = options::from_dict(options, 4 * entries(a)?)?;
-        let (real, imaginary) = (arrays::part(a, "real")?, arrays::part(a, "imag")?);
-        let cached = call::run(a.py(), |cancel| {
-            self.0.factorize_complex(real, imaginary, &options, cancel)
-        })?;
-        Ok(describe(cached.value.is_iterative(), cached, |it| ComplexFactorization(Arc::new(it))))
-    }
-
+    /// Solves for the columns that `b` holds one after another. It has the type of the values of `a`.
     fn solve<'py>(
         &self,
         a: &Bound<'py, PyAny>,
-        b: PyReadonlyArray1<'py, f64>,
+        b: &Bound<'py, PyAny>,
+        refine: &str,
         options: &Bound<'py, PyDict>,
-    ) -> PyResult<Described<Array<'py, f64>>> {
-        let (options, matrix) = (options::from_dict(options, entries(a)?)?, arrays::matrix(a)?);
-        let b = &*arrays::elements(&b)?;
-        memory::require(size_of_val(b))?;
-        let cached = call::run(a.py(), |cancel| self.0.solve(matrix, b, &options, cancel))?;
-        Ok(describe(cached.value.is_iterative, cached, |it| PyArray1::from_vec(a.py(), it.x)))
+    ) -> PyResult<Described<Bound<'py, PyAny>>> {
+        match is_complex(a)? {
+            true => self.solve_as::<Complex64>(a, b, parse_refine(refine)?, options),
+            false => self.solve_as::<f64>(a, b, parse_refine(refine)?, options),
+        }
     }
 }
 
-fn entries(a: &Bound<'_, PyAny>) -> PyResult<usize> {
-    a.getattr(pyo3::intern!(a.py(), "data"))?.len()
+impl Cache {
+    fn factorize_as<T: Scalar + Element>(
+        &self,
+        a: &Bound<'_, PyAny>,
+        options: &Bound<'_, PyDict>,
+        wrap: fn(weir_solver::Factorization<T>) -> Typed,
+    ) -> PyResult<Described<Factorization>> {
+        let options = options::from_dict(options, entries::<T>(a)?)?;
+        let cached = arrays::with_matrix::<T, _>(a, |matrix| {
+            call::run(a.py(), |cancel| self.0.factorize(matrix, &options, cancel))
+        })?;
+        let method = method_name(cached.reuse, cached.value.is_iterative());
+        Ok((Factorization(wrap(cached.value)), method, cached.is_nearly_singular))
+    }
+
+    fn solve_as<'py, T: Scalar + Element>(
+        &self,
+        a: &Bound<'py, PyAny>,
+        b: &Bound<'py, PyAny>,
+        refine: Refine,
+        options: &Bound<'py, PyDict>,
+    ) -> PyResult<Described<Bound<'py, PyAny>>> {
+        let options = options::from_dict(options, entries::<T>(a)?)?;
+        let (x, cached) = arrays::with_matrix::<T, _>(a, |matrix| {
+            solve_into_new(b, |b, x, cancel| self.0.solve(matrix, b, x, refine, &options, cancel))
+        })?;
+        Ok((x, method_name(cached.reuse, cached.value.is_iterative), cached.is_nearly_singular))
+    }
 }
 
-fn describe<T, U>(
-    is_iterative: bool,
-    cached: Cached<T>,
-    wrap: impl FnOnce(T) -> U,
-) -> Described<U> {
-    let method = match cached.reuse {
+/// A factorization. It is immutable, so threads share it without a lock.
+#[pyclass(frozen, module = "weir._native")]
+pub struct Factorization(Typed);
+
+enum Typed {
+    Real(weir_solver::Factorization<f64>),
+    Complex(weir_solver::Factorization<Complex64>),
+}
+
+/// Evaluates the same expression for a real or a complex factorization.
+macro_rules! with_typed {
+    ($factorization:expr, $lu:ident => $body:expr) => {
+        match &$factorization.0 {
+            Typed::Real($lu) => $body,
+            Typed::Complex($lu) => $body,
+        }
+    };
+}
+
+#[pymethods]
+impl Factorization {
+    /// Solves for the columns that `b` holds one after another. Returns the solutions in the same
+    /// layout.
+    fn solve<'py>(
+        &self,
+        b: &Bound<'py, PyAny>,
+        transposed: bool,
+        refine: &str,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
+        let options = SolveOptions { orientation, refine: parse_refine(refine)? };
+        let (x, _) = with_typed!(self, lu => {
+            solve_into_new(b, |b, x, cancel| lu.solve_with(b, x, options, cancel))?
+        });
+        Ok(x)
+    }
+
+    /// Returns both parts of the sign of the determinant, and the logarithm of its modulus.
+    fn slogdet(&self, py: Python<'_>) -> PyResult<(f64, f64, f64)> {
+        with_typed!(self, lu => call::run(py, |cancel| lu.slogdet_with(cancel)).map(flatten))
+    }
+
+    /// Returns the values, the column indices and the row pointers of the matrix.
+    fn csr_arrays<'py>(&self, py: Python<'py>) -> [Bound<'py, PyAny>; 3] {
+        with_typed!(self, lu => {
+            let (pointers, indices, values) = lu.to_matrix().into_raw_storage();
+            let [indices, pointers] =
+                [indices, pointers].map(|array| PyArray1::from_vec(py, array).into_any());
+            [PyArray1::from_vec(py, values).into_any(), indices, pointers]
+        })
+    }
+}
+
+/// Returns both parts of the sign of the determinant of `a`, and the logarithm of its modulus.
+#[pyfunction]
+pub fn slogdet(a: &Bound<'_, PyAny>, options: &Bound<'_, PyDict>) -> PyResult<(f64, f64, f64)> {
+    match is_complex(a)? {
+        true => slogdet_as::<Complex64>(a, options),
+        false => slogdet_as::<f64>(a, options),
+    }
+}
+
+fn slogdet_as<T: Scalar + Element + Into<Complex64>>(
+    a: &Bound<'_, PyAny>,
+    options: &Bound<'_, PyDict>,
+) -> PyResult<(f64, f64, f64)> {
+    let options = options::from_dict(options, entries::<T>(a)?)?;
+    arrays::with_matrix::<T, _>(a, |matrix| {
+        call::run(a.py(), |cancel| weir_solver::slogdet_with(matrix, &options, cancel)).map(flatten)
+    })
+}
+
+fn flatten<T: Into<Complex64>>(determinant: LogDeterminant<T>) -> (f64, f64, f64) {
+    let sign = determinant.sign.into();
+    (sign.re, sign.im, determinant.log_abs)
+}
+
+/// Lets `solve` write the solutions for `b` to a new array.
+fn solve_into_new<'py, T: Scalar + Element, R: Send>(
+    b: &Bound<'py, PyAny>,
+    solve: impl FnOnce(&[T], &mut [T], &CancelToken) -> Result<R, Error> + Send,
+) -> PyResult<(Bound<'py, PyAny>, R)> {
+    let py = b.py();
+    let b: PyReadonlyArray1<T> = b.extract()?;
+    let b = &*arrays::elements(&b)?;
+    memory::require(size_of_val(b))?;
+    let x = PyArray1::<T>::zeros(py, b.len(), false);
+    // SAFETY: nothing else refers to the new array.
+    let entries = unsafe { x.as_slice_mut()? };
+    let result = call::run(py, |cancel| solve(b, entries, cancel))?;
+    Ok((x.into_any(), result))
+}
+
+fn is_complex(a: &Bound<'_, PyAny>) -> PyResult<bool> {
+    Ok(a.getattr(intern!(a.py(), "data"))?.is_instance_of::<PyArray1<Complex64>>())
+}
+
+/// Returns the number of entries of `a`, or of its real form, which an iteration needs.
+fn entries<T>(a: &Bound<'_, PyAny>) -> PyResult<usize> {
+    let parts = size_of::<T>() / size_of::<f64>();
+    Ok(parts * parts * a.getattr(intern!(a.py(), "data"))?.len()?)
+}
+
+fn parse_refine(name: &str) -> PyResult<Refine> {
+    match name {
+        "auto" => Ok(Refine::Auto),
+        "extra" => Ok(Refine::Extra),
+        "none" => Ok(Refine::None),
+        _ => Err(PyValueError::new_err(format!("unknown refinement `{name}`"))),
+    }
+}
+
+fn method_name(reuse: Reuse, is_iterative: bool) -> &'static str {
+    match reuse {
         _ if is_iterative => "iterated",
         Reuse::Nothing => "factorized",
         Reuse::Analysis => "refactorized",
         Reuse::Update => "updated",
         Reuse::Factor => "reused",
-    };
-    (wrap(cached.value), method, cached.is_nearly_singular)
+    }
 }
-
-/// Defines the class for one scalar type. `$part` names each matrix that its constructor takes.
-macro_rules! factorization {
-    ($name:ident, $scalar:ty, $first:ident $(, $part:ident)?) => {
-        /// A factorization. It is immutable, so threads share it without a lock.
-        #[pyclass(frozen, module = "weir._native")]
-        pub struct $name(Arc<weir_solver::$name>);
-
-        #[pymethods]
-        impl $name {
-            #[new]
-            fn new(
-                $first: &Bound<'_, PyAny>,
-                $($part: &Bound<'_, PyAny>,)?
-                options: &Bound<'_, PyDict>,
-            ) -> PyResult<Self> {
-                let (py, entries) = ($first.py(), entries($first)?);
-                // The real form has four entries for each complex one.
-                let options = options::from_dict(options, (size_of::<$scalar>() / 8).pow(2) * entries)?;
-                let $first = arrays::matrix($first)?;
-                $(let $part = arrays::matrix($part)?;)?
-                call::run(py, |cancel| weir_solver::$name::new($first, $($part,)? &options, cancel))
-                    .map(|it| Self(Arc::new(it)))
-            }
-
-            /// Solves for the columns that the contiguous `b` holds one after another. Returns the
-            /// solutions in the same layout.
-            fn solve<'py>(
-                &self,
-                b: PyReadonlyArray1<'py, $scalar>,
-                transposed: bool,
-            ) -> PyResult<Array<'py, $scalar>> {
-                let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
-                let columns = &*arrays::elements(&b)?;
-                // A complex solve also holds `b` and `x` in real form.
-                memory::require((size_of::<$scalar>() / 4 - 1) * size_of_val(columns))?;
-                let solution = call::run(b.py(), |cancel| self.0.solve(columns, orientation, cancel))?;
-                Ok(PyArray1::from_vec(b.py(), solution.x))
-            }
-
-            /// Returns both parts of the sign of the determinant, and the logarithm of its modulus.
-            fn slogdet(&self, py: Python<'_>) -> PyResult<(f64, f64, f64)> {
-                let determinant = call::run(py, |cancel| self.0.slogdet(cancel))?;
-                let sign = Complex64::from(determinant.sign);
-                Ok((sign.re, sign.im, determinant.log_abs))
-            }
-        }
-    };
-}
-
-factorization!(Factorization, f64, a);
-factorization!(ComplexFactorization, Complex64, real, imaginary);
 
 /// Returns the largest relative error bound of the columns that are not exact.
 pub fn largest_relative_error<T>(solution: &BlockSolution<T>) -> f64 {

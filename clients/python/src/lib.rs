@@ -30,7 +30,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     threads::initialize(module.py())?;
     module.add_function(wrap_pyfunction!(panic, module)?)?;
     module.add_class::<factorization::Cache>()?;
-    module.add_class::<factorization::ComplexFactorization>()?;
+    module.add_function(wrap_pyfunction!(factorization::slogdet, module)?)?;
     module.add_class::<factorization::Factorization>()?;
     module.add_class::<interrupt::Cancellation>()?;
     module.add_class::<outputs::Watch>()?;

@@ -4,6 +4,9 @@
 use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use pyo3::PyResult;
 use pyo3::exceptions::PyMemoryError;
@@ -14,6 +17,10 @@ const MIN_ENTRIES: usize = 2_000;
 const RESERVED_BYTES: u64 = 192 << 20;
 /// Room for the solver's copies of the matrix, per stored entry.
 const ENTRY_BYTES: u64 = 48;
+
+/// How long a reading of the free physical memory is reused. It takes as long as a small solve, and a
+/// process fills far less than [`RESERVED_BYTES`] in this time.
+const MAX_READING_AGE: Duration = Duration::from_millis(20);
 
 /// Returns the most memory that a factorization of a matrix with `entries` entries may use, if the
 /// operating system reports a limit.
@@ -40,7 +47,22 @@ pub fn require(bytes: usize) -> PyResult<()> {
 }
 
 fn free_bytes() -> Option<u64> {
-    [free_memory(), free_address_space(), free_in_cgroup()].into_iter().flatten().min()
+    [free_physical_memory(), free_address_space()].into_iter().flatten().min()
+}
+
+/// Returns a recent reading. There is no lock, which `fork` could copy while it is held.
+#[expect(clippy::disallowed_methods, reason = "the binding is never simulated")]
+fn free_physical_memory() -> Option<u64> {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    static EXPIRY_MICROSECONDS: AtomicU64 = AtomicU64::new(0);
+    static FREE_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
+    let now = START.elapsed();
+    if now >= Duration::from_micros(EXPIRY_MICROSECONDS.load(Relaxed)) {
+        let free = [free_memory(), free_in_cgroup()].into_iter().flatten().min();
+        FREE_BYTES.store(free.unwrap_or(u64::MAX), Relaxed);
+        EXPIRY_MICROSECONDS.store((now + MAX_READING_AGE).as_micros() as u64, Relaxed);
+    }
+    Some(FREE_BYTES.load(Relaxed)).filter(|free| *free < u64::MAX)
 }
 
 /// Returns how far the process is below the limits of its cgroup (v2 or v1) and its ancestors.
@@ -72,10 +94,19 @@ fn free_memory() -> Option<u64> {
 }
 
 /// Returns how far the process is below its `ulimit -v`.
+#[cfg(target_os = "linux")]
 fn free_address_space() -> Option<u64> {
-    let limit = field(&fs::read_to_string("/proc/self/limits").ok()?, "Max address space")?;
+    let mut limits = libc::rlimit64 { rlim_cur: libc::RLIM64_INFINITY, rlim_max: 0 };
+    // SAFETY: `limits` is valid for writing, and is left unchanged on failure.
+    unsafe { libc::getrlimit64(libc::RLIMIT_AS, &mut limits) };
+    let limit = Some(limits.rlim_cur).filter(|limit| *limit != libc::RLIM64_INFINITY)?;
     let used = field(&fs::read_to_string("/proc/self/status").ok()?, "VmSize:")? << 10;
     Some(limit.saturating_sub(used))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn free_address_space() -> Option<u64> {
+    None
 }
 
 /// Returns the number that follows `label`.

@@ -128,13 +128,13 @@ def remotely(interface: Callable[..., Result]) -> Callable[..., Result]:
     return lambda A, b, **options: interface(A, b, server(), **options)
 
 
-def via_spsolve(A: Any, b: np.ndarray) -> Result:
-    return _capture(lambda: weir.spsolve(A, b))
+def via_spsolve(A: Any, b: np.ndarray, refine: Any = "auto") -> Result:
+    return _capture(lambda: weir.spsolve(A, b, refine=refine))
 
 
-def via_factorized(A: Any, b: np.ndarray) -> Result:
+def via_factorized(A: Any, b: np.ndarray, refine: Any = "auto") -> Result:
     def second_solve() -> np.ndarray:
-        solve = weir.factorized(A)
+        solve = weir.factorized(A, refine=refine)
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             solve(A @ np.linspace(1e9, 2e9, len(b)).round())

@@ -31,13 +31,13 @@ def assert_solves(matrix: Any, rhs: np.ndarray, x: np.ndarray, tolerance: float 
     assert (abs(rhs - matrix @ x) <= tolerance * (abs(matrix) @ abs(x) + abs(rhs))).all()
 
 
-def methods(*matrices: Any, rhs: np.ndarray = b, tolerance: float = 1e-13) -> list[str]:
+def methods(*matrices: Any, rhs: np.ndarray = b) -> list[str]:
     """Solve with each matrix, check the componentwise backward error, and return how it was solved."""
     found: list[str] = []
     for matrix in matrices:
         with weir.patch_scipy() as patch:
             own = rhs[: matrix.shape[0]]
-            assert_solves(matrix, own, linalg.spsolve(matrix, own), tolerance)
+            assert_solves(matrix, own, linalg.spsolve(matrix, own))
         found += patch.sites[0].methods
     return found
 
@@ -84,6 +84,12 @@ def test_an_update_leaves_no_trace_of_the_old_entries() -> None:
     assert methods(coupled, without_edge(coupled, 2_499), rhs=rhs) == ["factorized", "updated"]
 
 
+def test_padding_does_not_show_in_the_factors_of_scipy() -> None:
+    smaller = without_edge(A, 7).tocsc()
+    weir.splu(A)
+    assert weir.splu(2 * smaller).nnz == linalg.splu(2 * smaller).nnz
+
+
 def test_a_returned_factorization_never_changes() -> None:
     lu = weir.splu(A)
     before = lu.solve(b)
@@ -113,6 +119,36 @@ def test_a_pattern_with_much_less_fill_gets_its_own_analysis() -> None:
     assert found[1] == found[-1] == "refactorized" and found.count("factorized") == 2
 
 
+def chain(n: int, heads: np.ndarray, tails: np.ndarray, leak: float = 1e-4) -> Any:
+    """Return the Laplacian of a chain with shortcuts, plus `leak` on the diagonal."""
+    links = sparse.coo_array((np.ones(n - 1 + len(heads)), (np.r_[0 : n - 1, heads], np.r_[1:n, tails])), (n, n))
+    return (sparse.diags_array((links + links.T).sum(1) + leak) - links - links.T).tocsc()
+
+
+def test_changing_subsets_of_a_pattern_with_much_fill_stop_using_its_analysis() -> None:
+    rng = np.random.default_rng(0)
+    ends = rng.integers(2_500, size=(2, 1_100))
+    methods(chain(2_500, *ends))
+    subsets = [chain(2_500, *ends[:, rng.integers(1_100, size=10)]) for _ in range(8)]
+    found = methods(*subsets)
+    assert found[0] == "refactorized" and "factorized" in found[:5]
+
+
+@pytest.mark.filterwarnings("ignore::weir.WeirWarning", "ignore::scipy.sparse.linalg.MatrixRankWarning")
+@pytest.mark.parametrize("spread", [0, 1], ids=["constant null vector", "varying null vector"])
+def test_regular_matrices_are_refactorized_between_singular_ones(spread: int) -> None:
+    rng = np.random.default_rng(0)
+    laplacian = textbook.laplacian(2, "neumann", 2_500)
+    scales = sparse.diags_array(1 + spread * rng.random(2_500))
+    singular = [(step * scales @ laplacian @ scales).tocsr() for step in (0.1, 0.3, 0.7)]
+    found: list[str] = []
+    for matrix in singular[0], singular[1], A, singular[2], 3 * A:
+        with weir.patch_scipy() as patch:
+            linalg.spsolve(matrix, b)
+        found += patch.sites[0].methods
+    assert found == ["scipy", "scipy", "refactorized", "scipy", "refactorized"]
+
+
 @pytest.mark.filterwarnings("ignore::weir.WeirWarning")
 def test_entries_of_very_different_sizes_give_backward_stable_solutions() -> None:
     rng, rhs = np.random.default_rng(0), b[:144]
@@ -131,9 +167,8 @@ def test_a_pipe_network_is_refactorized_with_its_pivots() -> None:
     incidence = nodes[ends] - nodes[(ends - rng.integers(1, 30, len(ends))).clip(0)]
     resistances = rng.lognormal(0, 1, len(ends))
     blocks = ([[None, incidence.T], [incidence, sparse.diags_array(k * resistances)]] for k in range(1, 6))
-    # Partial pivoting bounds only the normwise backward error.
-    found = methods(*(sparse.block_array(it, format="csr")[order] for it in blocks), tolerance=1e-11)
-    assert found == ["factorized"] * 2 + ["refactorized"] * 3
+    found = methods(*(sparse.block_array(it, format="csr")[order] for it in blocks))
+    assert found == ["factorized"] + ["refactorized"] * 4
 
 
 def test_an_iteration_resolves_tiny_entries_and_unrelated_units() -> None:

@@ -35,6 +35,13 @@ def test_extreme_entries_do_not_overflow(scale):
     assert weir.slogdet(A) == pytest.approx(tuple(np.linalg.slogdet(A)))
 
 
+@pytest.mark.parametrize("offset", [1, -1])
+@pytest.mark.parametrize("unit", [1, 1j])
+def test_triangular_matrix_whose_inverse_overflows_has_a_determinant(unit, offset):
+    A = sparse.diags_array([unit + 0.0, -2.0], offsets=[0, offset], shape=(1100, 1100), format="csc")
+    assert weir.slogdet(A) == pytest.approx((1, 0), abs=1e-12)
+
+
 def test_singular_empty_and_invalid_matrices():
     assert weir.slogdet([[1, 2], [2, 4]]) == weir.slogdet([[0j]]) == (0, -np.inf)
     assert weir.slogdet(sparse.csr_array((0, 0))) == (1, 0)

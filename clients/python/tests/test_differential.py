@@ -7,7 +7,7 @@ import itertools
 import warnings
 import zlib
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import interfaces
 import numpy as np
@@ -18,7 +18,7 @@ from helpers import Backend
 from interfaces import Result
 from scipy import sparse
 from scipy.sparse import linalg
-from textbook import EPS, FAMILIES, Oracle
+from textbook import EPS, FAMILIES, Oracle, backward_error
 
 SIZES = (12, 196, 216, 484, 529, 1728, 2197, 51_000)
 """On both sides of the solver's thresholds: 200 (always direct), 500 (errors measured by a factorization), 2,000
@@ -112,9 +112,13 @@ def run(
     if method == "hybrid" and "in-process" in sides and not singular:  # The drop-ins diagnose no null space.
         for name, solve in interfaces.DROP_INS.items():
             result = solve(A, b)
-            # A drop-in reports no bound. Unless it warns, it must be as accurate as a refined factorization.
+            tally.check(f"{family} {size} {name}", replace(result, bound=np.inf), exact, singular)
+            if (error := backward_error(A, b, result.x)) > 2e-14:
+                tally.violations.append(f"{family} {size} {name}: backward error {error:.2g}")
+            result = solve(A, b, "extra")
+            # A drop-in reports no bound. Unless it warns, extended precision must give it twelve digits.
             result.bound = np.inf if result.warning else 1e-12 * np.abs(exact).max()
-            tally.check(f"{family} {size} {name}", result, exact, singular)
+            tally.check(f"{family} {size} {name}, extra", result, exact, singular)
     for tolerance, side in itertools.product(tolerances, sides):
         case, options = f"{family} {size} {method} {tolerance:g}", {"tolerance": tolerance, "method": method}
         for name in ("python",) if side == "in-process" else ("cli", "http", "remote python"):

@@ -5,6 +5,7 @@ import pickle
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -165,6 +166,69 @@ def test_invalid_options_are_rejected() -> None:
         weir.splu(A).solve(b, "X")
     with pytest.raises(weir.InvalidOption, match="max_memory"):
         weir.splu(A, max_memory=-1)
+    for call in weir.splu, weir.factorized, partial(weir.spsolve, b=b):
+        with pytest.raises(weir.InvalidOption, match="refine"):
+            call(A, refine="full")
+    with pytest.raises(weir.InvalidOption, match="refine"):
+        weir.splu(A).solve(b, refine=False)
+
+
+def beam(n: int, shift: float = 0) -> Any:
+    second = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(n, n))
+    return sparse.csc_array(second @ second + shift * sparse.eye_array(n))
+
+
+@pytest.mark.parametrize("unit", [1, 1 + 1j])
+def test_only_extra_refinement_makes_an_ill_conditioned_solution_exact(unit: complex) -> None:
+    matrix = unit * beam(500)
+    exact = np.random.default_rng(0).integers(-9, 10, 500).astype(matrix.dtype)
+    rhs = matrix @ exact
+    copy = pickle.loads(pickle.dumps(weir.splu(matrix, refine="extra")))
+    extra = weir.spsolve(matrix, rhs, refine="extra"), weir.splu(matrix).solve(rhs, refine="extra"), copy.solve(rhs, "T")
+    assert abs(np.array(extra) - exact).max() < 1e-14
+    x = weir.spsolve(matrix, rhs)
+    assert abs(x - exact).max() > 1e-12 and textbook.backward_error(matrix, rhs, x) < 1e-14
+
+
+def test_the_check_is_skipped_only_on_request() -> None:
+    matrix = sparse.csc_array([[1e-6, 1, 1.3], [0.7, 1.1, 0.4], [1.2, 0.3, 1.9]])
+    rhs = matrix @ np.ones(3)
+    weir.clear_cache()
+    assert textbook.backward_error(matrix, rhs, weir.factorized(matrix)(rhs)) < 1e-14
+    for x in weir.factorized(matrix, refine="none")(rhs), weir.spsolve(matrix, rhs, refine="none"):
+        assert 1e-13 < textbook.backward_error(matrix, rhs, x) < 1e-8
+
+
+@pytest.mark.filterwarnings("ignore::weir.WeirWarning")
+@pytest.mark.parametrize(("size", "leak", "pivot"), [(1e8, 1e-3, 1e-9), (1e12, 1e-5, 1e-12), (1e16, 3e-9, 1e-16)])
+def test_large_entries_do_not_hide_an_unstable_pivot(size: float, leak: float, pivot: float) -> None:
+    block = np.array([[pivot, 1, 1.3], [0.7, 1.1, 0.4], [1.2, 0.3, 1.9]])
+    matrix = sparse.block_diag([[[1, -1], [-1, 1 + leak]], block], "csc")
+    weir.clear_cache()
+    np.testing.assert_allclose(weir.spsolve(matrix, np.r_[size * leak, 0, block.sum(1)])[2:], 1, rtol=1e-13)
+
+
+def markov_generator() -> Any:
+    """Return a birth-death chain whose rows sum to exactly 0. Rounding errors make its last pivot large."""
+    down, up = np.random.default_rng(0).integers(2**20, 2**21, (2, 99)) / 2**20
+    rates = sparse.diags_array([-4 * down, -up], offsets=[-1, 1])
+    return sparse.csc_array(rates - sparse.diags_array(rates.sum(1)))
+
+
+@pytest.mark.parametrize("matrix", [beam(4_000), markov_generator()], ids=["beam", "Markov chain"])
+def test_new_values_are_nearly_singular_although_no_pivot_is_small(matrix: Any) -> None:
+    weir.clear_cache()
+    weir.splu(matrix + sparse.eye_array(matrix.shape[0]))
+    with pytest.warns(weir.WeirWarning, match="nearly singular"):
+        weir.splu(matrix)
+
+
+def test_an_updated_factor_is_still_nearly_singular() -> None:
+    matrix = (textbook.laplacian(2, "neumann", 3_600) + 3e-14 * sparse.eye_array(3_600)).tocsr()
+    edge = sparse.csr_array(([1.0, -1, -1, 1], ([7, 7, 8, 8], [7, 8, 7, 8])), matrix.shape)
+    for current in matrix, matrix + edge / 16:
+        with pytest.warns(weir.WeirWarning, match="nearly singular"):
+            weir.splu(current)
 
 
 def test_a_factorization_that_does_not_fit_warns_and_iterates() -> None:

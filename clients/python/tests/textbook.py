@@ -3,6 +3,7 @@
 import decimal
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 import numpy as np
 from scipy import sparse
@@ -167,3 +168,11 @@ class Oracle:
         x = np.empty(len(y))
         x[order] = [float(value) for value in y]
         return x
+
+
+def backward_error(A: Any, b: np.ndarray, x: np.ndarray) -> float:
+    """Return the componentwise backward error of `x`, with the residual in extended precision where NumPy has it."""
+    wide = np.result_type(A.dtype, x.dtype, np.longdouble)
+    residual = abs(b - A.astype(wide) @ x.astype(wide))
+    size = abs(A).astype(np.longdouble) @ abs(x) + abs(b)
+    return float((residual / (size + 1e-290)).max(initial=0))

@@ -3,7 +3,6 @@
 use std::io::{self, Write};
 
 use weir_solver::CsrMatrix;
-use weir_solver::advanced::Rows;
 
 /// Writes `matrix` row by row as `coordinate real`. If `A` equals `Aᵀ` bit for bit, it is written
 /// as `symmetric`, which halves the size; otherwise as `general`.
@@ -15,30 +14,21 @@ pub fn write_matrix(
     matrix: &CsrMatrix,
     comments: &[String],
 ) -> io::Result<()> {
-    let rows = Rows::from_matrix(matrix);
-    let symmetric = matrix.rows() == matrix.cols() && is_symmetric(rows);
-    let is_written = |row: usize, col: u32| !symmetric || col as usize <= row;
-    let count = match symmetric {
-        true => (0..rows.count())
-            .map(|row| rows.cols(row).iter().filter(|&&col| is_written(row, col)).count())
-            .sum(),
-        false => matrix.nnz(),
-    };
+    let symmetric = matrix.rows() == matrix.cols() && is_symmetric(matrix);
+    let written = || matrix.iter().filter(|(_, (row, col))| !symmetric || col <= row);
+    let count = written().count();
     let symmetry = if symmetric { "symmetric" } else { "general" };
     writeln!(output, "%%MatrixMarket matrix coordinate real {symmetry}")?;
     write_comments(output, comments)?;
     writeln!(output, "{} {} {count}", matrix.rows(), matrix.cols())?;
     let mut formatter = NumberFormatter::default();
-    for row in 0..rows.count() {
-        let (cols, values) = rows.row(row);
-        for (&col, &value) in cols.iter().zip(values).filter(|&(&col, _)| is_written(row, col)) {
-            output.write_all(formatter.index(row + 1))?;
-            output.write_all(b" ")?;
-            output.write_all(formatter.index(col as usize + 1))?;
-            output.write_all(b" ")?;
-            output.write_all(formatter.real(value))?;
-            output.write_all(b"\n")?;
-        }
+    for (&value, (row, col)) in written() {
+        output.write_all(formatter.index(row as usize + 1))?;
+        output.write_all(b" ")?;
+        output.write_all(formatter.index(col as usize + 1))?;
+        output.write_all(b" ")?;
+        output.write_all(formatter.real(value))?;
+        output.write_all(b"\n")?;
     }
     Ok(())
 }
@@ -70,13 +60,11 @@ fn write_comments(output: &mut impl Write, comments: &[String]) -> io::Result<()
         .try_for_each(|line| writeln!(output, "% {line}"))
 }
 
-fn is_symmetric(rows: Rows<'_>) -> bool {
-    let has_mirror = |row: usize, col: u32, value: f64| {
-        let (cols, values) = rows.row(col as usize);
-        cols.binary_search(&(row as u32))
-            .is_ok_and(|index| values[index].to_bits() == value.to_bits())
-    };
-    (0..rows.count()).all(|row| rows.entries(row).all(|(col, value)| has_mirror(row, col, value)))
+fn is_symmetric(matrix: &CsrMatrix) -> bool {
+    matrix.iter().all(|(value, (row, col))| {
+        let mirror = matrix.get(col as usize, row as usize);
+        mirror.is_some_and(|mirror| mirror.to_bits() == value.to_bits())
+    })
 }
 
 #[derive(Default)]

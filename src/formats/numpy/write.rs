@@ -45,9 +45,9 @@ pub fn write_system(
         &[
             ("format", &|output| write_scalar(output, "|S3", b"csr")),
             ("shape", &|output| write_indices(output, &[matrix.count() as u32; 2])),
-            ("indptr", &|output| write_indices(output, matrix.pointers)),
-            ("indices", &|output| write_indices(output, matrix.indices)),
-            ("data", &|mut output| write_vector(&mut output, matrix.values)),
+            ("indptr", &|output| write_indices(output, matrix.pointers())),
+            ("indices", &|output| write_indices(output, matrix.indices())),
+            ("data", &|mut output| write_vector(&mut output, matrix.values())),
             ("b", &|mut output| write_vector(&mut output, b)),
             ("system_version", &|output| write_scalar(output, "<u8", &version.to_le_bytes())),
         ],

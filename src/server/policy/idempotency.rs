@@ -152,10 +152,10 @@ impl Content for LinearSystem {
     fn digest(&self) -> u64 {
         let (mut hasher, rows) = (blake3::Hasher::new(), self.rows());
         hasher.update(b"S").update(&(self.order() as u64).to_le_bytes());
-        for indices in rows.pointers.chunks(1_024).chain(rows.indices.chunks(1_024)) {
+        for indices in rows.pointers().chunks(1_024).chain(rows.indices().chunks(1_024)) {
             hasher.update(Vec::from_iter(indices.iter().map(|it| it.to_le_bytes())).as_flattened());
         }
-        for values in rows.values.chunks(1_024).chain(self.b().chunks(1_024)) {
+        for values in rows.values().chunks(1_024).chain(self.b().chunks(1_024)) {
             hasher.update(Vec::from_iter(values.iter().map(|it| it.to_le_bytes())).as_flattened());
         }
         short_digest(&hasher)

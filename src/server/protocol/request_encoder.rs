@@ -12,9 +12,9 @@ pub fn json_request(system: &LinearSystem, method: &str, options: &Value) -> Vec
             "rows": system.order(),
             "cols": system.order(),
             "data": {
-                "values": rows.values,
-                "col_indices": rows.indices,
-                "row_pointers": rows.pointers,
+                "values": rows.values(),
+                "col_indices": rows.indices(),
+                "row_pointers": rows.pointers(),
             },
             "format": "csr",
         },

@@ -104,11 +104,11 @@ impl SystemSnapshot {
         let write_index = |out: &mut Vec<u8>, index: u32| write_u64(out, index.into());
         let matrix = std::iter::once(dimensions.into_bytes())
             .chain(text(r#""format":"csr","data":{"row_pointers":["#))
-            .chain(item_chunks(rows.pointers, write_index))
+            .chain(item_chunks(rows.pointers(), write_index))
             .chain(text(r#"],"col_indices":["#))
-            .chain(item_chunks(rows.indices, write_index))
+            .chain(item_chunks(rows.indices(), write_index))
             .chain(text(r#"],"values":["#))
-            .chain(item_chunks(rows.values, write_f64))
+            .chain(item_chunks(rows.values(), write_f64))
             .chain(text("]}}"));
         std::iter::once(head.into_bytes())
             .chain(injection.is_none().then_some(matrix).into_iter().flatten())
@@ -217,7 +217,7 @@ mod matrix_arrays {
 
     pub fn serialize<S: Serializer>(matrix: &CsrMatrix, serializer: S) -> Result<S::Ok, S::Error> {
         let rows = Rows::from_matrix(matrix);
-        (rows.pointers, rows.indices, rows.values).serialize(serializer)
+        (rows.pointers(), rows.indices(), rows.values()).serialize(serializer)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<CsrMatrix, D::Error> {
@@ -238,7 +238,7 @@ pub(crate) mod system_arrays {
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         let rows = system.rows();
-        (rows.pointers, rows.indices, rows.values, system.b()).serialize(serializer)
+        (rows.pointers(), rows.indices(), rows.values(), system.b()).serialize(serializer)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>, T: From<LinearSystem>>(

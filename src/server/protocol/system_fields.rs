@@ -32,9 +32,9 @@ impl SystemParts {
         let system = network.system().expect("the caller passed edges");
         let (rows, order) = (system.rows(), system.order());
         let arrays = MatrixArrays::CompressedRows {
-            row_pointers: rows.pointers.to_vec(),
-            col_indices: rows.indices.to_vec(),
-            values: rows.values.to_vec(),
+            row_pointers: rows.pointers().to_vec(),
+            col_indices: rows.indices().to_vec(),
+            values: rows.values().to_vec(),
         };
         let pointers = MatrixPointers::for_files();
         let matrix = MatrixRequest { rows: order, cols: order, arrays, pointers };

@@ -107,6 +107,6 @@ mod csr_arrays {
     pub fn serialize<S: Serializer>(replica: &Replica, serializer: S) -> Result<S::Ok, S::Error> {
         let mut merged = replica.clone();
         let rows = Rows::from_matrix(merged.matrix());
-        (rows.pointers, rows.indices, rows.values, replica.b()).serialize(serializer)
+        (rows.pointers(), rows.indices(), rows.values(), replica.b()).serialize(serializer)
     }
 }

@@ -49,12 +49,12 @@ pub(crate) fn sums(rows: Rows<'_>) -> Vec<ColumnSum> {
 #[inline(always)]
 fn accumulate<const PREFETCHED: bool>(rows: Rows<'_>, sums: &mut [ColumnSum]) {
     for row in 0..rows.count() {
-        for k in rows.pointers[row] as usize..rows.pointers[row + 1] as usize {
-            if PREFETCHED && let Some(&ahead) = rows.indices.get(k + PREFETCH_DISTANCE) {
+        for k in rows.pointers()[row] as usize..rows.pointers()[row + 1] as usize {
+            if PREFETCHED && let Some(&ahead) = rows.indices().get(k + PREFETCH_DISTANCE) {
                 prefetch(sums, ahead as usize);
             }
-            let col = rows.indices[k] as usize;
-            sums[col].add(col == row, rows.values[k]);
+            let col = rows.indices()[k] as usize;
+            sums[col].add(col == row, rows.values()[k]);
         }
     }
 }

@@ -81,7 +81,7 @@ impl<'a> Matching<'a> {
             layer: vec![NONE; n],
             next_entry: vec![0; n],
             matched: 0,
-            budget: BUDGET_PER_ENTRY * (rows.indices.len() + n),
+            budget: BUDGET_PER_ENTRY * (rows.indices().len() + n),
         };
         for (row, &diagonal) in diagonals.iter().enumerate() {
             if diagonal != 0.0 {
@@ -106,7 +106,7 @@ impl<'a> Matching<'a> {
             if !self.build_layers() {
                 return self.deficiency();
             }
-            self.next_entry.copy_from_slice(&self.rows.pointers[..n]);
+            self.next_entry.copy_from_slice(&self.rows.pointers()[..n]);
             for row in 0..n {
                 if self.row_to_column[row] == NONE && self.augment(row) {
                     self.matched += 1;
@@ -183,17 +183,17 @@ impl<'a> Matching<'a> {
     /// Advances the search for an augmenting path: returns the next column with a nonzero in `row`
     /// that is unmatched, or matched to a row in the next breadth-first layer.
     fn next_column(&mut self, row: usize) -> Option<usize> {
-        while self.next_entry[row] < self.rows.pointers[row + 1] {
+        while self.next_entry[row] < self.rows.pointers()[row + 1] {
             if self.budget == 0 {
                 return None;
             }
             self.spend(1);
             let entry = self.next_entry[row] as usize;
             self.next_entry[row] += 1;
-            if self.rows.values[entry] == 0.0 {
+            if self.rows.values()[entry] == 0.0 {
                 continue;
             }
-            let column = self.rows.indices[entry] as usize;
+            let column = self.rows.indices()[entry] as usize;
             let matched_row = self.column_to_row[column];
             let is_admissible =
                 matched_row == NONE || self.layer[matched_row as usize] == self.layer[row] + 1;

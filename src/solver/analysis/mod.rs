@@ -29,6 +29,8 @@ use dominance::Connectivity;
 use graph::Digraph;
 use stats::Columns;
 
+pub(crate) use symmetry::looks_symmetric;
+
 /// Largest relative difference between `a_ij` and `a_ji` that is attributed to rounding in the
 /// caller's arithmetic.
 pub const SYMMETRY_ROUNDING: f64 = 1e-12;
@@ -227,7 +229,7 @@ impl Analysis {
 
     /// Analyzes a square matrix without a right-hand side. See [`new`](Self::new).
     pub(crate) fn from_rows(rows: Rows) -> Self {
-        let (order, nonzeros) = (rows.count(), rows.values.len());
+        let (order, nonzeros) = (rows.count(), rows.values().len());
         let (symmetry, components, columns, mut stats) = scan_matrix(rows);
         // The graph of a symmetric matrix is undirected, so connected implies strongly connected.
         let is_strongly_connected = symmetry.values && components.count == 1;
@@ -341,7 +343,7 @@ fn join_if_large<A: Send, B: Send>(
     first: impl FnOnce() -> A + Send,
     second: impl FnOnce() -> B + Send,
 ) -> (A, B) {
-    match rows.values.len() >= stats::MIN_PARALLEL_ENTRIES {
+    match rows.values().len() >= stats::MIN_PARALLEL_ENTRIES {
         true => parallel::join(first, second),
         false => (first(), second()),
     }

@@ -113,7 +113,7 @@ pub(crate) fn compute(rows: Rows<'_>, columns: &Columns<'_>) -> MatrixStats {
         }
         stats
     };
-    let blocks: Vec<MatrixStats> = match rows.values.len() >= MIN_PARALLEL_ENTRIES {
+    let blocks: Vec<MatrixStats> = match rows.values().len() >= MIN_PARALLEL_ENTRIES {
         true => row_dominances
             .par_chunks_mut(BLOCK_ROWS)
             .zip(column_dominances.par_chunks_mut(BLOCK_ROWS))

@@ -6,6 +6,7 @@
 
 use super::{Asymmetry, Components, SYMMETRY_ROUNDING, Symmetry};
 use crate::sparse::kernel::prefetch;
+use crate::sparse::pattern::Adjacency;
 use crate::sparse::system::Rows;
 
 /// Minimum number of rows for the symmetry scan to prefetch. With fewer, its per-row cursors stay
@@ -39,7 +40,7 @@ struct SymmetryScan<'a> {
 /// Visits each entry once, with one 8-byte and one 4-byte random access per entry above the
 /// diagonal. Takes almost O(nnz) time and 8 n bytes.
 pub(crate) fn scan(rows: Rows<'_>) -> (Symmetry, Components) {
-    let states = (0..).zip(&rows.pointers[..rows.count()]);
+    let states = (0..).zip(&rows.pointers()[..rows.count()]);
     let mut scan = SymmetryScan {
         rows,
         states: states.map(|(row, &next)| RowState { next, parent: row }).collect(),
@@ -77,7 +78,8 @@ impl SymmetryScan<'_> {
     /// Entries right of the diagonal are compared with their transposed counterparts.
     #[inline(always)]
     fn scan_row<const PREFETCHED: bool>(&mut self, row: usize) {
-        let Rows { pointers, indices, values, .. } = self.rows;
+        let Adjacency { pointers, indices } = self.rows.lists();
+        let values = self.rows.values();
         let end = pointers[row + 1] as usize;
         let mut k = self.states[row].next as usize;
         while k < end && (indices[k] as usize) < row {
@@ -100,14 +102,14 @@ impl SymmetryScan<'_> {
 
     #[inline(always)]
     fn prefetch(&self, k: usize) {
-        let indices = self.rows.indices;
+        let indices = self.rows.indices();
         if let Some(&col) = indices.get(k + PREFETCH_DISTANCE) {
             prefetch(&self.states, col as usize);
         }
         if let Some(&col) = indices.get(k + PREFETCH_DISTANCE / 2) {
             let next = self.states[col as usize].next as usize;
             prefetch(indices, next);
-            prefetch(self.rows.values, next);
+            prefetch(self.rows.values(), next);
         }
     }
 
@@ -115,14 +117,14 @@ impl SymmetryScan<'_> {
     /// and returns it (0 if it is not stored).
     #[inline(always)]
     fn compare_transposed(&mut self, row: u32, col: u32, value: f64) -> f64 {
-        let end = self.rows.pointers[col as usize + 1] as usize;
+        let end = self.rows.pointers()[col as usize + 1] as usize;
         let mut k = self.states[col as usize].next as usize;
-        while k < end && self.rows.indices[k] < row {
-            self.record_unpaired(col as usize, self.rows.indices[k], self.rows.values[k]);
+        while k < end && self.rows.indices()[k] < row {
+            self.record_unpaired(col as usize, self.rows.indices()[k], self.rows.values()[k]);
             k += 1;
         }
-        let found = k < end && self.rows.indices[k] == row;
-        let mirrored = if found { self.rows.values[k] } else { 0.0 };
+        let found = k < end && self.rows.indices()[k] == row;
+        let mirrored = if found { self.rows.values()[k] } else { 0.0 };
         self.states[col as usize].next = (k + usize::from(found)) as u32;
         self.symmetry.pattern &= found;
         if value != mirrored {

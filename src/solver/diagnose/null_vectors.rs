@@ -13,7 +13,7 @@ use super::Scaling;
 use super::pins::{MAX_NUMERICAL_PINS, PinKind, Pins};
 use crate::factor::{Factor, Pin, null_space};
 use crate::sparse::random::uniform_vector;
-use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::sparse::system::{LinearSystem, Rows};
 use crate::sparse::{convergence, floating, kernel, residual};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::StopReason;
@@ -94,13 +94,12 @@ impl Singularity {
 pub(crate) struct PinnedSystem<'a> {
     original: &'a LinearSystem,
     pinned: Rows<'a>,
-    transposed: OnceCell<CsrMatrix>,
     factor: Option<&'a Factor>,
 }
 
 impl<'a> PinnedSystem<'a> {
     pub fn new(original: &'a LinearSystem, pinned: Rows<'a>, factor: Option<&'a Factor>) -> Self {
-        Self { original, pinned, transposed: OnceCell::new(), factor }
+        Self { original, pinned, factor }
     }
 
     /// Solves with the pinned matrix or its transpose for a sparse right-hand side. Returns `None`
@@ -112,13 +111,8 @@ impl<'a> PinnedSystem<'a> {
     ) -> Option<Vec<f64>> {
         let (factor, mut b) = (self.factor?, vec![0.0; self.pinned.count()]);
         entries.into_iter().for_each(|(index, value)| b[index] += value);
-        let rows = match orientation {
-            Orientation::Normal => self.pinned,
-            Orientation::Transposed => {
-                Rows::from_matrix(self.transposed.get_or_init(|| self.pinned.transposed()))
-            }
-        };
-        Some(factor.solve_refined(rows, orientation, &b)).filter(|x| kernel::max_abs(x).is_finite())
+        let x = factor.solve_refined(self.pinned.into(), orientation, &b);
+        kernel::max_abs(&x).is_finite().then_some(x)
     }
 
     /// Returns fewer pins if there are more than the nullity. A nearly singular matrix can receive

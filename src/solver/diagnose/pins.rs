@@ -102,7 +102,7 @@ impl Pins {
     /// O(nnz).
     pub fn apply(&self, system: &LinearSystem) -> LinearSystem {
         let (n, rows) = (system.order(), system.rows());
-        let largest = kernel::max_abs(rows.values);
+        let largest = kernel::max_abs(rows.values());
         let mut added = sprs::TriMatI::<f64, u32>::new((n, n));
         for (Pin { row, col }, _) in &self.list {
             let magnitude = match convergence::row_norm(rows, *row) {
@@ -167,7 +167,7 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
 fn empty_columns(rows: Rows, is_needed: bool) -> Vec<bool> {
     let mut empty = vec![true; if is_needed { rows.count() } else { 0 }];
     if is_needed {
-        let nonzeros = rows.indices.iter().zip(rows.values).filter(|(_, value)| **value != 0.0);
+        let nonzeros = rows.indices().iter().zip(rows.values()).filter(|(_, value)| **value != 0.0);
         nonzeros.for_each(|(&col, _)| empty[col as usize] = false);
     }
     empty

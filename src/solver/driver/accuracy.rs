@@ -8,7 +8,7 @@ use super::selection::hybrid;
 use super::{Driver, Engine, Mode, State, TrackedBounds, Validity};
 use crate::accuracy::reduce;
 use crate::analysis::dominance::LineSum;
-use crate::factor::{FactorError, Refinement, random_probe};
+use crate::factor::{FactorError, Refinement, RefinementWorkspace, estimated_error, random_probe};
 use crate::sparse::kernel::larger;
 use crate::sparse::system::LinearSystem;
 use crate::sparse::{convergence, kernel};
@@ -176,12 +176,13 @@ impl Driver {
             let norm: f64 = storage.row(row as usize).map(|(_, value)| value.abs()).sum();
             (storage.get(row as usize, col as usize).unwrap_or(0.0) - old).abs() / norm
         };
-        let skeel = &self.last_factor()?.condition().skeel;
+        let skeel = self.last_factor()?.condition().skeel?;
         let changes =
             Vec::from_iter(self.factor_log.as_ref()?.iter().map(|it| (it.0.0, change(it))));
         let rows = changes.chunk_by(|a, b| a.0 == b.0).map(|row| row.iter().map(|it| it.1).sum());
-        let margin = 1.0 - skeel.value * rows.fold(0.0, f64::max);
-        (margin > MIN_MARGIN).then(|| skeel.error(measured.scaled_max, measured.x_max) / margin)
+        let margin = 1.0 - skeel * rows.fold(0.0, f64::max);
+        (margin > MIN_MARGIN)
+            .then(|| estimated_error(skeel, measured.scaled_max, measured.x_max) / margin)
     }
 
     fn estimated(&mut self, error: Option<f64>) -> ErrorBound {
@@ -216,7 +217,7 @@ impl Driver {
             Some(factor) if is_settled && factor.condition().is_ill_conditioned() => {
                 let system = self.system.storage().compressed();
                 f64::EPSILON / 2.0
-                    * factor.condition_for(system.rows(), system.b(), self.system.x())
+                    * factor.condition_for(system.rows().into(), system.b(), self.system.x())
             }
             Some(_) | None => 0.0,
         };
@@ -290,8 +291,9 @@ impl Driver {
         };
         let (system, mut x) = (self.system.storage().compressed(), self.system.x().to_vec());
         let (operator, refinement) =
-            ((system.rows(), Orientation::Normal), &mut [Refinement::INITIAL]);
-        factor.refine(operator, [system.b()], x.as_chunks_mut().0, refinement, u32::MAX);
+            ((system.rows().into(), Orientation::Normal), &mut [Refinement::INITIAL]);
+        let workspace = &mut RefinementWorkspace::default();
+        factor.refine(operator, [system.b()], x.as_chunks_mut().0, refinement, u32::MAX, workspace);
         let remaining = refinement[0].error_estimate(kernel::max_abs(&x));
         kernel::add_scaled(&mut x, -1.0, self.system.x());
         Some(remaining.map(|remaining| remaining + kernel::max_abs(&x)))

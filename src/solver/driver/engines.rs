@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::costs::PUSH_WEIGHT;
 use super::{Driver, Engine, Mode, Origin, Step, Strategy};
-use crate::factor::{EntryChange, Refinement};
+use crate::factor::{EntryChange, Refinement, RefinementWorkspace, estimated_error};
 use crate::iterative::{Run, RunTarget};
 use crate::sparse::iterate::{Halt, Problem};
 use crate::sparse::{huge_pages, kernel};
@@ -175,7 +175,8 @@ impl Driver {
         self.x_moves(Origin::Unsolved);
         let is_accurate = !is_first && !goal.is_near_floor && !refinement.is_done && {
             let measured = self.system.measure();
-            let error = factor.condition().skeel.error(measured.scaled_max, measured.x_max);
+            let skeel = factor.condition().skeel.unwrap_or(f64::INFINITY);
+            let error = estimated_error(skeel, measured.scaled_max, measured.x_max);
             measured.is_backward_stable()
                 && error <= MAX_UNREFINED_ERROR * measured.x_max
                 && self.system.judge(&goal, Scope::Global) == Verdict::Solved
@@ -183,9 +184,11 @@ impl Driver {
         if !is_accurate && self.system.storage().b().iter().any(|b| *b != 0.0) {
             let max_steps = self.iterations_left().try_into().unwrap_or(u32::MAX);
             let (system, x) = self.system.split_mut();
-            let operator = (system.rows(), Orientation::Normal);
+            let operator = (system.rows().into(), Orientation::Normal);
             let refinements = std::array::from_mut(&mut refinement);
-            factor.refine(operator, [system.b()], x.as_chunks_mut().0, refinements, max_steps);
+            let workspace = &mut RefinementWorkspace::default();
+            let x = x.as_chunks_mut().0;
+            factor.refine(operator, [system.b()], x, refinements, max_steps, workspace);
             self.attempt.refinement = Some(refinement);
         }
         work += Work::from_entries(self.factor_solve_cost()) * u64::from(refinement.count);

@@ -41,7 +41,7 @@ impl Driver {
                 self.factor_log = None;
                 self.enter(engine);
             }
-            (Engine::Factor, ..) if factor.is_some_and(|it| !it.is_pivoted()) => {
+            (Engine::Factor, ..) if factor.is_some_and(|factor| !factor.has_best_pivots()) => {
                 self.factor.iter_mut().for_each(|it| Arc::make_mut(it).require_pivoting());
                 self.enter(engine);
             }
@@ -257,11 +257,11 @@ impl Driver {
             Engine::Push | Engine::Surrogate => false,
             _ if self.validity == Validity::Exhausted || self.attempt.needs_selection => true,
             Engine::Iteration => self.validity == Validity::Unsuitable || may_be_singular,
-            // A factor without pivoting detects a singular matrix. The structure then explains it
-            // best.
+            // A factor with static or reused pivots detects a singular matrix. The structure then
+            // explains it best.
             Engine::Factor => {
                 may_be_singular
-                    && self.factor.as_ref().is_some_and(|it| it.is_pivoted())
+                    && self.factor.as_ref().is_some_and(|factor| factor.has_best_pivots())
                     && self.missing_setup(engine).is_some()
             }
         }

@@ -66,7 +66,7 @@ pub(super) fn search(
     touched_entries: &mut u64,
 ) -> Result<ScalingVector, ScalingVectorError> {
     let n = rows.count();
-    *touched_entries += 2 * rows.values.len() as u64;
+    *touched_entries += 2 * rows.values().len() as u64;
     if let Some(row) = (0..n).find(|&row| rows.diagonal(row).unwrap_or(0.0) == 0.0) {
         return Err(ScalingVectorError::ZeroDiagonal { row });
     }
@@ -102,7 +102,7 @@ impl ComparisonMatrix {
         let is_scaled = (0..n).any(|row| {
             !(1.0 / MAX_UNSCALED_DIAGONAL..=MAX_UNSCALED_DIAGONAL).contains(&diagonal(row))
         });
-        let mut values = Vec::with_capacity(rows.values.len());
+        let mut values = Vec::with_capacity(rows.values().len());
         for row in 0..n {
             let exponent = if is_scaled { -(diagonal(row).log2().round() as i32) } else { 0 };
             // An entry that overflows is in a row that cannot be verified anyway.
@@ -111,7 +111,7 @@ impl ComparisonMatrix {
                 if col as usize == row { magnitude } else { -magnitude }
             }));
         }
-        let (pointers, indices) = (rows.pointers.to_vec(), rows.indices.to_vec());
+        let (pointers, indices) = (rows.pointers().to_vec(), rows.indices().to_vec());
         Self { matrix: CsrMatrix::new((n, n), pointers, indices, values) }
     }
 
@@ -123,7 +123,7 @@ impl ComparisonMatrix {
         cancel: &CancelToken,
         touched_entries: &mut u64,
     ) -> Result<ScalingVector, ScalingVectorError> {
-        let entries = rows.values.len().max(1) as u64;
+        let entries = rows.values().len().max(1) as u64;
         let max_sweeps = MAX_SWEEPS.min((limits.max_entries / entries).min(64) as u32);
         let SweepOutcome { result: swept, converged, passes } = self.sweep(rows, start, max_sweeps);
         *touched_entries += (1 + passes) * entries;

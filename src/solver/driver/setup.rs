@@ -136,10 +136,14 @@ impl Setup {
             }
             Self::Proof { factor: Some(factor), .. } => {
                 work += factor.solve_work().unwrap_or_default() * 2;
-                Output::Proof(Ok(factor.solve_refined(rows, Orientation::Normal, &vec![1.0; n])))
+                Output::Proof(Ok(factor.solve_refined(
+                    rows.into(),
+                    Orientation::Normal,
+                    &vec![1.0; n],
+                )))
             }
             Self::Proof { start, factor: None } => {
-                let max_entries = MAX_SEARCH_PASSES * rows.values.len().max(n) as u64;
+                let max_entries = MAX_SEARCH_PASSES * rows.values().len().max(n) as u64;
                 let limits =
                     SearchLimits { max_entries, max_memory_bytes: problem.max_memory_bytes };
                 let found = search::search(rows, start, limits, problem.cancel, &mut work.nonzeros);
@@ -303,6 +307,7 @@ impl Driver {
                 || matches!(self.role, Role::Pinned { is_final: true, .. }),
             is_symmetric: is_classified && self.choice.is_symmetric(),
             skips_null_space: false,
+            defers_condition: false,
         };
         let mut factor = self.factor.take().unwrap_or_else(|| Arc::new(Factor::new(options)));
         let is_current = self.factor_log.replace(BTreeMap::new()).is_some_and(|log| log.is_empty());

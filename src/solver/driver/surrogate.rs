@@ -246,7 +246,16 @@ impl Driver {
         // A pinned row collects the rounding errors of all others, so only the norm shows its floor.
         let measured = self.system.measure();
         let is_at_floor = (measured.norm..=measured.b_norm).contains(&measured.rounding);
+        // A matrix that appeared singular may have been left without pins. Whether refinement then
+        // converges to a huge `x` depends on how the pivots happen to round.
+        let hides_b = !is_scaled
+            && self.singularity.undetermined.is_empty()
+            && measured.rounding > measured.b_norm;
         match (failure, verdict) {
+            (None, _) if hides_b => {
+                let reason = self.precision_limit();
+                self.fail(reason, work)
+            }
             (None, Verdict::Solved | Verdict::AtFloor) => self.settle(Engine::Surrogate, work),
             (None, Verdict::RowsSolved) if (is_accurate || is_at_floor) && !is_scaled => {
                 self.settle(Engine::Surrogate, work)

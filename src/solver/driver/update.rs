@@ -127,7 +127,7 @@ impl Driver {
     /// Frees deleted entries once they are many. They are counted whenever `A` has grown by a quarter.
     fn free_deleted_entries(&mut self) {
         if self.system.nonzeros() > self.counted_entries + self.counted_entries / 4 + 64 {
-            let values = self.system.rows().values;
+            let values = self.system.rows().values();
             self.counted_entries = values.len();
             if values.iter().filter(|value| **value == 0.0).count() > values.len() / 8 {
                 self.rebuild(self.order());

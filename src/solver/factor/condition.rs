@@ -3,20 +3,20 @@
 //! The test measures how much a solve amplifies a random probe, so it does not depend on how the
 //! last pivot happens to round.
 
-use std::sync::Arc;
-
 use super::{Factor, Level};
 use crate::accuracy::reduce;
-use crate::sparse::system::Rows;
-use crate::sparse::{convergence, kernel, residual};
+use crate::sparse::kernel;
+use crate::sparse::kernel::lanes::aligned_block;
+use crate::sparse::view::MatrixView;
 use crate::types::orientation::Orientation;
 
 /// Largest backward error of a factor without pivoting. A tiny pivot can wipe out entries of `A`,
 /// which refinement does not always detect: its corrections can be tiny although `x` is wrong.
 const MAX_BACKWARD_ERROR: f64 = 1e-8;
 
-/// The same after tiny pivots were replaced, each of which changes `A` by 1e-8.
-const MAX_PERTURBED_BACKWARD_ERROR: f64 = 1e-6;
+/// The same after tiny pivots were replaced, each of which changes `A` by 1e-8, or if every solution is
+/// checked by its componentwise backward error.
+const MAX_REFINABLE_ERROR: f64 = 1e-6;
 
 /// A matrix is clearly nonsingular if the errors of its factor change `x` by less than this
 /// fraction.
@@ -25,6 +25,10 @@ const WELL_CONDITIONED: f64 = 1e-5;
 /// A matrix is nonsingular if refinement contracts by this factor, and ε times its condition number
 /// is no larger. Its entries would have to change by more than four ulps to make it singular.
 const RESOLUTION_LIMIT: f64 = 0.25;
+
+/// The condition number above which rounding the entries of `A` may leave a solution fewer than three
+/// correct digits.
+pub(super) const NEARLY_SINGULAR: f64 = 1e-3 / f64::EPSILON;
 
 /// The largest drift after which the condition is scaled instead of estimated again. The second
 /// applies to a symmetric matrix that stays well conditioned, and covers most outages of a line.
@@ -59,9 +63,7 @@ impl InverseNorm {
             };
             solve(&mut x, Orientation::Normal);
             let largest = kernel::max_abs(&x);
-            let index = x.iter().position(|x| x.abs() == largest).unwrap_or(0);
-            x.fill(0.0);
-            x[index] = 1.0;
+            replace_by_unit_vector(&mut x);
             solve(&mut x, Orientation::Transposed);
             let value = reduce([&x, weights], |sum, term| sum + term, |[x, w]| x.abs() * w);
             if !(value + largest).is_finite() {
@@ -75,26 +77,64 @@ impl InverseNorm {
     }
 }
 
-/// The condition of a factorized matrix.
-#[derive(Debug, Clone)]
+/// Overwrites `x` with the unit vector of its largest entry, and returns the index of that.
+fn replace_by_unit_vector(x: &mut [f64]) -> usize {
+    let largest = kernel::max_abs(x);
+    let index = x.iter().position(|x| x.abs() == largest).unwrap_or(0);
+    x.fill(0.0);
+    x[index] = 1.0;
+    index
+}
+
+/// What is known about the condition of a factorized matrix.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Condition {
     /// Skeel's condition number `‖ |A⁻¹| |A| ‖∞`, which does not depend on the scaling of the rows.
-    pub skeel: InverseNorm,
+    /// `None` if its estimate was [deferred](super::FactorOptions::defers_condition).
+    pub skeel: Option<f64>,
+    /// The condition number of a typical solution. Unlike Skeel's, it is small if the unknowns merely
+    /// differ in scale.
+    pub(super) typical: f64,
     /// The relative change of `x` that rounding the entries of `A` typically causes.
     pub(super) sensitivity: f64,
 }
 
 impl Condition {
+    /// Returns whether a typical solution may have fewer than three correct digits.
+    pub fn is_nearly_singular(&self) -> bool {
+        self.typical > NEARLY_SINGULAR
+    }
+
     pub fn is_ill_conditioned(&self) -> bool {
         self.sensitivity >= WELL_CONDITIONED
     }
 }
 
-impl InverseNorm {
-    /// Estimates the error of `x` from `maxᵢ |rᵢ| / ‖aᵢ‖₁`, if this is Skeel's condition number. It
-    /// allows for the rounding of the residual, and for a norm that is 3 times too small.
-    pub fn error(&self, scaled_residual: f64, x_max: f64) -> f64 {
-        3.0 * self.value * (scaled_residual + f64::EPSILON * x_max.max(f64::MIN_POSITIVE))
+/// Estimates the error of `x` from Skeel's condition number and `maxᵢ |rᵢ| / ‖aᵢ‖₁`. It allows for
+/// the rounding of the residual, and for an estimate of the condition that is 3 times too small.
+pub(crate) fn estimated_error(skeel: f64, scaled_residual: f64, x_max: f64) -> f64 {
+    3.0 * skeel * (scaled_residual + f64::EPSILON * x_max.max(f64::MIN_POSITIVE))
+}
+
+/// The buffers of the test of a factor, which a later one can reuse.
+#[derive(Debug, Default)]
+pub(super) struct TestWorkspace {
+    vectors: Vec<f64>,
+    scratch: Vec<f64>,
+}
+
+impl TestWorkspace {
+    /// Returns the right-hand side, of length `n`, of the last test.
+    pub fn probe(&mut self, n: usize) -> &[f64] {
+        aligned_block::<1>(&mut self.vectors, n).as_flattened()
+    }
+
+    /// Returns the largest absolute value in the solution of `factor` for `b`.
+    pub fn largest_entry(&mut self, factor: &Factor, b: &[f64]) -> f64 {
+        let x = aligned_block::<1>(&mut self.vectors, b.len());
+        x.as_flattened_mut().copy_from_slice(b);
+        factor.solve_with(x, Orientation::Normal, &mut self.scratch);
+        kernel::max_abs(x.as_flattened())
     }
 }
 
@@ -112,8 +152,9 @@ impl Factor {
     pub(super) fn scale_condition(&mut self, drift: f64) -> bool {
         let growth = (drift - self.drift.replace(drift).unwrap_or(0.0)).exp();
         let is_symmetric = self.is_symmetric();
-        let condition = Arc::make_mut(self.condition.as_mut().expect("the factor is ready"));
-        condition.skeel.value *= growth;
+        let condition = self.condition.as_mut().expect("the factor is ready");
+        condition.skeel = condition.skeel.map(|skeel| skeel * growth);
+        condition.typical *= growth;
         condition.sensitivity *= growth;
         drift
             < if is_symmetric && !condition.is_ill_conditioned() {
@@ -123,104 +164,119 @@ impl Factor {
             }
     }
 
-    /// Tests the factor of `rows`. Costs two solves and two passes over `A` if `A` is well
-    /// conditioned.
-    pub(super) fn assess(&self, rows: Rows) -> Verdict {
-        let norms = convergence::row_norms(rows);
-        let is_symmetric = self.is_symmetric();
-        let [mut probe, mut z]: [Vec<f64>; 2] = Default::default();
-        let skeel = InverseNorm::estimate(&norms, 1, |x, orientation| {
-            let is_probe = orientation == Orientation::Normal;
-            probe.extend(if is_probe { &x[..] } else { &[] });
-            match x.iter().position(|it| *it != 0.0).filter(|_| is_symmetric && !is_probe) {
-                Some(unit) => {
-                    self.solve_sparse([unit as u32].into_iter(), x.as_chunks_mut::<1>().0)
-                }
-                None => self.solve(x.as_chunks_mut::<1>().0, orientation),
-            }
-            z.extend(if is_probe { &x[..] } else { &[] });
+    /// Tests the factor of `matrix` by one solve and two passes over `A`. Estimating the condition
+    /// number costs a second solve. If that is deferred, it happens only if the first solution is large.
+    pub(super) fn assess(&self, matrix: MatrixView, workspace: &mut TestWorkspace) -> Verdict {
+        let n = matrix.real_order();
+        let scratch = &mut workspace.scratch;
+        let mut vectors = aligned_block::<1>(&mut workspace.vectors, 5 * n).chunks_mut(n);
+        let [probe, norms, z, work, sizes] =
+            std::array::from_fn(|_| vectors.next().expect("there are five vectors"));
+        let [norms, probe, sizes] = [norms, probe, sizes].map(|vector| vector.as_flattened_mut());
+
+        matrix.row_norms(Orientation::Normal, norms);
+        probe.copy_from_slice(norms);
+        randomize(probe);
+        z.as_flattened_mut().copy_from_slice(probe);
+        self.solve_with(z, Orientation::Normal, scratch);
+        matrix.for_each_residual(Orientation::Normal, [probe], z, scratch, |row| {
+            work[row.row] = [row.residual[0] / norms[row.row]];
+            sizes[row.row] = row.size[0];
         });
-        let (z_max, mut r) = (kernel::max_abs(&z), vec![0.0; z.len()]);
-        rows.for_each_row(0..z.len(), |row, cols, values| {
-            // SAFETY: every column is less than n, the length of `z`.
-            let term =
-                |(&col, value): (&u32, &f64)| value * unsafe { z.get_unchecked(col as usize) };
-            r[row] = cols.iter().zip(values).map(term).sum();
-        });
-        r.iter_mut().zip(&probe).zip(&norms).for_each(|((r, b), norm)| *r = (b - *r) / norm);
-        let backward_error = kernel::max_abs(&r) / z_max;
-        let is_perturbed = self.static_lu().is_some_and(|it| it.is_perturbed);
-        let limit = if is_perturbed { MAX_PERTURBED_BACKWARD_ERROR } else { MAX_BACKWARD_ERROR };
-        if !z_max.is_finite() || !(self.is_pivoted() || backward_error <= limit) {
+        let z_max = kernel::max_abs(z.as_flattened());
+        let backward_error = kernel::max_abs(work.as_flattened()) / z_max;
+        let is_perturbed = self.is_perturbed();
+        let limit = if is_perturbed || self.options.defers_condition {
+            MAX_REFINABLE_ERROR
+        } else {
+            MAX_BACKWARD_ERROR
+        };
+        if !z_max.is_finite() || !(self.has_best_pivots() || backward_error <= limit) {
             return Verdict::Unstable;
         }
+
         let sensitivity = f64::EPSILON * z_max;
         let is_clear = z_max * backward_error.max(f64::EPSILON) < WELL_CONDITIONED;
-        let is_assumed =
-            self.options.is_nonsingular && !is_perturbed || self.level == Level::Regular;
         // A replaced pivot can hide a null vector among the small entries of `z`.
         if is_perturbed && !is_clear {
             return Verdict::Unstable;
         }
-        let is_resolved = || {
-            // `A` is nonsingular if refinement with its factor `F` contracts: `‖I − F⁻¹ A‖ < 1`.
-            let r = r.as_chunks_mut::<1>().0;
-            residual::accurate_residual(rows, [&probe], z.as_chunks().0, r);
-            self.solve(r, Orientation::Normal);
-            // `z` is close to a null vector if one exists, so it gives the worst case.
-            kernel::max_abs(r.as_flattened()) <= RESOLUTION_LIMIT * z_max
+        if !is_clear && !self.options.is_nonsingular && self.level != Level::Regular {
+            // `A` is nonsingular if refinement with its factor `F` contracts: `‖I − F⁻¹ A‖ < 1`. `z`
+            // is close to a null vector if one exists, so it gives the worst case.
+            matrix.accurate_residual(Orientation::Normal, [probe], z, work, scratch);
+            self.solve_with(work, Orientation::Normal, scratch);
+            let is_resolved = kernel::max_abs(work.as_flattened()) <= RESOLUTION_LIMIT * z_max
                 && (sensitivity <= RESOLUTION_LIMIT.powi(3)
-                    || f64::EPSILON * self.condition_for(rows, &probe, &z) <= RESOLUTION_LIMIT)
+                    || f64::EPSILON * self.refined_inverse_norm(matrix, sizes)
+                        <= RESOLUTION_LIMIT * z_max);
+            if !is_resolved {
+                let is_accurate = backward_error <= 16.0 * f64::EPSILON;
+                return if is_accurate { Verdict::Singular } else { Verdict::Unstable };
+            }
+        }
+
+        // A random probe reaches about 1 / √n of the condition number.
+        let is_suspicious = 16.0 * (n as f64).sqrt() * z_max > NEARLY_SINGULAR;
+        if self.options.defers_condition && !is_suspicious {
+            return Verdict::Trusted(Condition { skeel: None, typical: z_max, sensitivity });
+        }
+        // One step of Hager's method gives the row of `A⁻¹` that the probe has excited most.
+        let row = z;
+        let index = replace_by_unit_vector(row.as_flattened_mut());
+        match self.is_symmetric() && !self.options.defers_condition {
+            true => self.solve_sparse([index as u32].into_iter(), row),
+            false => self.solve_with(row, Orientation::Transposed, scratch),
+        }
+        let weighted_sum = |weights: &[f64]| {
+            let vectors = [row.as_flattened(), weights];
+            let sum =
+                reduce(vectors, |sum, term| sum + term, |[entry, weight]| entry.abs() * weight);
+            if sum.is_nan() { f64::INFINITY } else { sum }
         };
-        match is_clear || is_assumed || { is_resolved }() {
-            true => Verdict::Trusted(Condition { skeel, sensitivity }),
-            false if backward_error > 16.0 * f64::EPSILON => Verdict::Unstable,
-            false => Verdict::Singular,
-        }
+        let skeel = weighted_sum(norms);
+        let typical = skeel.min(weighted_sum(sizes) / z_max);
+        Verdict::Trusted(Condition { skeel: Some(skeel), typical, sensitivity })
     }
 
-    /// Returns the componentwise backward error of a solve in which all columns of `A` contribute
-    /// equally to `b`. It does not depend on their scaling.
-    pub(super) fn componentwise_error(&self, rows: Rows) -> f64 {
-        let (mut norms, mut b) = (vec![0.0; rows.count()], vec![0.0; rows.count()]);
-        rows.indices.iter().zip(rows.values).for_each(|(&col, a)| norms[col as usize] += a.abs());
-        norms.iter_mut().for_each(|it: &mut f64| *it = it.recip());
-        rows.product(&random_probe(&norms), &mut b);
-        let mut x = b.clone();
-        self.solve(x.as_chunks_mut::<1>().0, Orientation::Normal);
-        residual::componentwise_error(rows, &b, &x)
+    /// Returns whether a tiny pivot was replaced, so that every solve needs refinement.
+    pub(super) fn is_perturbed(&self) -> bool {
+        self.static_lu().is_some_and(|lu| lu.is_perturbed)
     }
 
-    pub fn is_well_conditioned(&self) -> bool {
-        self.condition.as_ref().is_some_and(|it| !it.is_ill_conditioned())
-    }
-
-    /// Returns whether a typical solution may have fewer than three correct digits. Skeel's condition
-    /// number is also large if the unknowns merely differ in scale, which one solve rules out.
-    pub fn is_nearly_singular(&self, rows: Rows) -> bool {
-        let (skeel, limit) = (&self.condition().skeel, 1e-3 / f64::EPSILON);
-        skeel.value > limit && {
-            let probe = random_probe(&convergence::row_norms(rows));
-            let mut z = probe.clone();
+    /// Returns the result of inverse iteration with a factor that has turned out to be singular, or
+    /// `None` if it has no values. Its largest entry is 1, and its rounding noise is 0.
+    pub fn null_vector(&self, matrix: MatrixView) -> Option<Vec<f64>> {
+        self.kernel.as_ref().filter(|(kernel, _)| kernel.has_values())?;
+        let mut norms = vec![0.0; matrix.real_order()];
+        matrix.row_norms(Orientation::Normal, &mut norms);
+        let mut z = random_probe(&vec![1.0; norms.len()]);
+        for _ in 0..2 {
+            z.iter_mut().zip(&norms).for_each(|(entry, norm)| *entry *= norm);
             self.solve(z.as_chunks_mut::<1>().0, Orientation::Normal);
-            let terms = residual::row_sizes(rows, &probe, &z).zip(&skeel.row);
-            terms.map(|(size, it)| size * it.abs()).sum::<f64>() > limit * kernel::max_abs(&z)
+            let largest = Some(kernel::max_abs(&z)).filter(|largest| largest.is_normal())?;
+            z.iter_mut().for_each(|entry| *entry /= largest);
         }
+        z.iter_mut().filter(|entry| entry.abs() < f64::EPSILON).for_each(|entry| *entry = 0.0);
+        Some(z)
     }
 
     /// Estimates `‖ |A⁻¹| (|A| |x| + |b|) ‖∞ / ‖x‖∞`, the condition number for one solution, as
-    /// LAPACK's `xGERFS` does. The solves are refined, so the pivot order does not change it.
-    pub fn condition_for(&self, rows: Rows, b: &[f64], x: &[f64]) -> f64 {
-        let (weights, transposed) =
-            (Vec::from_iter(residual::row_sizes(rows, b, x)), rows.transposed());
-        let norm = InverseNorm::estimate(&weights, 3, |x, orientation| {
-            let rows = match orientation {
-                Orientation::Normal => rows,
-                Orientation::Transposed => Rows::from_matrix(&transposed),
-            };
-            x.copy_from_slice(&self.solve_refined(rows, orientation, x));
+    /// LAPACK's `xGERFS` does.
+    pub fn condition_for(&self, matrix: MatrixView, b: &[f64], x: &[f64]) -> f64 {
+        let mut sizes = vec![0.0; x.len()];
+        matrix.for_each_residual(Orientation::Normal, [b], x.as_chunks().0, &mut vec![], |row| {
+            sizes[row.row] = row.size[0];
         });
-        norm.value / kernel::max_abs(x).max(f64::MIN_POSITIVE)
+        self.refined_inverse_norm(matrix, &sizes) / kernel::max_abs(x).max(f64::MIN_POSITIVE)
+    }
+
+    /// Estimates `‖ |A⁻¹| weights ‖∞`. The solves are refined, so the pivot order does not change it.
+    fn refined_inverse_norm(&self, matrix: MatrixView, weights: &[f64]) -> f64 {
+        let solve = |x: &mut [f64], orientation| {
+            x.copy_from_slice(&self.solve_refined(matrix, orientation, x));
+        };
+        InverseNorm::estimate(weights, 3, solve).value
     }
 }
 
@@ -228,11 +284,14 @@ impl Factor {
 /// With equal magnitudes, it could be orthogonal to an integer null vector.
 pub(crate) fn random_probe(weights: &[f64]) -> Vec<f64> {
     let mut probe = weights.to_vec();
+    randomize(&mut probe);
     probe
-        .iter_mut()
-        .zip(random_values())
-        .for_each(|(w, it)| *w *= (0.5 + 0.5 * it.abs()).copysign(it));
-    probe
+}
+
+fn randomize(weights: &mut [f64]) {
+    for (weight, random) in weights.iter_mut().zip(random_values()) {
+        *weight *= (0.5 + 0.5 * random.abs()).copysign(random);
+    }
 }
 
 /// Returns a fixed pseudorandom sequence in `[-1, 1)`. Source: Xorshift, Marsaglia 2003.

@@ -1,17 +1,22 @@
 //! The determinant, as the product of the pivots.
 
-use super::elimination::{Elimination, eliminate};
-use super::static_lu::ComplexMatrix;
-use super::{Factor, FactorError};
+use super::setup::perturbed;
+use super::{Factor, FactorError, FactorOptions, FactorWorkspace, Kernel, Level, random_probe};
 use crate::sparse::kernel::error_free;
-use crate::sparse::system::Rows;
+use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
+use crate::types::orientation::Orientation;
 
 pub use num_complex::Complex64;
 
 /// The largest backward error of a factor whose pivots give the determinant. Unlike a solution, the
 /// determinant cannot be refined.
 const MAX_BACKWARD_ERROR: f64 = 1e-11;
+
+/// The pivots of a matrix that appears singular are reliable if changing its entries by the first
+/// fraction changes their product by less than the second. Rounding errors are 10⁴ times smaller.
+const PERTURBATION: f64 = 1e-12;
+const MAX_RESPONSE: f64 = 1e-4;
 
 /// The determinant `sign · exp(log_abs)`, in a form that neither overflows nor underflows.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -41,46 +46,79 @@ impl LogDeterminant<Complex64> {
     }
 }
 
-/// How the rows of a matrix are read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Field {
-    Real,
-    /// They are the real form of a complex matrix.
-    Complex,
-}
-
 impl Factor {
-    /// Returns the determinant of the matrix `rows` of this ready factor. One solve with accurate static
-    /// pivots. Otherwise the matrix is eliminated again, because faer's LU does not expose its pivots.
+    /// Returns the determinant of `matrix`, of which this is the ready factor. Costs one solve, unless
+    /// the factor is inaccurate. The matrix is then factorized again, with partial pivoting.
     pub fn determinant(
         &self,
-        rows: Rows,
-        field: Field,
+        matrix: MatrixView,
         cancel: &CancelToken,
     ) -> Result<LogDeterminant<Complex64>, FactorError> {
-        let multiply = |it: Elimination| LogDeterminant::from_pivots(&it.pivots, &it.pivot_cols);
-        let is_accurate = self.componentwise_error(rows) <= MAX_BACKWARD_ERROR;
-        match (self.static_lu().filter(|it| is_accurate && !it.is_perturbed), field) {
-            // The determinant of a real form is the squared modulus of the complex one.
-            (Some(it), Field::Real) if it.is_complex => {
-                Ok(LogDeterminant { sign: Complex64::ONE, log_abs: 2.0 * it.determinant().log_abs })
-            }
-            (Some(it), _) if it.is_complex || field == Field::Real => Ok(it.determinant()),
-            (_, Field::Real) => {
-                eliminate(rows, |entry| rows.values[entry].into(), self.options, cancel)
-                    .map(multiply)
-            }
-            (_, Field::Complex) => {
-                let ComplexMatrix { pattern, parts: [p, q] } =
-                    ComplexMatrix::from_real_form(rows).expect("the rows are a real form");
-                eliminate(
-                    pattern.rows(),
-                    |entry| Complex64::new(p[entry], q[entry]),
-                    self.options,
-                    cancel,
-                )
-                .map(multiply)
+        let is_accurate =
+            || !self.is_perturbed() && self.componentwise_error(matrix) <= MAX_BACKWARD_ERROR;
+        if self.has_best_pivots() || is_accurate() {
+            return Ok(self.product_of_pivots());
+        }
+        let determinant = self.at_level(Level::Pivoted).untested_determinant(matrix, cancel)?;
+        determinant.ok_or(FactorError::Singular(vec![]))
+    }
+
+    /// Returns the determinant of a `matrix` that has failed the test of its factors, or `None` unless
+    /// its pivots are reliable. Those of a triangular matrix are, even if its inverse overflows.
+    pub fn reliable_determinant(
+        matrix: MatrixView,
+        options: FactorOptions,
+        cancel: &CancelToken,
+    ) -> Result<Option<LogDeterminant<Complex64>>, FactorError> {
+        let values = perturbed(matrix.values(), PERTURBATION);
+        let neighbor = MatrixView::new(matrix.pattern(), &values, matrix.field());
+        for level in [Level::Diagonal, Level::Pivoted] {
+            let mut factor = Self { level, ..Self::new(options) };
+            let Some(other) = factor.untested_determinant(neighbor, cancel)? else { continue };
+            let Some(own) = factor.untested_determinant(matrix, cancel)? else { continue };
+            if (own.sign - other.sign).norm() + (own.log_abs - other.log_abs).abs() < MAX_RESPONSE {
+                return Ok(Some(own));
             }
         }
+        Ok(None)
+    }
+
+    /// Factorizes `matrix`, and multiplies its pivots. Returns `None` if one is 0 or was replaced.
+    fn untested_determinant(
+        &mut self,
+        matrix: MatrixView,
+        cancel: &CancelToken,
+    ) -> Result<Option<LogDeterminant<Complex64>>, FactorError> {
+        if self.kernel.is_none() {
+            self.analyze(matrix, cancel)?;
+        }
+        match self.compute(matrix, &mut FactorWorkspace::default(), cancel) {
+            Ok(()) => Ok((!self.is_perturbed()).then(|| self.product_of_pivots())),
+            Err(error) => self.fatal_error(error).map_or(Ok(None), Err),
+        }
+    }
+
+    fn product_of_pivots(&self) -> LogDeterminant<Complex64> {
+        let mut inverses = vec![];
+        self.kernel().for_each_inverse_pivot(|inverse| inverses.push(inverse));
+        let inverse = match self.kernel() {
+            Kernel::Static(kernel) => LogDeterminant::from_pivots(&inverses, kernel.matching()),
+            Kernel::Pivoted(kernel) => LogDeterminant::from_pivots(&inverses, &kernel.matching()),
+        };
+        LogDeterminant { sign: inverse.sign.conj(), log_abs: 0.0 - inverse.log_abs }
+    }
+
+    /// Returns the componentwise backward error of a solve in which all columns of `A` contribute
+    /// equally to `b`. It does not depend on their scaling.
+    fn componentwise_error(&self, matrix: MatrixView) -> f64 {
+        let mut weights = vec![0.0; matrix.real_order()];
+        matrix.row_norms(Orientation::Transposed, &mut weights);
+        weights.iter_mut().for_each(|norm| *norm = norm.recip());
+        let probe = random_probe(&weights);
+        let mut b = vec![0.0; probe.len()];
+        matrix.for_each_entry(Orientation::Normal, |row, col, value| b[row] += value * probe[col]);
+        let mut x = b.clone();
+        self.solve(x.as_chunks_mut::<1>().0, Orientation::Normal);
+        matrix.backward_error(&b, &x)
     }
 }

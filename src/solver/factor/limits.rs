@@ -2,7 +2,7 @@
 
 use super::fill::FillEstimate;
 use super::{FactorError, separator};
-use crate::sparse::system::Rows;
+use crate::sparse::pattern::Adjacency;
 use crate::types::decimal::Decimal;
 
 /// What a factorization may cost, and what is known about its matrix.
@@ -19,6 +19,9 @@ pub(crate) struct FactorOptions {
     pub is_symmetric: bool,
     /// Whether to fail as soon as `A` appears singular, without a search for its null space.
     pub skips_null_space: bool,
+    /// Whether the owner checks every solution, and estimates the condition number when it needs it.
+    /// A refactorization is then tested only if it looks suspicious beside the last test.
+    pub defers_condition: bool,
 }
 
 impl FactorOptions {
@@ -27,28 +30,24 @@ impl FactorOptions {
     /// only to predict a factor that does not fit. The nodes of `rows` stand for `order` unknowns.
     pub(super) fn check_front(
         &self,
-        rows: Rows,
+        rows: Adjacency,
         order: usize,
         is_symmetric: bool,
     ) -> Result<(), FactorError> {
-        let FactorOptions { max_flops, max_memory_bytes, .. } = *self;
         if order < separator::MIN_ORDER {
             return Ok(());
         }
         let size = (order / rows.count()) as u64;
-        let max_width = (3.0 * max_flops / separator::FRONT_COST_FACTOR).cbrt() / size as f64;
-        if max_flops.is_finite()
-            && separator::estimate_front_fast(rows, max_width as usize) as f64 > max_width
-        {
+        let entry_bytes = size * size * if is_symmetric { 4 } else { 8 };
+        let width_for_flops =
+            (3.0 * self.max_flops / separator::FRONT_COST_FACTOR).cbrt() / size as f64;
+        let width_for_memory = (self.max_memory_bytes / entry_bytes).isqrt() as f64;
+        let front = separator::estimate_front(rows, width_for_flops.min(width_for_memory) as usize);
+        if front as f64 > width_for_flops {
             let reason = "a factorization would exceed the operation limit".to_owned();
             return Err(FactorError::TooExpensive(reason));
         }
-        let entry_bytes = size * size * if is_symmetric { 4 } else { 8 };
-        let cutoff = (max_memory_bytes / entry_bytes).isqrt() as usize;
-        if max_width <= cutoff as f64 {
-            return Ok(());
-        }
-        self.check_memory((separator::estimate_front(rows, cutoff) as u64).pow(2) * entry_bytes)
+        self.check_memory((front as u64).pow(2) * entry_bytes)
     }
 
     pub(super) fn check_limits(&self, fill: FillEstimate) -> Result<(), FactorError> {

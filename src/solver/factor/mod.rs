@@ -7,51 +7,47 @@
 //! diagonal pivots → pivots of a weighted matching → partial pivoting → search for a null space
 //! ```
 //!
-//! A very sparse matrix that needed partial pivoting is refactorized with the same pivots, as in KLU.
-//! No solution is accepted without a residual.
+//! New values start at the level that the previous ones have reached. No solution is accepted without
+//! a residual, unless the caller asks for that.
 
 mod cancellable;
 mod condition;
 pub(crate) mod determinant;
-mod elimination;
 mod fill;
+mod last_test;
 mod limits;
 pub(crate) mod null_space;
 mod ordering;
 mod pivoted_lu;
 mod refinement;
 mod separator;
+mod setup;
 mod static_lu;
-mod stretching;
-
-use std::sync::Arc;
 
 use faer::sparse::SymbolicSparseColMatRef;
+use num_complex::Complex64;
 
-use crate::analysis;
+use crate::sparse::pattern::Adjacency;
 use crate::sparse::system::Rows;
-use crate::types::cancel::CancelToken;
-use crate::types::decimal::Decimal;
+use crate::sparse::view::{Field, MatrixView};
 use crate::types::orientation::Orientation;
-use crate::types::outcome::{Preparation, StopReason, Work};
+use crate::types::outcome::{StopReason, Work};
 
-pub(crate) use cancellable::{Cancelled, run_cancellable};
-pub(crate) use condition::{Condition, InverseNorm, random_probe};
-use condition::{Verdict, random_values};
+pub(crate) use cancellable::run_cancellable;
+pub(crate) use condition::{Condition, InverseNorm, estimated_error, random_probe};
+use condition::{TestWorkspace, Verdict};
 use fill::FillEstimate;
+use last_test::LastTest;
 pub(crate) use limits::FactorOptions;
-use ordering::MAX_NETWORK_OPERATIONS;
 pub(crate) use ordering::minimum_degree;
-use pivoted_lu::PivotedLu;
-pub(crate) use refinement::Refinement;
+use pivoted_lu::{PanelWorkspace, PivotedLu};
+pub(crate) use refinement::{Refinement, RefinementWorkspace};
 pub(crate) use static_lu::EntryChange;
-use static_lu::{NetChanges, Plan, StaticLu};
+use static_lu::{FrontWorkspace, NetChanges, StaticLu};
 
-/// Operations per entry of `A` above which a second ordering costs little in comparison.
-const HEAVY_FLOPS_PER_ENTRY: f64 = 30_000.0;
-
-/// The relative perturbation of the entries of `A` whose factor reveals the null space.
-const PERTURBATION: f64 = 1e-8;
+/// A factorization with partial pivoting is expensive from this many orderings on. Trying static
+/// pivots again then adds little to it.
+const EXPENSIVE_ORDERINGS: u64 = 16;
 
 /// Why a matrix was not factorized.
 #[derive(Debug, Clone, PartialEq)]
@@ -84,15 +80,24 @@ pub(crate) struct Factor {
     level: Level,
     /// `None` before the ordering.
     kernel: Option<(Kernel, FillEstimate)>,
-    /// `None` unless the kernel holds the values of a factor that has passed its test.
-    condition: Option<Arc<Condition>>,
+    /// `None` unless the kernel holds the values of a factor that can be trusted.
+    condition: Option<Condition>,
+    last_test: LastTest,
     /// How much updates have changed `A` since `condition` was estimated. `None` if there were no
     /// updates since the factorization.
     drift: Option<f64>,
     changes: NetChanges,
     /// Whether `A` has changed since its analysis.
     has_changed: bool,
-    has_replay_failed: bool,
+}
+
+/// The buffers of a numeric factorization and its test. If they are reused, a refactorization on
+/// one thread allocates nothing.
+#[derive(Debug, Default)]
+pub(crate) struct FactorWorkspace {
+    fronts: FrontWorkspace,
+    panel: PanelWorkspace,
+    test: TestWorkspace,
 }
 
 /// How far a factorization has escalated.
@@ -102,8 +107,7 @@ pub(crate) enum Level {
     Diagonal,
     /// Static pivots from a weighted matching. Tiny ones are replaced.
     Matched,
-    /// Static pivots that partial pivoting has chosen, possibly for earlier values.
-    Replayed,
+    /// Partial pivoting. The pivots of earlier values are reused while they are large enough.
     Pivoted,
     /// The LU factor of a perturbed `A`. It reveals the null space, whereas the factor of `A` shows
     /// little more than the direction of its smallest pivot.
@@ -115,7 +119,7 @@ pub(crate) enum Level {
 #[derive(Debug, Clone)]
 enum Kernel {
     Static(Box<StaticLu>),
-    Pivoted(PivotedLu),
+    Pivoted(Box<PivotedLu>),
 }
 
 /// Why a kernel computed no factor.
@@ -146,200 +150,76 @@ impl Factor {
         self.drift.is_some()
     }
 
-    /// Runs the next step of the setup for `rows`: an ordering or a numeric factorization.
-    ///
-    /// # Errors
-    /// See [`FactorError`]. The limits are checked before any large allocation.
-    pub fn prepare(
-        &mut self,
-        rows: Rows,
-        cancel: &CancelToken,
-    ) -> Result<Preparation, FactorError> {
-        let work = self.next_work(rows.values.len());
-        let description = match self.kernel {
-            None => self.analyze(rows, cancel)?,
-            Some(_) => run_cancellable(cancel, || self.factorize(rows, cancel))
-                .map_err(|Cancelled| FactorError::Cancelled)??,
-        };
-        Ok(Preparation { description, work })
+    /// Returns whether partial pivoting has chosen the pivots for the current values.
+    pub fn has_best_pivots(&self) -> bool {
+        self.is_pivoted() && !self.pivoted_lu().is_some_and(PivotedLu::is_replayed)
     }
 
-    /// Calls [`prepare`](Self::prepare) until the factor is ready, and returns the number of calls.
-    pub fn complete(&mut self, rows: Rows, cancel: &CancelToken) -> Result<u32, FactorError> {
-        let mut steps = 0;
-        while !self.is_ready() {
-            self.prepare(rows, cancel)?;
-            if cancel.is_cancelled() {
-                return Err(FactorError::Cancelled);
-            }
-            steps += 1;
-        }
-        Ok(steps)
-    }
-
-    /// Discards the values, because `A` has changed. The ordering is reused if the pattern allows.
+    /// Discards the values, because `A` has changed. The ordering and the pivots are reused if the
+    /// new matrix allows.
     pub fn invalidate(&mut self) {
-        if let Some((Kernel::Pivoted(_), fill)) = &self.kernel
-            && is_very_sparse(*fill)
-            && self.is_well_conditioned()
-            && !self.has_replay_failed
-        {
-            (self.level, self.kernel) = (Level::Replayed, None);
-        }
-        (self.condition, self.drift, self.has_changed) = (None, None, true);
-        if self.is_pivoted() {
-            self.level = Level::Pivoted;
-        }
+        self.condition = None;
+        self.drift = None;
+        self.has_changed = true;
+        self.level = self.level.min(Level::Pivoted);
+    }
+
+    /// Returns whether the next matrix with `nonzeros` entries should start with static pivots again.
+    /// One that needed partial pivoting must not impose an expensive factor on successors that have
+    /// shown that they do not, and neither must one that was singular.
+    pub fn is_worth_restarting(&self, nonzeros: usize) -> bool {
+        let expensive = EXPENSIVE_ORDERINGS * Self::ordering_work(nonzeros).nonzeros;
+        self.next_work(nonzeros).nonzeros > expensive
+            && self.pivoted_lu().is_some_and(|lu| !self.is_ready() || lu.has_preferred_pivots())
     }
 
     /// Discards the factor in favor of one with partial pivoting.
     pub fn require_pivoting(&mut self) {
-        let has_replay_failed = self.level >= Level::Replayed;
-        *self = Self { level: Level::Pivoted, has_replay_failed, ..Self::new(self.options) };
+        *self = self.at_level(Level::Pivoted);
     }
 
-    fn analyze(&mut self, rows: Rows, cancel: &CancelToken) -> Result<String, FactorError> {
-        let (kernel, fill) = match self.level {
-            Level::Diagonal | Level::Matched | Level::Replayed => {
-                self.analyze_static(rows, cancel)?
+    /// Returns a factor, which is not ready, with the next better pivots for the same `matrix`. Returns
+    /// `None` if there are none.
+    pub fn with_better_pivots(&self, matrix: MatrixView) -> Option<Self> {
+        match self.level {
+            // An update leaves the rounding errors of the old entries behind.
+            _ if self.is_updated() => {
+                let mut same = self.clone();
+                same.invalidate();
+                Some(same)
             }
-            Level::Pivoted | Level::Perturbed | Level::Regular => self.analyze_lu(rows)?,
-        };
-        if matches!(kernel, Kernel::Pivoted(_)) {
-            self.has_replay_failed |= self.level == Level::Replayed;
-            self.level = self.level.max(Level::Pivoted);
-        }
-        let (name, flops) = (kernel.name(), Decimal(fill.flops));
-        (self.kernel, self.has_changed) = (Some((kernel, fill)), false);
-        Ok(format!(
-            "ordering for {name}: at most {:.0} entries, {flops:.3} operations",
-            fill.entries
-        ))
-    }
-
-    fn analyze_static(
-        &mut self,
-        rows: Rows,
-        cancel: &CancelToken,
-    ) -> Result<(Kernel, FillEstimate), FactorError> {
-        // In the equations of a pipe network, a matching picks entries that cancel around each loop.
-        if self.level == Level::Diagonal
-            && !self.options.expects_updates
-            && is_unordered_network(rows)
-            && let Ok(pivoted) = self.analyze_lu(rows)
-            && is_very_sparse(pivoted.1)
-        {
-            return Ok(pivoted);
-        }
-        let plan = match self.level == Level::Replayed {
-            true => Plan::replayed(rows, cancel),
-            false => Plan::new(rows, self.level, self.options, cancel)?,
-        };
-        let Some(plan) = plan else {
-            return self.analyze_lu(rows);
-        };
-        let fill = plan.fill();
-        let verdict = self.options.check_limits(fill);
-        // Partial pivoting has less fill only if most of this comes from `Aᵀ`.
-        if !plan.has_nearly_symmetric_pattern()
-            && (verdict.is_err() || fill.flops > HEAVY_FLOPS_PER_ENTRY * rows.values.len() as f64)
-            && let Ok(pivoted) = self.analyze_lu(rows)
-            && pivoted.1.flops < fill.flops
-        {
-            return Ok(pivoted);
-        }
-        self.level = self.level.max(plan.level());
-        let (kernel, fill) = verdict.and_then(|()| plan.build())?;
-        self.options.check_limits(fill).map(|()| (Kernel::Static(Box::new(kernel)), fill))
-    }
-
-    fn analyze_lu(&self, rows: Rows) -> Result<(Kernel, FillEstimate), FactorError> {
-        self.options.check_front(rows, rows.count(), false)?;
-        let (lu, fill) = PivotedLu::analyze(rows).ok_or(FactorError::TOO_LARGE)?;
-        self.options.check_limits(fill).map(|()| (Kernel::Pivoted(lu), fill))
-    }
-
-    fn factorize(&mut self, rows: Rows, cancel: &CancelToken) -> Result<String, FactorError> {
-        let (kernel, fill) = self.kernel.as_mut().expect("the ordering comes first");
-        let result = match kernel {
-            Kernel::Static(kernel) if self.has_changed && !kernel.fits(rows) => {
-                Err(KernelError::Mismatch)
-            }
-            Kernel::Static(kernel) => kernel.factorize(rows, cancel),
-            Kernel::Pivoted(kernel) if self.level == Level::Perturbed => {
-                let perturb = |(value, random): (&f64, f64)| value * (1.0 + PERTURBATION * random);
-                let values = Vec::from_iter(rows.values.iter().zip(random_values()).map(perturb));
-                kernel.factorize(Rows { values: &values, ..rows })
-            }
-            Kernel::Pivoted(kernel) => kernel.factorize(rows),
-        };
-        let (name, fill) = (kernel.name(), *fill);
-        let verdict = match result {
-            Err(KernelError::Cancelled) => return Err(FactorError::Cancelled),
-            Err(KernelError::OutOfMemory) => {
-                return Err(self.options.out_of_memory(fill.peak_bytes));
-            }
-            Err(KernelError::Mismatch) => {
-                self.kernel = None;
-                return Ok("the structure of the matrix has changed, so it is ordered again".into());
-            }
-            Err(KernelError::ZeroPivot) => Verdict::Unstable,
-            Ok(()) if self.level == Level::Perturbed => return self.search_null_space(rows),
-            Ok(()) => self.assess(rows),
-        };
-        let remark = match (verdict, self.level) {
-            (Verdict::Trusted(condition), _) => {
-                self.condition = Some(Arc::new(condition));
-                let negative = self.static_lu().and_then(StaticLu::negative_eigenvalues);
-                self.changes = NetChanges::new(negative);
-                let inertia = negative
-                    .filter(|count| *count > 0)
-                    .map_or(String::new(), |count| format!(", {count} negative eigenvalues"));
-                return Ok(format!("{name} factorization, {:.0} entries{inertia}", fill.entries));
-            }
-            (verdict, level)
-                if self.options.skips_null_space
-                    && (matches!(verdict, Verdict::Singular) || level == Level::Pivoted) =>
-            {
-                return Err(FactorError::Singular(vec![]));
-            }
+            Level::Diagonal => Some(self.at_level(Level::Matched)),
             // A matching of earlier values may not suit these.
-            (Verdict::Unstable, level)
-                if level == Level::Diagonal || level < Level::Pivoted && self.has_changed =>
-            {
-                *self = Self { level: level.max(Level::Matched), ..Self::new(self.options) };
-                "is unstable, so large entries are permuted to the diagonal"
+            Level::Matched if self.has_changed => Some(self.at_level(Level::Matched)),
+            Level::Matched => Some(Self {
+                kernel: self.pivoted_in_same_order(matrix),
+                ..self.at_level(Level::Pivoted)
+            }),
+            Level::Pivoted | Level::Perturbed | Level::Regular => {
+                let replayed = self.pivoted_lu().filter(|lu| lu.is_replayed())?;
+                let kernel = Kernel::Pivoted(Box::new(replayed.without_values()));
+                let kernel = Some((kernel, replayed.actual_cost()));
+                Some(Self { kernel, has_changed: true, ..self.at_level(Level::Pivoted) })
             }
-            (_, Level::Diagonal | Level::Matched | Level::Replayed) => {
-                self.require_pivoting();
-                "is unstable without pivoting; falling back to LU with partial pivoting"
-            }
-            (_, Level::Pivoted) => {
-                self.level = Level::Perturbed;
-                "appears singular, so the entries are perturbed by 1e-8 to find the null space"
-            }
-            (_, Level::Perturbed | Level::Regular) => {
-                return Err(FactorError::Singular(vec![]));
-            }
-        };
-        Ok(format!("the {name} factorization {remark}"))
+        }
     }
 
-    fn search_null_space(&mut self, rows: Rows) -> Result<String, FactorError> {
-        let pairs = null_space::find_null_vectors(
-            rows,
-            analysis::is_symmetric(rows),
-            self.options.max_memory_bytes,
-            |r| self.solve(r.as_chunks_mut::<1>().0, Orientation::Normal),
-            |r| self.solve(r.as_chunks_mut::<1>().0, Orientation::Transposed),
-        );
-        if pairs.is_empty() {
-            self.level = Level::Regular;
-            return Ok("the perturbed factorization reveals no null vector".to_owned());
-        }
-        Err(FactorError::Singular(
-            pairs.iter().map(|it| Pin { row: it.row, col: it.col }).collect(),
-        ))
+    /// Returns a factor, which is not ready, with static pivots, unless they have been tried for these
+    /// values. They can preserve tiny entries of `x` that partial pivoting loses.
+    pub fn with_skipped_pivots(&self) -> Option<Self> {
+        (self.is_pivoted() && self.has_changed).then(|| self.at_level(Level::Matched))
+    }
+
+    /// Returns a kernel with partial pivoting that follows this static one, if that is very sparse.
+    fn pivoted_in_same_order(&self, matrix: MatrixView) -> Option<(Kernel, FillEstimate)> {
+        let Some((Kernel::Static(kernel), fill)) = &self.kernel else { return None };
+        let order = kernel.pivot_order().filter(|_| kernel.field() == matrix.field())?;
+        let (lu, fill) = PivotedLu::following(matrix, order, *fill);
+        self.options.check_limits(fill).ok().map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
+    }
+
+    fn at_level(&self, level: Level) -> Self {
+        Self { level, ..Self::new(self.options) }
     }
 
     /// Minimum degree visits each entry a few dozen times.
@@ -357,7 +237,10 @@ impl Factor {
                 let nonzeros = (fill.flops / flops_per_entry + 6.0 * fill.entries) as u64;
                 Work { nonzeros, flops: fill.flops as u64 }
             }
-            Some((Kernel::Pivoted(_), fill)) => fill.numeric_work(),
+            Some((Kernel::Pivoted(_), fill)) => {
+                let nonzeros = (fill.flops / 6.0 + 12.0 * fill.entries) as u64;
+                Work { nonzeros, flops: fill.flops as u64 }
+            }
         }
     }
 
@@ -372,11 +255,12 @@ impl Factor {
 
     pub fn memory_bytes(&self) -> u64 {
         let Some((kernel, fill)) = &self.kernel else { return 0 };
-        let has_values = match kernel {
-            Kernel::Static(kernel) => kernel.has_values(),
-            Kernel::Pivoted(kernel) => kernel.has_values(),
-        };
-        fill.symbolic_bytes + if has_values { fill.factor_bytes } else { 0 }
+        fill.symbolic_bytes + if kernel.has_values() { fill.factor_bytes } else { 0 }
+    }
+
+    /// Returns the most memory that the factorization needs, or `None` before the ordering.
+    pub fn peak_bytes(&self) -> Option<u64> {
+        self.kernel.as_ref().map(|(_, fill)| fill.peak_bytes)
     }
 
     /// Returns the work of one forward and one back substitution, or `None` before the ordering.
@@ -396,18 +280,23 @@ impl Factor {
         let Some((Kernel::Static(kernel), fill)) = &mut self.kernel else {
             return self.invalidate();
         };
+        if self.drift.is_none() {
+            self.changes = NetChanges::new(kernel.negative_eigenvalues());
+        }
         let had_one_side = kernel.has_one_side();
         let drift = kernel.update(changes, rows, &mut self.changes);
         if had_one_side && !kernel.is_symmetric() {
             (fill.factor_bytes, fill.peak_bytes, fill.flops) =
                 (2 * fill.factor_bytes, 2 * fill.peak_bytes, 2.0 * fill.flops);
         }
-        if drift.is_some_and(|drift| self.scale_condition(drift)) {
+        if !self.options.defers_condition && drift.is_some_and(|drift| self.scale_condition(drift))
+        {
             return;
         }
-        match drift.map(|_| self.assess(rows)) {
+        match drift.map(|_| self.judge(rows.into(), &mut TestWorkspace::default())) {
             Some(Verdict::Trusted(condition)) if !condition.is_ill_conditioned() => {
-                (self.condition, self.drift) = (Some(Arc::new(condition)), Some(0.0));
+                self.condition = Some(condition);
+                self.drift = Some(0.0);
                 self.changes.clear();
             }
             Some(_) | None => self.invalidate(),
@@ -433,20 +322,35 @@ impl Factor {
         }
     }
 
-    /// Returns whether several right-hand sides share one pass over the factor.
-    pub fn solves_blocks(&self) -> bool {
-        self.static_lu().is_some_and(StaticLu::solves_blocks)
+    fn pivoted_lu(&self) -> Option<&PivotedLu> {
+        match &self.kernel {
+            Some((Kernel::Pivoted(kernel), _)) => Some(kernel),
+            Some((Kernel::Static(_), _)) | None => None,
+        }
     }
 
-    /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᵀ block`, without refinement. Each
+    /// Returns the kernel of a factor that has been analyzed.
+    fn kernel(&self) -> &Kernel {
+        &self.kernel.as_ref().expect("the ordering comes first").0
+    }
+
+    /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᴴ block`, without refinement. Each
     /// column's result is independent of the other columns.
     pub fn solve<const K: usize>(&self, block: &mut [[f64; K]], orientation: Orientation) {
-        match &self.kernel.as_ref().expect("the matrix is factorized").0 {
-            Kernel::Static(kernel) => {
-                cancellable::check_cancelled();
-                kernel.solve(block, orientation);
-            }
-            Kernel::Pivoted(kernel) => for_each_column(block, |it| kernel.solve(it, orientation)),
+        cancellable::check_cancelled();
+        self.solve_with(block, orientation, &mut vec![]);
+    }
+
+    /// Works like [`solve`](Self::solve), and allocates only if `scratch` is too short.
+    pub fn solve_with<const K: usize>(
+        &self,
+        block: &mut [[f64; K]],
+        orientation: Orientation,
+        scratch: &mut Vec<f64>,
+    ) {
+        match self.kernel() {
+            Kernel::Static(kernel) => kernel.solve(block, orientation, scratch),
+            Kernel::Pivoted(kernel) => kernel.solve(block, orientation, scratch),
         }
     }
 
@@ -495,6 +399,37 @@ impl Factor {
 }
 
 impl Kernel {
+    fn field(&self) -> Field {
+        match self {
+            Self::Static(kernel) => kernel.field(),
+            Self::Pivoted(kernel) => kernel.field(),
+        }
+    }
+
+    fn has_values(&self) -> bool {
+        match self {
+            Self::Static(kernel) => kernel.has_values(),
+            Self::Pivoted(kernel) => kernel.has_values(),
+        }
+    }
+
+    /// Returns the order of the pivots, whose determinants [`for_each_inverse_pivot`](Self::for_each_inverse_pivot) visits.
+    fn pivot_size(&self) -> f64 {
+        match self {
+            Self::Static(kernel) => (kernel.node_size() / kernel.field().parts()) as f64,
+            Self::Pivoted(_) => 1.0,
+        }
+    }
+
+    /// Calls `visit` with numbers whose product is the inverse of the determinant, up to its sign.
+    #[inline(always)]
+    fn for_each_inverse_pivot(&self, visit: impl FnMut(Complex64)) {
+        match self {
+            Self::Static(kernel) => kernel.for_each_inverse_pivot(visit),
+            Self::Pivoted(kernel) => kernel.for_each_inverse_pivot(visit),
+        }
+    }
+
     fn name(&self) -> &'static str {
         match self {
             Self::Static(kernel) if kernel.is_symmetric() => "LDLᵀ",
@@ -526,31 +461,10 @@ impl FactorError {
     }
 }
 
-fn is_very_sparse(fill: FillEstimate) -> bool {
-    fill.flops <= MAX_NETWORK_OPERATIONS * fill.entries
-}
-
-/// Returns whether the rows have only a few entries, which are mostly ±1 and off the diagonal.
-fn is_unordered_network(rows: Rows) -> bool {
-    let n = rows.count();
-    rows.values.len() <= 4 * n
-        && (0..n).filter(|&row| rows.diagonal(row).is_some()).nth(n / 4).is_none()
-        && 2 * rows.values.iter().filter(|it| it.abs() == 1.0).count() > rows.values.len()
-}
-
 /// Views the CSR pattern of `A` as the CSC pattern of `Aᵀ`, which equals `A` if it is symmetric.
-fn pattern(rows: Rows<'_>) -> SymbolicSparseColMatRef<'_, u32> {
+fn pattern(rows: Adjacency<'_>) -> SymbolicSparseColMatRef<'_, u32> {
     let n = rows.count();
     SymbolicSparseColMatRef::new_checked(n, n, rows.pointers, None, rows.indices)
-}
-
-/// Applies `solve` to each column of `block`.
-fn for_each_column<const K: usize>(block: &mut [[f64; K]], solve: impl Fn(&mut [f64])) {
-    for lane in 0..K {
-        let mut column = Vec::from_iter(block.iter().map(|row| row[lane]));
-        solve(&mut column);
-        block.iter_mut().zip(column).for_each(|(row, value)| row[lane] = value);
-    }
 }
 
 /// Computes `target −= factor · values`.

@@ -6,10 +6,10 @@
 //! Source: Demmel, Hida, Kahan, Li, Mukherjee and Riedy, *Error bounds from extra-precise iterative
 //! refinement*, ACM TOMS 2006.
 
-use super::Factor;
+use super::{Factor, cancellable};
+use crate::sparse::kernel::lanes::aligned_block;
 use crate::sparse::kernel::{self, larger};
-use crate::sparse::residual;
-use crate::sparse::system::Rows;
+use crate::sparse::view::MatrixView;
 use crate::types::orientation::Orientation;
 
 /// Ratio of successive corrections at which refinement has stalled and the corrections are rounding
@@ -110,27 +110,37 @@ impl Refinement {
     }
 }
 
+/// The buffers of a refinement, which a later one can reuse.
+#[derive(Debug, Default)]
+pub(crate) struct RefinementWorkspace {
+    /// A residual, which a solve turns into a correction.
+    pub correction: Vec<f64>,
+    pub scratch: Vec<f64>,
+}
+
 impl Factor {
     /// Refines the n × `K` block `x` toward the solutions for the columns `b`, until every column's
-    /// `refinements` is done or has `max_steps` steps. `rows` is `A` or `Aᵀ`, as `orientation`
-    /// says. A correction that does not shrink is not applied.
+    /// `refinements` is done or has `max_steps` steps. A correction that does not shrink is not
+    /// applied.
     pub fn refine<const K: usize>(
         &self,
-        (rows, orientation): (Rows, Orientation),
+        (matrix, orientation): (MatrixView, Orientation),
         b: [&[f64]; K],
         x: &mut [[f64; K]],
         refinements: &mut [Refinement; K],
         max_steps: u32,
+        workspace: &mut RefinementWorkspace,
     ) {
-        let sensitivity = self.condition.as_ref().map_or(0.0, |it| it.sensitivity);
-        let mut correction = vec![[0.0; K]; x.len()];
+        let sensitivity = self.condition.map_or(0.0, |condition| condition.sensitivity);
+        let correction = aligned_block::<K>(&mut workspace.correction, x.len());
         let is_active = |it: &Refinement| !it.is_done && it.count < max_steps;
         while refinements.iter().any(is_active) {
-            residual::accurate_residual(rows, b, x, &mut correction);
-            self.solve(&mut correction, orientation);
+            cancellable::check_cancelled();
+            matrix.accurate_residual(orientation, b, x, correction, &mut workspace.scratch);
+            self.solve_with(correction, orientation, &mut workspace.scratch);
             // The sum makes a NaN visible, which `larger` ignores.
             let (mut x_max, mut largest, mut sum) = ([0.0; K], [0.0; K], [0.0; K]);
-            for (x, step) in x.iter().zip(&correction) {
+            for (x, step) in x.iter().zip(&*correction) {
                 for lane in 0..K {
                     x_max[lane] = larger(x_max[lane], (x[lane] + step[lane]).abs());
                     largest[lane] = larger(largest[lane], step[lane].abs());
@@ -143,18 +153,31 @@ impl Factor {
                 it.assume_contraction(sensitivity, x_max[lane]);
                 is_applied[lane] = !it.has_stalled() && sum[lane] == 0.0;
             }
-            for (x, step) in x.iter_mut().zip(&correction) {
+            for (x, step) in x.iter_mut().zip(&*correction) {
                 (0..K).for_each(|lane| x[lane] += if is_applied[lane] { step[lane] } else { 0.0 });
             }
         }
     }
 
-    /// Solves for `b` to full precision. `rows` is `A` or `Aᵀ`, as `orientation` says.
-    pub fn solve_refined(&self, rows: Rows, orientation: Orientation, b: &[f64]) -> Vec<f64> {
+    /// Solves with `matrix` or its transpose for `b`, to full precision.
+    pub fn solve_refined(
+        &self,
+        matrix: MatrixView,
+        orientation: Orientation,
+        b: &[f64],
+    ) -> Vec<f64> {
         let mut x = b.to_vec();
         self.solve(x.as_chunks_mut::<1>().0, orientation);
         let refinement = &mut [Refinement::after_solve(kernel::max_abs(&x))];
-        self.refine((rows, orientation), [b], x.as_chunks_mut().0, refinement, u32::MAX);
+        let workspace = &mut RefinementWorkspace::default();
+        self.refine(
+            (matrix, orientation),
+            [b],
+            x.as_chunks_mut().0,
+            refinement,
+            u32::MAX,
+            workspace,
+        );
         x
     }
 }

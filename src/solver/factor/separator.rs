@@ -4,9 +4,7 @@
 //! They predict the cost before the ordering is computed. On a graph without small separators, the
 //! ordering alone takes minutes.
 
-use std::collections::BTreeSet;
-
-use crate::sparse::system::Rows;
+use crate::sparse::pattern::Adjacency;
 
 /// Approximate cost of a factorization as a multiple of the cost of its widest estimated front
 /// (dense block).
@@ -32,30 +30,29 @@ const MAX_DEGREE: usize = 8;
 /// number of hubs. It is not a bound: on grids it is below the true front, and on random graphs it
 /// is a fixed fraction of n.
 ///
-/// O(nnz log nnz), or only two breadth-first searches if the width is below `cutoff`.
-pub(crate) fn estimate_front(rows: Rows, cutoff: usize) -> usize {
-    let upper_bound = widest_row_slice(rows, cutoff);
-    if upper_bound < cutoff {
-        return upper_bound;
-    }
-    let mut graph = Graph::from_rows(rows);
-    graph.eliminate_low_degree();
-    let hubs = graph.remove_hubs();
-    (graph.widest_slice(cutoff) + hubs).min(upper_bound)
-}
-
-/// Estimates the front like [`estimate_front`], but simplifies the graph only if many rows are
-/// short or some are very long. On a cubic grid with a million unknowns, simplifying takes a second
-/// and gains nothing.
-pub(crate) fn estimate_front_fast(rows: Rows, cutoff: usize) -> usize {
+/// Costs two breadth-first searches, and about as much again only if that gives more than `cutoff`
+/// and many rows are short. A result below `cutoff` may be too large.
+pub(crate) fn estimate_front(rows: Adjacency, cutoff: usize) -> usize {
     let count = rows.count();
-    let lengths = (0..count).map(|row| rows.cols(row).len());
-    let short = lengths.clone().filter(|&length| length <= SHORT_ROW).count();
-    if 10 * short >= count || lengths.max() > Some(hub_degree(count)) {
-        estimate_front(rows, cutoff)
-    } else {
-        widest_row_slice(rows, cutoff)
+    if count < cutoff {
+        return count;
     }
+    let max_degree = hub_degree(count);
+    let is_hub = Vec::from_iter((0..count).map(|row| rows.cols(row).len() > max_degree));
+    let hubs = is_hub.iter().filter(|is_hub| **is_hub).count();
+    let neighbors = |row: u32| {
+        let cols = if is_hub[row as usize] { &[] } else { rows.cols(row as usize) };
+        cols.iter().copied().filter(|&col| !is_hub[col as usize])
+    };
+    let front = hubs + widest_slice(count, cutoff, neighbors);
+    let short_rows = || (0..count as u32).filter(|&row| neighbors(row).nth(SHORT_ROW).is_none());
+    // On a cubic grid, an elimination would gain nothing.
+    if front < cutoff || 10 * short_rows().count() < count {
+        return front;
+    }
+    let mut graph = Graph::new(count, neighbors);
+    graph.eliminate_low_degree();
+    front.min(hubs + graph.widest_slice(cutoff))
 }
 
 /// Maximum number of entries, including the diagonal, in a short row. Many short rows suggest that
@@ -66,13 +63,6 @@ const SHORT_ROW: usize = 4;
 /// separator search. A few dense rows add little to the cost of a factorization.
 fn hub_degree(count: usize) -> usize {
     10 * count.isqrt()
-}
-
-/// Estimates the order of a factorization's largest dense block by applying [`widest_slice`], a
-/// breadth-first search, to the directed graph of `rows`. The pattern is not symmetrized, so the
-/// search may miss part of the graph.
-fn widest_row_slice(rows: Rows, cutoff: usize) -> usize {
-    widest_slice(rows.count(), cutoff, |row| rows.cols(row as usize).iter().copied())
 }
 
 /// Returns the size of the widest slice in a breadth-first level structure rooted at a
@@ -236,21 +226,29 @@ impl DisjointSets {
     }
 }
 
-/// The elimination graph of `A + Aᵀ`, without self-loops.
+/// The elimination graph of `A + Aᵀ`, without self-loops. Its lists are sorted.
 struct Graph {
-    neighbors: Vec<BTreeSet<u32>>,
+    neighbors: Vec<Vec<u32>>,
 }
 
 impl Graph {
-    fn from_rows(rows: Rows) -> Self {
-        let mut neighbors = vec![BTreeSet::new(); rows.count()];
-        for row in 0..rows.count() {
-            for &col in rows.cols(row).iter().filter(|&&col| col as usize != row) {
-                neighbors[row].insert(col);
-                neighbors[col as usize].insert(row as u32);
-            }
+    fn new<I: Iterator<Item = u32>>(count: usize, directed: impl Fn(u32) -> I) -> Self {
+        let others = |row: u32| directed(row).filter(move |&col| col != row);
+        let mut neighbors =
+            Vec::from_iter((0..count as u32).map(|row| Vec::from_iter(others(row))));
+        neighbors.iter_mut().for_each(|list| list.sort_unstable());
+        let mut graph = Self { neighbors };
+        for row in 0..count as u32 {
+            others(row).for_each(|col| graph.link(col, row));
         }
-        Self { neighbors }
+        graph
+    }
+
+    fn link(&mut self, from: u32, to: u32) {
+        let list = &mut self.neighbors[from as usize];
+        if let Err(index) = list.binary_search(&to) {
+            list.insert(index, to);
+        }
     }
 
     /// Symbolically eliminates unknowns of degree at most [`MAX_DEGREE`]. The neighbors of each
@@ -263,28 +261,18 @@ impl Graph {
             }
             let clique = std::mem::take(&mut self.neighbors[unknown as usize]);
             for &member in &clique {
-                let adjacent = &mut self.neighbors[member as usize];
-                adjacent.remove(&unknown);
-                adjacent.extend(clique.iter().filter(|&&other| other != member));
-                if adjacent.len() <= MAX_DEGREE {
+                let list = &mut self.neighbors[member as usize];
+                if let Ok(index) = list.binary_search(&unknown) {
+                    list.remove(index);
+                }
+                for &other in clique.iter().filter(|&&other| other != member) {
+                    self.link(member, other);
+                }
+                if self.neighbors[member as usize].len() <= MAX_DEGREE {
                     queue.push(member);
                 }
             }
         }
-    }
-
-    /// Disconnects the unknowns whose degree exceeds [`hub_degree`], and returns their number.
-    fn remove_hubs(&mut self) -> usize {
-        let max_degree = hub_degree(self.neighbors.len());
-        let hubs: Vec<usize> = (0..self.neighbors.len())
-            .filter(|&unknown| self.neighbors[unknown].len() > max_degree)
-            .collect();
-        for &hub in &hubs {
-            for other in std::mem::take(&mut self.neighbors[hub]) {
-                self.neighbors[other as usize].remove(&(hub as u32));
-            }
-        }
-        hubs.len()
     }
 
     fn widest_slice(&self, cutoff: usize) -> usize {
@@ -299,12 +287,16 @@ mod tests {
     use crate::gallery;
     use crate::sparse::system::{LinearSystem, MatrixArrays};
 
+    fn widest_row_slice(rows: Adjacency, cutoff: usize) -> usize {
+        widest_slice(rows.count(), cutoff, |row| rows.cols(row as usize).iter().copied())
+    }
+
     #[test]
     fn grids_are_narrow_and_random_graphs_are_wide() {
         let grid = gallery::poisson_2d(60, 1).unwrap();
-        assert!((60..=120).contains(&widest_row_slice(grid.rows(), 1)));
+        assert!((60..=120).contains(&widest_row_slice(grid.rows().lists(), 1)));
         let random = gallery::diagonally_dominant(3_600, 18_000, 1).unwrap();
-        assert!(widest_row_slice(random.rows(), 1) > 900);
+        assert!(widest_row_slice(random.rows().lists(), 1) > 900);
     }
 
     /// Builds a system with a symmetric pattern and a full diagonal.
@@ -327,11 +319,11 @@ mod tests {
     #[test]
     fn front_is_small_for_hubs_and_trees() {
         let blocks = blocks_on_a_hub(1_000);
-        assert!(widest_row_slice(blocks.rows(), 1) <= 20);
-        assert!(estimate_front(blocks.rows(), 1) <= 20);
+        assert!(widest_row_slice(blocks.rows().lists(), 1) <= 20);
+        assert!(estimate_front(blocks.rows().lists(), 1) <= 20);
         let tree = from_edges(4_000, (1..4_000_usize).map(|i| (i, 7_919 * i % i.isqrt())));
-        assert!(widest_row_slice(tree.rows(), 1) <= 1);
-        assert!(estimate_front(tree.rows(), 1) <= 1);
+        assert!(widest_row_slice(tree.rows().lists(), 1) <= 1);
+        assert!(estimate_front(tree.rows().lists(), 1) <= 1);
     }
 
     /// Builds `count` square grids, each connected to unknown 0 at one corner.
@@ -369,29 +361,32 @@ mod tests {
     #[test]
     fn level_below_cutoff_is_not_sliced() {
         let star = star_of_grids(500, 12);
-        let level = widest_row_slice(star.rows(), usize::MAX);
+        let level = widest_row_slice(star.rows().lists(), usize::MAX);
         assert!(level > 5_000);
-        assert_eq!(widest_row_slice(star.rows(), level + 1), level);
-        assert!(widest_row_slice(star.rows(), level) <= 24);
+        assert_eq!(widest_row_slice(star.rows().lists(), level + 1), level);
+        assert!(widest_row_slice(star.rows().lists(), level) <= 24);
     }
 
     #[test]
     fn locally_narrow_graph_has_small_front() {
-        assert!(widest_row_slice(star_of_grids(500, 12).rows(), 1) <= 24);
+        assert!(widest_row_slice(star_of_grids(500, 12).rows().lists(), 1) <= 24);
         // The paths have equal length, so each level of a search from one end crosses all of them.
         let paths = parallel_paths(2_000, 20);
-        assert!(estimate_front(paths.rows(), 1) <= 4);
+        assert!(estimate_front(paths.rows().lists(), 1) <= 4);
         let band = shuffled_band_with_a_hub(50_000, 12);
-        assert!(widest_row_slice(band.rows(), 1) > 10_000);
-        assert!(estimate_front(band.rows(), 1) <= 40, "{}", estimate_front(band.rows(), 1));
-        assert_eq!(estimate_front_fast(band.rows(), 1), estimate_front(band.rows(), 1));
+        assert!(widest_row_slice(band.rows().lists(), 1) > 10_000);
+        assert!(
+            estimate_front(band.rows().lists(), 1) <= 40,
+            "{}",
+            estimate_front(band.rows().lists(), 1)
+        );
     }
 
     #[test]
     fn front_is_large_for_random_graph_and_below_grid_separator() {
         let random = gallery::diagonally_dominant(3_600, 18_000, 1).unwrap();
-        assert!(estimate_front(random.rows(), 1) > 300);
+        assert!(estimate_front(random.rows().lists(), 1) > 300);
         let cube = gallery::poisson_3d(16, 1).unwrap();
-        assert!(estimate_front(cube.rows(), 1) <= 256);
+        assert!(estimate_front(cube.rows().lists(), 1) <= 256);
     }
 }

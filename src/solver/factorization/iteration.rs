@@ -1,11 +1,11 @@
 //! Iterative solves that take the place of a factor.
 
-use super::{BlockSolution, Factorization, MAX_COMPONENTWISE_ERROR};
+use super::bounds::BlockSolution;
 use crate::driver::{AlternativeMethod, Driver, Mode};
 use crate::error::{Diagnosis, Error};
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::sparse::view::MatrixView;
 use crate::sparse::{kernel, residual};
-use crate::types::accuracy::{BoundKind, ErrorBound};
 use crate::types::cancel::CancelToken;
 use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
@@ -16,6 +16,9 @@ const TOLERANCE: f64 = 1e-12;
 const ROUND_TOLERANCE: f64 = 1e-9;
 const MAX_ROUNDS: usize = 6;
 const MAX_PASSES: u64 = 3_000;
+
+/// The componentwise backward error at which a componentwise solve ends.
+const TARGET_BACKWARD_ERROR: f64 = 4.0 * f64::EPSILON;
 
 /// Solves for one right-hand side after another, each from zero, all with the same setup.
 struct Iteration<'a> {
@@ -67,7 +70,8 @@ impl Iteration<'_> {
 
 /// Solves for each column of `b`, with the method of `owner` if there is one.
 pub(super) fn solve(
-    factorization: &Factorization,
+    matrix: MatrixView,
+    max_memory_bytes: u64,
     owner: Option<&mut Driver>,
     b: &[f64],
     orientation: Orientation,
@@ -78,7 +82,7 @@ pub(super) fn solve(
     });
     // `direct` is what does not fit.
     let method = if method == MethodName::Direct { MethodName::Hybrid } else { method };
-    let (matrix, max_memory_bytes) = (factorization.matrix(), factorization.max_memory_bytes);
+    let matrix = &matrix.to_real_form();
     let transposed =
         (orientation == Orientation::Transposed).then(|| Rows::from_matrix(matrix).transposed());
     let mut iteration = Iteration {
@@ -105,16 +109,17 @@ pub(super) fn solve(
 /// Each round solves for the residual of the rows that fall short. The rounding errors of the others
 /// are left out, so that it reaches entries of `x` that are far smaller than those errors.
 pub(super) fn solve_componentwise(
-    factorization: &Factorization,
+    matrix: MatrixView,
+    max_memory_bytes: u64,
     b: &[f64],
+    solutions: &mut [f64],
     cancel: &CancelToken,
-) -> Option<BlockSolution> {
-    let (matrix, max_memory_bytes) = (factorization.matrix(), factorization.max_memory_bytes);
+) -> Option<()> {
+    let matrix = &matrix.to_real_form();
     let options = Options { tolerance: ROUND_TOLERANCE, max_memory_bytes, ..Options::default() };
     let mut iteration = Iteration { matrix, options, cancel, lender: None, previous: None };
     let (rows, n) = (Rows::from_matrix(matrix), matrix.rows());
-    let mut result = BlockSolution { is_iterative: true, ..BlockSolution::default() };
-    for b in b.chunks(n) {
+    for (b, solution) in b.chunks(n).zip(solutions.chunks_mut(n)) {
         let (mut x, mut r, mut steps) = (vec![0.0; n], b.to_vec(), BlockSolution::default());
         let budget = &mut (MAX_PASSES * (matrix.nnz() + n) as u64);
         let mut error = 0.0;
@@ -125,10 +130,7 @@ pub(super) fn solve_componentwise(
             x.iter_mut().zip(steps.x.drain(..)).for_each(|(x, step)| *x += step);
             residual::accurate_residual(rows, [b], x.as_chunks().0, r.as_chunks_mut().0);
             let sizes = Vec::from_iter(residual::row_sizes(rows, b, &x));
-            if r.iter()
-                .zip(&sizes)
-                .all(|(r, size)| r.abs() <= MAX_COMPONENTWISE_ERROR / 16.0 * size)
-            {
+            if r.iter().zip(&sizes).all(|(r, size)| r.abs() <= TARGET_BACKWARD_ERROR * size) {
                 break;
             }
             (round < MAX_ROUNDS).then_some(())?;
@@ -140,9 +142,7 @@ pub(super) fn solve_componentwise(
         let x_max = kernel::max_abs(&x);
         let is_unique = iteration.previous.as_mut()?.accuracy().undetermined.is_empty();
         (is_unique && error < 1e-3 * x_max).then_some(())?;
-        result.error_bounds.push(ErrorBound::new(BoundKind::Estimated, error, x_max));
-        result.residual_norms.push(kernel::norm2(&r));
-        result.x.append(&mut x);
+        solution.copy_from_slice(&x);
     }
-    Some(result)
+    Some(())
 }

@@ -1,113 +1,371 @@
-//! [`Factorization`]: solves with a fixed matrix, for many right-hand sides and for its transpose.
+//! [`Factorization`]: analyze, factorize, refactorize and solve, for real and complex matrices.
+//!
+//! ```text
+//! Factorization<T>   the typed interface, and the buffers of its owner
+//! Factored           the values of A, and its factors or an iteration in their place
+//! Factors            the first factor, and those with better pivots
+//! check              the accuracy rule
+//! ```
 
+mod bounds;
 mod cache;
-mod complex;
-mod difference;
+mod check;
+mod factored;
+mod factors;
 mod iteration;
-mod operator;
+mod matrix_ref;
+mod options;
+mod scalar;
+mod stored;
+mod symbolic;
 
-use std::sync::{Arc, OnceLock};
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::{Arc, LazyLock, Mutex};
+
+use num_complex::Complex64;
+use sprs::CsMatI;
 
 use crate::driver::Driver;
-use crate::error::{Diagnosis, Error};
-use crate::factor::determinant::{Complex64, Field, LogDeterminant};
-use crate::factor::{Factor, FactorError, FactorOptions};
-use crate::sparse::assembly::check_values;
-use crate::sparse::input::Matrix;
-use crate::sparse::system::{CsrMatrix, Rows, SystemError, SystemField};
-use crate::sparse::{huge_pages, residual};
-use crate::types::accuracy::ErrorBound;
+use crate::error::{Diagnosis, Error, ErrorKind};
+use crate::factor::determinant::LogDeterminant;
+use crate::factor::{Factor, FactorWorkspace};
+use crate::sparse::system::{CsrMatrix, Rows};
 use crate::types::cancel::CancelToken;
-use crate::types::options::{MethodName, Options};
+use crate::types::options::Options;
 use crate::types::orientation::Orientation;
-use crate::types::outcome::StopReason;
 
+pub use bounds::BlockSolution;
 pub use cache::{Cached, FactorizationCache, Reuse};
-pub use complex::ComplexFactorization;
-use operator::Operator;
+use check::SolveWorkspace;
+pub(crate) use factored::BLOCK_WIDTH;
+use factored::{Factored, Inverse, factor_options};
+use factors::Factors;
+pub use matrix_ref::MatrixRef;
+use matrix_ref::parts;
+pub use options::{Refine, SolveOptions, SolveReport};
+pub use scalar::{Scalar, SparseIndex};
+use stored::StoredMatrix;
+pub use symbolic::SymbolicFactorization;
 
-/// Number of right-hand sides that share one pass over a factor.
-pub(crate) const BLOCK_WIDTH: usize = 8;
+static NEVER_CANCELLED: LazyLock<CancelToken> = LazyLock::new(CancelToken::new);
 
-/// The componentwise backward error that a new factor typically stays below.
-const MAX_COMPONENTWISE_ERROR: f64 = 64.0 * f64::EPSILON;
-
-/// Entries of very different sizes can hide an unstable pivot from the test of a factor. A solution
-/// whose relative error bound exceeds the first number is stable if its componentwise backward error
-/// is below the second.
-const SUSPECT_BOUND: f64 = 1e-6;
-const STABLE_ERROR: f64 = 1e-12;
-
-/// A factorization of a fixed matrix `A`, which solves `A X = B` and `Aᵀ X = B`.
+/// A sparse factorization of a real or complex n × n matrix `A`, which solves `A X = B` and
+/// `Aᵀ X = B`.
 ///
-/// It uses static pivots if a test shows that to be safe, and otherwise partial pivoting.
-/// Each solution is checked against its residual. If it appears to have fewer than 12 correct
-/// digits, it is refined with residuals in twice the working precision. Solves take `&self`, so
-/// threads can share one factorization, and a result does not depend on earlier solves.
+/// | step | method | reuses |
+/// |---|---|---|
+/// | analyze and factorize | [`new`](Self::new), or [`SymbolicFactorization`] for one at a time | |
+/// | factorize new values | [`refactorize`](Self::refactorize) | the ordering and the pivots |
+/// | solve | [`solve_in_place`](Self::solve_in_place) | the factor |
+///
+/// Every solution from a factor has a componentwise backward error of about 1e-14 or less; see
+/// [`Refine`]. Solves take `&self`, so threads can share one factorization, and a result does not
+/// depend on earlier solves.
+///
+/// On one thread, a loop of `refactorize` and solves allocates nothing once its buffers have grown,
+/// unless `A` needs new pivots or has a condition number above about 1e13.
 ///
 /// # Examples
 /// ```
-/// use weir_solver::{CancelToken, Factorization, Matrix, Options, Orientation};
+/// use weir_solver::{Complex64, Factorization, MatrixRef};
 ///
-/// let a = Matrix::from_triplets(2, [(0, 0, 2.0), (0, 1, 1.0), (1, 1, 4.0)]);
-/// let cancel = CancelToken::new();
-/// let factorization = Factorization::new(a, &Options::default(), &cancel)?;
-/// let two_columns = [3.0, 4.0, 4.0, 8.0];
-/// let block = factorization.solve(&two_columns, Orientation::Normal, &cancel)?;
-/// assert_eq!(block.x, [1.0, 1.0, 1.0, 2.0]);
-/// let transposed = factorization.solve(&[2.0, 5.0], Orientation::Transposed, &cancel)?;
-/// assert_eq!(transposed.x, [1.0, 1.0]);
+/// // ⎡2 1⎤
+/// // ⎣0 4⎦
+/// let mut lu = Factorization::new(MatrixRef::from_csr(2, &[0, 2, 3], &[0, 1, 1], &[2.0, 1.0, 4.0]))?;
+/// let mut two_columns = [3.0, 4.0, 4.0, 8.0];
+/// lu.solve_in_place(&mut two_columns)?;
+/// assert_eq!(two_columns, [1.0, 1.0, 1.0, 2.0]);
+///
+/// lu.refactorize(&[1.0, 1.0, 2.0])?;
+/// let mut x = [1.0, 3.0];
+/// lu.solve_transpose_in_place(&mut x)?;
+/// assert_eq!(x, [1.0, 1.0]);
+///
+/// let values = [Complex64::new(0.0, 2.0)];
+/// let mut z = [Complex64::new(-2.0, 0.0)];
+/// Factorization::new(MatrixRef::from_csc(1, &[0, 1], &[0], &values))?.solve_in_place(&mut z)?;
+/// assert_eq!(z, [Complex64::I]);
 /// # Ok::<(), weir_solver::Error>(())
 /// ```
-#[derive(Debug)]
-pub struct Factorization {
-    inverse: Inverse,
-    max_memory_bytes: u64,
-    /// Present if the factor was updated, but must be as accurate as a new one. An update leaves the
-    /// rounding errors of the old entries behind, which can swamp small entries of `x`. This
-    /// factorization is built for the first solution in which they do.
-    refactorized: Option<Box<OnceLock<Self>>>,
-    /// Whether a solution that is not backward stable is an error, instead of having a large bound.
-    requires_stability: bool,
+pub struct Factorization<T = f64> {
+    /// A cache or a clone may share it. It is then copied before it changes.
+    factored: Arc<Factored>,
+    factor_workspace: FactorWorkspace,
+    /// A thread that finds it locked allocates its own.
+    buffers: Mutex<SolveBuffers>,
+    scalar: PhantomData<T>,
 }
 
-#[derive(Debug)]
-enum Inverse {
-    /// The factor may be shared with a solver, which copies it before it changes it.
-    Direct { factor: Arc<Factor>, normal: Box<Operator>, transposed: OnceLock<Box<Operator>> },
-    /// A factor would be too large, or n = 0.
-    Iterative(CsrMatrix),
+#[derive(Debug, Default)]
+struct SolveBuffers {
+    workspace: SolveWorkspace,
+    /// A copy of the right-hand sides.
+    b: Vec<f64>,
 }
 
-/// The solutions for k right-hand sides.
-#[derive(Debug, Clone, Default, PartialEq)]
-#[non_exhaustive]
-pub struct BlockSolution<T = f64> {
-    /// The k solutions of length n, one after another. All entries are finite.
-    pub x: Vec<T>,
-    /// The computed `‖b − A x‖₂` of each solution.
-    pub residual_norms: Vec<f64>,
-    /// The bound on the error of each entry, for each solution.
-    pub error_bounds: Vec<ErrorBound>,
-    /// Whether an iterative method was used because a factor would be too large.
-    pub is_iterative: bool,
+impl<T> fmt::Debug for Factorization<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Factorization")
+            .field("order", &self.order())
+            .field("nonzeros", &self.factored.view().nonzeros())
+            .field("has_factor", &self.factor().is_some())
+            .finish_non_exhaustive()
+    }
 }
 
-impl Factorization {
-    /// Factorizes the n × n matrix `a`, where n may be 0. Of `options`, only `max_memory_bytes` is
-    /// used. If no factor fits in it, every solve [iterates](Self::is_iterative) instead.
+/// Shares the factor until one of the two is refactorized.
+impl<T> Clone for Factorization<T> {
+    fn clone(&self) -> Self {
+        Self::wrap(Arc::clone(&self.factored))
+    }
+}
+
+impl<T> Factorization<T> {
+    fn wrap(factored: Arc<Factored>) -> Self {
+        let factor_workspace = FactorWorkspace::default();
+        Self { factored, factor_workspace, buffers: Mutex::default(), scalar: PhantomData }
+    }
+
+    /// Returns n, the number of unknowns.
+    pub fn order(&self) -> usize {
+        self.factored.view().order()
+    }
+
+    /// Returns whether no factor fits in memory, so that each right-hand side costs an iterative
+    /// solve from scratch. That stops at a relative residual of 1e-12, whatever [`Refine`] says.
+    pub fn is_iterative(&self) -> bool {
+        self.factored.is_iterative()
+    }
+
+    /// Returns the size of the factor and of the copy of `A`, in bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        self.factored.memory_bytes()
+    }
+
+    /// Returns whether rounding the entries of `A` may leave a typical solution fewer than three
+    /// correct digits.
+    pub fn is_nearly_singular(&self) -> bool {
+        self.factored.is_nearly_singular()
+    }
+
+    /// Estimates Skeel's condition number `‖ |A⁻¹| |A| ‖∞` from below, usually within a factor of 3.
+    /// Returns `None` without a factor. The first call costs two solves.
+    pub fn condition_number(&self) -> Option<f64> {
+        Some(self.factored.bounds(self.factored.factor()?, Orientation::Normal).skeel)
+    }
+
+    pub(crate) fn factor(&self) -> Option<&Arc<Factor>> {
+        self.factored.factor()
+    }
+
+    fn with_buffers<R>(&self, work: impl FnOnce(&mut SolveBuffers) -> R) -> R {
+        match self.buffers.try_lock() {
+            Ok(mut buffers) => work(&mut buffers),
+            Err(_) => work(&mut SolveBuffers::default()),
+        }
+    }
+}
+
+impl<T: Scalar> Factorization<T> {
+    /// Analyzes and factorizes the n × n matrix `a`, where n may be 0, and copies its values. If no
+    /// factor fits in the default memory limit, every solve [iterates](Self::is_iterative) instead.
     ///
     /// # Errors
-    /// Fails if `a` is invalid or numerically singular, or if `cancel` is triggered.
-    pub fn new(
-        a: impl Into<Matrix>,
+    /// Fails if `a` is invalid, or singular to working precision: a change of its entries by a few
+    /// units in the last place would make it singular.
+    pub fn new<'a>(a: impl Into<MatrixRef<'a, T>>) -> Result<Self, Error> {
+        Self::new_with(a, &Options::default(), &NEVER_CANCELLED)
+    }
+
+    /// Works like [`new`](Self::new). Of `options`, only `max_memory_bytes` is used.
+    ///
+    /// # Errors
+    /// Also fails if `cancel` is triggered.
+    pub fn new_with<'a>(
+        a: impl Into<MatrixRef<'a, T>>,
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let matrix = a.into().into_csr().map_err(Diagnosis::System)?;
-        Self::factorize(matrix, None, options.max_memory_bytes, cancel)
+        let factored =
+            Factored::factorize(store(a.into())?, None, options.max_memory_bytes, cancel)?;
+        Ok(Self::wrap(Arc::new(factored)))
     }
 
+    /// Factorizes new `values` on the same pattern. It reuses the ordering, and the pivots while they
+    /// are stable.
+    ///
+    /// `values[k]` replaces the k-th value of the matrix that was passed to [`new`](Self::new),
+    /// counting duplicates and explicit zeros, but not the gaps in an uncompressed matrix of `faer`.
+    ///
+    /// # Errors
+    /// Fails, and changes nothing, if the number of values differs or one is not finite. Also fails if
+    /// the new matrix is singular to working precision. Solves then return that error, until a
+    /// refactorization succeeds.
+    pub fn refactorize(&mut self, values: &[T]) -> Result<(), Error> {
+        self.refactorize_with(values, &NEVER_CANCELLED)
+    }
+
+    /// Works like [`refactorize`](Self::refactorize).
+    ///
+    /// # Errors
+    /// Also fails, as for a singular matrix, if `cancel` is triggered.
+    pub fn refactorize_with(&mut self, values: &[T], cancel: &CancelToken) -> Result<(), Error> {
+        if Arc::get_mut(&mut self.factored).is_none() {
+            self.factored.matrix().check(parts(values)).map_err(Diagnosis::System)?;
+            self.factored = Arc::new(self.factored.duplicate());
+        }
+        let factored = Arc::get_mut(&mut self.factored).expect("it is no longer shared");
+        factored.refactorize(parts(values), &mut self.factor_workspace, cancel)
+    }
+
+    /// Overwrites `b`, a column-major n × k matrix without padding, with the solution of `A X = B`.
+    /// Each eight real or four complex columns cost one pass over the factor and one over `A`, and as
+    /// much again per refinement step.
+    ///
+    /// # Errors
+    /// Fails, and leaves `b` unchanged, if its length is not a multiple of n, an entry of `b` or `x` is
+    /// not finite, no pivots give a backward error below 1e-12, or an iteration fails.
+    pub fn solve_in_place(&self, b: &mut [T]) -> Result<SolveReport, Error> {
+        self.solve_in_place_with(b, SolveOptions::default())
+    }
+
+    /// Works like [`solve_in_place`](Self::solve_in_place), for `Aᵀ x = b`.
+    ///
+    /// # Errors
+    /// Same as [`solve_in_place`](Self::solve_in_place).
+    pub fn solve_transpose_in_place(&self, b: &mut [T]) -> Result<SolveReport, Error> {
+        let orientation = Orientation::Transposed;
+        self.solve_in_place_with(b, SolveOptions { orientation, ..SolveOptions::default() })
+    }
+
+    fn solve_in_place_with(
+        &self,
+        x: &mut [T],
+        options: SolveOptions,
+    ) -> Result<SolveReport, Error> {
+        let x: &mut [f64] = bytemuck::cast_slice_mut(x);
+        self.with_buffers(|SolveBuffers { workspace, b }| {
+            b.clear();
+            b.extend_from_slice(x);
+            let conjugate = |parts: &mut [f64]| conjugate_for::<T>(options.orientation, parts);
+            conjugate(b);
+            let result = self.factored.solve(b, x, options, workspace, &NEVER_CANCELLED);
+            if result.is_err() {
+                x.copy_from_slice(b);
+            }
+            conjugate(x);
+            result
+        })
+    }
+
+    /// Writes the solutions for `b` to `x`, which has the same length, as `options` say.
+    ///
+    /// # Errors
+    /// Fails like [`solve_in_place`](Self::solve_in_place), or if `cancel` is triggered. The contents
+    /// of `x` are then unspecified.
+    ///
+    /// # Examples
+    /// ```
+    /// use weir_solver::{CancelToken, Factorization, Matrix, Orientation, Refine, SolveOptions};
+    ///
+    /// let lu = Factorization::new(Matrix::from_triplets(2, [(0, 0, 2.0), (0, 1, 1.0), (1, 1, 4.0)]))?;
+    /// let options = SolveOptions { orientation: Orientation::Transposed, refine: Refine::Extra };
+    /// let mut x = [0.0; 2];
+    /// lu.solve_with(&[2.0, 5.0], &mut x, options, &CancelToken::new())?;
+    /// assert_eq!(x, [1.0, 1.0]);
+    /// # Ok::<(), weir_solver::Error>(())
+    /// ```
+    pub fn solve_with(
+        &self,
+        b: &[T],
+        x: &mut [T],
+        options: SolveOptions,
+        cancel: &CancelToken,
+    ) -> Result<SolveReport, Error> {
+        let x: &mut [f64] = bytemuck::cast_slice_mut(x);
+        self.with_buffers(|buffers| {
+            let b = conjugated_for(options.orientation, b, &mut buffers.b);
+            let report = self.factored.solve(b, x, options, &mut buffers.workspace, cancel)?;
+            conjugate_for::<T>(options.orientation, x);
+            Ok(report)
+        })
+    }
+
+    /// Solves for the right-hand sides `b`, and estimates a bound on the error of each solution. The
+    /// first call in each orientation estimates the [condition number](Self::condition_number).
+    ///
+    /// # Errors
+    /// Fails like [`solve_with`](Self::solve_with), except that a large backward error gives a large
+    /// bound.
+    pub fn solve_with_bounds(
+        &self,
+        b: &[T],
+        orientation: Orientation,
+        cancel: &CancelToken,
+    ) -> Result<BlockSolution<T>, Error> {
+        let mut copy = vec![];
+        let b = conjugated_for(orientation, b, &mut copy);
+        let BlockSolution { mut x, residual_norms, mut error_bounds, is_iterative } =
+            self.factored.solve_with_bounds(None, b, orientation, cancel)?;
+        conjugate_for::<T>(orientation, &mut x);
+        // The modulus of an error is at most √2 times its larger part.
+        for bound in error_bounds.iter_mut().filter(|_| T::IS_COMPLEX) {
+            bound.absolute *= 1.5;
+            bound.relative = bound.relative.map(|relative| 1.5 * relative);
+        }
+        Ok(BlockSolution { x: from_parts(x), residual_norms, error_bounds, is_iterative })
+    }
+
+    /// Returns a copy of `A` in CSR form, with sorted rows and without duplicates. Its values may
+    /// therefore be in another order than [`refactorize`](Self::refactorize) expects.
+    pub fn to_matrix(&self) -> CsMatI<T, u32> {
+        let (pointers, indices, values) = self.factored.matrix().to_arrays();
+        CsMatI::new((self.order(), self.order()), pointers, indices, from_parts(values))
+    }
+
+    /// Returns whether `a` has the same arrays as the matrix that was factorized last.
+    pub fn is_factorization_of<'a>(&self, a: impl Into<MatrixRef<'a, T>>) -> bool {
+        let Ok(input) = a.into().into_input() else { return false };
+        let layout = self.factored.matrix().layout();
+        let is_equal =
+            |matrix: StoredMatrix| matrix.view().values() == self.factored.view().values();
+        layout.matches(&input) && layout.with_values(&input.values).is_ok_and(is_equal)
+    }
+
+    /// Returns the sign and the logarithm of the determinant, like NumPy's `slogdet`. Costs one solve,
+    /// or a factorization with partial pivoting if the pivots are not accurate enough.
+    ///
+    /// # Errors
+    /// Fails if no factor fits in memory.
+    ///
+    /// # Examples
+    /// ```
+    /// use weir_solver::{Factorization, Matrix};
+    ///
+    /// let lu = Factorization::new(Matrix::from_triplets(2, [(0, 1, 2.0), (1, 0, 4.0)]))?;
+    /// let determinant = lu.slogdet()?;
+    /// assert!((determinant.sign * determinant.log_abs.exp() + 8.0).abs() < 1e-12);
+    /// # Ok::<(), weir_solver::Error>(())
+    /// ```
+    pub fn slogdet(&self) -> Result<LogDeterminant<T>, Error> {
+        self.slogdet_with(&NEVER_CANCELLED)
+    }
+
+    /// Works like [`slogdet`](Self::slogdet).
+    ///
+    /// # Errors
+    /// Also fails if `cancel` is triggered.
+    pub fn slogdet_with(&self, cancel: &CancelToken) -> Result<LogDeterminant<T>, Error> {
+        Ok(typed(match self.order() {
+            0 => LogDeterminant { sign: Complex64::ONE, log_abs: 0.0 },
+            _ => self.factored.require_factor(cancel)?.determinant(self.factored.view(), cancel)?,
+        }))
+    }
+}
+
+/// The access of a solver and of what-if queries, which share their factor with a factorization.
+impl Factorization {
     /// Factorizes `matrix`, with the ordering of `earlier` if its pattern allows.
     pub(crate) fn factorize(
         matrix: CsrMatrix,
@@ -115,12 +373,8 @@ impl Factorization {
         max_memory_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let build = || build_factor(Rows::from_matrix(&matrix), earlier, max_memory_bytes, cancel);
-        let factor = match (matrix.rows() > 0).then(build).transpose() {
-            Err(FactorError::OutOfMemory { .. }) => None,
-            result => result?,
-        };
-        Ok(Self::from_factor(matrix, factor, max_memory_bytes))
+        let matrix = StoredMatrix::from_csr(matrix);
+        Ok(Self::wrap(Arc::new(Factored::factorize(matrix, earlier, max_memory_bytes, cancel)?)))
     }
 
     /// Wraps `matrix` with its ready factor, or without one.
@@ -129,247 +383,96 @@ impl Factorization {
         factor: Option<Arc<Factor>>,
         max_memory_bytes: u64,
     ) -> Self {
-        let inverse = match factor {
-            Some(factor) => {
-                let normal = Box::new(Operator::new(matrix, &factor, Orientation::Normal));
-                Inverse::Direct { factor, normal, transposed: OnceLock::new() }
-            }
-            None => Inverse::Iterative(matrix),
-        };
-        Self { inverse, max_memory_bytes, refactorized: None, requires_stability: false }
+        let inverse = factor.map(Factors::new).map_or(Inverse::Iterative, Inverse::Direct);
+        Self::wrap(Arc::new(Factored::new(
+            StoredMatrix::from_csr(matrix),
+            inverse,
+            max_memory_bytes,
+        )))
     }
 
-    /// Returns the matrix that was factorized.
-    pub fn matrix(&self) -> &CsrMatrix {
-        match &self.inverse {
-            Inverse::Direct { normal, .. } => &normal.matrix,
-            Inverse::Iterative(matrix) => matrix,
-        }
+    pub(crate) fn rows(&self) -> Rows<'_> {
+        self.factored.view().real_rows().expect("the matrix is real")
     }
 
-    pub(crate) fn factor(&self) -> Option<&Arc<Factor>> {
-        if let Inverse::Direct { factor, .. } = &self.inverse { Some(factor) } else { None }
-    }
-
-    fn refactorized(&self) -> Option<&Self> {
-        self.refactorized.as_ref()?.get()
-    }
-
-    /// Returns the factor, or fails again, in order to report how much memory it needs.
-    fn require_factor(&self, cancel: &CancelToken) -> Result<Arc<Factor>, FactorError> {
-        let rows = Rows::from_matrix(self.matrix());
-        self.factor()
-            .cloned()
-            .map_or_else(|| build_factor(rows, None, self.max_memory_bytes, cancel), Ok)
-    }
-
-    /// Returns n, the number of unknowns.
-    pub fn order(&self) -> usize {
-        self.matrix().rows()
-    }
-
-    /// Returns whether no factor fits in memory, so that each right-hand side costs an iterative
-    /// solve from scratch.
-    pub fn is_iterative(&self) -> bool {
-        self.factor().is_none() && self.order() > 0
-    }
-
-    /// Returns the size of the factor and of the copies of `A`, in bytes.
-    pub fn memory_bytes(&self) -> u64 {
-        match &self.inverse {
-            Inverse::Direct { factor, normal, transposed } => {
-                factor.memory_bytes()
-                    + normal.memory_bytes()
-                    + self.refactorized().map_or(0, Self::memory_bytes)
-                    + transposed.get().map_or(0, |it| it.memory_bytes())
-            }
-            Inverse::Iterative(matrix) => (12 * matrix.nnz() + 4 * matrix.rows()) as u64,
-        }
-    }
-
-    /// Returns the sign and the logarithm of the determinant, like NumPy's `slogdet`. One solve, unless `A`
-    /// needs partial pivoting. It is then factorized again, by a slower kernel.
-    ///
-    /// # Errors
-    /// Fails if no factor fits in memory, or if `cancel` is triggered.
-    ///
-    /// # Examples
-    /// ```
-    /// use weir_solver::{CancelToken, Factorization, Matrix, Options};
-    ///
-    /// let (a, cancel) = (Matrix::from_triplets(2, [(0, 1, 2.0), (1, 0, 4.0)]), CancelToken::new());
-    /// let determinant = Factorization::new(a, &Options::default(), &cancel)?.slogdet(&cancel)?;
-    /// assert!((determinant.sign * determinant.log_abs.exp() + 8.0).abs() < 1e-12);
-    /// # Ok::<(), weir_solver::Error>(())
-    /// ```
-    pub fn slogdet(&self, cancel: &CancelToken) -> Result<LogDeterminant, Error> {
-        let LogDeterminant { sign, log_abs } = self.determinant(Field::Real, cancel)?;
-        Ok(LogDeterminant { sign: sign.re, log_abs })
-    }
-
-    fn determinant(
-        &self,
-        field: Field,
-        cancel: &CancelToken,
-    ) -> Result<LogDeterminant<Complex64>, Error> {
-        if self.order() == 0 {
-            return Ok(LogDeterminant::from_pivots(&[], &[]));
-        }
-        Ok(self.require_factor(cancel)?.determinant(
-            Rows::from_matrix(self.matrix()),
-            field,
-            cancel,
-        )?)
-    }
-
-    /// Solves for the k right-hand sides of length n that `b` holds one after another. Each eight
-    /// of them cost one pass over the factor and one over `A`, and again as much per refinement.
-    ///
-    /// # Errors
-    /// Fails if the length of `b` is not a multiple of n, an entry of `b` or `x` is not finite, an
-    /// iteration fails, or `cancel` is triggered.
-    pub fn solve(
-        &self,
-        b: &[f64],
-        orientation: Orientation,
-        cancel: &CancelToken,
-    ) -> Result<BlockSolution, Error> {
-        self.solve_for(None, b, orientation, cancel)
-    }
-
-    /// Works like [`solve`](Self::solve). An iteration uses the preconditioner of `owner`, which
-    /// solves a system with the same matrix.
+    /// Works like [`solve_with_bounds`](Self::solve_with_bounds). An iteration uses the preconditioner
+    /// of `owner`, which solves a system with the same matrix.
     pub(crate) fn solve_for(
         &self,
-        owner: Option<&mut Driver>,
+        owner: &mut Driver,
         b: &[f64],
         orientation: Orientation,
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
-        check_block_length(b.len(), self.order())?;
-        self.solve_blocks(owner, b, orientation, cancel).map_err(|error| blame_b(error, b))
-    }
-
-    fn solve_blocks(
-        &self,
-        owner: Option<&mut Driver>,
-        b: &[f64],
-        orientation: Orientation,
-        cancel: &CancelToken,
-    ) -> Result<BlockSolution, Error> {
-        let (n, x) = (self.order(), huge_pages::with_capacity(b.len()));
-        let mut result = BlockSolution { x, ..BlockSolution::default() };
-        let (factor, operator) = match (&self.inverse, orientation) {
-            _ if b.is_empty() => return Ok(result),
-            (Inverse::Iterative(_), _) => {
-                return iteration::solve(self, owner, b, orientation, cancel);
-            }
-            (Inverse::Direct { factor, normal, .. }, Orientation::Normal) => (factor, normal),
-            (Inverse::Direct { factor, normal, transposed }, Orientation::Transposed) => {
-                // Built outside the lock, for which a process forked meanwhile would wait forever.
-                let build = || {
-                    let matrix = Rows::from_matrix(&normal.matrix).transposed();
-                    let operator = Operator::new(matrix, factor, orientation);
-                    transposed.get_or_init(|| Box::new(operator))
-                };
-                (factor, transposed.get().unwrap_or_else(build))
-            }
-        };
-        let (width, scratch) = (if factor.solves_blocks() { BLOCK_WIDTH } else { 1 }, &mut vec![]);
-        for block in b.chunks(width * n) {
-            match block.len() / n {
-                _ if cancel.is_cancelled() => return Err(Diagnosis::Cancelled.into()),
-                1 => substitute::<1>(operator, factor, block, scratch, &mut result)?,
-                2 => substitute::<2>(operator, factor, block, scratch, &mut result)?,
-                _ => substitute::<BLOCK_WIDTH>(operator, factor, block, scratch, &mut result)?,
-            }
-        }
-        let rows = Rows::from_matrix(&operator.matrix);
-        let has_error = |limit: f64| {
-            b.chunks(n)
-                .zip(result.x.chunks(n))
-                .any(|(b, x)| residual::componentwise_error(rows, b, x) > limit)
-        };
-        let is_suspect = |it: &ErrorBound| it.relative.is_none_or(|it| it > SUSPECT_BOUND);
-        match &self.refactorized {
-            Some(cell) if has_error(MAX_COMPONENTWISE_ERROR) => {
-                if cell.get().is_none() {
-                    let (matrix, earlier) = (self.matrix().clone(), Some(factor.clone()));
-                    let new = Self::factorize(matrix, earlier, self.max_memory_bytes, cancel)?;
-                    let _ = cell.set(Self { requires_stability: true, ..new });
-                }
-                cell.get().expect("it was just set").solve_blocks(None, b, orientation, cancel)
-            }
-            None if self.requires_stability
-                && result.error_bounds.iter().any(is_suspect)
-                && has_error(STABLE_ERROR) =>
-            {
-                Err(FactorError::Singular(vec![]).into())
-            }
-            Some(_) | None => Ok(result),
-        }
+        self.factored.solve_with_bounds(Some(owner), b, orientation, cancel)
     }
 }
 
-fn check_block_length(len: usize, n: usize) -> Result<(), Error> {
-    if len.is_multiple_of(n) {
-        return Ok(());
-    }
-    let expected = format!("a multiple of {n} values (one per row and right-hand side)");
-    Err(Diagnosis::System(vec![SystemError::new(SystemField::B, expected, len.to_string())]).into())
+/// Returns the sign and the logarithm of the determinant of the n × n matrix `a`, like NumPy's
+/// `slogdet`. Costs one factorization, or several if `a` is nearly singular.
+///
+/// Unlike NumPy, it returns 0 and −∞ for a condition number above about 1e15, unless the pivots are
+/// reliable: a relative change of the entries by 1e-12 changes their product by less than 1e-4. Those
+/// of a triangular matrix are reliable, even if its inverse overflows.
+///
+/// # Errors
+/// Fails if `a` is invalid, or if no factor fits in the default memory limit.
+pub fn slogdet<'a, T: Scalar>(a: impl Into<MatrixRef<'a, T>>) -> Result<LogDeterminant<T>, Error> {
+    slogdet_with(a, &Options::default(), &NEVER_CANCELLED)
 }
 
-/// Replaces the `error` of a solve if an entry of `b` is not finite. Such an entry always makes the
-/// solve fail, so a valid `b` needs no extra pass.
-fn blame_b(error: Error, b: &[f64]) -> Error {
-    let mut errors = vec![];
-    check_values(SystemField::B, b, &mut errors);
-    if errors.is_empty() { error } else { Diagnosis::System(errors).into() }
-}
-
-fn build_factor(
-    rows: Rows,
-    earlier: Option<Arc<Factor>>,
-    max_memory_bytes: u64,
+/// Works like [`slogdet`]. Of `options`, only `max_memory_bytes` is used.
+///
+/// # Errors
+/// Also fails if `cancel` is triggered.
+pub fn slogdet_with<'a, T: Scalar>(
+    a: impl Into<MatrixRef<'a, T>>,
+    options: &Options,
     cancel: &CancelToken,
-) -> Result<Arc<Factor>, FactorError> {
-    let mut factor = earlier.map(Arc::unwrap_or_clone).unwrap_or_default();
-    factor.options =
-        FactorOptions { max_memory_bytes, max_flops: f64::INFINITY, ..Default::default() };
-    factor.invalidate();
-    factor.complete(rows, cancel)?;
-    Ok(Arc::new(factor))
-}
-
-/// Solves for the up to `K` columns of `block`, and appends them to `result`.
-fn substitute<const K: usize>(
-    operator: &Operator,
-    factor: &Factor,
-    block: &[f64],
-    scratch: &mut Vec<f64>,
-    result: &mut BlockSolution,
-) -> Result<(), Error> {
-    let n = operator.matrix.rows();
-    let count = block.len() / n;
-    // Spare lanes repeat the last column.
-    let b = std::array::from_fn(|lane| &block[lane.min(count - 1) * n..][..n]);
-    let x = aligned_block::<K>(scratch, n);
-    let measured = operator.solve(factor, b, x);
-    let (method, quantity) = (MethodName::Direct, "the reciprocal of an entry of x");
-    let overflow = || Diagnosis::Stopped(StopReason::Breakdown { method, iteration: 1, quantity });
-    for lane in 0..count.min(K) {
-        result.error_bounds.push(operator.error_bound(&measured, lane).ok_or_else(overflow)?);
-        let start = result.x.len();
-        result.x.extend(x.iter().map(|row| row[lane]));
-        let norm = operator.residual_norm(&measured, lane, b[lane], &result.x[start..]);
-        result.residual_norms.push(norm);
+) -> Result<LogDeterminant<T>, Error> {
+    let matrix = store(a.into())?;
+    let max_memory_bytes = options.max_memory_bytes;
+    let determinant = Factored::factorize(matrix.clone(), None, max_memory_bytes, cancel)
+        .and_then(|factored| Factorization::wrap(Arc::new(factored)).slogdet_with(cancel));
+    if !determinant.as_ref().is_err_and(|error| error.kind() == ErrorKind::Singular) {
+        return determinant;
     }
-    Ok(())
+    let zero = LogDeterminant { sign: Complex64::ZERO, log_abs: f64::NEG_INFINITY };
+    let options = factor_options(max_memory_bytes);
+    Ok(typed(Factor::reliable_determinant(matrix.view(), options, cancel)?.unwrap_or(zero)))
 }
 
-/// Returns n rows of `K` values in `scratch`, none of which straddles two cache lines.
-pub(crate) fn aligned_block<const K: usize>(scratch: &mut Vec<f64>, n: usize) -> &mut [[f64; K]] {
-    scratch.resize((n + 1) * K, 0.0);
-    let offset = scratch.as_ptr().align_offset(size_of::<[f64; K]>()).min(K);
-    &mut scratch[offset..].as_chunks_mut().0[..n]
+fn store<T: Scalar>(a: MatrixRef<T>) -> Result<StoredMatrix, Diagnosis> {
+    a.into_input().and_then(|input| StoredMatrix::new(&input)).map_err(Diagnosis::System)
+}
+
+fn typed<T: Scalar>(determinant: LogDeterminant<Complex64>) -> LogDeterminant<T> {
+    LogDeterminant { sign: T::from_complex(determinant.sign), log_abs: determinant.log_abs }
+}
+
+fn from_parts<T: Scalar>(parts: Vec<f64>) -> Vec<T> {
+    bytemuck::try_cast_vec(parts).unwrap_or_else(|(_, parts)| bytemuck::cast_slice(&parts).to_vec())
+}
+
+/// Conjugates the `parts` of complex numbers for a transposed solve, because the layers below solve
+/// with the conjugate transpose.
+fn conjugate_for<T: Scalar>(orientation: Orientation, parts: &mut [f64]) {
+    if T::IS_COMPLEX && orientation == Orientation::Transposed {
+        parts.iter_mut().skip(1).step_by(2).for_each(|imaginary| *imaginary = -*imaginary);
+    }
+}
+
+/// Works like [`conjugate_for`], on a `copy` of `values` if they need it.
+fn conjugated_for<'a, T: Scalar>(
+    orientation: Orientation,
+    values: &'a [T],
+    copy: &'a mut Vec<f64>,
+) -> &'a [f64] {
+    if !T::IS_COMPLEX || orientation == Orientation::Normal {
+        return parts(values);
+    }
+    copy.clear();
+    copy.extend_from_slice(parts(values));
+    conjugate_for::<T>(orientation, copy);
+    copy
 }

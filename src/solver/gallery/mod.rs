@@ -190,15 +190,15 @@ pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, Ga
     }
     let graph = builder.build(pages);
     let rows = Rows::from_matrix(&graph);
-    let mut values = Vec::with_capacity(rows.values.len());
+    let mut values = Vec::with_capacity(rows.values().len());
     for page in 0..pages {
         let targets = rows.cols(page);
         let share = ALPHA / (targets.len() - 1).max(1) as f64;
         values.extend(targets.iter().map(|&to| if to as usize == page { 1.0 } else { -share }));
     }
     let arrays = MatrixArrays::CompressedColumns {
-        col_pointers: rows.pointers.to_vec(),
-        row_indices: rows.indices.to_vec(),
+        col_pointers: rows.pointers().to_vec(),
+        row_indices: rows.indices().to_vec(),
         values,
     };
     let matrix = assemble(pages, pages, arrays).expect("the arrays come from an assembled matrix");

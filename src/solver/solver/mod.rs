@@ -287,14 +287,14 @@ impl Solver {
         Ok(count)
     }
 
-    /// Solves `A X = B` or `Aᵀ X = B` for the current `A`, as [`Factorization::solve`] does.
+    /// Solves `A X = B` or `Aᵀ X = B` for the current `A`, as [`Factorization::solve_with_bounds`] does.
     /// Neither `b` nor `x` changes.
     ///
     /// It uses the factorization that keeps `x` solved. If the method is iterative, `A` is
     /// factorized only if that is predicted to be cheaper than iterating for every column.
     ///
     /// # Errors
-    /// Fails like [`Factorization::new`] and [`Factorization::solve`].
+    /// Fails like [`Factorization::new_with`] and [`Factorization::solve_with_bounds`].
     pub fn solve_block(
         &mut self,
         b: &[f64],
@@ -309,7 +309,7 @@ impl Solver {
                 Factorization::from_factor(self.matrix(), factor, max_bytes)
             }
         };
-        let solution = factorization.solve_for(Some(&mut self.driver), b, orientation, &cancel);
+        let solution = factorization.solve_for(&mut self.driver, b, orientation, &cancel);
         self.factorization = Some(factorization).filter(|it| !it.is_iterative());
         solution
     }

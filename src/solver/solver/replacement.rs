@@ -37,7 +37,7 @@ impl<'a> Replacement<'a> {
         let (stored, nonzeros) = (driver.compressed_rows(), driver.nonzeros());
         let values =
             a.map(|a| onto_pattern(Rows::from_matrix(a), stored, &mut update)).unwrap_or_default();
-        let (new_entries, entries) = (update.len(), count_changes(stored.values, &values));
+        let (new_entries, entries) = (update.len(), count_changes(stored.values(), &values));
         let count = new_entries + entries + rows;
         let max_new_fraction = match growth {
             None => MAX_NEW_FRACTION,
@@ -55,9 +55,14 @@ impl<'a> Replacement<'a> {
         if is_bulk && new_entries == 0 && is_valid(&values) && is_valid(b) {
             return (Self::Bulk((entries > 0).then_some(values)), count);
         }
-        for slot in changes(stored.values, &values).take(entries) {
-            let row = stored.pointers.partition_point(|&start| start as usize <= slot) - 1;
-            update.edit_entry(row, stored.indices[slot] as usize, Change::Set(values[slot]), None);
+        for slot in changes(stored.values(), &values).take(entries) {
+            let row = stored.pointers().partition_point(|&start| start as usize <= slot) - 1;
+            update.edit_entry(
+                row,
+                stored.indices()[slot] as usize,
+                Change::Set(values[slot]),
+                None,
+            );
         }
         for row in changes(driver.b(), b).take(rows) {
             update.edit_b(row, Change::Set(b[row]), None);
@@ -79,14 +84,14 @@ fn count_changes(old: &[f64], new: &[f64]) -> usize {
 
 /// Returns the values of `a` at the entries of `stored`, and adds its other nonzeros to `outside`.
 fn onto_pattern<'a>(a: Rows<'a>, stored: Rows, outside: &mut Update) -> Cow<'a, [f64]> {
-    if (a.pointers, a.indices) == (stored.pointers, stored.indices) {
-        return a.values.into();
+    if (a.pointers(), a.indices()) == (stored.pointers(), stored.indices()) {
+        return a.values().into();
     }
-    let mut values = vec![0.0; stored.values.len()];
+    let mut values = vec![0.0; stored.values().len()];
     for row in 0..a.count() {
         for (col, value) in a.entries(row).filter(|(_, value)| *value != 0.0) {
             match stored.cols(row).binary_search(&col) {
-                Ok(index) => values[stored.pointers[row] as usize + index] = value,
+                Ok(index) => values[stored.pointers()[row] as usize + index] = value,
                 Err(_) => _ = outside.edit_entry(row, col as usize, Change::Set(value), None),
             }
         }

@@ -10,6 +10,7 @@ mod validation;
 pub use validation::matrix_errors;
 pub(crate) use validation::{check_values, shape_errors};
 
+use crate::sparse::pattern::SquarePattern;
 use crate::sparse::system::{CsrMatrix, MatrixArrays, SystemError, SystemField};
 
 /// Validates the arrays of a `rows` × `cols` matrix and converts them to CSR form.
@@ -45,12 +46,19 @@ pub fn assemble(
     Ok(sum_duplicates(compressed)?.into_matrix(rows, cols))
 }
 
-/// Consistent CSR or CSC arrays: `indices[pointers[i]..pointers[i + 1]]` belong to row (or column)
+/// Returns the transpose of the matrix with this `pattern` and these `values`. O(nnz + n).
+pub(crate) fn transposed(pattern: SquarePattern, values: &[f64]) -> CsrMatrix {
+    let lists = pattern.lists();
+    let n = lists.count();
+    transpose(n, lists.pointers, lists.indices, values).into_matrix(n, n)
+}
+
+/// Validated CSR or CSC arrays: `indices[pointers[i]..pointers[i + 1]]` belong to row (or column)
 /// `i`.
-pub(crate) struct CompressedArrays {
-    pub pointers: Vec<u32>,
-    pub indices: Vec<u32>,
-    pub values: Vec<f64>,
+struct CompressedArrays {
+    pointers: Vec<u32>,
+    indices: Vec<u32>,
+    values: Vec<f64>,
 }
 
 impl CompressedArrays {
@@ -65,7 +73,7 @@ impl CompressedArrays {
     }
 
     /// Wraps the arrays in a CSR matrix. The indices of each row must be strictly increasing.
-    pub fn into_matrix(self, rows: usize, cols: usize) -> CsrMatrix {
+    fn into_matrix(self, rows: usize, cols: usize) -> CsrMatrix {
         debug_assert!(self.pointers.len() == rows + 1 && self.is_canonical());
         let Self { pointers, indices, values } = self;
         // SAFETY: the arrays are consistent by the invariant of this type, and their rows are sorted.
@@ -77,7 +85,7 @@ impl CompressedArrays {
 /// resulting indices are sorted.
 ///
 /// O(nnz + `minor_dim`) time, where `minor_dim` is the exclusive upper bound of the indices.
-pub(crate) fn transpose(
+fn transpose(
     minor_dim: usize,
     pointers: &[u32],
     indices: &[u32],

@@ -103,16 +103,19 @@ impl Matrix {
         LinearSystem::assemble(rows, cols, self.arrays.map_err(|error| vec![error])?, b)
     }
 
-    /// Validates and assembles the matrix, which may be 0 × 0.
+    /// Returns the shape and the arrays, which have not been validated.
+    pub(crate) fn into_parts(self) -> ((usize, usize), Result<MatrixArrays, SystemError>) {
+        (self.shape, self.arrays)
+    }
+
+    /// Validates and assembles the matrix.
     pub(crate) fn into_csr(self) -> Result<CsrMatrix, Vec<SystemError>> {
-        match (self.shape, self.arrays.map_err(|error| vec![error])?) {
-            ((0, 0), _) => Ok(CsrMatrix::zero((0, 0))),
-            ((rows, cols), arrays) => assembly::assemble(rows, cols, arrays),
-        }
+        let (rows, cols) = self.shape;
+        assembly::assemble(rows, cols, self.arrays.map_err(|error| vec![error])?)
     }
 }
 
-fn to_u32_indices<I: TryInto<u32> + Copy + Display>(
+pub(crate) fn to_u32_indices<I: TryInto<u32> + Copy + Display>(
     field: SystemField,
     indices: impl IntoIterator<Item = I>,
 ) -> Result<Vec<u32>, SystemError> {

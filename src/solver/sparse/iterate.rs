@@ -114,7 +114,7 @@ impl<'a> Problem<'a> {
 
     /// Returns the cost of one matrix-vector product with `A`, in entries read and flops.
     pub fn product_work(&self) -> Work {
-        let nonzeros = self.rows.values.len() as u64;
+        let nonzeros = self.rows.values().len() as u64;
         Work { nonzeros, flops: 2 * nonzeros }
     }
 

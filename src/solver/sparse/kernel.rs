@@ -5,6 +5,7 @@
 //! order, so results are bitwise identical for any number of threads.
 
 pub(crate) mod error_free;
+pub(crate) mod lanes;
 pub(crate) mod simd;
 mod vectors;
 
@@ -186,8 +187,8 @@ impl Rows<'_> {
             let (start, end) = self.row_range::<ACCESS, f64>(i, x);
             let mut sum = 0.0;
             for k in start..end {
-                let col = *self.indices.get_unchecked(k) as usize;
-                sum += self.values.get_unchecked(k) * x.get_unchecked(col);
+                let col = *self.indices().get_unchecked(k) as usize;
+                sum += self.values().get_unchecked(k) * x.get_unchecked(col);
             }
             sum
         }
@@ -208,8 +209,8 @@ impl Rows<'_> {
             let (start, end) = self.row_range::<ACCESS, Pair>(i, pairs);
             let mut sums = [0.0; 2];
             for k in start..end {
-                let col = *self.indices.get_unchecked(k) as usize;
-                let value = self.values.get_unchecked(k);
+                let col = *self.indices().get_unchecked(k) as usize;
+                let value = self.values().get_unchecked(k);
                 let Pair(pair) = pairs.get_unchecked(col);
                 sums = [sums[0] + value * pair[0], sums[1] + value * pair[1]];
             }
@@ -224,18 +225,18 @@ impl Rows<'_> {
     #[inline(always)]
     unsafe fn row_range<const ACCESS: u8, T>(&self, i: usize, x: &[T]) -> (usize, usize) {
         // SAFETY: there are n + 1 row pointers.
-        let start = unsafe { *self.pointers.get_unchecked(i) } as usize;
-        let end = unsafe { *self.pointers.get_unchecked(i + 1) } as usize;
+        let start = unsafe { *self.pointers().get_unchecked(i) } as usize;
+        let end = unsafe { *self.pointers().get_unchecked(i + 1) } as usize;
         if ACCESS != AccessPattern::CACHED {
-            prefetch_entries::<1>(self.indices, self.values, start);
+            prefetch_entries::<1>(self.indices(), self.values(), start);
         }
         if ACCESS == AccessPattern::SCATTERED
-            && end + GATHER_PREFETCH_DISTANCE <= self.indices.len()
+            && end + GATHER_PREFETCH_DISTANCE <= self.indices().len()
         {
             for k in start..end {
                 // SAFETY: `k < end`, and `end + GATHER_PREFETCH_DISTANCE` was checked against the
                 // length above.
-                let col = unsafe { *self.indices.get_unchecked(k + GATHER_PREFETCH_DISTANCE) };
+                let col = unsafe { *self.indices().get_unchecked(k + GATHER_PREFETCH_DISTANCE) };
                 prefetch(x, col as usize);
             }
         }
@@ -246,7 +247,7 @@ impl Rows<'_> {
     pub(crate) fn access_pattern(&self) -> AccessPattern {
         const SAMPLE_SIZE: usize = 64;
         let n = self.count();
-        if !is_streamed(self.values.len()) {
+        if !is_streamed(self.values().len()) {
             return AccessPattern::Cached;
         }
         if n < MIN_SCATTERED_ORDER {
@@ -309,11 +310,11 @@ impl Rows<'_> {
         row: impl Fn(usize, f64, &mut f64) -> [f64; K] + Sync,
     ) -> [f64; K] {
         assert!(x.len() == self.count() && y.len() == self.count());
-        if let Some(stencils) = self.stencils {
+        if let Some(stencils) = self.stencils() {
             let chunk = |start: usize, part: &mut [f64]| {
                 self.map_stencil_chunk(stencils, start, part, x, &row)
             };
-            return fold_chunks(y, self.values.len(), chunk);
+            return fold_chunks(y, self.values().len(), chunk);
         }
         let access = self.access_pattern();
         let chunk = |start: usize, part: &mut [f64]| match access {
@@ -327,7 +328,7 @@ impl Rows<'_> {
                 self.map_csr_chunk::<{ AccessPattern::SCATTERED }, K>(start, part, x, &row)
             }
         };
-        fold_chunks(y, self.values.len(), chunk)
+        fold_chunks(y, self.values().len(), chunk)
     }
 
     /// Computes the products `aᵢ · x` for a chunk of rows and passes each to `row`, like
@@ -343,10 +344,10 @@ impl Rows<'_> {
         row: impl Fn(usize, f64, &mut f64) -> [f64; K],
     ) -> [f64; K] {
         let mut sums = [0.0; K];
-        let mut index = self.pointers[start] as usize;
+        let mut index = self.pointers()[start] as usize;
         for (rows, offsets) in stencils.runs_in(start..start + part.len()) {
             let out = &mut part[rows.start - start..rows.end - start];
-            let run = StencilRun { rows, values: &self.values[index..], offsets, x };
+            let run = StencilRun { rows, values: &self.values()[index..], offsets, x };
             index += out.len() * offsets.len();
             match offsets.len() {
                 2 => run.map_fixed_width::<2, K>(out, &mut sums, &row),
@@ -565,8 +566,8 @@ mod tests {
         let bands = (0..10).map(|width| band(5_000 + width, width));
         for system in grids.into_iter().chain(bands) {
             let with_stencils = system.rows();
-            assert!(with_stencils.stencils.is_some());
-            let without_stencils = Rows { stencils: None, ..with_stencils };
+            assert!(with_stencils.stencils().is_some());
+            let without_stencils = Rows::from_matrix(system.matrix());
             let n = with_stencils.count();
             let x: Vec<f64> = (0..n).map(|i| (i as f64).sin()).collect();
             let [mut y, mut expected] = [vec![f64::NAN; n], vec![f64::NAN; n]];

@@ -65,17 +65,6 @@ pub(crate) fn row_sizes(rows: Rows, b: &[f64], x: &[f64]) -> impl Iterator<Item 
     b.iter().enumerate().map(move |(row, b)| rows.entries(row).fold(b.abs(), add))
 }
 
-/// Returns the componentwise backward error `maxᵢ |b − A x|ᵢ / (|A| |x| + |b|)ᵢ`. It is at most 1.
-pub(crate) fn componentwise_error(rows: Rows, b: &[f64], x: &[f64]) -> f64 {
-    let error = |(row, b): (usize, &f64)| {
-        let terms = rows.entries(row).map(|(col, a)| a * x[col as usize]);
-        let (r, size) = terms.fold((*b, b.abs()), |(r, size), it| (r - it, size + it.abs()));
-        // Terms that underflow have no relative accuracy.
-        (r / (size + f64::MIN_POSITIVE / f64::EPSILON)).abs().min(1.0)
-    };
-    b.iter().enumerate().map(error).fold(0.0, f64::max)
-}
-
 /// Entries of a null vector below this fraction of its largest entry are treated as rounding noise.
 const NOISE_THRESHOLD: f64 = 1e-9;
 

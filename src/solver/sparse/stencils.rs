@@ -139,7 +139,7 @@ mod tests {
 
     fn detect_stencils(system: &LinearSystem) -> Option<Stencils> {
         let rows = system.rows();
-        Stencils::detect(rows.pointers, rows.indices)
+        Stencils::detect(rows.pointers(), rows.indices())
     }
 
     /// Reconstructs the column indices of each row in `rows` from the stencil runs.

@@ -1,8 +1,11 @@
 //! The linear system `A x = b`. It is validated once, on construction, so other code can assume
 //! that it is well formed.
 
+use std::ops::Range;
+
 use crate::sparse::assembly::{self, check_values, matrix_errors};
-use crate::sparse::row_order;
+use crate::sparse::pattern::{Adjacency, SquarePattern};
+use crate::sparse::row_order::RowOrder;
 use crate::sparse::stencils::Stencils;
 use crate::types::outcome::Work;
 
@@ -94,8 +97,8 @@ pub struct LinearSystem {
     matrix: CsrMatrix,
     /// The repeated row patterns of `matrix`, if it has any.
     stencils: Option<Stencils>,
-    /// See [`Rows::order`].
-    row_order: Vec<u8>,
+    /// `None` if `matrix` has stencils.
+    row_order: Option<RowOrder>,
     b: Vec<f64>,
 }
 
@@ -134,16 +137,18 @@ impl LinearSystem {
             return Err(errors);
         }
         let matrix = if matrix.is_csr() { matrix } else { matrix.to_csr() };
+        // `sprs` lets the row pointers start at any offset.
+        let matrix = match matrix.indptr().is_proper() {
+            true => matrix,
+            false => matrix.to_csc().to_csr(),
+        };
         Ok(Self::new_unchecked(matrix, b))
     }
 
     pub(crate) fn new_unchecked(matrix: CsrMatrix, b: Vec<f64>) -> Self {
-        let stencils = Stencils::detect(matrix.indptr().into_raw_storage(), matrix.indices());
-        let row_order = if stencils.is_some() {
-            vec![]
-        } else {
-            row_order::sort_by_length(matrix.indptr().into_raw_storage())
-        };
+        let Adjacency { pointers, indices } = SquarePattern::of(&matrix).lists();
+        let stencils = Stencils::detect(pointers, indices);
+        let row_order = stencils.is_none().then(|| RowOrder::by_length(pointers));
         Self { matrix, stencils, row_order, b }
     }
 
@@ -164,11 +169,9 @@ impl LinearSystem {
 
     /// Returns a view of `A` as raw CSR slices.
     pub fn rows(&self) -> Rows<'_> {
-        Rows {
-            stencils: self.stencils.as_ref(),
-            order: &self.row_order,
-            ..Rows::from_matrix(&self.matrix)
-        }
+        let pattern = SquarePattern::of(&self.matrix);
+        let pattern = self.row_order.as_ref().map_or(pattern, |order| pattern.in_order(order));
+        Rows { stencils: self.stencils.as_ref(), ..Rows::new(pattern, self.matrix.data()) }
     }
 
     /// Returns the right-hand side `b`, of length n.
@@ -194,51 +197,106 @@ impl LinearSystem {
     /// Returns the size of `A` and `b` in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let stencils = self.stencils.as_ref().map_or(0, Stencils::memory_bytes);
-        (self.nonzeros() * 12 + self.order() * 12 + 4 + self.row_order.len()) as u64 + stencils
+        (self.nonzeros() * 12
+            + self.order() * 12
+            + 4
+            + self.row_order.as_ref().map_or(0, |order| order.offsets().len())) as u64
+            + stencils
     }
 }
 
-/// A view of a CSR matrix as raw slices, for loops that read every entry.
+/// A view of a square CSR matrix as raw slices, for loops that read every entry.
+///
+/// The kernels read these slices without bounds checks, so they cannot be replaced:
+///
+/// ```compile_fail,E0615
+/// use weir_solver::{CsrMatrix, advanced::Rows};
+///
+/// let square = CsrMatrix::new((1, 1), vec![0, 1], vec![0], vec![1.0]);
+/// let mut rows = Rows::from_matrix(&square);
+/// rows.indices = &[2_000_000_000];
+/// ```
 #[derive(Debug, Clone, Copy)]
 pub struct Rows<'a> {
-    /// The n + 1 row pointers. Row `i` occupies `pointers[i]..pointers[i + 1]`.
-    pub pointers: &'a [u32],
-    pub indices: &'a [u32],
-    pub values: &'a [f64],
+    pattern: SquarePattern<'a>,
+    /// One value per entry of `pattern`.
+    values: &'a [f64],
     /// Repeated row patterns, if known. They let products skip the column indices.
-    pub(crate) stencils: Option<&'a Stencils>,
-    /// The rows of each batch, sorted by length. Empty for the natural order.
-    pub(crate) order: &'a [u8],
+    stencils: Option<&'a Stencils>,
 }
 
 impl<'a> Rows<'a> {
-    /// Creates a view of CSR arrays without stencils.
-    pub(crate) fn new(pointers: &'a [u32], indices: &'a [u32], values: &'a [f64]) -> Self {
-        Self { pointers, indices, values, stencils: None, order: &[] }
+    /// Creates a view without stencils. Panics unless there is one value per entry.
+    pub(crate) fn new(pattern: SquarePattern<'a>, values: &'a [f64]) -> Self {
+        assert!(values.len() == pattern.lists().indices.len());
+        Self { pattern, values, stencils: None }
     }
 
-    /// Creates a view of a CSR matrix. Panics if the matrix is in CSC form.
+    /// Creates a view of a matrix.
+    ///
+    /// # Panics
+    /// Panics unless it is square and in CSR form, and its first row pointer is 0.
     pub fn from_matrix(matrix: &'a CsrMatrix) -> Self {
-        assert!(matrix.is_csr(), "the matrix must be in CSR form");
-        Self::new(matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data())
+        Self::new(SquarePattern::of(matrix), matrix.data())
+    }
+
+    /// Returns the n + 1 row pointers. Row `i` occupies `pointers[i]..pointers[i + 1]`.
+    #[inline(always)]
+    pub fn pointers(&self) -> &'a [u32] {
+        self.lists().pointers
+    }
+
+    /// Returns the column of each entry.
+    #[inline(always)]
+    pub fn indices(&self) -> &'a [u32] {
+        self.lists().indices
+    }
+
+    /// Returns the value of each entry.
+    #[inline(always)]
+    pub fn values(&self) -> &'a [f64] {
+        self.values
+    }
+
+    pub(crate) fn pattern(&self) -> SquarePattern<'a> {
+        self.pattern
+    }
+
+    #[inline(always)]
+    pub(crate) fn lists(&self) -> Adjacency<'a> {
+        self.pattern.lists()
+    }
+
+    pub(super) fn stencils(&self) -> Option<&'a Stencils> {
+        self.stencils
     }
 
     /// Returns `Aᵀ` in CSR form, which is `A` in CSC form. O(nnz).
     pub(crate) fn transposed(&self) -> CsrMatrix {
-        let n = self.count();
-        assembly::transpose(n, self.pointers, self.indices, self.values).into_matrix(n, n)
+        assembly::transposed(self.pattern, self.values)
     }
 
     /// Returns the number of rows.
+    #[inline]
     pub fn count(&self) -> usize {
-        self.pointers.len() - 1
+        self.pointers().len() - 1
     }
 
     /// Returns the column indices and values of a row.
     #[inline]
     pub fn row(&self, row: usize) -> (&'a [u32], &'a [f64]) {
-        let range = self.pointers[row] as usize..self.pointers[row + 1] as usize;
-        (&self.indices[range.clone()], &self.values[range])
+        let range = self.lists().range(row);
+        (&self.indices()[range.clone()], &self.values[range])
+    }
+
+    /// Calls `visit` once for each row of `range`, in any order, with its columns and values.
+    #[inline(always)]
+    pub(crate) fn for_each_row(
+        self,
+        range: Range<usize>,
+        visit: impl FnMut(usize, &[u32], &[f64]),
+    ) {
+        self.pattern.for_each_row(range, self.values, visit);
     }
 
     /// Returns an iterator over the `(column, value)` pairs of a row.
@@ -271,7 +329,7 @@ impl<'a> Rows<'a> {
     /// Returns the column indices of a row.
     #[inline]
     pub fn cols(&self, row: usize) -> &'a [u32] {
-        &self.indices[self.pointers[row] as usize..self.pointers[row + 1] as usize]
+        self.lists().cols(row)
     }
 }
 
@@ -310,7 +368,7 @@ mod tests {
         let by_columns =
             CsrMatrix::new_csc((2, 2), vec![0, 2, 3], vec![0, 1, 1], vec![1.0, 2.0, 3.0]);
         let system = LinearSystem::new(by_columns, vec![0.0; 2]).unwrap();
-        assert_eq!(system.rows().pointers, [0, 1, 3]);
+        assert_eq!(system.rows().pointers(), [0, 1, 3]);
         assert_eq!(system.rows().row(1), (&[0, 1][..], &[2.0, 3.0][..]));
         assert_eq!(system.rows().transposed(), system.matrix().transpose_view().to_csr());
     }

@@ -88,7 +88,7 @@ impl Inputs<'_> {
     fn residuals<const BATCH: usize>(self, first: usize, r: &mut [f64], slacks: &mut [f64]) {
         let (rows, b) = (self.storage.compressed().rows(), &self.storage.b()[first..][..r.len()]);
         assert!(self.x.len() == rows.count());
-        let pointers = &rows.pointers[first..=first + r.len()];
+        let pointers = &rows.pointers()[first..=first + r.len()];
         assert!(slacks.len() == r.len());
         match self.slices.filter(|_| r.len() == BATCH_ROWS) {
             _ if self.is_x_zero => {
@@ -343,7 +343,7 @@ impl System {
         if let Some(values) = values {
             rows.for_each_row(0..x.len(), |row, cols, old| {
                 let entries =
-                    values[rows.pointers[row] as usize..][..old.len()].iter().zip(old).zip(cols);
+                    values[rows.pointers()[row] as usize..][..old.len()].iter().zip(old).zip(cols);
                 changes[row] += entries
                     .map(|((new, old), &col)| (new - old) * x[col as usize])
                     .sum::<f64>()

@@ -176,10 +176,10 @@ impl System {
 
     /// Moves `A`, which every iteration reads in full, to huge pages.
     pub fn move_to_huge_pages(&self) {
-        let Rows { pointers, indices, values, .. } = self.storage.compressed().rows();
-        huge_pages::collapse(pointers);
-        huge_pages::collapse(indices);
-        huge_pages::collapse(values);
+        let rows = self.storage.compressed().rows();
+        huge_pages::collapse(rows.pointers());
+        huge_pages::collapse(rows.indices());
+        huge_pages::collapse(rows.values());
     }
 
     pub fn build_slices(&mut self) {
@@ -207,7 +207,7 @@ impl System {
                 self.digests[position.row].update_entry(position.col, *current, *value);
             }
         }
-        let pointers = self.storage.compressed().rows().pointers;
+        let pointers = self.storage.compressed().rows().pointers();
         edits.rows().for_each(|row| self.storage.prefetch(pointers[row] as usize));
         for edit in &edits.b {
             self.storage.b_mut()[edit.position.row] = edit.value;

@@ -66,7 +66,7 @@ pub(super) fn scan(rows: Rows, columns: Columns) -> Scan {
     }
     let has_positive_diagonal = diagonal.iter().all(|it| *it > 0.0);
     let is_z_matrix =
-        has_positive_diagonal && rows.values.iter().filter(|it| **it > 0.0).count() == n;
+        has_positive_diagonal && rows.values().iter().filter(|it| **it > 0.0).count() == n;
     diagonal.fill(1.0);
     Scan {
         profile: Profile { dominance_gap: gap, has_positive_diagonal, is_z_matrix },

@@ -93,9 +93,9 @@ impl Push {
             let [near, far] =
                 [4, 8].map(|ahead| queue[(head + ahead).min(queue.len() - 1)] as usize);
             [&*x, &columns.inverse_diagonal].iter().for_each(|it| kernel::prefetch(it, far));
-            kernel::prefetch(entries.pointers, far);
-            kernel::prefetch(entries.indices, entries.pointers[near] as usize);
-            kernel::prefetch(entries.values, entries.pointers[near] as usize);
+            kernel::prefetch(entries.pointers(), far);
+            kernel::prefetch(entries.indices(), entries.pointers()[near] as usize);
+            kernel::prefetch(entries.values(), entries.pointers()[near] as usize);
             let step = advance(&mut x[i], r[i] * columns.inverse_diagonal[i]);
             let share = if is_strict { influence[i] * columns.inverse_diagonal[i] } else { 0.0 };
             let mut subtract = |row: u32, value: f64| {

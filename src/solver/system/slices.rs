@@ -6,7 +6,7 @@
 
 use crate::sparse::kernel::simd::{Quad, Simd, array};
 use crate::sparse::kernel::{PREFETCH_DISTANCE, prefetch_address};
-use crate::sparse::row_order::{BATCH_ROWS, sort_by_length};
+use crate::sparse::row_order::{BATCH_ROWS, RowOrder};
 use crate::sparse::system::Rows;
 
 const BATCH_SLICES: usize = BATCH_ROWS / 4;
@@ -15,7 +15,7 @@ const BATCH_SLICES: usize = BATCH_ROWS / 4;
 #[derive(Debug, Clone)]
 pub(super) struct Slices {
     /// The offsets in their batch of the rows of each slice.
-    order: Vec<u8>,
+    order: RowOrder,
     /// Where each slice starts in `entries`.
     starts: Vec<u32>,
     /// One column and one value for each row of a slice. Short rows are padded with zeros.
@@ -24,9 +24,10 @@ pub(super) struct Slices {
 
 impl Slices {
     pub fn new(rows: Rows) -> Self {
-        let order = sort_by_length(&rows.pointers[..=rows.count() / BATCH_ROWS * BATCH_ROWS]);
-        let (mut starts, mut entries) = (vec![0], Vec::with_capacity(rows.values.len() / 3));
-        for (slice, offsets) in order.as_chunks::<4>().0.iter().enumerate() {
+        let order =
+            RowOrder::by_length(&rows.pointers()[..=rows.count() / BATCH_ROWS * BATCH_ROWS]);
+        let (mut starts, mut entries) = (vec![0], Vec::with_capacity(rows.values().len() / 3));
+        for (slice, offsets) in order.offsets().as_chunks::<4>().0.iter().enumerate() {
             let own =
                 offsets.map(|it| rows.row(slice / BATCH_SLICES * BATCH_ROWS + usize::from(it)));
             entries.extend((0..own.iter().fold(0, |len, it| it.0.len().max(len))).map(|k| {
@@ -44,7 +45,8 @@ impl Slices {
     /// Sets entry number `index` of `row`.
     pub fn set(&mut self, row: usize, index: usize, value: f64) {
         let first = row / BATCH_ROWS * BATCH_ROWS;
-        if let Some(at) = self.order[first..].iter().position(|&it| usize::from(it) == row - first)
+        if let Some(at) =
+            self.order.offsets()[first..].iter().position(|&it| usize::from(it) == row - first)
         {
             self.entries[self.starts[(first + at) / 4] as usize + index].1[at % 4] = value;
         }
@@ -67,8 +69,10 @@ impl Slices {
             move |simd| {
                 let (b, r, magnitudes) =
                     (&b[..BATCH_ROWS], &mut r[..BATCH_ROWS], &mut magnitudes[..BATCH_ROWS]);
-                let (slices, entries) =
-                    (self.order[first..][..BATCH_ROWS].as_chunks::<4>().0, &self.entries[..]);
+                let (slices, entries) = (
+                    self.order.offsets()[first..][..BATCH_ROWS].as_chunks::<4>().0,
+                    &self.entries[..],
+                );
                 for (offsets, ends) in slices.iter().zip(self.starts[first / 4..].windows(2)) {
                     let rows = array!(i < 4 => usize::from(offsets[i]));
                     let mut sum = array!(i < 4 => b[rows[i]]);
@@ -90,6 +94,6 @@ impl Slices {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        (2 * self.order.len() + size_of_val(&self.entries[..])) as u64
+        (2 * self.order.offsets().len() + size_of_val(&self.entries[..])) as u64
     }
 }

@@ -5,7 +5,6 @@ use std::ops::Range;
 
 use super::overlay::Overlay;
 use super::slices::Slices;
-use crate::sparse::assembly::CompressedArrays;
 use crate::sparse::iterate::EntryDifference;
 use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::{huge_pages, kernel};
@@ -84,7 +83,7 @@ impl Storage {
         let rows = self.compressed.rows();
         // The edits of a large update ascend, with gaps that defeat the processor's prefetcher.
         let prefetch = |slot: &usize| (0..4).for_each(|line| self.prefetch(slot + 256 + 8 * line));
-        let stored = slot(rows, row, col).inspect(prefetch).map(|slot| rows.values[slot]);
+        let stored = slot(rows, row, col).inspect(prefetch).map(|slot| rows.values()[slot]);
         stored.or_else(|| self.overlay.get(row as u32, col as u32))
     }
 
@@ -99,7 +98,7 @@ impl Storage {
     pub fn set(&mut self, row: usize, col: usize, value: f64) -> usize {
         let rows = self.compressed.rows();
         let (first, found) =
-            (rows.pointers[row] as usize, rows.cols(row).binary_search(&(col as u32)));
+            (rows.pointers()[row] as usize, rows.cols(row).binary_search(&(col as u32)));
         let (Ok(index) | Err(index)) = found;
         if found.is_ok() {
             self.compressed.values_mut().0[first + index] = value;
@@ -170,7 +169,7 @@ impl Storage {
     /// Returns the values of some compressed rows, for changes that bypass the columns.
     pub fn row_values_mut(&mut self, rows: Range<usize>) -> &mut [f64] {
         self.slices = None;
-        let pointers = self.compressed.rows().pointers;
+        let pointers = self.compressed.rows().pointers();
         let range = pointers[rows.start] as usize..pointers[rows.end] as usize;
         &mut self.compressed.values_mut().0[range]
     }
@@ -215,7 +214,7 @@ impl Storage {
             values.extend_from_slice(stored);
             pointers.push(indices.len() as u32);
         }
-        let matrix = CompressedArrays { pointers, indices, values }.into_matrix(n, n);
+        let matrix = CsrMatrix::new((n, n), pointers, indices, values);
         LinearSystem::new_unchecked(matrix, self.b().to_vec())
     }
 
@@ -235,7 +234,7 @@ impl Storage {
         }
         let ((indices, values), mut b) = (entries, self.b().to_vec());
         b.resize(order, 0.0);
-        let matrix = CompressedArrays { pointers, indices, values }.into_matrix(order, order);
+        let matrix = CsrMatrix::new((order, order), pointers, indices, values);
         LinearSystem::new_unchecked(matrix, b)
     }
 
@@ -249,5 +248,5 @@ impl Storage {
 
 fn slot(rows: Rows, row: usize, col: usize) -> Option<usize> {
     let index = rows.cols(row).binary_search(&(col as u32)).ok()?;
-    Some(rows.pointers[row] as usize + index)
+    Some(rows.pointers()[row] as usize + index)
 }

@@ -62,7 +62,7 @@ fn column_dominance_proves_a_bound_from_the_first_solve() {
 #[test]
 fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
     let (system, options) = (gallery::poisson_3d(20, 1).unwrap(), options_for(MethodName::Direct));
-    let factor = Factorization::new(system.matrix(), &options, &CancelToken::new()).unwrap();
+    let factor = Factorization::new(system.matrix()).unwrap();
     let mut solver = unsolved(&system, options);
     let mut reports = run(&mut solver);
     let before = solver.memory_bytes();
@@ -101,9 +101,9 @@ fn factor_notices_that_symmetry_was_lost_after_the_ordering() {
         let (mut factor, rows) = (Factor::new(options), system.rows());
         factor.prepare(rows, &cancel).unwrap();
         // Small enough to pass the test solve of a symmetric factor.
-        let mut values = rows.values.to_vec();
+        let mut values = rows.values().to_vec();
         values[1] *= 1.0 + 1e-9;
-        let rows = Rows { values: &values, ..rows };
+        let rows = Rows::new(rows.pattern(), &values);
         factor.invalidate();
         let mut description = String::new();
         while !factor.is_ready() {
@@ -129,7 +129,7 @@ fn cheap_lu_is_not_rejected_for_the_fill_of_the_symmetrized_pattern() {
     while !factor.is_ready() {
         factor.prepare(system.rows(), &CancelToken::new()).unwrap();
     }
-    let x = factor.solve_refined(system.rows(), Orientation::Normal, system.b());
+    let x = factor.solve_refined(system.rows().into(), Orientation::Normal, system.b());
     assert!(residual_norm(&system, &x) < 1e-12);
 }
 
@@ -386,7 +386,7 @@ fn free_solid_beam(length: usize, height: usize) -> LinearSystem {
 fn unsupported_structure_under_gravity_is_reported_as_singular() {
     let beams = [3, 20, 150].map(|elements| ("beam", free_beam(elements)));
     let trusses = [4, 30, 200].map(|nodes| ("truss", free_truss(nodes)));
-    let solids = [(20, 5), (80, 10), (100, 10), (120, 12)]
+    let solids = [(20, 5), (80, 10), (100, 10), (120, 12), (130, 12), (60, 20)]
         .map(|(x, y)| ("solid beam", free_solid_beam(x, y)));
     for (name, system) in beams.into_iter().chain(trusses).chain(solids) {
         for mut solver in [cold_solver, unsolved].map(|open| open(&system, Options::default())) {

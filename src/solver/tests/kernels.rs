@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 
 use super::error_bounds::exact;
 use super::support::{TestRng, max_abs, max_difference, power_grid, update_for};
-use crate::factor::determinant::Field;
 use crate::factor::{EntryChange, Factor, FactorError, FactorOptions};
 use crate::sparse::system::Rows;
 use crate::{
-    CancelToken, Complex64, ComplexFactorization, CsrMatrix, Factorization, Matrix, MethodName,
-    Options, Orientation, Solver, Update, gallery,
+    CancelToken, Complex64, CsrMatrix, Factorization, Matrix, MatrixRef, MethodName, Options,
+    Orientation, Solver, Update, gallery,
 };
 
 #[derive(Clone)]
@@ -273,11 +272,11 @@ fn cancelled_pivot_is_replaced_and_refined_away() {
     let chain =
         (0..4).flat_map(|i: usize| (i.saturating_sub(1)..4.min(i + 2)).map(move |j| (i, j, 1.0)));
     let (a, cancel) = (Matrix::from_triplets(4, chain), CancelToken::new());
-    let lu = Factorization::new(a, &Options::default(), &cancel).unwrap();
+    let lu = Factorization::new(a).unwrap();
     assert!(!lu.factor().unwrap().is_pivoted());
-    let x = lu.solve(&[3.0, 6.0, 9.0, 7.0], Orientation::Normal, &cancel).unwrap().x;
+    let x = lu.solve_with_bounds(&[3.0, 6.0, 9.0, 7.0], Orientation::Normal, &cancel).unwrap().x;
     assert!(max_difference(&x, &[1.0, 2.0, 3.0, 4.0]) < 1e-14);
-    let determinant = lu.slogdet(&cancel).unwrap();
+    let determinant = lu.slogdet().unwrap();
     assert!(determinant.sign == -1.0 && determinant.log_abs.abs() < 1e-14);
 }
 
@@ -365,20 +364,22 @@ fn determinants_match_dense_elimination() {
         for earlier in [None, Some(pivoted.into())] {
             let found = Factorization::factorize(real.matrix(), earlier, u64::MAX, cancel)
                 .unwrap()
-                .slogdet(cancel)
+                .slogdet()
                 .unwrap();
             check(found.sign.into(), found.log_abs, expected);
         }
         let parts = real.dense().into_iter().zip(imaginary.dense());
         let expected = dense_log_determinant(n, parts.map(|(p, q)| Complex64::new(p, q)).collect());
-        let found = ComplexFactorization::new(real.matrix(), imaginary.matrix(), options, cancel)
-            .unwrap()
-            .slogdet(cancel)
-            .unwrap();
+        let pattern = real.matrix();
+        let parts = real.entries.values().zip(imaginary.entries.values());
+        let values = Vec::from_iter(parts.map(|(&p, &q)| Complex64::new(p, q)));
+        let a =
+            MatrixRef::from_csr(n, pattern.indptr().into_raw_storage(), pattern.indices(), &values);
+        let found = crate::slogdet(a).unwrap();
         check(found.sign, found.log_abs, expected);
-        let found = Factorization::new(real.real_form().matrix(), options, cancel)
+        let found = Factorization::new_with(&real.real_form().matrix(), options, cancel)
             .unwrap()
-            .slogdet(cancel)
+            .slogdet()
             .unwrap();
         check(found.sign.into(), found.log_abs, (2.0 * expected.re).into());
     }
@@ -419,7 +420,7 @@ fn scaled_columns_hide_neither_a_singularity_nor_an_unstable_pivot() {
     let factorize = |a: &[f64], scales: &[f64]| {
         let n = scales.len();
         let entries = (0..n * n).map(|k| (k / n, k % n, a[k] * scales[k % n]));
-        Factorization::new(Matrix::from_triplets(n, entries), options, cancel)
+        Factorization::new_with(Matrix::from_triplets(n, entries), options, cancel)
     };
     assert!(
         factorize(&[-2.0, -2.0, 2.0, 2.0, 2.0, -1.0, -2.0, -2.0, -1.0], &[1e4, 1e4, 1e-4]).is_err()
@@ -428,8 +429,7 @@ fn scaled_columns_hide_neither_a_singularity_nor_an_unstable_pivot() {
         let mut a = Vec::from_iter((0..25).map(|_| [-2.0, -1.0, 1.0, 2.0][rng.below(4)]));
         let expected = dense_log_determinant(5, a.iter().map(Into::into).collect()).exp().re;
         if expected.abs() > 0.5 {
-            let found =
-                factorize(&a, &[1.0, 1e6, 1e-6, 1.0, 1.0]).unwrap().slogdet(cancel).unwrap();
+            let found = factorize(&a, &[1.0, 1e6, 1e-6, 1.0, 1.0]).unwrap().slogdet().unwrap();
             assert!((found.sign * found.log_abs.exp() / expected - 1.0).abs() < 1e-8, "{a:?}");
         }
         (0..5).for_each(|row| a[5 * row + 1] = a[5 * row]);
@@ -453,7 +453,7 @@ fn determinant_with_partial_pivoting_does_not_depend_on_the_scaling() {
         let (a, mut factor) = (case.matrix(), new_factor());
         factor.require_pivoting();
         refactorize(&mut factor, &a);
-        let found = factor.determinant(Rows::from_matrix(&a), Field::Real, cancel).unwrap();
+        let found = factor.determinant(Rows::from_matrix(&a).into(), cancel).unwrap();
         assert!((found.log_abs - expected).abs() < 1e-11, "{found:?}, {expected}");
     }
 }

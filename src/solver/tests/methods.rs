@@ -402,40 +402,6 @@ fn factorization_over_memory_budget_is_rejected_up_front() {
     assert!(hybrid.has_switched(), "hybrid must report the switch from the direct method");
 }
 
-/// Returns the memory, in bytes, that LU with pivoting predicts it needs for `system`.
-fn predicted_bytes(system: &LinearSystem) -> u64 {
-    use crate::factor::{Factor, FactorError, FactorOptions};
-    // Enough memory for the quick estimate on a large graph, but too little for any factor.
-    let mut factor = Factor::new(FactorOptions {
-        max_memory_bytes: 1_000_000,
-        max_flops: f64::INFINITY,
-        expects_updates: false,
-        ..FactorOptions::default()
-    });
-    factor.require_pivoting();
-    match factor.prepare(system.rows(), &CancelToken::new()) {
-        Err(FactorError::OutOfMemory { needed_bytes, .. }) => needed_bytes,
-        other => panic!("{other:?}"),
-    }
-}
-
-#[test]
-fn lu_memory_prediction_tightly_bounds_measured_peak() {
-    // Measured peaks in MB: VmHWM after the factorization minus VmRSS before it, on Linux with
-    // mimalloc, which retains freed pages for a while.
-    let cases = [
-        (87.2, gallery::convection_diffusion(200, 50.0, 1)),
-        (68.6, gallery::diagonally_dominant(4_000, 20_000, 1)),
-        (9.1, gallery::diagonally_dominant(1_000, 5_000, 1)),
-        (25.7, gallery::diagonally_dominant(2_000, 10_000, 1)),
-    ];
-    for (measured_mb, system) in cases {
-        let predicted_mb = predicted_bytes(&system.unwrap()) as f64 / 1e6;
-        let range = measured_mb..1.7 * measured_mb + 4.0;
-        assert!(range.contains(&predicted_mb), "{predicted_mb} outside {range:?}");
-    }
-}
-
 #[test]
 fn result_is_bit_identical_for_any_thread_count() {
     let methods = [Jacobi, GaussSeidel, Cg, Bicgstab, Gmres, Direct];

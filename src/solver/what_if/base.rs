@@ -49,12 +49,10 @@ impl Inverse {
         cancel: &CancelToken,
     ) -> Result<Arc<Self>, Error> {
         // A symbolic analysis of another pattern would make the result depend on the history.
-        let previous = previous.filter(|it| {
-            let old = it.factorization.matrix();
-            old.indptr() == a.indptr() && old.indices() == a.indices()
-        });
+        let pattern = Rows::from_matrix(&a).lists();
+        let previous = previous.filter(|previous| previous.factorization.rows().lists() == pattern);
         if let Some(same) =
-            previous.as_ref().filter(|it| it.factorization.matrix().data() == a.data())
+            previous.as_ref().filter(|it| it.factorization.rows().values() == a.data())
         {
             return Ok(Arc::clone(same));
         }
@@ -68,7 +66,7 @@ impl Inverse {
         };
         let mut failure = None;
         let norm = InverseNorm::estimate(&sizes, 2, |x, orientation| {
-            match factorization.solve(x, orientation, cancel) {
+            match factorization.solve_with_bounds(x, orientation, cancel) {
                 Ok(solution) => x.copy_from_slice(&solution.x),
                 Err(error) => failure = Some(error),
             }
@@ -126,7 +124,7 @@ impl Base {
             islands.pins().for_each(|pin| a[[pin as usize; 2]] += pin_weight);
         }
         let inverse = Inverse::new(a, network.has_edges(), previous, shared, options, cancel)?;
-        let mut x = inverse.factorization.solve(&b, Orientation::Normal, cancel)?.x;
+        let mut x = inverse.factorization.solve_with_bounds(&b, Orientation::Normal, cancel)?.x;
         x.push(0.0);
         let (b, residual) = (network.b().map_or(b, <[f64]>::to_vec), Residual::default());
         let negative = network.edges.as_ref().filter(|_| negative_count > 0);
@@ -159,7 +157,11 @@ impl Base {
             if self.residual.norm <= TOLERANCE * self.residual.scale {
                 break;
             }
-            let step = self.inverse.factorization.solve(&r[..n], Orientation::Normal, cancel)?.x;
+            let step = self
+                .inverse
+                .factorization
+                .solve_with_bounds(&r[..n], Orientation::Normal, cancel)?
+                .x;
             let x = Vec::from_iter(self.x.iter().zip(step).map(|(x, step)| x + step).chain([0.0]));
             let residual = measure(self, &x, &mut r);
             if residual.norm >= self.residual.norm {
@@ -171,7 +173,7 @@ impl Base {
     }
 
     pub fn rows(&self) -> Rows<'_> {
-        Rows::from_matrix(self.inverse.factorization.matrix())
+        self.inverse.factorization.rows()
     }
 
     /// Computes the residuals `r` of `K` cases. `visit` receives the flows of each edge.
@@ -262,7 +264,7 @@ impl Base {
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let a = self.inverse.factorization.matrix().clone();
+        let a = self.inverse.factorization.to_matrix();
         let system = LinearSystem::new(a, self.b.clone()).map_err(Diagnosis::System)?;
         let (mut network, mut storage) = (Some(self.network.clone()), Storage::new(system));
         Network::apply(&mut network, case, &mut storage)?;

@@ -7,9 +7,9 @@
 //! solutions*, IEEE Trans. Power Apparatus and Systems 102 (1983).
 
 use super::base::Base;
-use crate::factorization::aligned_block;
 use crate::network::Changes;
 use crate::network::islands::Islands;
+use crate::sparse::kernel::lanes::aligned_block;
 use crate::types::orientation::Orientation;
 
 /// A case whose `Δ` involves more unknowns is solved from scratch.

@@ -40,7 +40,7 @@ impl FlowGain {
                 }
             }
         }
-        let solutions = inverse.solve(&gradients, Orientation::Normal, cancel)?.x;
+        let solutions = inverse.solve_with_bounds(&gradients, Orientation::Normal, cancel)?.x;
         let responses = Vec::from_iter(solutions.chunks(n).map(<[f64]>::to_vec));
         let total = |node: usize| responses.iter().map(|it| it[node].abs()).sum();
         Ok(Self { value: 1.0 + (0..n).map(total).fold(0.0, f64::max), responses })

@@ -70,7 +70,7 @@ impl WhatIf {
         let mut z = base
             .inverse
             .factorization
-            .solve(&self.gradient(index)[..n], Orientation::Transposed, cancel)?
+            .solve_with_bounds(&self.gradient(index)[..n], Orientation::Transposed, cancel)?
             .x;
         z.push(0.0);
         let nodes = || (0..n).filter(|&node| !network.is_vacant(node));

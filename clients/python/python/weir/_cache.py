@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import os
 import threading
 from contextlib import suppress
@@ -58,12 +59,12 @@ class Cache:
     def superlu(self, A: Any, arguments: tuple[Any, ...]) -> Any:
         """Return SciPy's ``splu(A, *arguments)`` for a CSC matrix."""
         if threading.current_thread() is not threading.main_thread():
-            return SCIPY["splu"](A.copy(), *arguments)  # SciPy leaks a factor that another thread frees.
+            return SCIPY["splu"](_copy(A), *arguments)  # SciPy leaks a factor that another thread frees.
         arrays = A.data.tobytes(), A.indices.tobytes(), A.indptr.tobytes()
         key, entries = (A.dtype, repr(arguments), *arrays), self._superlu
         found = next((entry for entry in entries if entry.key == key), None)
         if found is None:
-            factor = SCIPY["splu"](A.copy(), *arguments)
+            factor = SCIPY["splu"](_copy(A), *arguments)
             found = _SuperLUEntry(key, factor, (A.dtype.itemsize + 4) * factor.nnz + sum(map(len, arrays)))
         retained, free = [], self.limit
         for entry in [found, *(entry for entry in entries if entry is not found)][:MAX_SUPERLU_FACTORS]:
@@ -73,6 +74,15 @@ class Cache:
         self._superlu = retained
         self.native.set_max_bytes(free)
         return found.factor
+
+
+def _copy(A: Any) -> Any:
+    """Copy a valid matrix, which ``splu`` would sort in place. ``A.copy()`` takes several times as long."""
+    own = copy.copy(A)
+    own.data = A.data.copy()
+    own.indices = A.indices.copy()
+    own.indptr = A.indptr.copy()
+    return own
 
 
 def _as_limit(value: Any, name: str) -> int:

@@ -24,11 +24,12 @@ ARGUMENT_NAMES = {
 
 def _with_argument_names(message: str) -> str:
     """Replace the names of options in a message with those of the arguments."""
-    message = re.sub(
-        r"(?<=time_budget_ms: expected )an integer from 1 to (\d+), found (\d+)",
-        lambda match: f"at most {int(match[1]) / 1e3:g} seconds, found {int(match[2]) / 1e3:g}",
-        message,
-    )
+    if "time_budget_ms" in message:  # The search would take a tenth of the time of a small singular solve.
+        message = re.sub(
+            r"(?<=time_budget_ms: expected )an integer from 1 to (\d+), found (\d+)",
+            lambda match: f"at most {int(match[1]) / 1e3:g} seconds, found {int(match[2]) / 1e3:g}",
+            message,
+        )
     for option, argument in ARGUMENT_NAMES.items():
         message = message.replace(option, argument)
     return message

@@ -20,7 +20,7 @@ from scipy import sparse
 from scipy.sparse.linalg import SuperLU
 from weir._cache import SCIPY
 from weir._errors import InvalidOption, InvalidSystem, SolveError, warn
-from weir._scipy import Factorization, Outcome, SingularMatrix, solve_once
+from weir._scipy import Factorization, Outcome, Refine, SingularMatrix, solve_once
 
 METHODS = ("reused", "updated", "refactorized", "factorized", "iterated", "scipy")
 MAX_SITES = 1_000
@@ -305,12 +305,12 @@ class _PatchedFactorization(Factorization):
     def __deepcopy__(self, memo: Any) -> _PatchedFactorization:
         return self  # It never changes, and a copy of the method `solve` needs this class.
 
-    def solve(self, rhs: Any, trans: str = "N") -> Any:
+    def solve(self, rhs: Any, trans: str = "N", *, refine: Refine | None = None) -> Any:
         def own() -> Outcome:
             b = np.asarray(rhs)
             if b.dtype != self._dtype and not np.can_cast(b.dtype, self._dtype):
                 raise _Unsupported
-            x, method, _ = self._solve(b, trans)
+            x, method, _ = self._solve(b, trans, refine)
             return x if b is rhs or not isinstance(rhs, np.ndarray) else x.view(type(rhs)), method, False
 
         def theirs() -> Any:

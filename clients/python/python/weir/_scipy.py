@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Callable
-from typing import Any
+from contextlib import suppress
+from typing import Any, Literal, get_args
 
 import numpy as np
 from scipy import sparse
@@ -17,11 +18,14 @@ from scipy.sparse.linalg import MatrixRankWarning
 from weir import _native
 from weir._arrays import Array, as_compressed, as_dense, as_numbers, check_structure, compressed, is_complex
 from weir._cache import CACHE, SCIPY
-from weir._complex import RealForm, join, split
+from weir._complex import join, split
 from weir._errors import InvalidOption, InvalidSystem, SolveError, warn
 
 Outcome = tuple[Any, str, bool]
 """A result, how it was obtained (see `CallSite.methods`), and whether the matrix is nearly singular."""
+
+Refine = Literal["auto", "extra", "none"]
+REFINEMENTS = get_args(Refine)
 
 EXACTLY_SINGULAR = "Factor is exactly singular"
 NEARLY_SINGULAR = (
@@ -42,7 +46,13 @@ class SingularMatrix(SolveError, RuntimeError):
 
 
 def spsolve(
-    A: Any, b: Any, permc_spec: str | None = None, use_umfpack: bool = True, *, max_memory: int | None = None
+    A: Any,
+    b: Any,
+    permc_spec: str | None = None,
+    use_umfpack: bool = True,
+    *,
+    refine: Refine = "auto",
+    max_memory: int | None = None,
 ) -> Any:
     """Solve the sparse linear system ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.spsolve`.
 
@@ -57,6 +67,8 @@ def spsolve(
         One or more right-hand sides.
     permc_spec, use_umfpack : optional
         Accepted for compatibility with SciPy. weir selects its own elimination order.
+    refine : {"auto", "extra", "none"}, optional
+        See :func:`splu`.
     max_memory : int, optional
         See :func:`splu`.
 
@@ -85,29 +97,32 @@ def spsolve(
     splu : Factorize once, and solve many times.
     solve : Select the fastest method, and report the accuracy of the solution.
     """
-    x, _, is_nearly_singular = solve_once(A, b, permc_spec, max_memory)
+    x, _, is_nearly_singular = solve_once(A, b, permc_spec, max_memory, _check_refine(refine))
     if is_nearly_singular and (sparse.issparse(x) or not np.isnan(x).all()):
         warn(NEARLY_SINGULAR)
     return x
 
 
-def solve_once(A: Any, b: Any, permc_spec: Any, max_memory: int | None) -> Outcome:
+def solve_once(A: Any, b: Any, permc_spec: Any, max_memory: int | None, refine: Refine = "auto") -> Outcome:
     """Work like :func:`spsolve`, without weir's own warning."""
     if type(b) is not np.ndarray and sparse.issparse(b) and b.ndim == 2 and b.shape[1] != 1:
-        return _solve_for_sparse(A, b, max_memory)
+        return _solve_for_sparse(A, b, max_memory, refine)
     (matrix, dtype), options = _as_matrix(A), _memory_option(max_memory)
     rhs, dtype = _as_rhs(b, matrix.shape[0], dtype)
     if permc_spec not in (None, "COLAMD", "NATURAL", "MMD_ATA", "MMD_AT_PLUS_A"):
         _check_arguments((permc_spec,))
     try:
-        x, method, is_nearly_singular = _solve_with_cache(matrix, rhs, options)
+        solution, method, is_nearly_singular = CACHE.native.solve(matrix, _columns(rhs, matrix.dtype), refine, options)
+        x: Any = _shaped_like(rhs, solution)
     except (InvalidSystem, SolveError) as error:
         if error.reason == "memory_budget":
             raise
         x, method, is_nearly_singular = None, "scipy", error.reason == "singular"
     if x is None:
+        if not is_nearly_singular:  # Otherwise the solver has validated it.
+            check_structure(matrix, "A")
         # Like SciPy, factorize the transpose of a CSR matrix.
-        is_csr, matrix = getattr(A, "format", None) == "csr", check_structure(matrix, "A")
+        is_csr = getattr(A, "format", None) == "csr"
         try:
             factor = _superlu((matrix.T if is_csr else matrix.tocsc()).astype(dtype, copy=False), (permc_spec,))
             x = factor.solve(rhs.astype(dtype), "T" if is_csr else "N")
@@ -119,19 +134,8 @@ def solve_once(A: Any, b: Any, permc_spec: Any, max_memory: int | None) -> Outco
     return _rounded(x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x, dtype), method, is_nearly_singular
 
 
-def _solve_with_cache(matrix: Any, b: Array, options: dict[str, Any]) -> Outcome:
-    if matrix.dtype.kind != "c":
-        x, method, is_nearly_singular = CACHE.native.solve(matrix, _real_columns(b), options)
-        return _shaped_like(b, x), method, is_nearly_singular
-    factor, method, is_nearly_singular = CACHE.native.factorize_complex(matrix, options)
-    if method != "iterated":
-        return factor.solve(b.ravel("F"), False).reshape(b.shape, order="F"), method, is_nearly_singular
-    form = RealForm()
-    return join(_solve_with_cache(form.matrix(matrix), form.b(b), options)[0]), method, is_nearly_singular
-
-
-def _solve_for_sparse(A: Any, b: Any, max_memory: int | None) -> Outcome:
-    lu, columns = Factorization(A, (), max_memory), sparse.csc_array(check_structure(b, "b"))
+def _solve_for_sparse(A: Any, b: Any, max_memory: int | None, refine: Refine) -> Outcome:
+    lu, columns = Factorization(A, (), max_memory, refine), sparse.csc_array(check_structure(b, "b"))
     solved = []
     for start in range(0, max(columns.shape[1], 1), SPARSE_COLUMNS_PER_SOLVE):
         block = columns[:, start : start + SPARSE_COLUMNS_PER_SOLVE].toarray()
@@ -149,6 +153,7 @@ def splu(
     panel_size: int | None = None,
     options: dict[str, Any] | None = None,
     *,
+    refine: Refine = "auto",
     max_memory: int | None = None,
 ) -> Factorization:
     """Factorize a sparse matrix, as a drop-in replacement for :func:`scipy.sparse.linalg.splu`.
@@ -161,6 +166,11 @@ def splu(
         Real or complex square matrix. It is copied.
     permc_spec, diag_pivot_thresh, relax, panel_size, options : optional
         As in SciPy. They determine ``L``, ``U`` and the permutations. For solves, weir selects its own pivots.
+    refine : {"auto", "extra", "none"}, optional
+        How solutions are checked. ``"auto"`` (default) computes the componentwise backward error, refines while it
+        exceeds 1e-14, and takes new pivots if that fails. ``"extra"`` also refines in extended precision, which makes
+        the solution accurate to about 1e-16 unless `A` is nearly singular, at two to three times the cost. ``"none"``
+        skips the check, as suits a preconditioner or a sampler.
     max_memory : int, optional
         Memory limit of the factorization, in bytes. Default is 4 GiB.
 
@@ -175,6 +185,8 @@ def splu(
         If `A` is exactly singular.
     InvalidSystem
         If `A` is not square.
+    InvalidOption
+        If `refine` or `max_memory` is invalid.
 
     Warns
     -----
@@ -189,7 +201,7 @@ def splu(
     >>> lu.solve([3, 4]), lu.solve([2, 5], trans="T")
     (array([1., 1.]), array([1., 1.]))
     """
-    lu = Factorization(A, (permc_spec, diag_pivot_thresh, relax, panel_size, options), max_memory)
+    lu = Factorization(A, (permc_spec, diag_pivot_thresh, relax, panel_size, options), max_memory, refine)
     if lu._method == "iterated":
         warn("the factorization does not fit in memory, so an iterative method is used; see max_memory")
     if lu._is_nearly_singular:
@@ -197,7 +209,7 @@ def splu(
     return lu
 
 
-def factorized(A: Any, *, max_memory: int | None = None) -> Callable[..., Array]:
+def factorized(A: Any, *, refine: Refine = "auto", max_memory: int | None = None) -> Callable[..., Array]:
     """Return a function that solves ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.factorized`.
 
     It is the ``solve`` method of :func:`splu`, which describes the arguments.
@@ -209,7 +221,7 @@ def factorized(A: Any, *, max_memory: int | None = None) -> Callable[..., Array]
     >>> solve([1, 2]).round(3)
     array([0.091, 0.636])
     """
-    return splu(A, max_memory=max_memory).solve
+    return splu(A, refine=refine, max_memory=max_memory).solve
 
 
 def slogdet(A: Any, *, max_memory: int | None = None) -> tuple[Any, float]:
@@ -228,7 +240,7 @@ def slogdet(A: Any, *, max_memory: int | None = None) -> tuple[Any, float]:
     -------
     sign : float or complex
         1 or -1 for a real matrix, and a number of modulus 1 for a complex one. It is 0 if `A` is singular to working
-        precision.
+        precision and its pivots are not reliable. Those of a triangular matrix are.
     logabsdet : float
         The natural logarithm of the absolute value of the determinant, or ``-inf`` if `sign` is 0.
 
@@ -248,19 +260,12 @@ def slogdet(A: Any, *, max_memory: int | None = None) -> tuple[Any, float]:
     """
     options, is_real = _memory_option(max_memory), not is_complex(A)
     matrix = as_compressed(A, np.float64 if is_real else np.complex128)
-    try:
-        if is_real:
-            return _slogdet(_native.Factorization(matrix, options))
-        return _slogdet(_native.ComplexFactorization(matrix.real, matrix.imag, options))
-    except SolveError as error:
-        if error.reason != "singular":
-            raise
-        return 0.0 if is_real else 0j, -np.inf
+    return _determinant(_native.slogdet(matrix, options), matrix.dtype)
 
 
-def _slogdet(factor: _native.Factorization | _native.ComplexFactorization) -> tuple[Any, float]:
-    real, imaginary, logarithm = factor.slogdet()
-    return real if isinstance(factor, _native.Factorization) else complex(real, imaginary), logarithm
+def _determinant(parts: tuple[float, float, float], dtype: np.dtype[Any]) -> tuple[Any, float]:
+    real, imaginary, logarithm = parts
+    return complex(real, imaginary) if dtype.kind == "c" else real, logarithm
 
 
 class Factorization:
@@ -275,25 +280,32 @@ class Factorization:
         Shape of the matrix.
     """
 
-    def __init__(self, A: Any, arguments: tuple[Any, ...] = (), max_memory: int | None = None) -> None:
-        (matrix, self._dtype), options = _as_matrix(A), _memory_option(max_memory)
-        self._arguments, self._max_memory = _check_arguments(arguments), max_memory
+    def __init__(
+        self, A: Any, arguments: tuple[Any, ...] = (), max_memory: int | None = None, refine: Refine = "auto"
+    ) -> None:
+        matrix, self._dtype = _as_matrix(A)
+        options = _memory_option(max_memory)
+        self._arguments = _check_arguments(arguments)
+        self._max_memory = max_memory
+        self._refine = _check_refine(refine)
         self.shape: tuple[int, int] = matrix.shape
-        self._factor: _native.Factorization | _native.ComplexFactorization | None = None
+        self._factor: _native.Factorization | None = None
         self._scipy_factor = None
-        # Several times faster than `matrix.copy()`, and leaves the validation to the solver.
-        self._matrix = own = copy.copy(matrix)
-        own.data, own.indices, own.indptr = matrix.data.copy(), matrix.indices.copy(), matrix.indptr.copy()
-        factorize = CACHE.native.factorize_complex if self._dtype.kind == "c" else CACHE.native.factorize
         try:
-            self._factor, self._method, self._is_nearly_singular = factorize(matrix, options)
+            self._factor, self._method, self._is_nearly_singular = CACHE.native.factorize(matrix, options)
         except (InvalidSystem, SolveError) as error:
             self._method, self._is_nearly_singular = "scipy", error.reason == "singular"
         if self._factor is None:
-            self._solving_factor = _superlu(self._original(), self._arguments)
+            self._matrix = check_structure(matrix, "A").tocsc().astype(self._dtype)
+            self._solving_factor = _superlu(self._matrix, self._arguments)
 
     def _original(self) -> Any:
-        return check_structure(self._matrix, "A").tocsc().astype(self._dtype)
+        if self._factor is None:
+            return self._matrix.copy()
+        values, indices, pointers = self._factor.csr_arrays()
+        index_type = np.int32 if len(values) < 2**31 else np.int64
+        arrays = values, indices.astype(index_type), pointers.astype(index_type)
+        return sparse.csr_array(arrays, self.shape, self._dtype).tocsc()
 
     @property
     def _superlu(self) -> Any:
@@ -328,13 +340,13 @@ class Factorization:
         return int(self._superlu.nnz)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Factorization, (self._original(), self._arguments, self._max_memory)
+        return Factorization, (self._original(), self._arguments, self._max_memory, self._refine)
 
     def __repr__(self) -> str:
         return f"<weir.Factorization of {self.shape[0]:,} unknowns>"
 
-    def solve(self, rhs: Any, trans: str = "N") -> Array:
-        """Solve for one or more right-hand sides, with iterative refinement.
+    def solve(self, rhs: Any, trans: str = "N", *, refine: Refine | None = None) -> Array:
+        """Solve for one or more right-hand sides.
 
         Parameters
         ----------
@@ -342,40 +354,48 @@ class Factorization:
             Right-hand sides. Solving many at once is several times faster than one at a time.
         trans : {"N", "T", "H"}, optional
             The system to solve: ``A @ x == rhs`` (default), ``A.T @ x == rhs`` or ``A.T.conj() @ x == rhs``.
+        refine : {"auto", "extra", "none"}, optional
+            The refinement of this call. Default is the one that was passed to :func:`splu`.
 
         Returns
         -------
         x : ndarray
             The solution, shaped like `rhs`. It is complex if `A` or `rhs` is, and has single precision if both do.
         """
-        x: Array = self._solve(rhs, trans)[0]
+        x: Array = self._solve(rhs, trans, refine)[0]
         return x
 
     def slogdet(self) -> tuple[Any, float]:
         """Return the sign and the logarithm of the determinant, as :func:`slogdet` does.
 
-        It costs about one solve, unless the matrix needs partial pivoting and has to be factorized again.
+        It costs about one solve, unless the pivots are not accurate enough and the matrix has to be factorized again.
         """
-        return _slogdet(self._factor) if self._factor else slogdet(self._matrix, max_memory=self._max_memory)
+        if self._factor is not None:
+            with suppress(SolveError):  # Partial pivoting has found a zero pivot, or does not fit in memory.
+                return _determinant(self._factor.slogdet(), self._dtype)
+        return slogdet(self._original(), max_memory=self._max_memory)
 
-    def _solve(self, rhs: Any, trans: str) -> Outcome:
+    def _solve(self, rhs: Any, trans: str, refine: Refine | None = None) -> Outcome:
         if trans not in ("N", "T", "H", "n", "t", "h"):
             raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
-        (b, dtype), trans, is_real = _as_rhs(rhs, self.shape[0], self._dtype), trans.upper(), self._dtype.kind != "c"
-        columns, x = _real_columns(b) if is_real else b.ravel("F"), None
+        b, dtype = _as_rhs(rhs, self.shape[0], self._dtype)
+        columns = _columns(b, self._dtype)
+        trans = trans.upper()
+        is_conjugated = trans == "H" and self._dtype.kind == "c"
         if self._factor is not None:
+            refine = self._refine if refine is None else _check_refine(refine)
             try:
-                if is_real or trans != "H":
-                    x, method = self._factor.solve(columns, trans != "N"), "reused"
-                else:
-                    x, method = self._factor.solve(columns.conj(), True).conj(), "reused"
+                given = columns.conj() if is_conjugated else columns
+                x = self._factor.solve(given, trans != "N", refine)
             except (InvalidSystem, SolveError):  # `b` or `x` is not finite, or `x` is not backward stable.
                 if self._method == "iterated":
                     raise
-        if x is None:
-            factor, block = self._superlu if self._factor else self._solving_factor, columns.reshape(-1, len(b)).T
-            x, method = factor.solve(_rounded(block, self._dtype), trans).ravel("F").astype(columns.dtype), "scipy"
-        return _rounded(_shaped_like(b, x), dtype), method, False
+            else:
+                return _rounded(_shaped_like(b, x.conj() if is_conjugated else x), dtype), "reused", False
+        factor = self._superlu if self._factor else self._solving_factor
+        block = _rounded(columns.reshape(-1, len(b)).T, self._dtype)
+        x = factor.solve(block, trans).ravel("F").astype(columns.dtype)
+        return _rounded(_shaped_like(b, x), dtype), "scipy", False
 
 
 def _as_matrix(A: Any) -> tuple[Any, np.dtype[Any]]:
@@ -410,13 +430,13 @@ def _floating_type(values: Any) -> np.dtype[Any]:
     return np.dtype(dtype.char.replace("G", "D") if dtype.kind == "c" else "f" if dtype.char in "?bBhHef" else "d")
 
 
-def _real_columns(b: Array) -> Array:
-    """Return the columns of `b` one after another. The two parts of a complex one are separate columns."""
-    return split(np.atleast_2d(b.T)).ravel() if b.dtype.kind == "c" else b.ravel("F")
+def _columns(b: Array, matrix_type: np.dtype[Any]) -> Array:
+    """Return the columns of `b` one after another. For a real matrix, each part of a complex one is a column."""
+    return split(np.atleast_2d(b.T)).ravel() if b.dtype.kind != matrix_type.kind else b.ravel("F")
 
 
 def _shaped_like(b: Array, x: Array) -> Array:
-    """Invert :func:`_real_columns` or ``b.ravel("F")``."""
+    """Invert :func:`_columns`."""
     if x.dtype != b.dtype:
         return join(x.reshape(2 * len(np.atleast_2d(b.T)), len(b))).T.reshape(b.shape)
     return x if b.ndim == 1 else x.reshape(b.shape, order="F")
@@ -435,6 +455,12 @@ def _memory_option(max_memory: Any) -> dict[str, Any]:
     if not (isinstance(max_memory, int | float | np.number) and 0 < max_memory < 2**64):
         raise InvalidOption(f"max_memory: expected a positive number of bytes, found {max_memory!r}", "invalid_request")
     return {"max_memory_bytes": int(max_memory)}
+
+
+def _check_refine(refine: Refine) -> Refine:
+    if not (isinstance(refine, str) and refine in REFINEMENTS):
+        raise InvalidOption(f'refine: expected "auto", "extra" or "none", found {refine!r}', "invalid_request")
+    return refine
 
 
 def _check_arguments(arguments: tuple[Any, ...]) -> tuple[Any, ...]:

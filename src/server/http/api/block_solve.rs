@@ -9,7 +9,7 @@ use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
-use weir_solver::{Factorization, Options, Orientation};
+use weir_solver::{Factorization, Matrix, Options, Orientation};
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::cancel::CancelOnDrop;
@@ -103,16 +103,21 @@ async fn solve_block(
         let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
         Ok(move || {
             let _reservation = reservation;
-            let factorization = match cached.filter(|it| *it.matrix() == matrix) {
+            let factorization = match cached.filter(|it| it.is_factorization_of(&matrix)) {
                 Some(cached) => cached,
                 None => {
                     node.measure(Measurement::QueryFactorized);
                     let options = Options { max_memory_bytes, ..Options::default() };
-                    Arc::new(Factorization::new(matrix, &options, &cancel).map_err(solver_problem)?)
+                    let matrix = Matrix::from(matrix);
+                    Arc::new(
+                        Factorization::new_with(matrix, &options, &cancel)
+                            .map_err(solver_problem)?,
+                    )
                 }
             };
-            let solution =
-                factorization.solve(&b.values, orientation, &cancel).map_err(solver_problem)?;
+            let solution = factorization
+                .solve_with_bounds(&b.values, orientation, &cancel)
+                .map_err(solver_problem)?;
             if !factorization.is_iterative() {
                 memory.cache(session, Arc::clone(&factorization), factorization.memory_bytes());
             }

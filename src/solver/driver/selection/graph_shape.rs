@@ -3,6 +3,7 @@
 //! fill-in of a small subgraph predicts whether a factorization is cheap.
 
 use crate::factor::minimum_degree;
+use crate::sparse::pattern::Adjacency;
 use crate::sparse::system::Rows;
 
 /// Breadth-first search depth above which the diameter is classified as large, and simple
@@ -66,7 +67,7 @@ impl Diameter {
 /// power grids, based on the neighborhood of unknown n/2. Takes about 0.3 ms.
 pub(super) fn has_low_fill(rows: Rows) -> bool {
     let (pointers, indices) = sample_pattern(rows);
-    let sample = Rows::new(&pointers, &indices, &[]);
+    let sample = Adjacency { pointers: &pointers, indices: &indices };
     minimum_degree(sample)
         .is_ok_and(|(_, flops)| flops <= LOW_FILL_SAMPLE_FLOPS * sample.count() as f64)
 }

@@ -387,7 +387,7 @@ pub(super) fn for_dominant(
 
 /// A diagonal matrix is excluded, because one step in double precision solves it exactly.
 fn allows_single(rows: Rows, options: &Options) -> bool {
-    rows.values.len() > rows.count()
+    rows.values().len() > rows.count()
         && options.method == MethodName::Hybrid
         && options.preconditioner.is_none()
         && options.tolerance > ROW_ROUNDING
@@ -527,7 +527,7 @@ fn validate_relaxation(
         return Ok(());
     }
     let limits = SearchLimits {
-        max_entries: MAX_REFUTATION_PRODUCTS * rows.values.len() as u64,
+        max_entries: MAX_REFUTATION_PRODUCTS * rows.values().len() as u64,
         max_memory_bytes: options.max_memory_bytes,
     };
     match search::find(rows, limits) {

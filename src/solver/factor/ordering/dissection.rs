@@ -6,10 +6,10 @@
 //! problems*, SIAM J. Numer. Anal. 15 (1978).
 
 use super::NONE;
-use crate::sparse::system::Rows;
+use crate::sparse::pattern::Adjacency;
 
 /// Returns an elimination order for an undirected graph. O(nnz log n).
-pub(super) fn order(graph: Rows) -> Vec<u32> {
+pub(super) fn order(graph: Adjacency) -> Vec<u32> {
     let n = graph.count();
     let mut search =
         Search { graph, marks: vec![0; n], mark: 0, nodes: vec![0; n + 1], levels: vec![] };
@@ -46,7 +46,7 @@ pub(super) fn order(graph: Rows) -> Vec<u32> {
 }
 
 struct Search<'a> {
-    graph: Rows<'a>,
+    graph: Adjacency<'a>,
     /// The last search that has visited each node, or [`NONE`] once it is ordered.
     marks: Vec<u32>,
     mark: u32,

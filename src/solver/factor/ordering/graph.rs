@@ -1,6 +1,9 @@
 //! Sparsity patterns as adjacency lists.
 
-use crate::sparse::system::Rows;
+use std::ops::Range;
+
+use super::NONE;
+use crate::sparse::pattern::Adjacency;
 
 /// A directed graph. Node `i` has edges to `neighbors[pointers[i]..pointers[i + 1]]`.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -34,49 +37,81 @@ impl Graph {
         Self { pointers, neighbors }
     }
 
-    pub fn from_pattern(rows: Rows) -> Self {
+    /// Returns `count` lists, each of which holds its own number.
+    pub fn singletons(count: usize) -> Self {
+        Self { pointers: (0..=count as u32).collect(), neighbors: (0..count as u32).collect() }
+    }
+
+    pub fn from_pattern(rows: Adjacency) -> Self {
         Self { pointers: rows.pointers.to_vec(), neighbors: rows.indices.to_vec() }
     }
 
-    pub fn is_pattern_of(&self, rows: Rows) -> bool {
+    pub fn is_pattern_of(&self, rows: Adjacency) -> bool {
         self.pointers == rows.pointers && self.neighbors == rows.indices
     }
 
     /// Returns the pattern of the transpose of `rows`, with sorted lists.
-    pub fn transposed(rows: Rows) -> Self {
-        let targets =
-            (0..rows.count()).flat_map(|row| rows.cols(row).iter().map(move |_| row as u32));
-        Self::from_edges(rows.count(), rows.indices, targets)
+    pub fn transposed(rows: Adjacency) -> Self {
+        Self::from_edges(rows.count(), rows.indices, rows.entry_rows())
+    }
+
+    /// Returns the edges that lead to a node with a higher number.
+    pub fn upper_triangle(&self) -> Self {
+        let mut pointers = vec![0; self.pointers.len()];
+        let mut neighbors = vec![0; self.neighbors.len() + 1];
+        let mut count = 0;
+        for (&col, row) in self.neighbors.iter().zip(self.lists().entry_rows()) {
+            // There is no branch, because it would be mispredicted.
+            neighbors[count] = col;
+            count += usize::from(col > row);
+            pointers[row as usize + 1] = count as u32;
+        }
+        (1..pointers.len())
+            .for_each(|node| pointers[node] = pointers[node].max(pointers[node - 1]));
+        neighbors.truncate(count);
+        Self { pointers, neighbors }
     }
 
     /// Merges the sorted lists of two patterns, without the edges between different `stages`.
-    pub fn union(first: Rows, second: Rows, stages: &[u32]) -> Self {
-        Self::from_lists(first.count(), |node, list| {
-            let (mut left, mut right) = (first.cols(node), second.cols(node));
-            while let Some(&next) = left.first().into_iter().chain(right.first()).min() {
-                left = left.strip_prefix(&[next]).unwrap_or(left);
-                right = right.strip_prefix(&[next]).unwrap_or(right);
-                if stages[next as usize] == stages[node] {
-                    list.push(next);
-                }
+    pub fn union(first: Adjacency, second: Adjacency, stages: &[u32]) -> Self {
+        let mut pointers = vec![0; first.count() + 1];
+        let mut neighbors = vec![0; first.indices.len() + second.indices.len()];
+        let mut count = 0;
+        for node in 0..first.count() {
+            let mut left = first.range(node);
+            let mut right = second.range(node);
+            while !left.is_empty() || !right.is_empty() {
+                let head = |lists: Adjacency, rest: &Range<usize>| {
+                    let entry = lists.indices.get(rest.start).copied().unwrap_or(NONE);
+                    std::hint::select_unpredictable(rest.is_empty(), NONE, entry)
+                };
+                let heads = [head(first, &left), head(second, &right)];
+                let next = heads[0].min(heads[1]);
+                left.start += usize::from(heads[0] == next);
+                right.start += usize::from(heads[1] == next);
+                neighbors[count] = next;
+                count += usize::from(stages[next as usize] == stages[node]);
             }
-        })
+            pointers[node + 1] = count as u32;
+        }
+        neighbors.truncate(count);
+        Self { pointers, neighbors }
     }
 
-    /// Views the graph as a matrix without values.
-    pub fn rows(&self) -> Rows<'_> {
-        Rows::new(&self.pointers, &self.neighbors, &[])
+    /// Borrows the adjacency lists.
+    pub fn lists(&self) -> Adjacency<'_> {
+        Adjacency { pointers: &self.pointers, indices: &self.neighbors }
     }
 
     /// Returns a view with node `order[k]` renumbered to `k`.
     pub fn permuted<'a>(&'a self, order: &'a [u32]) -> Permuted<'a> {
-        Permuted { graph: self.rows(), order, position: inverse(order) }
+        Permuted { graph: self.lists(), order, position: inverse(order) }
     }
 }
 
 /// A [`Graph`] in an elimination order. Its adjacency lists are not sorted.
 pub(crate) struct Permuted<'a> {
-    graph: Rows<'a>,
+    graph: Adjacency<'a>,
     order: &'a [u32],
     position: Vec<u32>,
 }

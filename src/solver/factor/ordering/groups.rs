@@ -6,7 +6,7 @@
 //! (1995).
 
 use super::{Graph, NONE};
-use crate::sparse::system::Rows;
+use crate::sparse::pattern::Adjacency;
 
 /// Smaller matrices are not grouped. It is also the number of blocks that are sampled.
 const MIN_ORDER: usize = 64;
@@ -17,17 +17,17 @@ const MIN_BLOCK_DENSITY: f64 = 0.66;
 
 /// Returns the members of each group and the graph of the groups, or `None` if that would not have a
 /// quarter fewer nodes. O(nnz).
-pub(super) fn find(rows: Rows) -> Option<(Graph, Graph)> {
+pub(super) fn find(rows: Adjacency) -> Option<(Graph, Graph)> {
     let n = Some(rows.count()).filter(|n| *n >= MIN_ORDER)?;
     let groups = match [6, 5, 4, 3, 2].into_iter().find(|&size| has_blocks(rows, size)) {
         Some(size) => (0..n).map(|row| (row / size) as u32).collect(),
-        None => equal_rows(rows),
+        None => may_have_equal_rows(rows).then(|| equal_rows(rows))?,
     };
     let count = Some(1 + *groups.iter().max()? as usize).filter(|count| 4 * count <= 3 * n)?;
     let (members, mut marks) = (Graph::from_edges(count, &groups, 0..n as u32), vec![NONE; count]);
     let quotient = Graph::from_lists(count, |group, list| {
         let mut previous = &[][..];
-        for cols in members.rows().cols(group).iter().map(|&row| rows.cols(row as usize)) {
+        for cols in members.lists().cols(group).iter().map(|&row| rows.cols(row as usize)) {
             if std::mem::replace(&mut previous, cols) != cols {
                 let mut end = list.len();
                 list.resize(end + cols.len(), 0);
@@ -45,7 +45,7 @@ pub(super) fn find(rows: Rows) -> Option<(Graph, Graph)> {
 
 /// Tests on a sample whether the matrix consists of `size` × `size` blocks. Assembly often drops
 /// zeros from them, so their rows need not be equal.
-fn has_blocks(rows: Rows, size: usize) -> bool {
+fn has_blocks(rows: Adjacency, size: usize) -> bool {
     if !rows.count().is_multiple_of(size) {
         return false;
     }
@@ -61,8 +61,19 @@ fn has_blocks(rows: Rows, size: usize) -> bool {
     stored as f64 > MIN_BLOCK_DENSITY * filled as f64
 }
 
+/// Returns whether a tenth of a sample of rows equal an adjacent one. A grouping needs a quarter.
+fn may_have_equal_rows(rows: Adjacency) -> bool {
+    let has_twin = |row: &usize| {
+        let cols = rows.cols(*row);
+        cols.iter().any(|&col| col as usize != *row && rows.cols(col as usize) == cols)
+    };
+    // The stride is odd, so that it does not follow a layout of the unknowns in pairs.
+    let sample = (0..rows.count()).step_by((rows.count() / (2 * MIN_ORDER)) | 1);
+    10 * sample.clone().filter(has_twin).count() >= sample.len()
+}
+
 /// Numbers the sets of adjacent rows whose patterns have the same hash.
-fn equal_rows(rows: Rows) -> Vec<u32> {
+fn equal_rows(rows: Adjacency) -> Vec<u32> {
     let mix = |sum: u32, col: &u32| (sum ^ col).wrapping_mul(0x9E37_79B1);
     let hashes = Vec::from_iter((0..rows.count()).map(|row| rows.cols(row).iter().fold(NONE, mix)));
     let (mut groups, mut count) = (vec![NONE; rows.count()], 0);

@@ -33,7 +33,7 @@ pub(crate) fn match_rows(rows: Rows, cancel: &CancelToken) -> Option<Vec<u32>> {
         sources: vec![(NONE, NONE); n],
         reached: vec![],
         queue: BinaryHeap::new(),
-        budget: MAX_PASSES.saturating_mul(rows.values.len()),
+        budget: MAX_PASSES.saturating_mul(rows.values().len()),
     };
     let mut unmatched = vec![];
     for row in 0..n as u32 {
@@ -68,20 +68,21 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn entries(&self, row: u32) -> impl Iterator<Item = u32> + use<'a> {
-        let Rows { pointers, values, .. } = self.rows;
+        let pointers = self.rows.pointers();
+        let values = self.rows.values();
         (pointers[row as usize]..pointers[row as usize + 1])
             .filter(|&it| values[it as usize] != 0.0)
     }
 
     fn col(&self, entry: u32) -> usize {
-        self.rows.indices[entry as usize] as usize
+        self.rows.indices()[entry as usize] as usize
     }
 
     /// Returns the price of the column less `log |a|`. The leading bits of a float approximate its
     /// logarithm, and integers keep the search free of rounding errors.
     fn cost(&self, entry: u32) -> i64 {
         self.prices[self.col(entry)]
-            - (self.rows.values[entry as usize].abs().to_bits() >> 48) as i64
+            - (self.rows.values()[entry as usize].abs().to_bits() >> 48) as i64
     }
 
     fn assign(&mut self, row: u32, entry: u32) {

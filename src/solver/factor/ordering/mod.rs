@@ -19,7 +19,7 @@ use faer::dyn_stack::{MemBuffer, MemStack};
 use faer::sparse::linalg::amd;
 
 use super::{FactorError, FactorOptions, fill};
-use crate::sparse::system::Rows;
+use crate::sparse::pattern::Adjacency;
 
 pub(super) use elimination_tree::NONE;
 pub(super) use graph::{Graph, inverse};
@@ -29,7 +29,7 @@ pub(super) use pattern::{Pattern, Supernode};
 
 /// The most operations per entry of a factor for which their targets are stored. Power grids have
 /// about 4, and a mesh of 100 × 100 has 30.
-pub(super) const MAX_NETWORK_OPERATIONS: f64 = 10.0;
+const MAX_NETWORK_OPERATIONS: f64 = 10.0;
 
 /// The operations per edge above which nested dissection is tried too: for one factorization, and
 /// for a live system. It costs about 2,000, and on 2D meshes saves half of the operations and a sixth
@@ -62,8 +62,8 @@ pub(super) enum Pairing {
 }
 
 pub(super) struct Ordering {
-    pub layout: Layout,
-    pub supernodes: Vec<Supernode>,
+    layout: Layout,
+    supernodes: Vec<Supernode>,
     /// Whether `A + Aᵀ` has at most one more entry per row than `A`.
     pub is_nearly_symmetric: bool,
     /// The undirected graph of the groups, and the unknowns and the stage of each.
@@ -75,26 +75,29 @@ pub(super) struct Ordering {
 }
 
 impl Ordering {
-    /// Orders the pattern `rows`.
+    /// Orders the pattern `rows`, whose lists are sorted.
     ///
     /// # Errors
     /// Returns the error of `check_size`, which gets the graph before minimum degree starts.
     pub fn new(
-        rows: Rows,
+        rows: Adjacency,
         pairing: Pairing,
         options: FactorOptions,
-        check_size: impl FnOnce(Rows) -> Result<(), FactorError>,
+        check_size: impl FnOnce(Adjacency) -> Result<(), FactorError>,
     ) -> Result<Self, FactorError> {
         let n = rows.count();
         let (members, quotient) = groups::find(rows).unzip();
-        let members =
-            members.unwrap_or_else(|| Graph::from_lists(n, |row, list| list.push(row as u32)));
-        let directed = quotient.as_ref().map_or(rows, Graph::rows);
-        let (graph, stages) = symmetrize(directed);
+        let members = members.unwrap_or_else(|| Graph::singletons(n));
+        let directed = quotient.as_ref().map_or(rows, Graph::lists);
+        let (graph, stages) = symmetrize(directed, quotient.is_none().then_some(rows));
         let is_nearly_symmetric = graph.neighbors.len() <= directed.indices.len() + stages.len();
-        let (order, flops) = match fill::has_no_fill(graph.rows()) {
+        let (order, flops) = match fill::has_no_fill(graph.lists()) {
             true => ((0..stages.len() as u32).collect(), 0.0),
-            false => check_size(graph.rows()).and_then(|()| minimum_degree(graph.rows()))?,
+            false => {
+                check_size(graph.lists())?;
+                // Minimum degree adds the transpose, which is fastest if the two do not overlap.
+                minimum_degree(graph.upper_triangle().lists())?
+            }
         };
         let arrange = |order: Vec<u32>| postorder(&graph, &sort_by_keys(&order, &stages));
         let is_better = |(order, parents): &(Vec<u32>, Vec<u32>)| {
@@ -108,7 +111,7 @@ impl Ordering {
         let flops_per_edge =
             flops * (n as f64 / stages.len() as f64).powi(3) / graph.neighbors.len() as f64;
         let dissected = (flops_per_edge > DISSECTION_FLOPS[usize::from(options.expects_updates)])
-            .then(|| arrange(dissection::order(graph.rows())));
+            .then(|| arrange(dissection::order(graph.lists())));
         let (order, parents) = dissected.filter(is_better).unwrap_or_else(|| arrange(order));
         let mut this = Self {
             layout: Layout::Pairs,
@@ -135,22 +138,18 @@ impl Ordering {
         Ok(this)
     }
 
-    /// Lays out the elimination of `rows` in the given `order`, if its factor is very sparse.
-    pub fn prescribed(rows: Rows, order: &[u32]) -> Option<Self> {
-        let members = Graph::from_lists(rows.count(), |row, list| list.push(row as u32));
-        let (graph, stages) = symmetrize(rows);
-        let (order, parents) = postorder(&graph, &sort_by_keys(order, &stages));
-        let (layout, supernodes, is_nearly_symmetric) = (Layout::Network, vec![], false);
-        let mut this =
-            Self { layout, supernodes, is_nearly_symmetric, graph, members, stages, order };
-        let columns = Some(this.columns(&parents)).filter(|it| is_very_sparse(it))?;
-        this.sort_by_height(&columns, &parents);
-        Some(this)
+    pub fn layout(&self) -> Layout {
+        self.layout
+    }
+
+    pub fn supernodes(&self) -> &[Supernode] {
+        &self.supernodes
     }
 
     /// Returns the number of nodes of each group, in the order of elimination.
     fn widths(&self) -> Vec<u32> {
-        let sizes = self.order.iter().map(|&it| self.members.rows().cols(it as usize).len() as u32);
+        let sizes =
+            self.order.iter().map(|&it| self.members.lists().cols(it as usize).len() as u32);
         sizes
             .map(|size| if self.layout == Layout::Pairs { size.div_ceil(2) } else { size })
             .collect()
@@ -186,21 +185,21 @@ impl Ordering {
 }
 
 /// Returns the graph of `A + Aᵀ` within the stages of the block triangular form, and those stages.
-fn symmetrize(rows: Rows) -> (Graph, Vec<u32>) {
+/// `sorted` is `rows` with sorted lists, if that is at hand.
+fn symmetrize(rows: Adjacency, sorted: Option<Adjacency>) -> (Graph, Vec<u32>) {
     let transposed = Graph::transposed(rows);
-    let is_equal = transposed.is_pattern_of(rows);
-    match (!is_equal).then(|| Graph::transposed(transposed.rows())).filter(|it| *it != transposed) {
-        Some(sorted) => {
-            let stages = triangular::stages(rows);
-            (Graph::union(sorted.rows(), transposed.rows(), &stages), stages)
-        }
-        None => (transposed, vec![0; rows.count()]),
+    let own_sorted = sorted.is_none().then(|| Graph::transposed(transposed.lists()));
+    let sorted = sorted.or(own_sorted.as_ref().map(Graph::lists)).expect("one of them exists");
+    if transposed.is_pattern_of(sorted) {
+        return (transposed, vec![0; rows.count()]);
     }
+    let stages = triangular::stages(rows);
+    (Graph::union(sorted, transposed.lists(), &stages), stages)
 }
 
 /// Orders by approximate minimum degree, with dense rows last (Amestoy, Davis and Duff 1996). Also
 /// returns an estimate of the operations of a symmetric factorization.
-pub(crate) fn minimum_degree(rows: Rows) -> Result<(Vec<u32>, f64), FactorError> {
+pub(crate) fn minimum_degree(rows: Adjacency) -> Result<(Vec<u32>, f64), FactorError> {
     let (n, control) = (rows.count(), amd::Control::default());
     let (mut order, mut position) = (vec![0; n], vec![0; n]);
     let mut memory = MemBuffer::new(amd::order_scratch::<u32>(n, rows.indices.len()));

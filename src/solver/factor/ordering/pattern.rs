@@ -39,17 +39,14 @@ impl Supernode {
 /// - With [`Layout::Multifrontal`], the last node below is repeated up to a multiple of four.
 #[derive(Debug)]
 pub(crate) struct Pattern {
-    /// Where the list of each supernode starts in `nodes`.
-    pub starts: Vec<u32>,
-    pub nodes: Vec<u32>,
+    starts: Vec<u32>,
+    nodes: Vec<u32>,
     /// The number of nodes that are eliminated before each supernode.
-    pub firsts: Vec<u32>,
-    pub parents: Vec<u32>,
-    /// The position of each node in the order of elimination, and the supernode that eliminates it.
-    pub positions: Vec<u32>,
-    pub owners: Vec<u32>,
-    /// The supernode before which each stage of the block triangular form ends.
-    pub stage_ends: Vec<u32>,
+    firsts: Vec<u32>,
+    parents: Vec<u32>,
+    positions: Vec<u32>,
+    owners: Vec<u32>,
+    stage_ends: Vec<u32>,
 }
 
 impl Ordering {
@@ -57,7 +54,7 @@ impl Ordering {
     /// have only one.
     pub fn pair_places(&self) -> (Vec<u32>, Vec<u32>) {
         let (mut places, mut padded, mut next) = (vec![0; self.members.neighbors.len()], vec![], 0);
-        for members in self.order.iter().map(|&group| self.members.rows().cols(group as usize)) {
+        for members in self.order.iter().map(|&group| self.members.lists().cols(group as usize)) {
             (next..).zip(members).for_each(|(place, &unknown)| places[unknown as usize] = place);
             next += members.len().next_multiple_of(2) as u32;
             padded.extend((members.len() % 2 == 1).then_some(next / 2 - 1));
@@ -67,7 +64,7 @@ impl Ordering {
 
     /// Computes the pattern of the factor, in time proportional to its size.
     pub fn to_pattern(&self) -> Pattern {
-        let (widths, members) = (self.widths(), self.members.rows());
+        let (widths, members) = (self.widths(), self.members.lists());
         let order: Vec<u32> = match self.layout {
             Layout::Pairs => (0..widths.iter().sum()).collect(),
             Layout::Network | Layout::Multifrontal => {
@@ -86,7 +83,8 @@ impl Ordering {
             for &node in remaining.by_ref().take(width as usize) {
                 let (group, owner) = (group as usize, owners[node as usize]);
                 leaves[group] = leaves[group].min(owner);
-                let neighbors = self.graph.rows().cols(group).iter().map(|&it| leaves[it as usize]);
+                let neighbors =
+                    self.graph.lists().cols(group).iter().map(|&it| leaves[it as usize]);
                 neighbors.chain([leaves[group]]).for_each(|mut next| {
                     while next < owner && std::mem::replace(&mut marks[next as usize], node) != node
                     {
@@ -128,6 +126,42 @@ impl Pattern {
         }
         let (parents, positions) = (vec![NONE; supernodes.len()], inverse(order));
         Self { starts, nodes, firsts, parents, positions, owners, stage_ends: vec![] }
+    }
+
+    /// Returns where the list of each supernode starts in [`nodes`](Self::nodes).
+    #[inline(always)]
+    pub fn starts(&self) -> &[u32] {
+        &self.starts
+    }
+
+    /// Returns the lists of all supernodes, one after another.
+    #[inline(always)]
+    pub fn nodes(&self) -> &[u32] {
+        &self.nodes
+    }
+
+    /// Returns the parent of each supernode in the elimination tree, or [`NONE`].
+    #[inline(always)]
+    pub fn parents(&self) -> &[u32] {
+        &self.parents
+    }
+
+    /// Returns the position of each node in the order of elimination.
+    #[inline(always)]
+    pub fn positions(&self) -> &[u32] {
+        &self.positions
+    }
+
+    /// Returns the supernode that eliminates each node.
+    #[inline(always)]
+    pub fn owners(&self) -> &[u32] {
+        &self.owners
+    }
+
+    /// Returns the supernode before which each stage of the block triangular form ends.
+    #[inline(always)]
+    pub fn stage_ends(&self) -> &[u32] {
+        &self.stage_ends
     }
 
     /// Returns the number of supernodes.

@@ -5,11 +5,11 @@
 //! triangularization of a matrix*, ACM TOMS 4 (1978).
 
 use super::NONE;
-use crate::sparse::system::Rows;
+use crate::sparse::pattern::Adjacency;
 
 /// Returns the earliest stage in which each unknown can be solved for. A row has entries only in its
 /// own strongly connected component and in earlier stages. O(nnz).
-pub(super) fn stages(rows: Rows) -> Vec<u32> {
+pub(super) fn stages(rows: Adjacency) -> Vec<u32> {
     let (mut stages, mut lowlinks) = (vec![NONE; rows.count()], vec![NONE; rows.count()]);
     // The nodes whose component is incomplete. A lowlink is an index into this stack.
     let mut open = vec![];

@@ -9,7 +9,8 @@
 
 #![expect(clippy::needless_range_loop, reason = "the kernels index several small arrays together")]
 
-mod complex;
+mod couplings;
+mod mirrors;
 mod multifrontal;
 mod network;
 mod plan;
@@ -20,14 +21,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+use num_complex::Complex64;
+
 use super::KernelError;
-use super::determinant::{Complex64, LogDeterminant};
 use super::ordering::{Graph, Pattern};
-use crate::analysis;
-use crate::sparse::system::Rows;
+use crate::sparse::view::{Field, MatrixView};
 use crate::types::cancel::CancelToken;
 
-pub(super) use complex::ComplexMatrix;
+use couplings::Couplings;
+use mirrors::Mirrors;
+pub(super) use multifrontal::FrontWorkspace;
 use multifrontal::Multifrontal;
 use network::Network;
 pub(super) use plan::Plan;
@@ -46,13 +49,13 @@ pub(super) struct StaticLu {
     matching: Vec<u32>,
     /// The index in the kernel's matrix of each row and each column of `A`, unless they are the same.
     places: Option<[Vec<u32>; 2]>,
-    /// The entries outside the diagonal blocks, and which of them are in the rows of each stage.
-    couplings: (Vec<Coupling>, Graph),
-    /// The pattern that the kernel has placed, and whether only one triangle. `None` without values.
-    placed: Option<(Graph, bool)>,
+    couplings: Couplings,
+    /// `None` without values.
+    placement: Option<Arc<Placement>>,
+    /// The least magnitude of the pivot of each node. Empty without a matching.
+    floors: Vec<f64>,
     mean_path_entries: f64,
-    /// Whether `A` is the real form of a complex matrix, and is factorized as that.
-    pub is_complex: bool,
+    field: Field,
     /// Whether a tiny pivot was replaced, so that every solve needs refinement.
     pub is_perturbed: bool,
     /// The estimated relative error that updates have accumulated since the factorization.
@@ -80,11 +83,14 @@ macro_rules! with_kernel {
 }
 use with_kernel;
 
-#[derive(Debug, Clone, Copy)]
-struct Coupling {
-    /// The places of its row and its column.
-    places: [u32; 2],
-    value: f64,
+/// What is known about the pattern whose entries the kernel has placed.
+#[derive(Debug)]
+struct Placement {
+    pattern: Graph,
+    /// Present if the kernel reads only one triangle.
+    mirrors: Option<Mirrors>,
+    /// The entry that is matched to each node, if it is stored.
+    matched_entries: Vec<Option<u32>>,
 }
 
 /// One of the two triangular factors.
@@ -100,10 +106,11 @@ impl Side {
     }
 }
 
-/// The entries of `A` in the numbering of a kernel.
+/// The values of `A` in the numbering of a kernel. The two parts of a complex entry are the first
+/// column of its block in the real form.
 #[derive(Clone, Copy)]
 struct Entries<'a> {
-    rows: Rows<'a>,
+    matrix: MatrixView<'a>,
     places: Option<&'a [Vec<u32>; 2]>,
     /// The stage of each place. Entries in the column of an earlier stage are left out.
     stages: &'a [u32],
@@ -111,19 +118,23 @@ struct Entries<'a> {
 
 impl Entries<'_> {
     fn count(self) -> usize {
-        self.rows.indices.len()
+        self.matrix.values().len()
     }
 
-    /// Calls `visit` with the index, the row and the column of each entry, until it returns `None`.
+    /// Calls `visit` with the index, the row and the column of each value, until it returns `None`.
+    #[inline(always)]
     fn try_for_each(self, mut visit: impl FnMut(usize, usize, usize) -> Option<()>) -> Option<()> {
-        let place =
-            |side: usize, index: usize| self.places.map_or(index, |it| it[side][index] as usize);
-        for (row, ends) in self.rows.pointers.windows(2).enumerate() {
-            let row = place(0, row);
-            for entry in ends[0] as usize..ends[1] as usize {
-                let col = place(1, self.rows.indices[entry] as usize);
+        let lists = self.matrix.lists();
+        let parts = self.matrix.field().parts();
+        let place = |side: usize, index: usize| {
+            self.places.map_or(index, |places| places[side][index] as usize)
+        };
+        for (entry, (row, &col)) in lists.entry_rows().zip(lists.indices).enumerate() {
+            let col = place(1, parts * col as usize);
+            for part in 0..parts {
+                let row = place(0, parts * row as usize + part);
                 if self.stages.is_empty() || self.stages[row] <= self.stages[col] {
-                    visit(entry, row, col)?;
+                    visit(parts * entry + part, row, col)?;
                 }
             }
         }
@@ -134,7 +145,7 @@ impl Entries<'_> {
 /// What a kernel consults at each pivot.
 struct Pivoting<'a> {
     /// The least magnitude of the pivot of each node. Empty if no pivot is replaced.
-    floors: Vec<f64>,
+    floors: &'a [f64],
     is_perturbed: AtomicBool,
     cancel: &'a CancelToken,
 }
@@ -167,7 +178,7 @@ impl StaticLu {
     }
 
     pub fn has_values(&self) -> bool {
-        self.placed.is_some()
+        self.placement.is_some()
     }
 
     pub fn is_multifrontal(&self) -> bool {
@@ -180,110 +191,149 @@ impl StaticLu {
     }
 
     /// Returns the number of places per node.
-    fn node_size(&self) -> usize {
+    pub fn node_size(&self) -> usize {
         1 + usize::from(matches!(self.kernel, Kernel::Pairs(_) | Kernel::Complex(_)))
     }
 
-    /// Returns whether `rows` has the order, the form and the symmetry that the kernel assumes.
-    pub fn fits(&self, rows: Rows) -> bool {
-        let order = self
-            .places
-            .as_ref()
-            .map_or(self.node_size() * self.pattern.owners.len(), |it| it[0].len());
-        let assumes_symmetry = self.has_one_side();
-        match self.is_complex {
-            _ if order != rows.count() => false,
-            true => ComplexMatrix::from_real_form(rows)
-                .is_some_and(|it| !assumes_symmetry || it.is_symmetric()),
-            false => !assumes_symmetry || analysis::is_symmetric(rows),
-        }
+    pub fn field(&self) -> Field {
+        self.field
     }
 
-    /// Computes the values in place, for a matrix that [fits](Self::fits). Frees them on failure.
-    pub fn factorize(&mut self, rows: Rows, cancel: &CancelToken) -> Result<(), KernelError> {
-        let size = self.node_size();
-        let floor = |(node, &row): (usize, &u32)| {
-            let parts = (0..size)
-                .map(|part| rows.value_at(size * row as usize + part, (size * node) as u32));
-            MIN_MATCHED_PIVOT * parts.map(f64::abs).sum::<f64>()
+    /// Returns the row that is matched to each column. Empty if the pivots are the diagonal.
+    pub fn matching(&self) -> &[u32] {
+        &self.matching
+    }
+
+    /// Returns the column and the matched row of each pivot, if the factor is very sparse. The stages
+    /// are reversed, so that a column has no entries in the rows of later stages.
+    pub fn pivot_order(&self) -> Option<[Vec<u32>; 2]> {
+        if self.matching.is_empty() || self.is_multifrontal() {
+            return None;
+        }
+        let ends = self.pattern.stage_ends();
+        let stage = |index: usize| {
+            index.checked_sub(1).map_or(0, |previous| ends[previous] as usize)..ends[index] as usize
         };
-        let floors = self.matching.iter().enumerate().map(floor).collect();
-        let pivoting = Pivoting { floors, is_perturbed: AtomicBool::new(false), cancel };
-        let result = match self.place(rows) {
-            Some(()) => with_kernel!(&mut self.kernel, it => it.factorize(rows.values, &pivoting)),
-            None => Err(KernelError::Mismatch),
-        };
-        (self.is_perturbed, self.update_error) = (pivoting.is_perturbed.into_inner(), 0.0);
-        result.inspect_err(|_| {
-            with_kernel!(&mut self.kernel, it => it.release());
-            (self.couplings, self.placed) = Default::default();
+        let nodes = (0..ends.len()).rev().flat_map(|index| self.nodes(stage(index)));
+        let (cols, rows) = nodes.map(|col| (col as u32, self.matching[col])).unzip();
+        Some([cols, rows])
+    }
+
+    /// Computes the values in place. Frees them on failure.
+    pub fn factorize(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FrontWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), KernelError> {
+        self.try_factorize(matrix, workspace, cancel).inspect_err(|_| {
+            with_kernel!(&mut self.kernel, kernel => kernel.release());
+            self.couplings = Couplings::default();
+            self.placement = None;
         })
     }
 
-    /// Copies the couplings, and lets the kernel place the other entries unless it knows their
-    /// pattern. Returns `None` if one does not fit in the factor.
-    fn place(&mut self, rows: Rows) -> Option<()> {
-        let (Pattern { owners, stage_ends, .. }, mut stages) = (&*self.pattern, vec![]);
-        let all = Entries { rows, places: self.places.as_ref(), stages: &[] };
-        if stage_ends.len() > 1 {
-            let stage = |owner: &u32| stage_ends.partition_point(|end| end <= owner) as u32;
-            stages.extend(
-                owners.iter().flat_map(|it| std::iter::repeat_n(stage(it), self.node_size())),
-            );
-            let (mut list, mut keys) = (vec![], vec![]);
-            all.try_for_each(|entry, row, col| {
-                if stages[row] > stages[col] {
-                    list.push(Coupling {
-                        places: [row as u32, col as u32],
-                        value: rows.values[entry],
-                    });
-                    keys.push(stages[row]);
-                }
-                Some(())
-            });
-            self.couplings =
-                (list, Graph::from_edges(stage_ends.len(), &keys, 0..keys.len() as u32));
+    fn try_factorize(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FrontWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), KernelError> {
+        let placement = self.place(matrix).ok_or(KernelError::Mismatch)?;
+        if placement.mirrors.as_ref().is_some_and(|mirrors| !mirrors.is_symmetric(matrix)) {
+            return Err(KernelError::Mismatch);
         }
-        let has_one_side = self.has_one_side();
-        if !self.placed.as_ref().is_some_and(|it| it.0.is_pattern_of(rows) && it.1 == has_one_side)
-        {
-            self.placed = Some((Graph::from_pattern(rows), has_one_side));
-            with_kernel!(&mut self.kernel, it => it.place(Entries { stages: &stages, ..all }))?;
-        }
-        Some(())
+        self.floors.clear();
+        self.floors.extend(placement.matched_entries.iter().map(|entry| {
+            entry.map_or(0.0, |entry| MIN_MATCHED_PIVOT * matrix.magnitude(entry as usize))
+        }));
+        self.couplings.assign(matrix.values());
+        let pivoting =
+            Pivoting { floors: &self.floors, is_perturbed: AtomicBool::new(false), cancel };
+        match &mut self.kernel {
+            Kernel::Scalars(kernel) => kernel.factorize(matrix, &pivoting),
+            Kernel::Pairs(kernel) => kernel.factorize(matrix, &pivoting),
+            Kernel::Real(kernel) => kernel.factorize(matrix.values(), &pivoting, workspace),
+            Kernel::Complex(kernel) => kernel.factorize(matrix.values(), &pivoting, workspace),
+        }?;
+        self.is_perturbed = pivoting.is_perturbed.into_inner();
+        self.update_error = 0.0;
+        Ok(())
     }
 
-    /// Returns the determinant of the matrix that the kernel has factorized: the complex one if
-    /// [`is_complex`](Self::is_complex).
-    pub fn determinant(&self) -> LogDeterminant<Complex64> {
-        let block = |[[a, c], [b, d]]: [[f64; 2]; 2]| match self.is_complex {
-            true => Complex64::new(a, c),
-            false => (a * d - b * c).into(),
-        };
-        let inverses: Vec<Complex64> = match &self.kernel {
-            Kernel::Scalars(it) => it.inverse_pivots().map(|[[it]]| it.into()).collect(),
-            Kernel::Pairs(it) => it.inverse_pivots().map(block).collect(),
-            Kernel::Real(it) => it.inverse_pivots().into_iter().map(|[it]| it.into()).collect(),
-            Kernel::Complex(it) => {
-                it.inverse_pivots().into_iter().map(|[p, q]| Complex64::new(p, q)).collect()
+    /// Finds the place of each entry, unless the pattern is the last one. Returns `None` if the
+    /// matrix does not fit the analysis.
+    fn place(&mut self, matrix: MatrixView) -> Option<Arc<Placement>> {
+        let place_count = self.node_size() * self.pattern.owners().len();
+        let real_order = self.places.as_ref().map_or(place_count, |[rows, _]| rows.len());
+        if matrix.field() != self.field || matrix.real_order() != real_order {
+            return None;
+        }
+        let lists = matrix.lists();
+        let has_one_side = self.has_one_side();
+        let known = self.placement.as_ref().filter(|placement| {
+            placement.mirrors.is_some() == has_one_side && placement.pattern.is_pattern_of(lists)
+        });
+        if known.is_some() {
+            return known.cloned();
+        }
+        let stages = self.stages_of_places();
+        let all = Entries { matrix, places: self.places.as_ref(), stages: &[] };
+        self.couplings = Couplings::find(all, &stages, self.pattern.stage_ends().len());
+        with_kernel!(&mut self.kernel, kernel => kernel.place(Entries { stages: &stages, ..all }))?;
+        let matched_entry =
+            |(col, &row): (u32, &u32)| lists.find(row as usize, col).map(|entry| entry as u32);
+        self.placement = Some(Arc::new(Placement {
+            pattern: Graph::from_pattern(lists),
+            mirrors: has_one_side.then(|| Mirrors::new(lists)),
+            matched_entries: (0..).zip(&self.matching).map(matched_entry).collect(),
+        }));
+        self.placement.clone()
+    }
+
+    /// Returns the stage of the block triangular form of each place, or nothing if there is only one.
+    fn stages_of_places(&self) -> Vec<u32> {
+        let ends = self.pattern.stage_ends();
+        let stage = |owner: &u32| ends.partition_point(|end| end <= owner) as u32;
+        let owners = if ends.len() > 1 { self.pattern.owners() } else { &[] };
+        owners
+            .iter()
+            .flat_map(|owner| std::iter::repeat_n(stage(owner), self.node_size()))
+            .collect()
+    }
+
+    /// Calls `visit` with the inverse of each pivot, or with the determinant of the inverse of a real
+    /// 2 × 2 pivot.
+    #[inline(always)]
+    pub fn for_each_inverse_pivot(&self, mut visit: impl FnMut(Complex64)) {
+        match (&self.kernel, self.field) {
+            (Kernel::Scalars(kernel), _) => {
+                kernel.inverse_pivots().for_each(|[[a]]| visit(a.into()))
             }
-        };
-        let inverse = LogDeterminant::from_pivots(&inverses, &self.matching);
-        LogDeterminant { sign: inverse.sign.conj(), log_abs: 0.0 - inverse.log_abs }
+            (Kernel::Pairs(kernel), Field::Real) => {
+                kernel.inverse_pivots().for_each(|[[a, c], [b, d]]| visit((a * d - b * c).into()));
+            }
+            (Kernel::Pairs(kernel), Field::Complex) => {
+                kernel.inverse_pivots().for_each(|[[p, q], _]| visit(Complex64::new(p, q)));
+            }
+            (Kernel::Real(kernel), _) => kernel.for_each_inverse_pivot(|[a]| visit(a.into())),
+            (Kernel::Complex(kernel), _) => {
+                kernel.for_each_inverse_pivot(|[p, q]| visit(Complex64::new(p, q)));
+            }
+        }
     }
 
     /// Counts the negative pivots, if `A` is real and symmetric (Sylvester's law of inertia).
     pub fn negative_eigenvalues(&self) -> Option<usize> {
-        match &self.kernel {
-            _ if !(self.is_symmetric() && self.is_plain()) => None,
-            Kernel::Scalars(it) => Some(it.inverse_pivots().filter(|[[it]]| *it < 0.0).count()),
-            Kernel::Real(it) => Some(it.inverse_pivots().iter().filter(|[it]| *it < 0.0).count()),
-            Kernel::Pairs(_) | Kernel::Complex(_) => None,
-        }
+        (self.is_symmetric() && self.is_plain()).then(|| {
+            let mut count = 0;
+            self.for_each_inverse_pivot(|inverse| count += usize::from(inverse.re < 0.0));
+            count
+        })
     }
 
     /// Returns whether the kernel has all of `A`, and its nodes are the unknowns.
     pub fn is_plain(&self) -> bool {
-        self.places.is_none() && self.node_size() == 1 && self.pattern.stage_ends.len() == 1
+        self.places.is_none() && self.node_size() == 1 && self.pattern.stage_ends().len() == 1
     }
 }

@@ -15,6 +15,7 @@ use crate::factor::KernelError;
 use crate::factor::ordering::Pattern;
 use crate::sparse::huge_pages;
 use crate::sparse::kernel::simd::{Quad, Simd, array};
+use crate::sparse::view::{Field, MatrixView};
 
 /// A small matrix, by columns.
 type Block<const B: usize> = [[f64; B]; B];
@@ -23,9 +24,9 @@ type Block<const B: usize> = [[f64; B]; B];
 pub(super) struct Network<const B: usize> {
     pattern: Arc<Pattern>,
     /// For each column and each pair `a ≤ b` of its rows, the index of entry `(b, a)`.
-    targets: Vec<u32>,
-    /// The index of each entry of `A` in the flattened `values`.
-    slots: Vec<u32>,
+    targets: Arc<Vec<u32>>,
+    /// The index of each value of `A` in the flattened `values`.
+    slots: Arc<Vec<u32>>,
     /// `L` and then `M`, each in the order of the pattern, with `D⁻¹` and `D⁻ᵀ` as their diagonals. A
     /// last block receives the entries that are not factorized.
     values: Vec<Block<B>>,
@@ -37,17 +38,24 @@ pub(super) struct Network<const B: usize> {
 
 impl<const B: usize> Network<B> {
     pub fn new(pattern: Arc<Pattern>, padded: Vec<u32>, is_symmetric: bool) -> Self {
-        Self { pattern, targets: vec![], slots: vec![], values: vec![], padded, is_symmetric }
+        Self {
+            pattern,
+            targets: Arc::default(),
+            slots: Arc::default(),
+            values: vec![],
+            padded,
+            is_symmetric,
+        }
     }
 
     fn target_count(&self) -> u64 {
-        let lengths = self.pattern.starts.windows(2).map(|ends| u64::from(ends[1] - ends[0]));
+        let lengths = self.pattern.starts().windows(2).map(|ends| u64::from(ends[1] - ends[0]));
         lengths.map(|len| len * (len - 1) / 2).sum()
     }
 
     /// Returns the bytes of the factor of a matrix with `nonzeros` entries, and of the workspace.
     pub fn predict_bytes(&self, nonzeros: u64) -> (u64, u64) {
-        let values = 2 * size_of::<Block<B>>() as u64 * self.pattern.nodes.len() as u64;
+        let values = 2 * size_of::<Block<B>>() as u64 * self.pattern.nodes().len() as u64;
         (values + 4 * (self.target_count() + nonzeros), 0)
     }
 
@@ -57,51 +65,85 @@ impl<const B: usize> Network<B> {
 
     /// Finds the slots of the `entries`. Returns `None` if one is outside the pattern.
     pub fn place(&mut self, entries: Entries) -> Option<()> {
-        let (pattern, len) = (&*self.pattern, self.pattern.nodes.len());
-        self.slots = vec![(2 * len * B * B) as u32; entries.count()];
+        let (pattern, len) = (&*self.pattern, self.pattern.nodes().len());
+        let mut slots = vec![(2 * len * B * B) as u32; entries.count()];
         entries.try_for_each(|entry, row, col| {
-            let is_upper = pattern.owners[row / B] < pattern.owners[col / B];
+            let is_upper = pattern.owners()[row / B] < pattern.owners()[col / B];
             let (row, col, side) =
                 std::hint::select_unpredictable(is_upper, (col, row, len), (row, col, 0));
-            let column = pattern.owners[col / B] as usize;
-            let block =
-                side + pattern.starts[column] as usize + pattern.find(column, (row / B) as u32)?;
-            self.slots[entry] = ((block * B + col % B) * B + row % B) as u32;
+            let column = pattern.owners()[col / B] as usize;
+            let block = side
+                + pattern.starts()[column] as usize
+                + pattern.find(column, (row / B) as u32)?;
+            slots[entry] = ((block * B + col % B) * B + row % B) as u32;
             Some(())
-        })
+        })?;
+        self.slots = Arc::new(slots);
+        Some(())
     }
 
+    /// Lists the targets from the root down. The rows of a column are among those of its parent, so its
+    /// targets are entries or targets of the parent.
     fn find_targets(&self) -> Vec<u32> {
-        let (pattern, mut targets) =
-            (&*self.pattern, Vec::with_capacity(self.target_count() as usize));
-        for list in (0..pattern.count()).map(|column| pattern.list(column)) {
-            for rows in (1..list.len()).map(|first| &list[first..]) {
-                let mut target = pattern.starts[pattern.owners[rows[0] as usize] as usize];
-                for &row in rows {
-                    while pattern.nodes[target as usize] != row {
-                        target += 1;
-                    }
-                    targets.push(target);
-                    target += 1;
+        let pattern = &*self.pattern;
+        let mut targets = vec![0; self.target_count() as usize];
+        // Where the targets of each column start, and the index of each row in the parent's list.
+        let mut offsets = vec![targets.len(); pattern.count() + 1];
+        let mut indices = vec![];
+        for column in (0..pattern.count()).rev() {
+            let rows = &pattern.list(column)[1..];
+            offsets[column] = offsets[column + 1] - rows.len() * (rows.len() + 1) / 2;
+            if rows.is_empty() {
+                continue;
+            }
+            let parent = pattern.parents()[column] as usize;
+            let list = pattern.list(parent);
+            let mut index = 0;
+            indices.clear();
+            indices.extend(rows.iter().map(|&row| {
+                while list[index] != row {
+                    index += 1;
+                }
+                index
+            }));
+            let mut next = offsets[column];
+            for &b in &indices {
+                targets[next] = pattern.starts()[parent] + b as u32;
+                next += 1;
+            }
+            for (first, &a) in indices.iter().enumerate().skip(1) {
+                let diagonal = offsets[parent] + (a - 1) * list.len() - a * (a - 1) / 2;
+                for &b in &indices[first..] {
+                    targets[next] = targets[diagonal + b - a];
+                    next += 1;
                 }
             }
         }
         targets
     }
 
-    /// Factorizes the matrix whose entries were [placed](Self::place) and have these `values`.
-    pub fn factorize(&mut self, values: &[f64], pivoting: &Pivoting) -> Result<(), KernelError> {
-        let len = self.pattern.nodes.len();
+    /// Factorizes `matrix`, whose pattern was [placed](Self::place).
+    pub fn factorize(
+        &mut self,
+        matrix: MatrixView,
+        pivoting: &Pivoting,
+    ) -> Result<(), KernelError> {
+        let len = self.pattern.nodes().len();
         if self.values.is_empty() {
-            (self.targets, self.values) =
-                (self.find_targets(), huge_pages::with_capacity(2 * len + 1));
+            self.targets = Arc::new(self.find_targets());
+            self.values = huge_pages::with_capacity(2 * len + 1);
         }
         self.values.clear();
         self.values.resize(2 * len + 1, [[0.0; B]; B]);
         let scalars = self.values.as_flattened_mut().as_flattened_mut();
-        self.slots.iter().zip(values).for_each(|(&slot, &value)| scalars[slot as usize] = value);
-        for column in self.padded.iter().map(|&node| self.pattern.owners[node as usize]) {
-            self.values[self.pattern.starts[column as usize] as usize][B - 1][B - 1] = 1.0;
+        for (&slot, &value) in self.slots.iter().zip(matrix.values()) {
+            scalars[slot as usize] = value;
+        }
+        if matrix.field() == Field::Complex {
+            self.complete_complex_blocks();
+        }
+        for column in self.padded.iter().map(|&node| self.pattern.owners()[node as usize]) {
+            self.values[self.pattern.starts()[column as usize] as usize][B - 1][B - 1] = 1.0;
         }
         Simd::run(
             #[inline(always)]
@@ -115,10 +157,23 @@ impl<const B: usize> Network<B> {
         )
     }
 
+    /// Derives the second column of each block `[[p, −q], [q, p]]`. The blocks of `M` are transposed.
+    fn complete_complex_blocks(&mut self) {
+        let (lower, upper) = self.values.split_at_mut(self.pattern.nodes().len());
+        for block in lower {
+            let [p, q] = [block[0][0], block[0][B - 1]];
+            *block = from_quad([p, q, -q, p]);
+        }
+        for block in upper {
+            let [p, q] = [block[0][0], block[B - 1][0]];
+            *block = from_quad([p, -q, q, p]);
+        }
+    }
+
     #[inline(always)]
     fn has_equal_sides(&mut self) -> bool {
-        let (lower, upper) = self.values.split_at_mut(self.pattern.nodes.len());
-        for &start in &self.pattern.starts[..self.pattern.count()] {
+        let (lower, upper) = self.values.split_at_mut(self.pattern.nodes().len());
+        for &start in &self.pattern.starts()[..self.pattern.count()] {
             upper[start as usize] = lower[start as usize];
         }
         let pairs = lower.iter().zip(upper).map(|(a, b)| (a[0][0], b[0][0]));
@@ -131,7 +186,9 @@ impl<const B: usize> Network<B> {
         simd: Simd,
         pivoting: &Pivoting,
     ) -> Result<(), KernelError> {
-        let (Pattern { starts, nodes, .. }, len) = (&*self.pattern, self.pattern.nodes.len());
+        let starts = self.pattern.starts();
+        let nodes = self.pattern.nodes();
+        let len = nodes.len();
         let (values, mut target) = (self.values[..2 * len].as_mut_ptr(), self.targets.as_ptr());
         for ends in starts.windows(2) {
             let (start, end) = (ends[0] as usize, ends[1] as usize);
@@ -166,11 +223,13 @@ impl<const B: usize> Network<B> {
 
     /// Returns the blocks of `D⁻¹`.
     pub fn inverse_pivots(&self) -> impl Iterator<Item = Block<B>> {
-        self.pattern.starts[..self.pattern.count()].iter().map(|&start| self.values[start as usize])
+        self.pattern.starts()[..self.pattern.count()]
+            .iter()
+            .map(|&start| self.values[start as usize])
     }
 
     fn side(&self, side: Side) -> &[Block<B>] {
-        let len = self.pattern.nodes.len();
+        let len = self.pattern.nodes().len();
         &self.values[if self.is_symmetric { 0 } else { side as usize * len }..][..len]
     }
 
@@ -183,7 +242,7 @@ impl<const B: usize> Network<B> {
         x: &mut [[f64; K]],
     ) {
         let x = x.as_chunks_mut::<B>().0[..self.pattern.count()].as_mut_ptr();
-        let (starts, nodes) = (&self.pattern.starts[..], self.pattern.nodes.as_ptr());
+        let (starts, nodes) = (self.pattern.starts(), self.pattern.nodes().as_ptr());
         let [lower, upper] = [side, side.other()].map(|side| self.side(side).as_ptr());
         // Most columns are short, and as long as the next. With a constant length, they need no loop.
         macro_rules! sweep {
@@ -217,7 +276,7 @@ impl<const B: usize> Network<B> {
 
     /// Adds the `terms`. Returns `None` if one is outside the pattern.
     pub fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
-        let (pattern, len) = (&*self.pattern, self.pattern.nodes.len());
+        let (pattern, len) = (&*self.pattern, self.pattern.nodes().len());
         if !terms.iter().all(RankOne::is_symmetric) && std::mem::take(&mut self.is_symmetric) {
             self.values.copy_within(..len, len);
         }
@@ -252,8 +311,8 @@ impl<const B: usize> Network<B> {
                 if range.len() == 1 {
                     break;
                 }
-                let mut rows = pattern.nodes[range].iter().zip(&vectors).skip(1).peekable();
-                column = pattern.parents[column] as usize;
+                let mut rows = pattern.nodes()[range].iter().zip(&vectors).skip(1).peekable();
+                column = pattern.parents()[column] as usize;
                 let value =
                     |node| rows.next_if(|it| it.0 == node).map_or([[0.0; B]; 2], |it| *it.1);
                 spare.clear();

@@ -17,6 +17,7 @@ use crate::factor::ordering::Pattern;
 use crate::sparse::convergence;
 use crate::sparse::kernel::larger;
 use crate::sparse::system::Rows;
+use crate::sparse::view::Field;
 use crate::types::outcome::Work;
 
 /// The estimated relative error at which updates have spoiled a factor.
@@ -53,7 +54,7 @@ impl RankOne {
     /// Returns the first supernode of the path, and the indices of both places in its list.
     pub fn locate(&self, pattern: &Pattern, node_size: usize) -> Option<(usize, [usize; 2])> {
         let [a, b] = self.places.map(|place| place / node_size as u32);
-        let first = pattern.owners[a as usize].min(pattern.owners[b as usize]) as usize;
+        let first = pattern.owners()[a as usize].min(pattern.owners()[b as usize]) as usize;
         Some((first, [pattern.find(first, a)?, pattern.find(first, b)?]))
     }
 
@@ -119,7 +120,7 @@ impl StaticLu {
     /// Returns the mean work of changing one entry, or `None` if the factor cannot be updated.
     pub fn update_work(&self) -> Option<Work> {
         let per_entry = match self.kernel {
-            _ if self.is_complex || self.is_perturbed => return None,
+            _ if self.field == Field::Complex || self.is_perturbed => return None,
             Kernel::Scalars(_) => 2.0,
             Kernel::Pairs(_) => 4.0,
             Kernel::Real(_) | Kernel::Complex(_) => 0.2,

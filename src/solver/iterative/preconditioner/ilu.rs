@@ -75,7 +75,7 @@ pub(super) fn factorize(problem: &Problem) -> Result<(IncompleteFactor, Preparat
 /// Returns the predicted work of ILU(0): each entry left of the diagonal adds one row of `U` to its
 /// own row.
 pub(super) fn build_work(rows: Rows) -> Work {
-    let entries = rows.values.len() as u64;
+    let entries = rows.values().len() as u64;
     let per_row = entries / rows.count().max(1) as u64;
     Work { nonzeros: entries * (2 + per_row / 2), flops: entries * (1 + per_row) }
 }
@@ -92,7 +92,7 @@ pub(super) fn predicted_bytes(rows: Rows) -> u64 {
 fn triangle_entries(rows: Rows) -> (usize, usize) {
     let left = |row| rows.cols(row).iter().filter(|&&col| (col as usize) < row).count();
     let lower = (0..rows.count()).map(left).sum();
-    (lower, rows.values.len().saturating_sub(rows.count() + lower))
+    (lower, rows.values().len().saturating_sub(rows.count() + lower))
 }
 
 impl IncompleteFactor {

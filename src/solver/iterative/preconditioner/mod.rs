@@ -145,7 +145,9 @@ impl PreconditionerSpec {
             PreconditionerName::Ssor | PreconditionerName::Ilu => {
                 ilu::predicted_bytes(problem.rows)
             }
-            PreconditionerName::Amg => Hierarchy::predicted_bytes(problem.rows.values.len() as u64),
+            PreconditionerName::Amg => {
+                Hierarchy::predicted_bytes(problem.rows.values().len() as u64)
+            }
         }
     }
 
@@ -167,7 +169,7 @@ impl PreconditionerSpec {
             | PreconditionerName::Ssor
             | PreconditionerName::Ilu => 0,
             PreconditionerName::Amg => {
-                let nonzeros = problem.rows.values.len() as u64;
+                let nonzeros = problem.rows.values().len() as u64;
                 Hierarchy::predicted_peak_bytes(nonzeros).min(problem.max_memory_bytes)
             }
         }
@@ -181,7 +183,7 @@ impl PreconditionerSpec {
             PreconditionerName::Jacobi => problem.vector_work(1),
             PreconditionerName::Ssor => problem.product_work() * 2,
             PreconditionerName::Ilu => ilu::build_work(problem.rows),
-            PreconditionerName::Amg => Hierarchy::build_work(problem.rows.values.len() as u64),
+            PreconditionerName::Amg => Hierarchy::build_work(problem.rows.values().len() as u64),
         }
     }
 }

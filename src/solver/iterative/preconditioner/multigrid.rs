@@ -19,7 +19,7 @@ pub(super) fn build_hierarchy(
     let result = Hierarchy::build_cancellable(problem.rows, symmetry, limit_bytes, problem.cancel);
     let hierarchy = result.map_err(|error| stop_reason(error, method, vectors_bytes, problem))?;
     let description = describe(&hierarchy);
-    let work = Hierarchy::build_work(problem.rows.values.len() as u64);
+    let work = Hierarchy::build_work(problem.rows.values().len() as u64);
     Ok((hierarchy, Preparation { description, work }))
 }
 

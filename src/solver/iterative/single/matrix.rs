@@ -131,7 +131,7 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         }
         let mut slices = huge_pages::filled(Slice::default(), len as usize);
         let mut diagonal = huge_pages::filled([1.0; LANES], blocks);
-        layout.scale = kernel::power_of_two_below(kernel::max_abs(rows.values));
+        layout.scale = kernel::power_of_two_below(kernel::max_abs(rows.values()));
         let (positions, factor, all) =
             (&layout.positions[..], layout.scale.recip(), &mut slices[..]);
         rows.for_each_row(0..rows.count(), |row, cols, values| {

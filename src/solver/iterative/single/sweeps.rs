@@ -51,10 +51,10 @@ impl Sweeps {
     pub fn new(problem: &Problem) -> Result<Self, SetupError> {
         let (rows, n) = (problem.rows, problem.order());
         let mut readers = vec![0_u8; n];
-        for &col in rows.indices {
+        for &col in rows.indices() {
             readers[col as usize] = readers[col as usize].saturating_add(1);
         }
-        let length = |row: usize| rows.pointers[row + 1] - rows.pointers[row] - 1;
+        let length = |row: usize| rows.pointers()[row + 1] - rows.pointers()[row] - 1;
         let group = |row: usize| u32::from(length(row) > 0) * (1 + u32::from(readers[row] == 1));
         let class = |length: u32| length.min(512 + length / 64).min(GROUP_KEYS - 1);
         let keys = (0..n).map(|row| group(row) * GROUP_KEYS + class(length(row)));

@@ -59,11 +59,13 @@ impl Shape {
     }
 }
 
-#[derive(Default)]
-pub(super) struct Scratch<const P: usize> {
+#[derive(Debug, Default)]
+pub(super) struct Scratch {
     /// The index in the first plane and the pivot of each column that has been eliminated.
-    columns: Vec<(usize, [f64; P])>,
+    columns: Vec<(usize, [f64; 2])>,
     terms: Vec<Term>,
+    /// The right factor of a product, for each part.
+    multiples: [Vec<Quad>; 2],
 }
 
 /// The index of a column, and its multiples for the four columns of a panel.
@@ -74,7 +76,7 @@ pub(super) struct Front<'a, const P: usize> {
     values: &'a mut [f64],
     shape: Shape,
     sides: usize,
-    scratch: &'a mut Scratch<P>,
+    scratch: &'a mut Scratch,
 }
 
 impl<'a, const P: usize> Front<'a, P> {
@@ -83,7 +85,7 @@ impl<'a, const P: usize> Front<'a, P> {
         buffer: &'a mut [f64],
         shape: Shape,
         sides: usize,
-        scratch: &'a mut Scratch<P>,
+        scratch: &'a mut Scratch,
     ) -> Self {
         let values = &mut buffer[..sides * P * shape.len];
         values.fill(0.0);
@@ -180,7 +182,7 @@ impl<'a, const P: usize> Front<'a, P> {
     /// Subtracts the columns of the scratch list from the panel that starts at `col`.
     #[inline(always)]
     fn update_panel(&mut self, simd: Simd, col: usize) {
-        let (shape, Scratch { columns, terms }) = (self.shape, &mut *self.scratch);
+        let (shape, Scratch { columns, terms, .. }) = (self.shape, &mut *self.scratch);
         let quads = self.values.as_chunks_mut::<4>().0;
         if terms.len() < P * columns.len() {
             terms.resize(P * columns.len(), Term::default());
@@ -234,7 +236,7 @@ impl<'a, const P: usize> Front<'a, P> {
                 pivot = array!(part < P => [value, 0.0][part]);
             }
             inverses[j] = invert(pivot)?;
-            self.scratch.columns.push((start + j * height, pivot));
+            self.scratch.columns.push((start + j * height, [pivot[0], pivot[P - 1]]));
             (0..sides).for_each(|side| {
                 unscaled[side][j] = array!(part < P => quads[index(side, part, j)])
             });
@@ -304,52 +306,71 @@ impl<'a, const P: usize> Front<'a, P> {
         strip: Range<usize>,
         pivoting: &Pivoting,
     ) -> Result<(), KernelError> {
-        let (shape, sides, columns) = (self.shape, self.sides, &self.scratch.columns[..]);
-        let (mut sources, mut targets) = (vec![], vec![]);
+        let Self { shape, sides, .. } = *self;
+        let mut sources: [&[f64]; 4] = Default::default();
+        let mut later: [&mut [f64]; 4] = Default::default();
         for (plane, values) in self.values.chunks_mut(shape.len).enumerate() {
-            let (source, mut rest) = values.split_at_mut(shape.column(0, strip.end) + strip.end);
-            sources.push(&*source);
-            for first in (strip.end..shape.size).step_by(WIDE_STRIP) {
-                let (height, width) = (shape.size - first, WIDE_STRIP.min(shape.size - first));
-                let values =
-                    rest.split_off_mut(..height * width).expect("the strips fill the plane");
-                targets.push((
-                    plane,
-                    first,
-                    MatMut::from_column_major_slice_mut(values, height, width),
-                ));
-            }
+            let (source, rest) = values.split_at_mut(shape.column(0, strip.end) + strip.end);
+            sources[plane] = source;
+            later[plane] = rest;
         }
-        let update = |(plane, first, target): &mut (usize, usize, MatMut<f64>)| {
+        let mut targets =
+            later.into_iter().take(sides * P).enumerate().flat_map(|(plane, mut rest)| {
+                (strip.end..shape.size).step_by(WIDE_STRIP).map(move |first| {
+                    let height = shape.size - first;
+                    let width = WIDE_STRIP.min(height);
+                    let values =
+                        rest.split_off_mut(..height * width).expect("the strips fill the plane");
+                    Strip {
+                        plane,
+                        first,
+                        values: MatMut::from_column_major_slice_mut(values, height, width),
+                    }
+                })
+            });
+        let columns = &self.scratch.columns[..];
+        let update = |target: &mut Strip, scaled: &mut [Vec<Quad>; 2]| {
             pivoting.check_cancelled()?;
-            let (own, other) =
-                (&sources[*plane / P * P..], &sources[(sides - 1 - *plane / P) * P..]);
-            let ((height, width), depth) = (target.shape(), columns.len());
-            let mut scaled: [Vec<Quad>; P] =
-                std::array::from_fn(|_| Vec::with_capacity(depth * width / 4));
+            let own = &sources[target.plane / P * P..];
+            let other = &sources[(sides - 1 - target.plane / P) * P..];
+            let (height, width) = target.values.shape();
+            scaled.iter_mut().for_each(Vec::clear);
             for &(column, pivot) in columns {
-                for tile in (column + *first) / 4..(column + *first + width) / 4 {
+                for tile in (column + target.first) / 4..(column + target.first + width) / 4 {
                     let entries = array!(part < P => other[part].as_chunks().0[tile]);
-                    let multiples = multiples(Simd::Portable, entries, pivot, *plane % P);
+                    let multiples = multiples(Simd::Portable, entries, pivot, target.plane % P);
                     (0..P).for_each(|part| scaled[part].push(multiples[part]));
                 }
             }
-            for (source, scaled) in own.iter().zip(scaled) {
-                let (source, stride) = (&source[columns[0].0 + *first..], shape.size - strip.start);
+            for (source, scaled) in own.iter().zip(&scaled[..P]) {
+                let source = &source[columns[0].0 + target.first..];
+                let stride = shape.size - strip.start;
+                let depth = columns.len();
                 let left =
                     MatRef::from_column_major_slice_with_stride(source, height, depth, stride);
                 let right = MatRef::from_row_major_slice(scaled.as_flattened(), depth, width);
-                matmul(target.as_mut(), Accum::Add, left, right, -1.0, Par::Seq);
+                matmul(target.values.as_mut(), Accum::Add, left, right, -1.0, Par::Seq);
             }
             Ok(())
         };
-        match shape.size - strip.end >= MIN_LARGE.below as usize
-            && parallel::current_num_threads() > 1
+        if shape.size - strip.end < MIN_LARGE.below as usize || parallel::current_num_threads() == 1
         {
-            true => targets.par_iter_mut().try_for_each(update),
-            false => targets.iter_mut().try_for_each(update),
+            let scaled = &mut self.scratch.multiples;
+            return targets.try_for_each(|mut target| update(&mut target, scaled));
         }
+        let buffer =
+            |part| Vec::with_capacity(if part < P { WIDE_STRIP * WIDE_STRIP / 4 } else { 0 });
+        Vec::from_iter(targets)
+            .par_iter_mut()
+            .try_for_each(|target| update(target, &mut std::array::from_fn(buffer)))
     }
+}
+
+/// The columns of one plane of a large front, from `first` on, that one product updates.
+struct Strip<'a> {
+    plane: usize,
+    first: usize,
+    values: MatMut<'a, f64>,
 }
 
 /// Returns the factors by which the parts of a column contribute to one `part` of its product with
@@ -358,7 +379,7 @@ impl<'a, const P: usize> Front<'a, P> {
 fn multiples<const P: usize>(
     simd: Simd,
     entries: [Quad; P],
-    pivot: [f64; P],
+    pivot: [f64; 2],
     part: usize,
 ) -> [Quad; P] {
     let mut product = simd.product(entries, array!(part < P => [pivot[part]; 4]));

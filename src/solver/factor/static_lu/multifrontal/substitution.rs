@@ -7,14 +7,12 @@ use std::ops::Range;
 
 use super::{Multifrontal, panel_len, panels};
 use crate::factor::static_lu::Side;
+use crate::sparse::kernel::lanes::{Row, difference, scaled};
 use crate::sparse::kernel::prefetch_address;
 use crate::sparse::kernel::simd::{Quad, Simd, array};
 
 /// How many values ahead the stream is prefetched.
 const AHEAD: isize = 256;
-
-/// The parts of one unknown for `K` right-hand sides.
-type Row<const P: usize, const K: usize> = [[f64; K]; P];
 
 /// Four rows, whose `4 K` values per part are cut into quads.
 type Tile<const P: usize, const K: usize> = [[Quad; P]; K];
@@ -33,16 +31,23 @@ macro_rules! by_width {
 
 impl<const P: usize> Multifrontal<P> {
     /// Substitutes forward with `side` in the first list of supernodes, and backward with the other
-    /// side in the second.
+    /// side in the second. `gathered` is scratch space for [`gathered_rows`](Self::gathered_rows) rows.
     pub fn substitute<const K: usize>(
         &self,
         ranges: [&[Range<usize>]; 2],
         side: Side,
         x: &mut [[f64; K]],
+        gathered: &mut [[f64; K]],
     ) {
-        let x = &mut x.as_chunks_mut::<P>().0[..self.pattern.owners.len()];
-        self.sweep::<K, true>(ranges[0].iter().cloned().flatten(), side, x);
-        self.sweep::<K, false>(ranges[1].iter().cloned().flatten().rev(), side.other(), x);
+        let x = &mut x.as_chunks_mut::<P>().0[..self.pattern.owners().len()];
+        let gathered = gathered.as_chunks_mut::<P>().0;
+        self.sweep::<K, true>(ranges[0].iter().cloned().flatten(), side, x, gathered);
+        self.sweep::<K, false>(
+            ranges[1].iter().cloned().flatten().rev(),
+            side.other(),
+            x,
+            gathered,
+        );
     }
 
     fn sweep<const K: usize, const FORWARD: bool>(
@@ -50,11 +55,12 @@ impl<const P: usize> Multifrontal<P> {
         supernodes: impl Iterator<Item = usize>,
         side: Side,
         x: &mut [Row<P, K>],
+        gathered: &mut [Row<P, K>],
     ) {
         let (pattern, offsets) = (&*self.pattern, &self.offsets[..]);
         let stream =
             self.streams[side as usize % self.sides()][..offsets[pattern.count()]].as_ptr();
-        let (x, mut gathered) = (x.as_mut_ptr(), Vec::<Row<P, K>>::new());
+        let x = x.as_mut_ptr();
         // SAFETY: the stream has all panels, `x` has a row for each node, and `gathered` has one for
         // each node of the list. The rows after a panel are a multiple of four.
         Simd::run(
@@ -74,8 +80,10 @@ impl<const P: usize> Multifrontal<P> {
                         by_width!(width, panel.substitute(row));
                         continue;
                     }
-                    gathered.clear();
-                    gathered.extend((0..list.len()).map(|index| *row(index)));
+                    let gathered = &mut gathered[..list.len()];
+                    for (index, value) in gathered.iter_mut().enumerate() {
+                        *value = *row(index);
+                    }
                     let mut panels = panels(width);
                     while let Some(cols) = if FORWARD { panels.next() } else { panels.next_back() }
                     {
@@ -192,18 +200,4 @@ fn to_tile<const P: usize, const K: usize>(rows: [Row<P, K>; 4]) -> Tile<P, K> {
 #[inline(always)]
 fn to_rows<const P: usize, const K: usize>(tile: Tile<P, K>) -> [Row<P, K>; 4] {
     array!(i < 4 => array!(part < P => array!(k < K => tile[(K * i + k) / 4][part][(K * i + k) % 4])))
-}
-
-#[inline(always)]
-fn scaled<const P: usize, const K: usize>(a: [f64; P], x: Row<P, K>) -> Row<P, K> {
-    array!(part < P => array!(k < K => match (P, part) {
-        (1, _) => a[0] * x[0][k],
-        (_, 0) => a[0] * x[0][k] - a[1] * x[1][k],
-        _ => a[0] * x[1][k] + a[1] * x[0][k],
-    }))
-}
-
-#[inline(always)]
-fn difference<const P: usize, const K: usize>(a: Row<P, K>, b: Row<P, K>) -> Row<P, K> {
-    array!(part < P => array!(k < K => a[part][k] - b[part][k]))
 }

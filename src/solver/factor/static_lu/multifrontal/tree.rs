@@ -30,7 +30,7 @@ impl Task {
     /// Divides the tree into tasks, independently of the thread count.
     pub fn plan(pattern: &Pattern) -> Vec<Self> {
         let (mut work, mut leaves) = (vec![0.0], Vec::from_iter(0..pattern.count()));
-        for (at, &parent) in pattern.parents.iter().enumerate() {
+        for (at, &parent) in pattern.parents().iter().enumerate() {
             let shape = pattern.shape(at);
             work.push(work[at] + shape.flops() + ASSEMBLY_FLOPS * Shape::new(shape).len as f64);
             if parent != NONE {
@@ -56,27 +56,26 @@ impl Task {
         tasks.insert(0, Self::Fork(before, leaves[root], subtree));
         tasks
     }
-
-    /// Returns the most values per plane that all workers hold at once.
-    pub fn workspace(tasks: &[Self], pattern: &Pattern) -> u64 {
-        let mut demand = Demand::default();
-        demand.add(tasks, pattern);
-        demand.peak
-    }
 }
 
 /// The memory of a worker, in values per plane.
-#[derive(Default)]
-struct Demand {
+#[derive(Debug, Clone, Default)]
+pub(super) struct Demand {
     /// The parent of each Schur complement on the stack, and the height of the stack with it.
     pending: Vec<(u32, u64)>,
     front: u64,
     stack: u64,
     /// The most that it holds together with the workers that it starts.
-    peak: u64,
+    pub peak: u64,
 }
 
 impl Demand {
+    pub fn of(tasks: &[Task], pattern: &Pattern) -> Self {
+        let mut demand = Self::default();
+        demand.add(tasks, pattern);
+        demand
+    }
+
     fn add(&mut self, tasks: &[Task], pattern: &Pattern) {
         for task in tasks {
             match task {
@@ -84,7 +83,7 @@ impl Demand {
                     let shape = Shape::new(pattern.shape(at));
                     while self.pending.pop_if(|it| it.0 == at as u32).is_some() {}
                     self.front = self.front.max(shape.len as u64);
-                    self.push(pattern.parents[at], shape.complement().len as u64);
+                    self.push(pattern.parents()[at], shape.complement().len as u64);
                 }),
                 Task::Fork(before, _, subtree) => {
                     let (earlier, mut other) = (std::mem::take(&mut self.peak), Self::default());
@@ -108,53 +107,60 @@ impl Demand {
 /// The parts of the streams that remain to be written.
 pub(super) type Streams<'a> = [&'a mut [f64]; 2];
 
+/// The buffers of one worker, which a later factorization can reuse.
+#[derive(Debug, Default)]
+pub(crate) struct FrontWorkspace {
+    /// The supernodes whose Schur complements are on the `stack`.
+    pending: Vec<usize>,
+    stack: Vec<f64>,
+    front: Vec<f64>,
+    scratch: Scratch,
+}
+
+impl FrontWorkspace {
+    /// Empties the stack, and makes room for `planes` times the `demand`.
+    fn prepare(&mut self, demand: &Demand, planes: usize) {
+        self.pending.clear();
+        self.stack.clear();
+        if self.stack.capacity() < planes * demand.stack as usize {
+            self.stack = huge_pages::with_capacity(planes * demand.stack as usize);
+        }
+        // The extra values let a front start at a cache line.
+        let front_len = planes * demand.front as usize + 8;
+        if self.front.len() < front_len {
+            self.front = huge_pages::zeros(front_len);
+        }
+    }
+}
+
 pub(super) fn factorize<const P: usize>(
     kernel: &Multifrontal<P>,
     values: &[f64],
     pivoting: &Pivoting,
     mut streams: Streams,
+    workspace: &mut FrontWorkspace,
 ) -> Result<(), KernelError> {
-    let whole = [Task::Sequence(0..kernel.pattern.count())];
-    let is_parallel = kernel.tasks.len() > 1 && parallel::current_num_threads() > 1;
-    let tasks = if is_parallel { &kernel.tasks[..] } else { &whole };
-    Worker::new(kernel, values, pivoting, tasks, 0).run(tasks, &mut streams)
+    let mut worker = Worker { kernel, values, pivoting, next: 0, workspace };
+    if kernel.tasks.len() > 1 && parallel::current_num_threads() > 1 {
+        return worker.start(&kernel.tasks, &mut streams);
+    }
+    worker.workspace.prepare(&kernel.demand, P * kernel.sides());
+    worker.run(&[Task::Sequence(0..kernel.pattern.count())], &mut streams)
 }
 
 struct Worker<'a, const P: usize> {
     kernel: &'a Multifrontal<P>,
     values: &'a [f64],
     pivoting: &'a Pivoting<'a>,
-    /// The next supernode, and those whose Schur complements are on the `stack`.
+    /// The next supernode.
     next: usize,
-    pending: Vec<usize>,
-    stack: Vec<f64>,
-    front: Vec<f64>,
-    scratch: Scratch<P>,
+    workspace: &'a mut FrontWorkspace,
 }
 
-impl<'a, const P: usize> Worker<'a, P> {
-    fn new(
-        kernel: &'a Multifrontal<P>,
-        values: &'a [f64],
-        pivoting: &'a Pivoting,
-        tasks: &[Task],
-        next: usize,
-    ) -> Self {
-        let (mut demand, planes) = (Demand::default(), P * kernel.sides());
-        demand.add(tasks, &kernel.pattern);
-        let stack = huge_pages::with_capacity(planes * demand.stack as usize);
-        // The extra values let a front start at a cache line.
-        let front = huge_pages::zeros(planes * demand.front as usize + 8);
-        Self {
-            kernel,
-            values,
-            pivoting,
-            next,
-            pending: vec![],
-            stack,
-            front,
-            scratch: Scratch::default(),
-        }
+impl<const P: usize> Worker<'_, P> {
+    fn start(&mut self, tasks: &[Task], streams: &mut Streams) -> Result<(), KernelError> {
+        self.workspace.prepare(&Demand::of(tasks, &self.kernel.pattern), P * self.kernel.sides());
+        self.run(tasks, streams)
     }
 
     fn run(&mut self, tasks: &[Task], streams: &mut Streams) -> Result<(), KernelError> {
@@ -175,13 +181,16 @@ impl<'a, const P: usize> Worker<'a, P> {
                     let mut own =
                         streams.each_mut().map(|it| it.split_off_mut(..len).unwrap_or_default());
                     let run_subtree = || {
-                        let mut other = Self::new(kernel, values, pivoting, subtree, *first);
-                        other.run(subtree, streams).map(|()| (other.next, other.stack))
+                        let workspace = &mut FrontWorkspace::default();
+                        let mut other =
+                            Worker { kernel, values, pivoting, next: *first, workspace };
+                        other.start(subtree, streams)?;
+                        Ok((other.next, std::mem::take(&mut other.workspace.stack)))
                     };
                     let results = parallel::join(|| self.run(before, &mut own), run_subtree);
                     let (next, complement) = results.0.and(results.1)?;
-                    self.stack.extend(complement);
-                    self.pending.push(next - 1);
+                    self.workspace.stack.extend(complement);
+                    self.workspace.pending.push(next - 1);
                     self.next = next;
                 }
             }
@@ -193,20 +202,21 @@ impl<'a, const P: usize> Worker<'a, P> {
     fn eliminate_next(&mut self, simd: Simd, streams: &mut Streams) -> Result<(), KernelError> {
         let (kernel, pattern, at) = (self.kernel, &*self.kernel.pattern, self.next);
         let (shape, sides) = (Shape::new(pattern.shape(at)), kernel.sides());
-        let aligned = self.front.as_ptr().align_offset(64).min(8);
-        let mut front = Front::zeroed(&mut self.front[aligned..], shape, sides, &mut self.scratch);
+        let FrontWorkspace { pending, stack, front, scratch } = &mut *self.workspace;
+        let aligned = front.as_ptr().align_offset(64).min(8);
+        let mut front = Front::<P>::zeroed(&mut front[aligned..], shape, sides, scratch);
         let slots = &kernel.slots[kernel.entries.pointers[at] as usize..];
-        for (&entry, &slot) in kernel.entries.rows().cols(at).iter().zip(slots) {
+        for (&entry, &slot) in kernel.entries.lists().cols(at).iter().zip(slots) {
             front.set(slot, self.values[entry as usize]);
         }
-        while let Some(child) = self.pending.pop_if(|child| pattern.parents[*child] == at as u32) {
+        while let Some(child) = pending.pop_if(|child| pattern.parents()[*child] == at as u32) {
             let indices = &kernel.relative[pattern.range(child)][pattern.width(child)..];
             // SAFETY: by the invariants of `Pattern`, these indices ascend within this front.
-            unsafe { front.pop_complement(&mut self.stack, indices) };
+            unsafe { front.pop_complement(stack, indices) };
         }
         front.eliminate(simd, pattern.list(at), self.pivoting, streams)?;
-        front.push_complement(&mut self.stack);
-        self.pending.push(at);
+        front.push_complement(stack);
+        pending.push(at);
         self.next += 1;
         Ok(())
     }

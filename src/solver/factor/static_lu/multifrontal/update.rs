@@ -58,9 +58,9 @@ impl Multifrontal<1> {
                 }
                 start += panel_len(cols.len(), size - cols.end);
             }
-            if pattern.parents[at] != NONE {
+            if pattern.parents()[at] != NONE {
                 let (parent, indices) =
-                    (pattern.parents[at] as usize, &self.relative[pattern.range(at)]);
+                    (pattern.parents()[at] as usize, &self.relative[pattern.range(at)]);
                 for vector in active.iter_mut().flat_map(|it| &mut it.1) {
                     spare.clear();
                     spare.resize(pattern.list(parent).len(), 0.0);

@@ -142,7 +142,7 @@ impl LevelMatrix {
             }
             scale.push(inverse_sqrt);
         }
-        let upper = rows.values.len() - n - lower;
+        let upper = rows.values().len() - n - lower;
         budget.reserve(SparseRows::bytes(n, lower) + SparseRows::bytes(n, upper))?;
         let mut matrix = Self {
             lower: SparseRows::with_capacity(n, lower),

@@ -1,13 +1,24 @@
 //! Block and transposed solves, compared with dense elimination.
 
+mod accuracy;
+mod allocation;
+mod inputs;
+mod malformed;
+mod pivoting;
+mod problem;
+
 use super::oracle::{Dense, TestRng, dense_solution, system_from_dense, to_dense};
 use crate::{
-    CancelToken, CsrMatrix, Error, ErrorKind, Factorization, Matrix, Options, Orientation, Solver,
-    Update, gallery,
+    CancelToken, CsrMatrix, Error, ErrorKind, Factorization, Matrix, Options, Orientation, Refine,
+    SolveOptions, Solver, Update, gallery,
 };
 
 fn factorize(a: impl Into<Matrix>, max_memory_bytes: u64) -> Result<Factorization, Error> {
-    Factorization::new(a, &Options { max_memory_bytes, ..Options::default() }, &CancelToken::new())
+    Factorization::new_with(
+        a.into(),
+        &Options { max_memory_bytes, ..Options::default() },
+        &CancelToken::new(),
+    )
 }
 
 fn sparse(dense: &Dense) -> CsrMatrix {
@@ -30,14 +41,14 @@ fn check_solves(dense: &Dense, factorization: &Factorization, columns: usize, ac
             Vec::from_iter(a.iter().map(|row| row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>()))
         };
         let b = Vec::from_iter(exact.chunks(n).flat_map(product));
-        let solution = factorization.solve(&b, orientation, &cancel).unwrap();
+        let solution = factorization.solve_with_bounds(&b, orientation, &cancel).unwrap();
         assert_eq!((solution.x.len(), solution.error_bounds.len()), (b.len(), columns));
         for (index, (x, exact)) in solution.x.iter().zip(&exact).enumerate() {
             let bound = solution.error_bounds[index / n].absolute;
             assert!((x - exact).abs() <= bound && bound < accuracy, "{x} {exact} {bound}");
         }
         let last = (columns - 1) * n;
-        let alone = factorization.solve(&b[last..], orientation, &cancel).unwrap();
+        let alone = factorization.solve_with_bounds(&b[last..], orientation, &cancel).unwrap();
         assert_eq!(alone.x, solution.x[last..], "a column depends on its neighbors");
     }
 }
@@ -60,7 +71,7 @@ fn random_matrices_with_any_diagonal_are_solved_within_their_bounds() {
 }
 
 #[test]
-fn ill_conditioned_systems_are_solved_to_twelve_digits() {
+fn extra_refinement_solves_ill_conditioned_systems_to_full_precision() {
     // A chain with one weak leak. The entries have so few bits that `b = A x` is exact.
     for (leak, shift) in [(-12, 0), (-20, 0), (-30, 0), (-30, 1)] {
         let (n, mut rng) = (60, TestRng::seeded(2));
@@ -85,10 +96,15 @@ fn ill_conditioned_systems_are_solved_to_twelve_digits() {
         };
         let b = Vec::from_iter(exact.chunks(n).flat_map(product));
         let factorization = factorize(sparse(&dense), u64::MAX).unwrap();
-        let solve = |b| factorization.solve(b, Orientation::Normal, &CancelToken::new()).unwrap().x;
+        let solve = |b: &[f64]| {
+            let mut x = vec![0.0; b.len()];
+            let options = SolveOptions { refine: Refine::Extra, ..SolveOptions::default() };
+            factorization.solve_with(b, &mut x, options, &CancelToken::new()).unwrap();
+            x
+        };
         let x = solve(&b);
         for (x, exact) in x.iter().zip(&exact) {
-            assert!((x - exact).abs() < 2e-11, "{x} {exact} {leak}");
+            assert!((x - exact).abs() < 2e-14, "{x} {exact} {leak}");
         }
         assert_eq!(Vec::from_iter(b.chunks(n).flat_map(solve)), x, "columns are independent");
     }
@@ -119,19 +135,25 @@ fn singular_matrices_are_rejected() {
 fn empty_extreme_and_invalid_input_is_handled() {
     let (cancel, normal) = (CancelToken::new(), Orientation::Normal);
     let empty = factorize(Matrix::from_triplets::<u32>(0, []), u64::MAX).unwrap();
-    assert!(empty.solve(&[], normal, &cancel).unwrap().x.is_empty());
+    assert!(empty.solve_with_bounds(&[], normal, &cancel).unwrap().x.is_empty());
     let penalty = factorize(sparse(&vec![vec![1e200, -1.0], vec![-1.0, 2.0]]), u64::MAX).unwrap();
-    assert_eq!(penalty.solve(&[3e200, 0.0], normal, &cancel).unwrap().x, [3.0, 1.5]);
+    assert_eq!(penalty.solve_with_bounds(&[3e200, 0.0], normal, &cancel).unwrap().x, [3.0, 1.5]);
     for (factorization, b) in
         [(&empty, &[1.0][..]), (&penalty, &[1.0]), (&penalty, &[1.0, f64::NAN])]
     {
-        let error = factorization.solve(b, normal, &cancel).unwrap_err();
+        let error = factorization.solve_with_bounds(b, normal, &cancel).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidSystem);
     }
     let tiny = factorize(sparse(&vec![vec![1e-200]]), u64::MAX).unwrap();
-    assert_eq!(tiny.solve(&[1e200], normal, &cancel).unwrap_err().kind(), ErrorKind::Breakdown);
+    assert_eq!(
+        tiny.solve_with_bounds(&[1e200], normal, &cancel).unwrap_err().kind(),
+        ErrorKind::Breakdown
+    );
     cancel.cancel();
-    assert_eq!(tiny.solve(&[1.0], normal, &cancel).unwrap_err().kind(), ErrorKind::Cancelled);
+    assert_eq!(
+        tiny.solve_with_bounds(&[1.0], normal, &cancel).unwrap_err().kind(),
+        ErrorKind::Cancelled
+    );
 }
 
 #[test]

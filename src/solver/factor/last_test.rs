@@ -1,0 +1,68 @@
+//! What the last test of a factor has seen. A refactorization skips its test if neither its pivots nor
+//! one substitution look suspicious in comparison.
+//!
+//! If all pivots have changed by about the same ratio, none has cancelled or grown; KLU's users monitor
+//! that with `klu_rcond` and `klu_rgrowth`. But a beam or a Markov chain can become singular without
+//! any small pivot, which only the size of a solution for a random right-hand side shows.
+
+use super::condition::{NEARLY_SINGULAR, TestWorkspace};
+use super::{Condition, Factor, Kernel};
+use crate::sparse::kernel::larger;
+
+/// The largest quotient of the ratios by which two pivots have changed, and the largest growth of the
+/// solution.
+const MAX_CHANGE: f64 = 16.0;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct LastTest {
+    /// `None` if the next factor must be tested.
+    condition: Option<Condition>,
+    /// The magnitude of the inverse of each pivot.
+    inverses: Vec<f64>,
+    probe: Vec<f64>,
+}
+
+impl LastTest {
+    pub fn clear(&mut self) {
+        self.condition = None;
+    }
+
+    /// Remembers the pivots of `kernel`, whose test has solved for `probe` and found `condition`.
+    pub fn record(&mut self, kernel: &Kernel, probe: &[f64], condition: Condition) {
+        self.condition = Some(condition);
+        self.inverses.clear();
+        kernel.for_each_inverse_pivot(|inverse| self.inverses.push(inverse.l1_norm()));
+        self.probe.clear();
+        self.probe.extend_from_slice(probe);
+    }
+
+    /// Returns the condition of the new values of `factor`, or `None` if they need a test.
+    pub fn infer_condition(
+        &self,
+        factor: &Factor,
+        workspace: &mut TestWorkspace,
+    ) -> Option<Condition> {
+        let tested = self.condition.filter(|condition| !condition.is_nearly_singular())?;
+        let mut inverses = self.inverses.iter();
+        let mut smallest = f64::INFINITY;
+        let mut largest = 0.0;
+        factor.kernel().for_each_inverse_pivot(|inverse| {
+            let ratio = inverses.next().map_or(f64::INFINITY, |tested| inverse.l1_norm() / tested);
+            smallest = if ratio < smallest { ratio } else { smallest };
+            largest = larger(largest, ratio);
+        });
+        if !(1.0..=MAX_CHANGE).contains(&(largest / smallest)) {
+            return None;
+        }
+        // The probe has the scale of the old rows, from which the pivots have moved by `smallest`.
+        let scale = smallest.powf(factor.kernel().pivot_size().recip());
+        let sensitivity = f64::EPSILON * workspace.largest_entry(factor, &self.probe) / scale;
+        let growth = sensitivity / tested.sensitivity;
+        let typical = growth * tested.typical;
+        (growth <= MAX_CHANGE && typical <= NEARLY_SINGULAR).then_some(Condition {
+            skeel: None,
+            typical,
+            sensitivity,
+        })
+    }
+}

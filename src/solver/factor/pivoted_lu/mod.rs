@@ -1,0 +1,300 @@
+//! `P A Q = L U` with threshold partial pivoting, in real or complex arithmetic.
+//!
+//! The order `Q` of the columns is computed once. New values are first factorized with the previous
+//! pivots, whose factor has a known pattern. Rows keep their numbers in `L` and `U`.
+//!
+//! Source: Gilbert and Peierls, *Sparse partial pivoting in time proportional to arithmetic
+//! operations*, SIAM J. Sci. Stat. Comput. 9 (1988); Davis and Palamadai Natarajan, *Algorithm 907:
+//! KLU*, ACM TOMS 37 (2010).
+
+mod columns;
+mod elimination;
+mod replay;
+mod solve;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use num_complex::Complex64;
+
+use super::fill::FillEstimate;
+use super::{FactorError, KernelError};
+use crate::sparse::kernel::lanes;
+use crate::sparse::kernel::simd::array;
+use crate::sparse::view::{Field, MatrixView};
+use crate::types::cancel::CancelToken;
+
+use columns::{Columns, Prediction};
+pub(super) use elimination::PanelWorkspace;
+
+/// The most operations per entry of the factor for which pivots are replayed. Above that, choosing
+/// them again is faster, because it eliminates eight columns in one pass.
+const MAX_REPLAY_OPERATIONS: f64 = 40.0;
+
+/// How much larger than a static factor one may become that follows its order. That order does not
+/// bound the fill of other pivots.
+const MAX_GROWTH: f64 = 3.0;
+
+#[derive(Debug, Clone)]
+pub(super) struct PivotedLu {
+    columns: Arc<Columns>,
+    field: Field,
+    /// The number of entries of `L` and `U` for which the first factorization reserves memory.
+    predicted_entries: [usize; 2],
+    /// The number of entries above which the order of the columns is rejected.
+    max_entries: usize,
+    factors: Factors,
+    /// Whether the pivots were chosen for earlier values.
+    is_replayed: bool,
+}
+
+/// Empty before the first factorization and after a failed one.
+#[derive(Debug, Clone, Default)]
+struct Factors {
+    /// The entries below and above the diagonal. Those of `upper` are in the order of elimination.
+    lower: Triangle,
+    upper: Triangle,
+    /// The row and the parts of the inverse pivot of each step.
+    pivot_rows: Vec<u32>,
+    inverse_pivots: Vec<f64>,
+    /// The step at which each row is the pivot.
+    steps: Vec<u32>,
+    /// The factor by which each row is scaled when pivots are compared.
+    row_scales: Vec<f64>,
+    /// The number of multiplications of the factorization.
+    multiplications: f64,
+}
+
+/// A sparse matrix that is built column by column.
+#[derive(Debug, Clone, Default)]
+struct Triangle {
+    starts: Vec<usize>,
+    rows: Vec<u32>,
+    /// The parts of each entry.
+    values: Vec<f64>,
+}
+
+impl Triangle {
+    /// Removes all columns, and retains the memory.
+    fn clear(&mut self) {
+        self.starts.clear();
+        self.starts.push(0);
+        self.rows.clear();
+        self.values.clear();
+    }
+
+    #[inline(always)]
+    fn push<const P: usize>(&mut self, row: u32, value: [f64; P]) {
+        self.rows.push(row);
+        self.values.extend(value);
+    }
+
+    fn end_column(&mut self) {
+        self.starts.push(self.rows.len());
+    }
+
+    #[inline(always)]
+    fn range(&self, step: usize) -> Range<usize> {
+        self.starts[step]..self.starts[step + 1]
+    }
+
+    /// Iterates over the rows and the values of a column.
+    #[inline(always)]
+    fn column<const P: usize>(&self, step: usize) -> impl Iterator<Item = (usize, [f64; P])> {
+        let values = &self.values.as_chunks::<P>().0[self.range(step)];
+        self.rows[self.range(step)].iter().zip(values).map(|(&row, &value)| (row as usize, value))
+    }
+}
+
+impl Factors {
+    fn entries(&self) -> usize {
+        self.lower.rows.len() + self.upper.rows.len() + self.pivot_rows.len()
+    }
+}
+
+impl PivotedLu {
+    /// Orders the columns, and predicts the cost of the factorization.
+    ///
+    /// # Errors
+    /// Fails if the ordering cannot be allocated.
+    pub fn analyze(matrix: MatrixView) -> Result<(Self, FillEstimate), FactorError> {
+        let (columns, prediction) = Columns::order(matrix.lists())?;
+        Ok(Self::new(columns, matrix.field(), prediction, usize::MAX))
+    }
+
+    /// Follows a static factor, which costs `fill`, except where its pivots are too small. That saves
+    /// an ordering, and usually has less fill. It takes the column and the pivot row of each step.
+    pub fn following(
+        matrix: MatrixView,
+        [order, pivot_rows]: [Vec<u32>; 2],
+        fill: FillEstimate,
+    ) -> (Self, FillEstimate) {
+        let parts = matrix.field().parts() as f64;
+        let entries = MAX_GROWTH * (2.0 * fill.entries / parts.powi(2) + matrix.nonzeros() as f64);
+        let prediction =
+            Prediction { entries: [entries / 2.0; 2], flops: fill.flops / parts.powi(3) };
+        let columns = Columns::new(matrix.lists(), order, pivot_rows);
+        Self::new(columns, matrix.field(), prediction, entries as usize)
+    }
+
+    fn new(
+        columns: Columns,
+        field: Field,
+        prediction: Prediction,
+        max_entries: usize,
+    ) -> (Self, FillEstimate) {
+        let lu = Self {
+            columns: Arc::new(columns),
+            field,
+            predicted_entries: prediction.entries.map(|entries| entries as usize),
+            max_entries,
+            factors: Factors::default(),
+            is_replayed: false,
+        };
+        let fill = lu.cost(prediction.entries.iter().sum(), prediction.flops);
+        (lu, fill)
+    }
+
+    /// Returns the cost of a factor with `entries` entries, which takes `flops` operations if it is
+    /// real.
+    fn cost(&self, entries: f64, flops: f64) -> FillEstimate {
+        let parts = self.field.parts() as f64;
+        let n = self.columns.count() as f64;
+        let symbolic_bytes = self.columns.memory_bytes();
+        let factor_bytes = ((4.0 + 8.0 * parts) * entries + 64.0 * n) as u64;
+        // Releasing the unused capacity may copy the values of one triangle.
+        let workspace_bytes = (PanelWorkspace::ROW_BYTES * n + 4.0 * parts * entries) as u64;
+        FillEstimate {
+            // A static factor counts the entries of one triangle.
+            entries: parts * entries / 2.0,
+            flops: parts * parts * flops,
+            symbolic_bytes,
+            factor_bytes,
+            peak_bytes: factor_bytes.saturating_add(symbolic_bytes).saturating_add(workspace_bytes),
+        }
+    }
+
+    /// Returns the cost of the factor that was computed last.
+    pub fn actual_cost(&self) -> FillEstimate {
+        self.cost(self.factors.entries() as f64, 2.0 * self.factors.multiplications)
+    }
+
+    pub fn field(&self) -> Field {
+        self.field
+    }
+
+    pub fn has_values(&self) -> bool {
+        !self.factors.pivot_rows.is_empty()
+    }
+
+    pub fn is_replayed(&self) -> bool {
+        self.is_replayed
+    }
+
+    /// Returns whether every pivot is in its preferred row, where a static one would have been.
+    pub fn has_preferred_pivots(&self) -> bool {
+        let mut pivots = self.factors.pivot_rows.iter().enumerate();
+        pivots.all(|(step, &row)| row == self.columns.preferred_row(step))
+    }
+
+    /// Returns whether new values are factorized with the pivots of the current ones.
+    fn is_very_sparse(&self) -> bool {
+        self.has_values()
+            && self.factors.multiplications <= MAX_REPLAY_OPERATIONS * self.factors.entries() as f64
+    }
+
+    /// Returns a copy of the analysis.
+    pub fn without_values(&self) -> Self {
+        let columns = Arc::clone(&self.columns);
+        Self { columns, factors: Factors::default(), is_replayed: false, ..*self }
+    }
+
+    /// Frees the factor, so that the next one gets new pivots.
+    pub fn release(&mut self) {
+        *self = self.without_values();
+    }
+
+    /// Computes the factor, which may take up to `max_bytes` in all. Frees it on failure.
+    pub fn factorize(
+        &mut self,
+        matrix: MatrixView,
+        max_bytes: u64,
+        workspace: &mut PanelWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), KernelError> {
+        if matrix.field() != self.field || !self.columns.is_pattern_of(matrix.lists()) {
+            return Err(KernelError::Mismatch);
+        }
+        let result = match self.field {
+            Field::Real => self.factorize_in::<1, 8>(matrix, max_bytes, workspace, cancel),
+            Field::Complex => self.factorize_in::<2, 4>(matrix, max_bytes, workspace, cancel),
+        };
+        result.inspect_err(|_| self.release())
+    }
+
+    fn factorize_in<const P: usize, const W: usize>(
+        &mut self,
+        matrix: MatrixView,
+        max_bytes: u64,
+        workspace: &mut PanelWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), KernelError> {
+        self.is_replayed =
+            self.is_very_sparse() && self.replay::<P>(matrix, workspace.column(), cancel);
+        if self.is_replayed {
+            return Ok(());
+        }
+        let overhead = self.cost(0.0, 0.0).peak_bytes;
+        let affordable = max_bytes.saturating_sub(overhead) / (4 + 8 * P as u64);
+        let affordable = affordable.try_into().unwrap_or(usize::MAX);
+        let is_first = !self.has_values();
+        let Factors { lower, upper, .. } = &mut self.factors;
+        for (triangle, entries) in
+            [lower, upper].into_iter().zip(self.predicted_entries).filter(|_| is_first)
+        {
+            // The prediction is an upper bound, so the factor may fit even if this does not.
+            let _ = triangle.rows.try_reserve_exact(entries);
+            let _ = triangle.values.try_reserve_exact(P * entries);
+        }
+        self.eliminate::<P, W>(matrix, affordable, workspace, cancel)?;
+        let Factors { lower, upper, .. } = &mut self.factors;
+        for triangle in [lower, upper].into_iter().filter(|_| is_first) {
+            triangle.rows.shrink_to_fit();
+            triangle.values.shrink_to_fit();
+        }
+        Ok(())
+    }
+
+    /// Calls `visit` with the inverse of each pivot.
+    pub fn for_each_inverse_pivot(&self, visit: impl FnMut(Complex64)) {
+        let parts = &self.factors.inverse_pivots;
+        match self.field {
+            Field::Real => parts.iter().map(Complex64::from).for_each(visit),
+            Field::Complex => {
+                parts.as_chunks().0.iter().map(|&[p, q]| Complex64::new(p, q)).for_each(visit);
+            }
+        }
+    }
+
+    /// Returns the row of the pivot of each column.
+    pub fn matching(&self) -> Vec<u32> {
+        let mut matching = vec![0; self.columns.count()];
+        for (step, &row) in self.factors.pivot_rows.iter().enumerate() {
+            matching[self.columns.col(step)] = row;
+        }
+        matching
+    }
+}
+
+/// Returns the inverse of a pivot, or `None` if one of them is not a finite nonzero number.
+#[inline(always)]
+fn invert<const P: usize>(pivot: [f64; P]) -> Option<[f64; P]> {
+    let scale = lanes::magnitude(pivot).recip();
+    if P == 1 {
+        return (scale.is_finite() && scale > 0.0).then_some([scale.copysign(pivot[0]); P]);
+    }
+    // Scaling keeps the squared modulus from overflowing.
+    let unit = array!(part < P => scale * lanes::conjugate(pivot)[part]);
+    let factor = scale / (unit[0] * unit[0] + unit[1] * unit[1]);
+    factor.is_finite().then(|| array!(part < P => factor * unit[part]))
+}

@@ -1,0 +1,233 @@
+//! The accuracy rule: a solve is a substitution, and one pass that computes its componentwise backward
+//! error `maxᵢ |b − A x|ᵢ / (|A| |x| + |b|)ᵢ`. It is refined in working precision while that error is
+//! too large and still halves.
+//!
+//! Source: LAPACK's `xGERFS`; Arioli, Demmel and Duff, *Solving sparse linear systems with sparse
+//! backward error*, SIAM J. Matrix Anal. Appl. 10 (1989).
+
+use super::options::Refine;
+use crate::factor::{Factor, Refinement, RefinementWorkspace};
+use crate::sparse::kernel::lanes::aligned_block;
+use crate::sparse::kernel::{self, larger};
+use crate::sparse::view::{MatrixView, RowResidual, UNDERFLOW, gather};
+use crate::types::orientation::Orientation;
+
+/// The backward error at which a solution is accepted.
+pub(super) const MAX_BACKWARD_ERROR: f64 = 1e-14;
+
+/// An unknown may be rounding noise if a correction has changed it by more than this fraction.
+const NOISE_FRACTION: f64 = 1e-6;
+
+/// The buffers of a solve, which a later one can reuse.
+#[derive(Debug, Default)]
+pub(super) struct SolveWorkspace {
+    x: Vec<f64>,
+    refinement: RefinementWorkspace,
+    denoised: Vec<f64>,
+    row_measures: Vec<f64>,
+}
+
+/// `K` right-hand sides of `A x = b` or `Aᴴ x = b`.
+#[derive(Clone, Copy)]
+pub(super) struct Block<'a, const K: usize> {
+    pub matrix: MatrixView<'a>,
+    pub orientation: Orientation,
+    pub b: [&'a [f64]; K],
+}
+
+/// The solutions of a [`Block`] with one factor.
+pub(super) struct Solved<'a, const K: usize> {
+    pub x: &'a [[f64; K]],
+    /// Empty with [`Refine::None`].
+    pub residual: &'a [[f64; K]],
+    pub checks: [Check; K],
+}
+
+/// What the pass over `A` shows about one solution.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Check {
+    /// Infinite if an entry of `b` or `x` is not finite.
+    pub backward_error: f64,
+    pub refinements: u32,
+}
+
+impl Check {
+    pub fn has_passed(&self) -> bool {
+        self.backward_error <= MAX_BACKWARD_ERROR
+    }
+
+    fn has_halved(&self, previous: &Self) -> bool {
+        self.backward_error < 0.5 * previous.backward_error
+    }
+}
+
+impl<const K: usize> Block<'_, K> {
+    /// Solves with `factor`. Each column's result is independent of the other columns.
+    pub fn solve<'w>(
+        self,
+        factor: &Factor,
+        refine: Refine,
+        workspace: &'w mut SolveWorkspace,
+    ) -> Solved<'w, K> {
+        let n = self.matrix.real_order();
+        let b = self.b.map(|column| &column[..n]);
+        let x = aligned_block::<K>(&mut workspace.x, n);
+        for (row, x) in x.iter_mut().enumerate() {
+            *x = gather::<1, K>(&b, row)[0];
+        }
+        factor.solve_with(x, self.orientation, &mut workspace.refinement.scratch);
+        let extra_steps = match refine {
+            Refine::None => return Solved { x, residual: &[], checks: [Check::default(); K] },
+            Refine::Auto => [0; K],
+            Refine::Extra => self.refine_extra(factor, x, &mut workspace.refinement),
+        };
+
+        let RefinementWorkspace { correction, scratch } = &mut workspace.refinement;
+        let residual = aligned_block::<K>(correction, n);
+        let mut checks = self.check(x, residual, scratch, |row| row.size);
+        let mut is_active =
+            checks.map(|check| !check.has_passed() && check.backward_error.is_finite());
+        while is_active.contains(&true) {
+            factor.solve_with(residual, self.orientation, scratch);
+            let denoised = aligned_block::<K>(&mut workspace.denoised, n);
+            correct(x, residual, is_active, denoised);
+            let mut next = self.check(x, residual, scratch, |row| row.size);
+            let has_stalled: [bool; K] = std::array::from_fn(|lane| {
+                is_active[lane] && !next[lane].has_passed() && !next[lane].has_halved(&checks[lane])
+            });
+            if has_stalled.contains(&true) {
+                let rows =
+                    aligned_block::<1>(&mut workspace.row_measures, 2 * n).as_flattened_mut();
+                let is_progress = |lane: usize, check: Check| {
+                    has_stalled[lane] && check.has_halved(&checks[lane])
+                };
+                let last = self.check_stalled(x, is_progress, denoised, residual, rows, scratch);
+                (0..K).filter(|&lane| has_stalled[lane]).for_each(|lane| next[lane] = last[lane]);
+            }
+            for lane in 0..K {
+                if is_active[lane] {
+                    is_active[lane] =
+                        next[lane].has_halved(&checks[lane]) && !next[lane].has_passed();
+                    checks[lane] =
+                        Check { refinements: checks[lane].refinements + 1, ..next[lane] };
+                }
+            }
+        }
+        (0..K).for_each(|lane| checks[lane].refinements += extra_steps[lane]);
+        Solved { x, residual, checks }
+    }
+
+    /// Refines with residuals in twice the working precision, and returns the number of steps.
+    fn refine_extra(
+        self,
+        factor: &Factor,
+        x: &mut [[f64; K]],
+        workspace: &mut RefinementWorkspace,
+    ) -> [u32; K] {
+        let mut states = column_maxima(x).map(Refinement::after_solve);
+        factor.refine((self.matrix, self.orientation), self.b, x, &mut states, u32::MAX, workspace);
+        states.map(|state| state.count - 1)
+    }
+
+    /// Writes the residuals of `x`, and compares each with the `scale` of its row.
+    fn check(
+        self,
+        x: &[[f64; K]],
+        residual: &mut [[f64; K]],
+        scratch: &mut Vec<f64>,
+        scale: impl Fn(&RowResidual<K>) -> [f64; K],
+    ) -> [Check; K] {
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                let mut errors = [0.0; K];
+                // A sum makes a NaN visible, which `larger` ignores.
+                let mut sums = [0.0; K];
+                self.matrix.for_each_residual(
+                    self.orientation,
+                    self.b,
+                    x,
+                    scratch,
+                    #[inline(always)]
+                    |row| {
+                        residual[row.row] = row.residual;
+                        let scale = scale(&row);
+                        for lane in 0..K {
+                            let error = row.residual[lane].abs() / (scale[lane] + UNDERFLOW);
+                            errors[lane] = larger(errors[lane], error);
+                            sums[lane] += error;
+                        }
+                    },
+                );
+                std::array::from_fn(|lane| Check {
+                    backward_error: if sums[lane].is_nan() { f64::INFINITY } else { errors[lane] },
+                    refinements: 0,
+                })
+            },
+        )
+    }
+
+    /// Checks again when the refinement of some columns has stalled. There are three kinds of rows whose
+    /// error no pivots reduce:
+    /// - The residual of a long row has a rounding error of up to ε per entry, which is allowed.
+    /// - Where `bᵢ` is 0, a solution can decay far below the rounding errors of its largest entry. The
+    ///   scale of such a row is therefore increased by `ε ‖aᵢ‖₁ ‖x‖∞`.
+    /// - If `bᵢ` and all unknowns of a row are 0, their rounding noise has an error of 1, however small
+    ///   it is. A column of `x` is therefore replaced by that of `denoised`, if that `is_progress`.
+    #[cold]
+    fn check_stalled(
+        self,
+        x: &mut [[f64; K]],
+        is_progress: impl Fn(usize, Check) -> bool,
+        denoised: &[[f64; K]],
+        residual: &mut [[f64; K]],
+        row_measures: &mut [f64],
+        scratch: &mut Vec<f64>,
+    ) -> [Check; K] {
+        let (lengths, norms) = row_measures.split_at_mut(x.len());
+        self.matrix.row_norms(self.orientation, norms);
+        lengths.fill(0.0);
+        self.matrix.for_each_entry(self.orientation, |row, _, _| lengths[row] += 1.0);
+        let noise = column_maxima(x).map(|maximum| f64::EPSILON * maximum);
+        let parts = self.matrix.field().parts();
+        let scale = |&RowResidual { row, size, .. }: &RowResidual<K>| {
+            let allowance = larger(1.0, lengths[row] * (f64::EPSILON / MAX_BACKWARD_ERROR));
+            std::array::from_fn(|lane| {
+                let b = &self.b[lane][row - row % parts..][..parts];
+                let is_homogeneous = b.iter().all(|&part| part == 0.0);
+                allowance * size[lane] + if is_homogeneous { norms[row] * noise[lane] } else { 0.0 }
+            })
+        };
+        let checks = self.check(denoised, residual, scratch, scale);
+        for lane in (0..K).filter(|&lane| is_progress(lane, checks[lane])) {
+            x.iter_mut().zip(denoised).for_each(|(x, denoised)| x[lane] = denoised[lane]);
+        }
+        self.check(x, residual, scratch, scale)
+    }
+}
+
+/// Adds `steps` to the active columns of `x`, and copies `x` to `denoised` without the unknowns that
+/// may be noise.
+fn correct<const K: usize>(
+    x: &mut [[f64; K]],
+    steps: &[[f64; K]],
+    is_active: [bool; K],
+    denoised: &mut [[f64; K]],
+) {
+    for ((x, step), denoised) in x.iter_mut().zip(steps).zip(denoised) {
+        for lane in 0..K {
+            x[lane] += if is_active[lane] { step[lane] } else { 0.0 };
+            let is_noise = step[lane].abs() > NOISE_FRACTION * x[lane].abs();
+            denoised[lane] = if is_noise { 0.0 } else { x[lane] };
+        }
+    }
+}
+
+/// Returns the largest absolute value in each column.
+pub(super) fn column_maxima<const K: usize>(block: &[[f64; K]]) -> [f64; K] {
+    let mut maxima = [0.0; K];
+    for row in block {
+        (0..K).for_each(|lane| maxima[lane] = larger(maxima[lane], row[lane].abs()));
+    }
+    maxima
+}

@@ -1,0 +1,369 @@
+//! [`Factored`]: a matrix with its factor. It is a [`Factorization`](super::Factorization) without the
+//! type of its numbers, so its vectors are the parts of real or complex ones.
+
+use std::sync::{Arc, OnceLock};
+
+use super::bounds::{BlockSolution, Bounds};
+use super::check::{Block, Check, SolveWorkspace, Solved};
+use super::factors::Factors;
+use super::iteration;
+use super::options::{Refine, SolveOptions, SolveReport};
+use super::stored::{StoredMatrix, check_finite};
+use crate::driver::Driver;
+use crate::error::{Diagnosis, Error};
+use crate::factor::{Factor, FactorError, FactorOptions, FactorWorkspace};
+use crate::sparse::huge_pages;
+use crate::sparse::system::{SystemError, SystemField};
+use crate::sparse::view::MatrixView;
+use crate::types::accuracy::ErrorBound;
+use crate::types::cancel::CancelToken;
+use crate::types::options::MethodName;
+use crate::types::orientation::Orientation;
+use crate::types::outcome::StopReason;
+
+/// Number of real right-hand sides that share one pass over a factor.
+pub(crate) const BLOCK_WIDTH: usize = 8;
+
+/// The backward error above which the best solution of all factors is an error.
+const MAX_RETURNED_ERROR: f64 = 1e-12;
+
+#[derive(Debug)]
+pub(super) struct Factored {
+    matrix: StoredMatrix,
+    inverse: Inverse,
+    max_memory_bytes: u64,
+    /// For each orientation, on demand.
+    bounds: [OnceLock<Bounds>; 2],
+}
+
+#[derive(Debug)]
+pub(super) enum Inverse {
+    Direct(Factors),
+    /// A factor would be too large, or n = 0.
+    Iterative,
+    /// The last factorization has failed. Its analysis can serve the next one.
+    Failed(Arc<Factor>, Error),
+}
+
+/// Returns the options of a factor whose solves are checked by [`Factors::solve`].
+pub(super) fn factor_options(max_memory_bytes: u64) -> FactorOptions {
+    FactorOptions {
+        max_memory_bytes,
+        max_flops: f64::INFINITY,
+        defers_condition: true,
+        ..FactorOptions::default()
+    }
+}
+
+impl Factored {
+    pub fn new(matrix: StoredMatrix, inverse: Inverse, max_memory_bytes: u64) -> Self {
+        Self { matrix, inverse, max_memory_bytes, bounds: Default::default() }
+    }
+
+    /// Factorizes `matrix`, with the analysis of `earlier` if its pattern allows.
+    pub fn factorize(
+        matrix: StoredMatrix,
+        earlier: Option<Arc<Factor>>,
+        max_memory_bytes: u64,
+        cancel: &CancelToken,
+    ) -> Result<Self, Error> {
+        let workspace = &mut FactorWorkspace::default();
+        match Inverse::new(matrix.view(), earlier, max_memory_bytes, workspace, cancel) {
+            Inverse::Failed(_, error) => Err(error),
+            inverse => Ok(Self::new(matrix, inverse, max_memory_bytes)),
+        }
+    }
+
+    /// Replaces the values and the factor in place. Invalid `values` change nothing.
+    pub fn refactorize(
+        &mut self,
+        values: &[f64],
+        workspace: &mut FactorWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), Error> {
+        self.matrix.check(values).map_err(Diagnosis::System)?;
+        let earlier = self.analysis().cloned();
+        // The analysis is changed in place only if nothing else refers to it.
+        self.inverse = Inverse::Iterative;
+        self.bounds = Default::default();
+        self.inverse = match self.matrix.assign(values) {
+            Ok(()) => {
+                Inverse::new(self.matrix.view(), earlier, self.max_memory_bytes, workspace, cancel)
+            }
+            Err(errors) => {
+                Inverse::Failed(earlier.unwrap_or_default(), Diagnosis::System(errors).into())
+            }
+        };
+        self.factors().map(|_| ())
+    }
+
+    /// Returns a copy that shares the factor until one of the two is refactorized.
+    pub fn duplicate(&self) -> Self {
+        let inverse = match &self.inverse {
+            Inverse::Direct(factors) => Inverse::Direct(Factors::new(Arc::clone(factors.last()))),
+            Inverse::Iterative => Inverse::Iterative,
+            Inverse::Failed(factor, error) => Inverse::Failed(Arc::clone(factor), error.clone()),
+        };
+        Self::new(self.matrix.clone(), inverse, self.max_memory_bytes)
+    }
+
+    pub fn matrix(&self) -> &StoredMatrix {
+        &self.matrix
+    }
+
+    pub fn view(&self) -> MatrixView<'_> {
+        self.matrix.view()
+    }
+
+    /// Returns the factors, or `None` if solves iterate. Fails if the last factorization has failed.
+    pub fn factors(&self) -> Result<Option<&Factors>, Error> {
+        match &self.inverse {
+            Inverse::Direct(factors) => Ok(Some(factors)),
+            Inverse::Iterative => Ok(None),
+            Inverse::Failed(_, error) => Err(error.clone()),
+        }
+    }
+
+    /// Returns the factor with which every solve starts.
+    pub fn factor(&self) -> Option<&Arc<Factor>> {
+        self.factors().ok()?.map(Factors::first)
+    }
+
+    /// Returns the factor whose ordering and pivots new values should reuse.
+    pub fn analysis(&self) -> Option<&Arc<Factor>> {
+        match &self.inverse {
+            Inverse::Direct(factors) => Some(factors.last()),
+            Inverse::Iterative => None,
+            Inverse::Failed(factor, _) => Some(factor),
+        }
+    }
+
+    /// Returns the factor, or fails again, in order to report how much memory it needs.
+    pub fn require_factor(&self, cancel: &CancelToken) -> Result<Arc<Factor>, Error> {
+        if let Some(factors) = self.factors()? {
+            return Ok(Arc::clone(factors.first()));
+        }
+        let mut factor = Factor::new(factor_options(self.max_memory_bytes));
+        factor.complete(self.view(), &mut FactorWorkspace::default(), cancel)?;
+        Ok(Arc::new(factor))
+    }
+
+    pub fn is_iterative(&self) -> bool {
+        matches!(self.inverse, Inverse::Iterative) && self.view().order() > 0
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let inverse = match &self.inverse {
+            Inverse::Direct(factors) => factors.memory_bytes(),
+            Inverse::Iterative => 0,
+            Inverse::Failed(factor, _) => factor.memory_bytes(),
+        };
+        let bounds = self.bounds.iter().filter_map(OnceLock::get).map(Bounds::memory_bytes);
+        self.matrix.memory_bytes() + inverse + bounds.sum::<u64>()
+    }
+
+    pub fn is_nearly_singular(&self) -> bool {
+        self.factor().is_some_and(|factor| factor.condition().is_nearly_singular())
+    }
+
+    /// Returns what the error bounds of solves with `factor` need.
+    pub fn bounds(&self, factor: &Factor, orientation: Orientation) -> &Bounds {
+        let estimate = || Bounds::new(self.view(), factor, orientation);
+        get_or_compute(&self.bounds[orientation as usize], estimate)
+    }
+
+    /// Writes the solutions of `A x = b` or `Aᴴ x = b` to `x`.
+    pub fn solve(
+        &self,
+        b: &[f64],
+        x: &mut [f64],
+        options: SolveOptions,
+        workspace: &mut SolveWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<SolveReport, Error> {
+        self.check_lengths(b.len(), x.len())?;
+        let Some(factors) = self.factors()? else {
+            x.copy_from_slice(&self.iterate(None, b, options.orientation, cancel)?.x);
+            return Ok(SolveReport { is_iterative: self.is_iterative(), ..SolveReport::default() });
+        };
+        let mut columns = Columns { factors, options, workspace, cancel, bounds: None };
+        let worst = columns.solve(self.view(), b, x)?;
+        if worst.backward_error > MAX_RETURNED_ERROR {
+            let evidence =
+                format!("and no pivots give a backward error below {MAX_RETURNED_ERROR:e}");
+            return Err(Diagnosis::Stopped(StopReason::Singular { evidence }).into());
+        }
+        Ok(SolveReport {
+            backward_error: (options.refine != Refine::None).then_some(worst.backward_error),
+            refinements: worst.refinements,
+            is_iterative: false,
+        })
+    }
+
+    /// Solves `A x = b` or `Aᴴ x = b`, and bounds the error of each solution. An iteration uses the
+    /// preconditioner of `owner`, which solves a system with the same matrix.
+    pub fn solve_with_bounds(
+        &self,
+        owner: Option<&mut Driver>,
+        b: &[f64],
+        orientation: Orientation,
+        cancel: &CancelToken,
+    ) -> Result<BlockSolution, Error> {
+        self.check_lengths(b.len(), b.len())?;
+        let Some(factors) = self.factors()? else {
+            return self.iterate(owner, b, orientation, cancel);
+        };
+        let mut solution = BlockSolution::default();
+        let mut x = huge_pages::zeros(b.len());
+        let mut columns = Columns {
+            factors,
+            options: SolveOptions { orientation, refine: Refine::Auto },
+            workspace: &mut SolveWorkspace::default(),
+            cancel,
+            bounds: Some((self.bounds(factors.first(), orientation), &mut solution)),
+        };
+        columns.solve(self.view(), b, &mut x)?;
+        Ok(BlockSolution { x, ..solution })
+    }
+
+    fn iterate(
+        &self,
+        owner: Option<&mut Driver>,
+        b: &[f64],
+        orientation: Orientation,
+        cancel: &CancelToken,
+    ) -> Result<BlockSolution, Error> {
+        if b.is_empty() {
+            return Ok(BlockSolution::default());
+        }
+        check_finite(SystemField::B, b, self.view().field()).map_err(Diagnosis::System)?;
+        iteration::solve(self.view(), self.max_memory_bytes, owner, b, orientation, cancel)
+    }
+
+    pub fn check_lengths(&self, b_len: usize, x_len: usize) -> Result<(), Error> {
+        let matrix = self.view();
+        let [b_len, x_len] = [b_len, x_len].map(|len| len / matrix.field().parts());
+        let expected = match b_len.is_multiple_of(matrix.order()) {
+            true if b_len == x_len => return Ok(()),
+            true => format!("{x_len} values (`b` and `x` must have the same length)"),
+            false => {
+                format!("a multiple of {} values (one per row and right-hand side)", matrix.order())
+            }
+        };
+        let error = SystemError::new(SystemField::B, expected, b_len.to_string());
+        Err(Diagnosis::System(vec![error]).into())
+    }
+}
+
+impl Inverse {
+    fn new(
+        matrix: MatrixView,
+        earlier: Option<Arc<Factor>>,
+        max_memory_bytes: u64,
+        workspace: &mut FactorWorkspace,
+        cancel: &CancelToken,
+    ) -> Self {
+        if matrix.order() == 0 {
+            return Self::Iterative;
+        }
+        let earlier = earlier.filter(|factor| !factor.is_worth_restarting(matrix.nonzeros()));
+        let mut shared = earlier.unwrap_or_default();
+        let factor = Arc::make_mut(&mut shared);
+        factor.options = factor_options(max_memory_bytes);
+        factor.invalidate();
+        match factor.complete(matrix, workspace, cancel) {
+            Ok(_) => Self::Direct(Factors::new(shared)),
+            Err(FactorError::OutOfMemory { .. }) => Self::Iterative,
+            Err(FactorError::Cancelled) => {
+                let message = "the factorization was cancelled".to_owned();
+                let hint = "reset the token, and factorize or refactorize again".to_owned();
+                Self::Failed(
+                    shared,
+                    Error::from(Diagnosis::Cancelled).reworded(message, Some(hint)),
+                )
+            }
+            Err(error) => Self::Failed(shared, error.into()),
+        }
+    }
+}
+
+/// Computes the value outside the lock, for which a process forked meanwhile would wait forever.
+fn get_or_compute<T>(cell: &OnceLock<T>, compute: impl FnOnce() -> T) -> &T {
+    cell.get().unwrap_or_else(|| {
+        let value = compute();
+        cell.get_or_init(|| value)
+    })
+}
+
+/// A solve for any number of right-hand sides, block by block.
+struct Columns<'a> {
+    factors: &'a Factors,
+    options: SolveOptions,
+    workspace: &'a mut SolveWorkspace,
+    cancel: &'a CancelToken,
+    /// The solution to which the bounds are appended, if they are wanted.
+    bounds: Option<(&'a Bounds, &'a mut BlockSolution)>,
+}
+
+impl Columns<'_> {
+    /// Writes the solutions to `x`, and returns the worst values of their checks.
+    fn solve(&mut self, matrix: MatrixView, b: &[f64], x: &mut [f64]) -> Result<Check, Error> {
+        let n = matrix.real_order();
+        let mut worst = Check::default();
+        // One unknown of a full block fills a cache line.
+        let block_len = BLOCK_WIDTH / matrix.field().parts() * n;
+        for (columns, x) in b.chunks(block_len).zip(x.chunks_mut(block_len)) {
+            match columns.len() / n {
+                _ if self.cancel.is_cancelled() => return Err(Diagnosis::Cancelled.into()),
+                1 => self.solve_block::<1>(matrix, columns, x, &mut worst)?,
+                2 => self.solve_block::<2>(matrix, columns, x, &mut worst)?,
+                3 | 4 => self.solve_block::<4>(matrix, columns, x, &mut worst)?,
+                _ => self.solve_block::<BLOCK_WIDTH>(matrix, columns, x, &mut worst)?,
+            }
+            if worst.backward_error.is_infinite() {
+                // An entry of `b` that is not finite always gets here, so a valid `b` needs no pass.
+                check_finite(SystemField::B, b, matrix.field()).map_err(Diagnosis::System)?;
+                let method = MethodName::Direct;
+                let quantity = "the reciprocal of an entry of x";
+                let overflow = StopReason::Breakdown { method, iteration: 1, quantity };
+                return Err(Diagnosis::Stopped(overflow).into());
+            }
+        }
+        Ok(worst)
+    }
+
+    /// Solves for up to `K` columns.
+    fn solve_block<const K: usize>(
+        &mut self,
+        matrix: MatrixView,
+        b: &[f64],
+        x: &mut [f64],
+        worst: &mut Check,
+    ) -> Result<(), FactorError> {
+        let n = matrix.real_order();
+        let count = b.len() / n;
+        // Spare lanes repeat the last column.
+        let b = std::array::from_fn(|lane| &b[lane.min(count - 1) * n..][..n]);
+        let block = Block::<K> { matrix, orientation: self.options.orientation, b };
+        let bounds = self.bounds.as_ref().map(|(bounds, _)| *bounds);
+        let mut measured = [(0.0, ErrorBound::NONE); K];
+        let accept = |solved: &Solved<K>, is_better: [bool; K]| {
+            let new = bounds.map_or(measured, |bounds| bounds.measure(solved));
+            for (lane, column) in x.chunks_mut(n).enumerate().filter(|(lane, _)| is_better[*lane]) {
+                column.iter_mut().zip(solved.x).for_each(|(entry, row)| *entry = row[lane]);
+                measured[lane] = new[lane];
+            }
+        };
+        let checks =
+            self.factors.solve(block, self.options.refine, self.workspace, self.cancel, accept)?;
+        for (check, (residual_norm, bound)) in checks.into_iter().zip(measured).take(count) {
+            worst.backward_error = worst.backward_error.max(check.backward_error);
+            worst.refinements = worst.refinements.max(check.refinements);
+            if let Some((_, solution)) = &mut self.bounds {
+                solution.residual_norms.push(residual_norm);
+                solution.error_bounds.push(bound);
+            }
+        }
+        Ok(())
+    }
+}
