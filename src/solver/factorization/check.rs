@@ -61,7 +61,7 @@ impl Check {
     }
 }
 
-impl<const K: usize> Block<'_, K> {
+impl<'a, const K: usize> Block<'a, K> {
     /// Solves with `factor`. Each column's result is independent of the other columns.
     pub fn solve<'w>(
         self,
@@ -101,7 +101,10 @@ impl<const K: usize> Block<'_, K> {
                 let is_progress = |lane: usize, check: Check| {
                     has_stalled[lane] && check.has_halved(&checks[lane])
                 };
-                let last = self.check_stalled(x, is_progress, denoised, residual, rows, scratch);
+                // Partial pivoting can lose tiny unknowns that static pivots preserve.
+                let negligible = if factor.is_pivoted() { 0.0 } else { f64::EPSILON };
+                let scale = self.stalled_scale(x, negligible, rows);
+                let last = self.check_stalled(x, is_progress, denoised, residual, scratch, scale);
                 (0..K).filter(|&lane| has_stalled[lane]).for_each(|lane| next[lane] = last[lane]);
             }
             for lane in 0..K {
@@ -167,13 +170,39 @@ impl<const K: usize> Block<'_, K> {
         )
     }
 
-    /// Checks again when the refinement of some columns has stalled. There are three kinds of rows whose
-    /// error no pivots reduce:
-    /// - The residual of a long row has a rounding error of up to ε per entry, which is allowed.
+    /// Returns the scale of each row for a refinement that has stalled. It allows for errors that no
+    /// pivots reduce:
+    /// - The residual of a long row has a rounding error of up to ε per entry.
     /// - Where `bᵢ` is 0, a solution can decay far below the rounding errors of its largest entry. The
-    ///   scale of such a row is therefore increased by `ε ‖aᵢ‖₁ ‖x‖∞`.
-    /// - If `bᵢ` and all unknowns of a row are 0, their rounding noise has an error of 1, however small
-    ///   it is. A column of `x` is therefore replaced by that of `denoised`, if that `is_progress`.
+    ///   scale of such a row grows by `negligible · ‖aᵢ‖₁ ‖x‖∞`.
+    #[cold]
+    fn stalled_scale<'w>(
+        self,
+        x: &[[f64; K]],
+        negligible: f64,
+        row_measures: &'w mut [f64],
+    ) -> impl Fn(&RowResidual<K>) -> [f64; K] + Copy + use<'a, 'w, K> {
+        let (lengths, norms) = row_measures.split_at_mut(x.len());
+        self.matrix.row_norms(self.orientation, norms);
+        lengths.fill(0.0);
+        self.matrix.for_each_entry(self.orientation, |row, _, _| lengths[row] += 1.0);
+        let (lengths, norms) = (&*lengths, &*norms);
+        let noise = column_maxima(x).map(|maximum| negligible * maximum);
+        let parts = self.matrix.field().parts();
+        move |&RowResidual { row, size, .. }| {
+            let allowance = larger(1.0, lengths[row] * (f64::EPSILON / MAX_BACKWARD_ERROR));
+            std::array::from_fn(|lane| {
+                let b = &self.b[lane][row - row % parts..][..parts];
+                let is_homogeneous = b.iter().all(|&part| part == 0.0);
+                allowance * size[lane] + if is_homogeneous { norms[row] * noise[lane] } else { 0.0 }
+            })
+        }
+    }
+
+    /// Checks again, with another `scale`, when the refinement of some columns has stalled.
+    ///
+    /// If `bᵢ` and all unknowns of a row are 0, their rounding noise has an error of 1, however small it
+    /// is. A column of `x` is therefore replaced by that of `denoised`, if that `is_progress`.
     #[cold]
     fn check_stalled(
         self,
@@ -181,23 +210,9 @@ impl<const K: usize> Block<'_, K> {
         is_progress: impl Fn(usize, Check) -> bool,
         denoised: &[[f64; K]],
         residual: &mut [[f64; K]],
-        row_measures: &mut [f64],
         scratch: &mut Vec<f64>,
+        scale: impl Fn(&RowResidual<K>) -> [f64; K] + Copy,
     ) -> [Check; K] {
-        let (lengths, norms) = row_measures.split_at_mut(x.len());
-        self.matrix.row_norms(self.orientation, norms);
-        lengths.fill(0.0);
-        self.matrix.for_each_entry(self.orientation, |row, _, _| lengths[row] += 1.0);
-        let noise = column_maxima(x).map(|maximum| f64::EPSILON * maximum);
-        let parts = self.matrix.field().parts();
-        let scale = |&RowResidual { row, size, .. }: &RowResidual<K>| {
-            let allowance = larger(1.0, lengths[row] * (f64::EPSILON / MAX_BACKWARD_ERROR));
-            std::array::from_fn(|lane| {
-                let b = &self.b[lane][row - row % parts..][..parts];
-                let is_homogeneous = b.iter().all(|&part| part == 0.0);
-                allowance * size[lane] + if is_homogeneous { norms[row] * noise[lane] } else { 0.0 }
-            })
-        };
         let checks = self.check(denoised, residual, scratch, scale);
         for lane in (0..K).filter(|&lane| is_progress(lane, checks[lane])) {
             x.iter_mut().zip(denoised).for_each(|(x, denoised)| x[lane] = denoised[lane]);
