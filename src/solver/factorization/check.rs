@@ -9,7 +9,7 @@ use super::options::Refine;
 use crate::factor::{Factor, Refinement, RefinementWorkspace};
 use crate::sparse::kernel::lanes::aligned_block;
 use crate::sparse::kernel::{self, larger};
-use crate::sparse::view::{MatrixView, RowResidual, UNDERFLOW, gather};
+use crate::sparse::view::{MatrixView, UNDERFLOW, gather};
 use crate::types::orientation::Orientation;
 
 /// The backward error at which a solution is accepted.
@@ -24,7 +24,7 @@ pub(super) struct SolveWorkspace {
     x: Vec<f64>,
     refinement: RefinementWorkspace,
     denoised: Vec<f64>,
-    row_measures: Vec<f64>,
+    row_lengths: Vec<f64>,
 }
 
 /// `K` right-hand sides of `A x = b` or `Aᴴ x = b`.
@@ -61,7 +61,7 @@ impl Check {
     }
 }
 
-impl<'a, const K: usize> Block<'a, K> {
+impl<const K: usize> Block<'_, K> {
     /// Solves with `factor`. Each column's result is independent of the other columns.
     pub fn solve<'w>(
         self,
@@ -84,27 +84,23 @@ impl<'a, const K: usize> Block<'a, K> {
 
         let RefinementWorkspace { correction, scratch } = &mut workspace.refinement;
         let residual = aligned_block::<K>(correction, n);
-        let mut checks = self.check(x, residual, scratch, |row| row.size);
+        let mut checks = self.check(x, residual, scratch, |_| 1.0);
         let mut is_active =
             checks.map(|check| !check.has_passed() && check.backward_error.is_finite());
         while is_active.contains(&true) {
             factor.solve_with(residual, self.orientation, scratch);
             let denoised = aligned_block::<K>(&mut workspace.denoised, n);
             correct(x, residual, is_active, denoised);
-            let mut next = self.check(x, residual, scratch, |row| row.size);
+            let mut next = self.check(x, residual, scratch, |_| 1.0);
             let has_stalled: [bool; K] = std::array::from_fn(|lane| {
                 is_active[lane] && !next[lane].has_passed() && !next[lane].has_halved(&checks[lane])
             });
             if has_stalled.contains(&true) {
-                let rows =
-                    aligned_block::<1>(&mut workspace.row_measures, 2 * n).as_flattened_mut();
+                let lengths = aligned_block::<1>(&mut workspace.row_lengths, n).as_flattened_mut();
                 let is_progress = |lane: usize, check: Check| {
                     has_stalled[lane] && check.has_halved(&checks[lane])
                 };
-                // Partial pivoting can lose tiny unknowns that static pivots preserve.
-                let negligible = if factor.is_pivoted() { 0.0 } else { f64::EPSILON };
-                let scale = self.stalled_scale(x, negligible, rows);
-                let last = self.check_stalled(x, is_progress, denoised, residual, scratch, scale);
+                let last = self.check_stalled(x, is_progress, denoised, residual, lengths, scratch);
                 (0..K).filter(|&lane| has_stalled[lane]).for_each(|lane| next[lane] = last[lane]);
             }
             for lane in 0..K {
@@ -132,13 +128,13 @@ impl<'a, const K: usize> Block<'a, K> {
         states.map(|state| state.count - 1)
     }
 
-    /// Writes the residuals of `x`, and compares each with the `scale` of its row.
+    /// Writes the residuals of `x`, and divides the error of each row by its `allowance`.
     fn check(
         self,
         x: &[[f64; K]],
         residual: &mut [[f64; K]],
         scratch: &mut Vec<f64>,
-        scale: impl Fn(&RowResidual<K>) -> [f64; K],
+        allowance: impl Fn(usize) -> f64,
     ) -> [Check; K] {
         kernel::vectorized(
             #[inline(always)]
@@ -154,9 +150,10 @@ impl<'a, const K: usize> Block<'a, K> {
                     #[inline(always)]
                     |row| {
                         residual[row.row] = row.residual;
-                        let scale = scale(&row);
+                        let allowance = allowance(row.row);
                         for lane in 0..K {
-                            let error = row.residual[lane].abs() / (scale[lane] + UNDERFLOW);
+                            let size = allowance * row.size[lane] + UNDERFLOW;
+                            let error = row.residual[lane].abs() / size;
                             errors[lane] = larger(errors[lane], error);
                             sums[lane] += error;
                         }
@@ -170,39 +167,11 @@ impl<'a, const K: usize> Block<'a, K> {
         )
     }
 
-    /// Returns the scale of each row for a refinement that has stalled. It allows for errors that no
-    /// pivots reduce:
-    /// - The residual of a long row has a rounding error of up to ε per entry.
-    /// - Where `bᵢ` is 0, a solution can decay far below the rounding errors of its largest entry. The
-    ///   scale of such a row grows by `negligible · ‖aᵢ‖₁ ‖x‖∞`.
-    #[cold]
-    fn stalled_scale<'w>(
-        self,
-        x: &[[f64; K]],
-        negligible: f64,
-        row_measures: &'w mut [f64],
-    ) -> impl Fn(&RowResidual<K>) -> [f64; K] + Copy + use<'a, 'w, K> {
-        let (lengths, norms) = row_measures.split_at_mut(x.len());
-        self.matrix.row_norms(self.orientation, norms);
-        lengths.fill(0.0);
-        self.matrix.for_each_entry(self.orientation, |row, _, _| lengths[row] += 1.0);
-        let (lengths, norms) = (&*lengths, &*norms);
-        let noise = column_maxima(x).map(|maximum| negligible * maximum);
-        let parts = self.matrix.field().parts();
-        move |&RowResidual { row, size, .. }| {
-            let allowance = larger(1.0, lengths[row] * (f64::EPSILON / MAX_BACKWARD_ERROR));
-            std::array::from_fn(|lane| {
-                let b = &self.b[lane][row - row % parts..][..parts];
-                let is_homogeneous = b.iter().all(|&part| part == 0.0);
-                allowance * size[lane] + if is_homogeneous { norms[row] * noise[lane] } else { 0.0 }
-            })
-        }
-    }
-
-    /// Checks again, with another `scale`, when the refinement of some columns has stalled.
-    ///
-    /// If `bᵢ` and all unknowns of a row are 0, their rounding noise has an error of 1, however small it
-    /// is. A column of `x` is therefore replaced by that of `denoised`, if that `is_progress`.
+    /// Checks again when the refinement of some columns has stalled. There are two kinds of rows whose
+    /// error no pivots reduce:
+    /// - The residual of a long row has a rounding error of up to ε per entry, which is allowed.
+    /// - If `bᵢ` and all unknowns of a row are 0, their rounding noise has an error of 1, however small
+    ///   it is. A column of `x` is therefore replaced by that of `denoised`, if that `is_progress`.
     #[cold]
     fn check_stalled(
         self,
@@ -210,14 +179,18 @@ impl<'a, const K: usize> Block<'a, K> {
         is_progress: impl Fn(usize, Check) -> bool,
         denoised: &[[f64; K]],
         residual: &mut [[f64; K]],
+        lengths: &mut [f64],
         scratch: &mut Vec<f64>,
-        scale: impl Fn(&RowResidual<K>) -> [f64; K] + Copy,
     ) -> [Check; K] {
-        let checks = self.check(denoised, residual, scratch, scale);
+        lengths.fill(0.0);
+        self.matrix.for_each_entry(self.orientation, |row, _, _| lengths[row] += 1.0);
+        let allowance =
+            |row: usize| larger(1.0, lengths[row] * (f64::EPSILON / MAX_BACKWARD_ERROR));
+        let checks = self.check(denoised, residual, scratch, allowance);
         for lane in (0..K).filter(|&lane| is_progress(lane, checks[lane])) {
             x.iter_mut().zip(denoised).for_each(|(x, denoised)| x[lane] = denoised[lane]);
         }
-        self.check(x, residual, scratch, scale)
+        self.check(x, residual, scratch, allowance)
     }
 }
 
