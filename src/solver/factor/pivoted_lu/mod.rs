@@ -214,7 +214,7 @@ impl PivotedLu {
         *self = self.without_values();
     }
 
-    /// Computes the factor, which may take up to `max_bytes` in all. Frees it on failure.
+    /// Computes the factor, which may use at most `max_bytes`. Frees it on failure.
     pub fn factorize(
         &mut self,
         matrix: MatrixView,
