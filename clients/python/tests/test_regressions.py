@@ -259,3 +259,21 @@ def test_the_bound_grows_when_an_update_makes_the_matrix_nearly_singular(backend
         system.update(A, A @ (x + 1))
         result = interfaces.read(system)
     assert np.abs(result.x - linalg.spsolve(A.tocsc(), A @ (x + 1))).max() <= 10 * result.bound + 1e-6
+
+
+@pytest.mark.parametrize("detuning", [-2.0, 1.5, 2.0])
+def test_a_solution_that_decays_by_dozens_of_digits_is_not_left_to_scipy(detuning: float) -> None:
+    # The steady state of a driven, damped cavity with an atom. Its many-photon states are nearly empty.
+    a = sparse.kron(sparse.diags_array(np.sqrt(np.arange(1, 30)), offsets=1), sparse.eye_array(2))
+    atom = sparse.kron(sparse.eye_array(30), sparse.eye_array(2, k=1))
+    one, jumps = sparse.eye_array(60), [0.6 * a, 0.3 * atom]
+    H = detuning * (a.T @ a + atom.T @ atom) + a.T @ atom + atom.T @ a + 0.6 * (a + a.T)
+    H = H - 0.5j * sum(jump.T @ jump for jump in jumps)
+    liouvillian = 1j * (sparse.kron(one, H.conj()) - sparse.kron(H, one)) + sum(sparse.kron(c, c) for c in jumps)
+    b = np.eye(1, 3600, dtype=complex).ravel()
+    A = sparse.csc_array(liouvillian + sparse.csr_array(b[:, None]) @ one.reshape(1, -1))
+    expected = linalg.spsolve(A, b)
+    with weir.patch_scipy() as patch:
+        x = linalg.spsolve(A, b)
+    assert "scipy" not in patch.sites[0].methods
+    assert np.abs(x - expected).max() <= 1e-13

@@ -8,6 +8,7 @@
 use super::options::Refine;
 use crate::factor::{Factor, Refinement, RefinementWorkspace};
 use crate::sparse::kernel::lanes::aligned_block;
+use crate::sparse::kernel::simd::array;
 use crate::sparse::kernel::{self, larger};
 use crate::sparse::view::{MatrixView, UNDERFLOW, gather};
 use crate::types::orientation::Orientation;
@@ -18,13 +19,15 @@ pub(super) const MAX_BACKWARD_ERROR: f64 = 1e-14;
 /// An unknown may be rounding noise if a correction has changed it by more than this fraction.
 const NOISE_FRACTION: f64 = 1e-6;
 
+/// Halving an error of 1 this many times reaches the limit.
+const MAX_REFINEMENTS: u32 = 47;
+
 /// The buffers of a solve, which a later one can reuse.
 #[derive(Debug, Default)]
 pub(super) struct SolveWorkspace {
     x: Vec<f64>,
     refinement: RefinementWorkspace,
-    denoised: Vec<f64>,
-    row_lengths: Vec<f64>,
+    refiner: RefinerWorkspace,
 }
 
 /// `K` right-hand sides of `A x = b` or `Aᴴ x = b`.
@@ -56,6 +59,10 @@ impl Check {
         self.backward_error <= MAX_BACKWARD_ERROR
     }
 
+    fn needs_refinement(&self) -> bool {
+        !self.has_passed() && self.backward_error.is_finite()
+    }
+
     fn has_halved(&self, previous: &Self) -> bool {
         self.backward_error < 0.5 * previous.backward_error
     }
@@ -85,32 +92,9 @@ impl<const K: usize> Block<'_, K> {
         let RefinementWorkspace { correction, scratch } = &mut workspace.refinement;
         let residual = aligned_block::<K>(correction, n);
         let mut checks = self.check(x, residual, scratch, |_| 1.0);
-        let mut is_active =
-            checks.map(|check| !check.has_passed() && check.backward_error.is_finite());
-        while is_active.contains(&true) {
-            factor.solve_with(residual, self.orientation, scratch);
-            let denoised = aligned_block::<K>(&mut workspace.denoised, n);
-            correct(x, residual, is_active, denoised);
-            let mut next = self.check(x, residual, scratch, |_| 1.0);
-            let has_stalled: [bool; K] = std::array::from_fn(|lane| {
-                is_active[lane] && !next[lane].has_passed() && !next[lane].has_halved(&checks[lane])
-            });
-            if has_stalled.contains(&true) {
-                let lengths = aligned_block::<1>(&mut workspace.row_lengths, n).as_flattened_mut();
-                let is_progress = |lane: usize, check: Check| {
-                    has_stalled[lane] && check.has_halved(&checks[lane])
-                };
-                let last = self.check_stalled(x, is_progress, denoised, residual, lengths, scratch);
-                (0..K).filter(|&lane| has_stalled[lane]).for_each(|lane| next[lane] = last[lane]);
-            }
-            for lane in 0..K {
-                if is_active[lane] {
-                    is_active[lane] =
-                        next[lane].has_halved(&checks[lane]) && !next[lane].has_passed();
-                    checks[lane] =
-                        Check { refinements: checks[lane].refinements + 1, ..next[lane] };
-                }
-            }
+        if checks.iter().any(Check::needs_refinement) {
+            let mut refiner = Refiner { block: self, x, residual, scratch };
+            checks = refiner.run(factor, checks, &mut workspace.refiner);
         }
         (0..K).for_each(|lane| checks[lane].refinements += extra_steps[lane]);
         Solved { x, residual, checks }
@@ -126,6 +110,17 @@ impl<const K: usize> Block<'_, K> {
         let mut states = column_maxima(x).map(Refinement::after_solve);
         factor.refine((self.matrix, self.orientation), self.b, x, &mut states, u32::MAX, workspace);
         states.map(|state| state.count - 1)
+    }
+
+    /// Fills empty `allowances` with the multiple of the limit that each row may keep if refinement
+    /// stalls. The residual of a long row has a rounding error of up to ε per entry.
+    fn find_allowances(self, allowances: &mut Vec<f64>) {
+        if allowances.is_empty() {
+            allowances.resize(self.matrix.real_order(), 0.0);
+            let per_entry = f64::EPSILON / MAX_BACKWARD_ERROR;
+            self.matrix.for_each_entry(self.orientation, |row, _, _| allowances[row] += per_entry);
+            allowances.iter_mut().for_each(|allowance| *allowance = larger(1.0, *allowance));
+        }
     }
 
     /// Writes the residuals of `x`, and divides the error of each row by its `allowance`.
@@ -166,31 +161,106 @@ impl<const K: usize> Block<'_, K> {
             },
         )
     }
+}
 
-    /// Checks again when the refinement of some columns has stalled. There are two kinds of rows whose
-    /// error no pivots reduce:
-    /// - The residual of a long row has a rounding error of up to ε per entry, which is allowed.
-    /// - If `bᵢ` and all unknowns of a row are 0, their rounding noise has an error of 1, however small
-    ///   it is. A column of `x` is therefore replaced by that of `denoised`, if that `is_progress`.
-    #[cold]
-    fn check_stalled(
-        self,
-        x: &mut [[f64; K]],
-        is_progress: impl Fn(usize, Check) -> bool,
-        denoised: &[[f64; K]],
-        residual: &mut [[f64; K]],
-        lengths: &mut [f64],
-        scratch: &mut Vec<f64>,
+/// The buffers of a [`Refiner`].
+#[derive(Debug, Default)]
+struct RefinerWorkspace {
+    steps: Vec<f64>,
+    denoised: Vec<f64>,
+    allowances: Vec<f64>,
+}
+
+/// The refinement in working precision of the solutions `x`, which have this `residual`.
+struct Refiner<'a, const K: usize> {
+    block: Block<'a, K>,
+    x: &'a mut [[f64; K]],
+    residual: &'a mut [[f64; K]],
+    scratch: &'a mut Vec<f64>,
+}
+
+impl<const K: usize> Refiner<'_, K> {
+    /// Refines each column until it passes or stops improving, and returns the last checks.
+    fn run(
+        &mut self,
+        factor: &Factor,
+        mut checks: [Check; K],
+        workspace: &mut RefinerWorkspace,
     ) -> [Check; K] {
-        lengths.fill(0.0);
-        self.matrix.for_each_entry(self.orientation, |row, _, _| lengths[row] += 1.0);
-        let allowance =
-            |row: usize| larger(1.0, lengths[row] * (f64::EPSILON / MAX_BACKWARD_ERROR));
-        let checks = self.check(denoised, residual, scratch, allowance);
-        for lane in (0..K).filter(|&lane| is_progress(lane, checks[lane])) {
-            x.iter_mut().zip(denoised).for_each(|(x, denoised)| x[lane] = denoised[lane]);
+        let steps = aligned_block::<K>(&mut workspace.steps, self.x.len());
+        let denoised = aligned_block::<K>(&mut workspace.denoised, self.x.len());
+        let allowances = &mut workspace.allowances;
+        allowances.clear();
+        steps.copy_from_slice(self.residual);
+        let mut is_active = checks.each_ref().map(Check::needs_refinement);
+        for refinements in 1..=MAX_REFINEMENTS {
+            let corrected = column_maxima(steps);
+            factor.solve_with(steps, self.block.orientation, self.scratch);
+            correct(self.x, steps, is_active, denoised);
+            let mut next = self.block.check(self.x, self.residual, self.scratch, |_| 1.0);
+            let mut remaining = [0.0; K];
+            if (0..K).any(|lane| is_active[lane] && !next[lane].has_passed()) {
+                self.block.find_allowances(allowances);
+                let has_stalled = std::array::from_fn(|lane| {
+                    is_active[lane]
+                        && !next[lane].has_passed()
+                        && !next[lane].has_halved(&checks[lane])
+                });
+                self.check_stalled(has_stalled, &checks, &mut next, denoised, allowances);
+                self.find_significant_residuals(allowances, steps);
+                remaining = column_maxima(steps);
+            }
+            for lane in 0..K {
+                if is_active[lane] {
+                    // Rows that are far smaller than the others improve only after those.
+                    let is_improving = next[lane].has_halved(&checks[lane])
+                        || remaining[lane] < NOISE_FRACTION * corrected[lane];
+                    is_active[lane] = is_improving && next[lane].needs_refinement();
+                    checks[lane] = Check { refinements, ..next[lane] };
+                }
+            }
+            if !is_active.contains(&true) {
+                break;
+            }
         }
-        self.check(x, residual, scratch, allowance)
+        checks
+    }
+
+    /// Repeats the `next` checks of the columns that have stalled, with the `allowances`.
+    ///
+    /// If `bᵢ` and all unknowns of a row are 0, their rounding noise has an error of 1, however small it
+    /// is. A column of `x` is therefore replaced by that of `denoised`, if that halves its error.
+    fn check_stalled(
+        &mut self,
+        has_stalled: [bool; K],
+        previous: &[Check; K],
+        next: &mut [Check; K],
+        denoised: &[[f64; K]],
+        allowances: &[f64],
+    ) {
+        if !has_stalled.contains(&true) {
+            return;
+        }
+        let stalled = || (0..K).filter(|&lane| has_stalled[lane]);
+        let checks = self.block.check(denoised, self.residual, self.scratch, |row| allowances[row]);
+        for lane in stalled().filter(|&lane| checks[lane].has_halved(&previous[lane])) {
+            self.x.iter_mut().zip(denoised).for_each(|(x, denoised)| x[lane] = denoised[lane]);
+        }
+        let checks = self.block.check(self.x, self.residual, self.scratch, |row| allowances[row]);
+        stalled().for_each(|lane| next[lane] = checks[lane]);
+    }
+
+    /// Writes the residuals, but 0 in the rows that pass easily. Those have only rounding errors, and
+    /// correcting them would add noise to unknowns that are smaller by 16 digits or more.
+    fn find_significant_residuals(&mut self, allowances: &[f64], residuals: &mut [[f64; K]]) {
+        let Block { matrix, orientation, b } = self.block;
+        matrix.for_each_residual(orientation, b, self.x, self.scratch, |row| {
+            let limit = 0.5 * MAX_BACKWARD_ERROR * allowances[row.row];
+            residuals[row.row] = array!(lane < K => {
+                let is_significant = row.residual[lane].abs() > limit * row.size[lane];
+                if is_significant { row.residual[lane] } else { 0.0 }
+            });
+        });
     }
 }
 

@@ -157,6 +157,25 @@ fn unknowns_that_are_zero_need_no_new_pivots() {
     assert_eq!(lu.memory_bytes(), one_factor);
 }
 
+#[test]
+fn probabilities_that_decay_by_hundreds_of_digits_need_no_new_pivots() {
+    // The stationary distribution of a queue. One balance equation is replaced by the sum.
+    let n = 200;
+    for (load, replaced) in [(0.5, 0), (0.3, n - 1), (0.1, n / 2), (0.1, n - 1), (0.05, 0)] {
+        let moves = (1..n).flat_map(|state| [(state - 1, state, load), (state, state - 1, 1.0)]);
+        let balances = moves.flat_map(|(from, to, rate)| [(to, from, rate), (from, from, -rate)]);
+        let sum = (0..n).map(|state| (replaced, state, 1.0));
+        let a = Matrix::from_triplets(n, balances.filter(|entry| entry.0 != replaced).chain(sum));
+        let lu = Factorization::new(a).unwrap();
+        let one_factor = lu.memory_bytes();
+        let mut x = vec![0.0; n];
+        x[replaced] = 1.0;
+        lu.solve_in_place(&mut x).unwrap();
+        assert!((x[0] - (1.0 - load)).abs() < 1e-12, "load {load}: {}", x[0]);
+        assert_eq!(lu.memory_bytes(), one_factor, "load {load}, row {replaced}");
+    }
+}
+
 /// Returns the square of the second difference on `n` points, plus `shift` times the identity.
 fn beam(n: usize, shift: f64) -> Problem<f64> {
     let positions =
