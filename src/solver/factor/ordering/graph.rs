@@ -55,23 +55,6 @@ impl Graph {
         Self::from_edges(rows.count(), rows.indices, rows.entry_rows())
     }
 
-    /// Returns the edges that lead to a node with a higher number.
-    pub fn upper_triangle(&self) -> Self {
-        let mut pointers = vec![0; self.pointers.len()];
-        let mut neighbors = vec![0; self.neighbors.len() + 1];
-        let mut count = 0;
-        for (&col, row) in self.neighbors.iter().zip(self.lists().entry_rows()) {
-            // There is no branch, because it would be mispredicted.
-            neighbors[count] = col;
-            count += usize::from(col > row);
-            pointers[row as usize + 1] = count as u32;
-        }
-        (1..pointers.len())
-            .for_each(|node| pointers[node] = pointers[node].max(pointers[node - 1]));
-        neighbors.truncate(count);
-        Self { pointers, neighbors }
-    }
-
     /// Merges the sorted lists of two patterns, without the edges between different `stages`.
     pub fn union(first: Adjacency, second: Adjacency, stages: &[u32]) -> Self {
         let mut pointers = vec![0; first.count() + 1];

@@ -26,7 +26,7 @@ pub(crate) fn match_rows(rows: Rows, cancel: &CancelToken) -> Option<Vec<u32>> {
     let n = rows.count();
     let mut search = Search {
         rows,
-        prices: vec![0; n],
+        prices: initial_prices(rows),
         col_rows: vec![NONE; n],
         row_entries: vec![NONE; n],
         distances: vec![INFINITE; n],
@@ -37,8 +37,13 @@ pub(crate) fn match_rows(rows: Rows, cancel: &CancelToken) -> Option<Vec<u32>> {
     };
     let mut unmatched = vec![];
     for row in 0..n as u32 {
-        // Ties favor the diagonal, which preserves a symmetric pattern.
-        let key = |&entry: &u32| (search.cost(entry), search.col(entry) != row as usize);
+        // Ties favor a free column, and then the diagonal, which preserves a symmetric pattern.
+        let key = |&entry: &u32| {
+            let col = search.col(entry);
+            4 * search.cost(entry)
+                + 2 * i64::from(search.col_rows[col] != NONE)
+                + i64::from(col != row as usize)
+        };
         let entry = search.entries(row).min_by_key(key)?;
         match search.col_rows[search.col(entry)] {
             NONE => search.assign(row, entry),
@@ -49,6 +54,25 @@ pub(crate) fn match_rows(rows: Rows, cancel: &CancelToken) -> Option<Vec<u32>> {
         search.augment(row).filter(|()| !cancel.is_cancelled())?;
     }
     Some(search.col_rows)
+}
+
+/// Returns prices at which every column is the cheapest of some row, so that few rows need a search.
+fn initial_prices(rows: Rows) -> Vec<i64> {
+    let mut prices = vec![-logarithm(f64::INFINITY); rows.count()];
+    for row in 0..rows.count() {
+        let (cols, values) = rows.row(row);
+        let largest = values.iter().copied().map(logarithm).max().unwrap_or(0);
+        for (&col, &value) in cols.iter().zip(values) {
+            prices[col as usize] = prices[col as usize].max(logarithm(value) - largest);
+        }
+    }
+    prices
+}
+
+/// Approximates `16 log₂ |value|`, plus a constant, by the leading bits of the float. Integers keep the
+/// search free of rounding errors.
+fn logarithm(value: f64) -> i64 {
+    (value.abs().to_bits() >> 48) as i64
 }
 
 /// Invariant: the matched entry of a row has the lowest [cost](Self::cost) in that row.
@@ -78,11 +102,9 @@ impl<'a> Search<'a> {
         self.rows.indices()[entry as usize] as usize
     }
 
-    /// Returns the price of the column less `log |a|`. The leading bits of a float approximate its
-    /// logarithm, and integers keep the search free of rounding errors.
+    /// Returns the price of the column less `log |a|`.
     fn cost(&self, entry: u32) -> i64 {
-        self.prices[self.col(entry)]
-            - (self.rows.values()[entry as usize].abs().to_bits() >> 48) as i64
+        self.prices[self.col(entry)] - logarithm(self.rows.values()[entry as usize])
     }
 
     fn assign(&mut self, row: u32, entry: u32) {

@@ -11,6 +11,7 @@ mod dissection;
 mod elimination_tree;
 mod graph;
 mod groups;
+mod leaves;
 mod matching;
 mod pattern;
 mod triangular;
@@ -35,6 +36,10 @@ const MAX_NETWORK_OPERATIONS: f64 = 10.0;
 /// for a live system. It costs about 2,000, and on 2D meshes saves half of the operations and a sixth
 /// of every solve.
 const DISSECTION_FLOPS: [f64; 2] = [4_000.0, 500.0];
+
+/// Minimum degree sets aside the nodes with more than this multiple of √n neighbors, whose lists it
+/// would scan at most steps. With the usual 10, it took half of a whole solve on some economic models.
+const DENSE_DEGREE: f64 = 5.0;
 
 /// The explicit zeros that a supernode may have: this number plus this fraction of its entries.
 /// Solves on 2D meshes are fastest for 8 to 20.
@@ -95,8 +100,7 @@ impl Ordering {
             true => ((0..stages.len() as u32).collect(), 0.0),
             false => {
                 check_size(graph.lists())?;
-                // Minimum degree adds the transpose, which is fastest if the two do not overlap.
-                minimum_degree(graph.upper_triangle().lists())?
+                leaves_first(graph.lists())?
             }
         };
         let arrange = |order: Vec<u32>| postorder(&graph, &sort_by_keys(&order, &stages));
@@ -197,10 +201,19 @@ fn symmetrize(rows: Adjacency, sorted: Option<Adjacency>) -> (Graph, Vec<u32>) {
     (Graph::union(sorted, transposed.lists(), &stages), stages)
 }
 
+/// Works like [`minimum_degree`] on an undirected `graph`, but starts with its trees.
+fn leaves_first(graph: Adjacency) -> Result<(Vec<u32>, f64), FactorError> {
+    let leaves::Split { leaves, core, core_edges } = leaves::split(graph);
+    let (core_order, core_flops) = minimum_degree(core_edges.lists())?;
+    let flops = core_flops + leaves.len() as f64 * Supernode { width: 1, below: 1 }.flops();
+    Ok(([leaves, select(&core, &core_order)].concat(), flops))
+}
+
 /// Orders by approximate minimum degree, with dense rows last (Amestoy, Davis and Duff 1996). Also
 /// returns an estimate of the operations of a symmetric factorization.
 pub(crate) fn minimum_degree(rows: Adjacency) -> Result<(Vec<u32>, f64), FactorError> {
-    let (n, control) = (rows.count(), amd::Control::default());
+    let n = rows.count();
+    let control = amd::Control { dense: DENSE_DEGREE, ..Default::default() };
     let (mut order, mut position) = (vec![0; n], vec![0; n]);
     let mut memory = MemBuffer::new(amd::order_scratch::<u32>(n, rows.indices.len()));
     let count = amd::order(

@@ -194,7 +194,14 @@ impl Pattern {
     /// Returns the index of `node` in the list of `supernode`.
     #[inline(always)]
     pub fn find(&self, supernode: usize, node: u32) -> Option<usize> {
-        self.list(supernode).iter().position(|&it| it == node)
+        let range = self.range(supernode);
+        // Most lists are short. Comparing a fixed number of nodes avoids a mispredicted branch.
+        let head = self.nodes[range.start..].first_chunk::<8>().filter(|_| range.len() <= 8);
+        let Some(head) = head else {
+            return self.list(supernode).iter().position(|&other| other == node);
+        };
+        let matches: u32 = (0..8).map(|index| u32::from(head[index] == node) << index).sum();
+        Some(matches.trailing_zeros() as usize).filter(|&index| index < range.len())
     }
 
     /// Returns the supernodes on the paths from `nodes` to the roots of the elimination tree, in
