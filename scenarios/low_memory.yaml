@@ -3,7 +3,7 @@
 # unaffected.
 name: sessions exceed the memory limit
 time_limit: 60 s
-node: { workers: 1, memory_limit: 1015000 }
+node: { workers: 1, memory_limit: 950000 }
 sessions:
   - name: first
     system: { kind: poisson_2d, side: 40 }

@@ -527,7 +527,7 @@ fn two_factorizations(first_client: &str) -> String {
         "
 name: two factorizations
 time_limit: 1000 s
-node: {{ heavy_workers: 2, memory_limit: 10500000, picoseconds_per_nonzero: 1000000 }}
+node: {{ heavy_workers: 2, memory_limit: 9500000, picoseconds_per_nonzero: 1000000 }}
 sessions:
   - name: first
     system: {{ kind: poisson_2d, side: 120 }}

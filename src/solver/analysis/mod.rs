@@ -29,8 +29,6 @@ use dominance::Connectivity;
 use graph::Digraph;
 use stats::Columns;
 
-pub(crate) use symmetry::looks_symmetric;
-
 /// Largest relative difference between `a_ij` and `a_ji` that is attributed to rounding in the
 /// caller's arithmetic.
 pub const SYMMETRY_ROUNDING: f64 = 1e-12;

@@ -31,6 +31,7 @@ impl LastTest {
     pub fn record(&mut self, kernel: &Kernel, probe: &[f64], condition: Condition) {
         self.condition = Some(condition);
         self.inverses.clear();
+        self.inverses.reserve_exact(probe.len());
         kernel.for_each_inverse_pivot(|inverse| self.inverses.push(inverse.l1_norm()));
         self.probe.clear();
         self.probe.extend_from_slice(probe);

@@ -98,6 +98,7 @@ pub(crate) struct FactorWorkspace {
     fronts: FrontWorkspace,
     panel: PanelWorkspace,
     test: TestWorkspace,
+    cursors: Vec<u32>,
 }
 
 /// How far a factorization has escalated.

@@ -5,7 +5,7 @@ use super::cancellable::{Cancelled, run_cancellable};
 use super::condition::{TestWorkspace, Verdict, random_values};
 use super::fill::FillEstimate;
 use super::pivoted_lu::PivotedLu;
-use super::static_lu::{Plan, StaticLu};
+use super::static_lu::{Plan, StaticLu, is_symmetric};
 use super::{Factor, FactorError, FactorWorkspace, Kernel, KernelError, Level, Pin, null_space};
 use crate::analysis;
 use crate::sparse::real_form::ComplexMatrix;
@@ -140,6 +140,13 @@ impl Factor {
         cancel: &CancelToken,
     ) -> Result<(), KernelError> {
         match self.kernel.as_mut().expect("the ordering comes first") {
+            (Kernel::Static(kernel), _)
+                if self.has_changed
+                    && kernel.has_one_side()
+                    && !is_symmetric(matrix, &mut workspace.cursors) =>
+            {
+                Err(KernelError::Mismatch)
+            }
             (Kernel::Static(kernel), _) => kernel.factorize(matrix, &mut workspace.fronts, cancel),
             (Kernel::Pivoted(kernel), fill) => {
                 let max_bytes = self.options.max_memory_bytes;

@@ -205,7 +205,7 @@ impl Layout {
     }
 
     pub fn has_pattern_of(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.pattern, &other.pattern) || self.pattern.lists() == other.pattern.lists()
+        self.pattern.view().equals(&other.pattern)
     }
 
     /// Returns the matrix with `values`, which are in the caller's order.

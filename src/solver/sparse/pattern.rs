@@ -1,6 +1,7 @@
 //! Sparsity patterns: adjacency lists of any shape, and the validated pattern of a square matrix.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use sprs::CsMatI;
 
@@ -66,6 +67,8 @@ pub(crate) struct SquarePattern<'a> {
     lists: Adjacency<'a>,
     /// `None` for the natural order.
     order: Option<&'a RowOrder>,
+    /// `None` if the arrays cannot be shared.
+    owner: Option<&'a Arc<SparsityPattern>>,
 }
 
 impl<'a> SquarePattern<'a> {
@@ -79,7 +82,7 @@ impl<'a> SquarePattern<'a> {
         assert!(matrix.rows() == matrix.cols(), "the matrix must be square");
         assert!(pointers[0] == 0, "the first row pointer must be 0");
         assert!(pointers[matrix.rows()] as usize == matrix.indices().len());
-        Self { lists: Adjacency { pointers, indices: matrix.indices() }, order: None }
+        Self { lists: Adjacency { pointers, indices: matrix.indices() }, order: None, owner: None }
     }
 
     /// Makes [`for_each_row`](Self::for_each_row) visit the rows in `order`.
@@ -91,6 +94,20 @@ impl<'a> SquarePattern<'a> {
     #[inline(always)]
     pub fn lists(self) -> Adjacency<'a> {
         self.lists
+    }
+
+    /// Returns an owned pattern. It is a copy only if this one is not shared already.
+    pub fn to_shared(self) -> Arc<SparsityPattern> {
+        self.owner.cloned().unwrap_or_else(|| {
+            let pointers = self.lists.pointers.to_vec();
+            let indices = self.lists.indices.to_vec();
+            Arc::new(SparsityPattern { pointers, indices, order: None })
+        })
+    }
+
+    /// Compares the patterns. O(1) if this is a view of `other`.
+    pub fn equals(self, other: &Arc<SparsityPattern>) -> bool {
+        self.owner.is_some_and(|owner| Arc::ptr_eq(owner, other)) || self.lists == other.lists()
     }
 
     /// Calls `visit` once for each row of `range`, in any order, with its columns and `values`.
@@ -138,7 +155,7 @@ impl<'a> SquarePattern<'a> {
 pub(crate) struct SparsityPattern {
     pointers: Vec<u32>,
     indices: Vec<u32>,
-    order: RowOrder,
+    order: Option<RowOrder>,
 }
 
 impl SparsityPattern {
@@ -146,11 +163,11 @@ impl SparsityPattern {
     pub fn split<T>(matrix: CsMatI<T, u32>) -> (Self, Vec<T>) {
         let order = RowOrder::by_length(SquarePattern::of(&matrix).lists.pointers);
         let (pointers, indices, values) = matrix.into_raw_storage();
-        (Self { pointers, indices, order }, values)
+        (Self { pointers, indices, order: Some(order) }, values)
     }
 
-    pub fn view(&self) -> SquarePattern<'_> {
-        SquarePattern { lists: self.lists(), order: Some(&self.order) }
+    pub fn view(self: &Arc<Self>) -> SquarePattern<'_> {
+        SquarePattern { lists: self.lists(), order: self.order.as_ref(), owner: Some(self) }
     }
 
     pub fn lists(&self) -> Adjacency<'_> {

@@ -16,7 +16,7 @@ mod kernels;
 mod live;
 mod methods;
 mod networks;
-mod oracle;
+pub(crate) mod oracle;
 mod replacement;
 mod selection;
 mod single_precision;

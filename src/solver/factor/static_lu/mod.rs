@@ -10,11 +10,11 @@
 #![expect(clippy::needless_range_loop, reason = "the kernels index several small arrays together")]
 
 mod couplings;
-mod mirrors;
 mod multifrontal;
 mod network;
 mod plan;
 mod solve;
+mod symmetry;
 mod update;
 
 use std::sync::Arc;
@@ -24,16 +24,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use num_complex::Complex64;
 
 use super::KernelError;
-use super::ordering::{Graph, Pattern};
+use super::ordering::Pattern;
+use crate::sparse::pattern::SparsityPattern;
 use crate::sparse::view::{Field, MatrixView};
 use crate::types::cancel::CancelToken;
 
 use couplings::Couplings;
-use mirrors::Mirrors;
 pub(super) use multifrontal::FrontWorkspace;
 use multifrontal::Multifrontal;
 use network::Network;
 pub(super) use plan::Plan;
+pub(super) use symmetry::is_symmetric;
 pub(crate) use update::EntryChange;
 pub(super) use update::NetChanges;
 
@@ -86,9 +87,9 @@ use with_kernel;
 /// What is known about the pattern whose entries the kernel has placed.
 #[derive(Debug)]
 struct Placement {
-    pattern: Graph,
-    /// Present if the kernel reads only one triangle.
-    mirrors: Option<Mirrors>,
+    pattern: Arc<SparsityPattern>,
+    /// Whether only one triangle was placed.
+    has_one_side: bool,
     /// The entry that is matched to each node, if it is stored.
     matched_entries: Vec<Option<u32>>,
 }
@@ -219,7 +220,8 @@ impl StaticLu {
         Some([cols, rows])
     }
 
-    /// Computes the values in place. Frees them on failure.
+    /// Computes the values in place. Frees them on failure. A kernel that
+    /// [has one side](Self::has_one_side) reads only one triangle.
     pub fn factorize(
         &mut self,
         matrix: MatrixView,
@@ -240,9 +242,6 @@ impl StaticLu {
         cancel: &CancelToken,
     ) -> Result<(), KernelError> {
         let placement = self.place(matrix).ok_or(KernelError::Mismatch)?;
-        if placement.mirrors.as_ref().is_some_and(|mirrors| !mirrors.is_symmetric(matrix)) {
-            return Err(KernelError::Mismatch);
-        }
         self.floors.clear();
         self.floors.extend(placement.matched_entries.iter().map(|entry| {
             entry.map_or(0.0, |entry| MIN_MATCHED_PIVOT * matrix.magnitude(entry as usize))
@@ -272,7 +271,7 @@ impl StaticLu {
         let lists = matrix.lists();
         let has_one_side = self.has_one_side();
         let known = self.placement.as_ref().filter(|placement| {
-            placement.mirrors.is_some() == has_one_side && placement.pattern.is_pattern_of(lists)
+            placement.has_one_side == has_one_side && matrix.pattern().equals(&placement.pattern)
         });
         if known.is_some() {
             return known.cloned();
@@ -284,8 +283,8 @@ impl StaticLu {
         let matched_entry =
             |(col, &row): (u32, &u32)| lists.find(row as usize, col).map(|entry| entry as u32);
         self.placement = Some(Arc::new(Placement {
-            pattern: Graph::from_pattern(lists),
-            mirrors: has_one_side.then(|| Mirrors::new(lists)),
+            pattern: matrix.pattern().to_shared(),
+            has_one_side,
             matched_entries: (0..).zip(&self.matching).map(matched_entry).collect(),
         }));
         self.placement.clone()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Kernel, Multifrontal, Network, StaticLu, mirrors, with_kernel};
+use super::{Kernel, Multifrontal, Network, StaticLu, is_symmetric, with_kernel};
 use crate::factor::fill::FillEstimate;
 use crate::factor::ordering::{Graph, Layout, Ordering, Pairing, Supernode, inverse, match_rows};
 use crate::factor::{FactorError, FactorOptions, Level};
@@ -14,6 +14,8 @@ use crate::types::cancel::CancelToken;
 /// The analysis of a matrix, before anything of the size of its factor is allocated.
 pub(crate) struct Plan {
     ordering: Ordering,
+    /// The entries of one triangular factor, and the operations of a symmetric factorization.
+    totals: (f64, f64),
     /// The row that is matched to each column.
     matching: Option<Vec<u32>>,
     field: Field,
@@ -42,7 +44,7 @@ impl Plan {
         }
         let field = matrix.field();
         let is_complex = field == Field::Complex;
-        let is_symmetric = options.is_symmetric && !is_complex || mirrors::is_symmetric(matrix);
+        let is_symmetric = options.is_symmetric && !is_complex || is_symmetric(matrix, &mut vec![]);
         let magnitudes: Vec<f64>;
         let rows = match matrix.real_rows() {
             Some(rows) => rows,
@@ -75,7 +77,8 @@ impl Plan {
             options,
             check_size,
         )?;
-        Ok(Some(Self { ordering, matching, field, is_symmetric, order, nonzeros }))
+        let totals = Supernode::totals(ordering.supernodes().iter().copied());
+        Ok(Some(Self { ordering, totals, matching, field, is_symmetric, order, nonzeros }))
     }
 
     pub fn level(&self) -> Level {
@@ -88,14 +91,15 @@ impl Plan {
 
     /// Returns the cost of the factorization. Its bytes are only those of the values.
     pub fn fill(&self) -> FillEstimate {
-        let (entries, flops) = Supernode::totals(self.ordering.supernodes().iter().copied());
+        let (entries, flops) = self.totals;
         let (entries, flops) = match (self.ordering.layout(), self.field == Field::Complex) {
             (Layout::Pairs, _) | (Layout::Network, true) => (4.0 * entries, 8.0 * flops),
             (Layout::Multifrontal, true) => (2.0 * entries, 4.0 * flops),
             (Layout::Network | Layout::Multifrontal, false) => (entries, flops),
         };
         let sides = if self.is_symmetric { 1.0 } else { 2.0 };
-        let (flops, bytes) = (sides * flops, (8.0 * sides * entries) as u64);
+        let flops = sides * flops;
+        let bytes = (8.0 * sides * entries) as u64;
         FillEstimate { entries, flops, symbolic_bytes: 0, factor_bytes: bytes, peak_bytes: bytes }
     }
 
@@ -108,9 +112,10 @@ impl Plan {
         let is_symmetric = self.is_symmetric;
         let fill = self.fill();
         let indices =
-            self.ordering.supernodes().iter().map(|it| u64::from(it.width + it.below) + 3);
+            self.ordering.supernodes().iter().map(|shape| u64::from(shape.width + shape.below) + 3);
         u32::try_from(8 * indices.sum::<u64>()).map_err(|_| FactorError::TOO_LARGE)?;
-        let (pattern, parts) = (Arc::new(self.ordering.to_pattern()), 1 + u32::from(is_complex));
+        let pattern = Arc::new(self.ordering.to_pattern());
+        let parts = self.field.parts() as u32;
         let mut places = self.matching.as_ref().map(|matching| {
             let rows = inverse(matching).into_iter().flat_map(|col| parts * col..parts * (col + 1));
             [rows.collect(), (0..self.order as u32).collect()]
@@ -130,13 +135,10 @@ impl Plan {
             (Layout::Multifrontal, false) => Kernel::Real(Multifrontal::new(shared, is_symmetric)),
         };
         let (values, workspace) = with_kernel!(&kernel, it => it.predict_bytes(self.nonzeros));
-        let factor_bytes = values
-            + 4 * (self.nonzeros + self.order)
-            + if pattern.stage_ends().len() > 1 {
-                24 * u64::from(parts) * self.nonzeros
-            } else {
-                0
-            };
+        let has_couplings = pattern.stage_ends().len() > 1;
+        let coupling_bytes = if has_couplings { 24 * u64::from(parts) * self.nonzeros } else { 0 };
+        let placement_bytes = 4 * (self.nonzeros + self.order);
+        let factor_bytes = values + coupling_bytes + placement_bytes;
         let symbolic_bytes =
             pattern.memory_bytes() + if places.is_some() { 28 * self.order } else { 0 };
         // The test of the factor takes a few vectors.

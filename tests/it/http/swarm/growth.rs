@@ -115,7 +115,7 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
 #[test]
 fn oversized_session_is_restored_when_memory_is_freed() {
     let redis = Redis::start();
-    let node = node_with_memory(&redis, LONG_LEASE, "1150KiB");
+    let node = node_with_memory(&redis, LONG_LEASE, "1000KiB");
     let (first, x) = open_updated_grid(&node, "direct");
     let second = node.open(&grid("direct"));
     let (waiting, staying) = eventually("one session is out of memory", || {

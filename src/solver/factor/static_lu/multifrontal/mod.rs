@@ -95,9 +95,9 @@ impl<const P: usize> Multifrontal<P> {
     pub fn predict_bytes(&self, nonzeros: u64) -> (u64, u64) {
         let (count, sides) = (self.pattern.count(), self.sides() as u64);
         let indices = 12 * count as u64 + 4 * self.relative.len() as u64;
-        let entries = 12 * (nonzeros + self.pattern.owners().len() as u64);
+        let entries = 6 * sides * (nonzeros + self.pattern.owners().len() as u64);
         let workspace = 8 * sides * P as u64 * Demand::of(&self.tasks, &self.pattern).peak;
-        (8 * sides * self.offsets[count] as u64 + indices + entries, workspace.max(sides * entries))
+        (8 * sides * self.offsets[count] as u64 + indices + entries, workspace.max(2 * entries))
     }
 
     pub fn release(&mut self) {
