@@ -176,7 +176,9 @@ fn solve_into_new<'py, T: Scalar + Element, R: Send>(
     let b: PyReadonlyArray1<T> = b.extract()?;
     let b = &*arrays::elements(&b)?;
     memory::require(size_of_val(b))?;
-    let x = PyArray1::<T>::zeros(py, b.len(), false);
+    // SAFETY: any bits are a valid `T`, and `x` is returned only after `solve` has written every entry.
+    // Zeros would cost a tenth of a solve for many columns.
+    let x = unsafe { PyArray1::<T>::new(py, b.len(), false) };
     // SAFETY: nothing else refers to the new array.
     let entries = unsafe { x.as_slice_mut()? };
     let result = call::run(py, |cancel| solve(b, entries, cancel))?;

@@ -426,9 +426,10 @@ impl Contents {
 
     /// Makes room for one more unused entry.
     fn evict_unused(&mut self) {
-        let unused =
-            (0..self.entries.len()).filter(|&it| !self.entries[it].is_used).nth(MAX_UNUSED - 1);
-        if let Some(entry) = unused.and_then(|it| self.entries.remove(it)) {
+        let unused = (0..self.entries.len())
+            .filter(|&index| !self.entries[index].is_used)
+            .nth(MAX_UNUSED - 1);
+        if let Some(entry) = unused.and_then(|index| self.entries.remove(index)) {
             self.evicted.push_front((entry.key.order, entry.nonzeros()));
             self.evicted.truncate(MAX_ENTRIES);
         }
@@ -443,8 +444,11 @@ impl Contents {
         self.entries.truncate(MAX_ENTRIES);
         self.overwritten.truncate(MAX_ENTRIES);
         let mut free = self.max_bytes;
-        self.entries
-            .retain(|it| free.checked_sub(it.memory_bytes()).inspect(|it| free = *it).is_some());
+        self.entries.retain(|entry| {
+            let rest = free.checked_sub(entry.memory_bytes());
+            free = rest.unwrap_or(free);
+            rest.is_some()
+        });
     }
 }
 

@@ -24,6 +24,9 @@ use crate::types::outcome::StopReason;
 /// Number of real right-hand sides that share one pass over a factor.
 pub(crate) const BLOCK_WIDTH: usize = 8;
 
+/// The number of rows of a block that stay in the first-level cache while their columns are copied.
+const TILE_ROWS: usize = 128;
+
 /// The backward error above which the best solution of all factors is an error.
 const MAX_RETURNED_ERROR: f64 = 1e-12;
 
@@ -349,9 +352,13 @@ impl Columns<'_> {
         let mut measured = [(0.0, ErrorBound::NONE); K];
         let accept = |solved: &Solved<K>, is_better: [bool; K]| {
             let new = bounds.map_or(measured, |bounds| bounds.measure(solved));
-            for (lane, column) in x.chunks_mut(n).enumerate().filter(|(lane, _)| is_better[*lane]) {
-                column.iter_mut().zip(solved.x).for_each(|(entry, row)| *entry = row[lane]);
-                measured[lane] = new[lane];
+            let lanes = || (0..count).filter(|&lane| is_better[lane]);
+            lanes().for_each(|lane| measured[lane] = new[lane]);
+            for (first, rows) in (0..).step_by(TILE_ROWS).zip(solved.x.chunks(TILE_ROWS)) {
+                for lane in lanes() {
+                    let column = &mut x[lane * n + first..];
+                    column.iter_mut().zip(rows).for_each(|(entry, row)| *entry = row[lane]);
+                }
             }
         };
         let checks =

@@ -45,12 +45,8 @@ impl Iteration<'_> {
             .map_err(Diagnosis::Rejected)?;
         driver.set_cancel_token(self.cancel.clone());
         let mut solve = |driver: &mut Driver| driver.run_within(budget, || true);
-        let has_ended = match self
-            .lender
-            .as_deref_mut()
-            .filter(|it| it.has_method())
-            .or(self.previous.as_mut())
-        {
+        let lender = self.lender.as_deref_mut().filter(|lender| lender.has_method());
+        let has_ended = match lender.or(self.previous.as_mut()) {
             Some(lender) => driver.borrow_method(lender, solve),
             None => solve(&mut driver),
         };
@@ -66,6 +62,40 @@ impl Iteration<'_> {
         }
         Ok(())
     }
+
+    /// Solves until every row has the backward error of a direct solver, and returns an estimate of the
+    /// error of `x`. Returns `None` if that takes too long.
+    ///
+    /// Each round solves for the residual of the rows that fall short. The rounding errors of the others
+    /// are left out, so that it reaches entries of `x` that are far smaller than those errors.
+    fn solve_in_rounds(&mut self, b: &[f64], x: &mut [f64]) -> Option<f64> {
+        let rows = Rows::from_matrix(self.matrix);
+        let mut budget = MAX_PASSES * (self.matrix.nnz() + b.len()) as u64;
+        let mut r = b.to_vec();
+        let mut error = 0.0;
+        x.fill(0.0);
+        for round in 0..MAX_ROUNDS {
+            let mut step = BlockSolution::default();
+            self.solve(&r, &mut budget, &mut step).ok()?;
+            error += match round {
+                0 => step.error_bounds[0].absolute,
+                _ => kernel::max_abs(&step.x),
+            };
+            x.iter_mut().zip(step.x).for_each(|(x, step)| *x += step);
+            residual::accurate_residual(rows, [b], x.as_chunks().0, r.as_chunks_mut().0);
+            let mut has_passed = true;
+            for (r, size) in r.iter_mut().zip(residual::row_sizes(rows, b, x)) {
+                has_passed &= r.abs() <= TARGET_BACKWARD_ERROR * size;
+                if r.abs() <= f64::EPSILON * size {
+                    *r = 0.0;
+                }
+            }
+            if has_passed {
+                return Some(error);
+            }
+        }
+        None
+    }
 }
 
 /// Solves for each column of `b`, with the method of `owner` if there is one.
@@ -77,8 +107,8 @@ pub(super) fn solve(
     orientation: Orientation,
     cancel: &CancelToken,
 ) -> Result<BlockSolution, Error> {
-    let (method, preconditioner) = owner.as_ref().map_or((MethodName::Hybrid, None), |it| {
-        (it.options().method, it.options().preconditioner)
+    let (method, preconditioner) = owner.as_ref().map_or((MethodName::Hybrid, None), |owner| {
+        (owner.options().method, owner.options().preconditioner)
     });
     // `direct` is what does not fit.
     let method = if method == MethodName::Direct { MethodName::Hybrid } else { method };
@@ -105,9 +135,6 @@ pub(super) fn solve(
 
 /// Solves for each column of `b` until every row has the backward error of a direct solver. Returns
 /// `None` if that takes too long, or if the matrix is not clearly nonsingular.
-///
-/// Each round solves for the residual of the rows that fall short. The rounding errors of the others
-/// are left out, so that it reaches entries of `x` that are far smaller than those errors.
 pub(super) fn solve_componentwise(
     matrix: MatrixView,
     max_memory_bytes: u64,
@@ -118,31 +145,10 @@ pub(super) fn solve_componentwise(
     let matrix = &matrix.to_real_form();
     let options = Options { tolerance: ROUND_TOLERANCE, max_memory_bytes, ..Options::default() };
     let mut iteration = Iteration { matrix, options, cancel, lender: None, previous: None };
-    let (rows, n) = (Rows::from_matrix(matrix), matrix.rows());
-    for (b, solution) in b.chunks(n).zip(solutions.chunks_mut(n)) {
-        let (mut x, mut r, mut steps) = (vec![0.0; n], b.to_vec(), BlockSolution::default());
-        let budget = &mut (MAX_PASSES * (matrix.nnz() + n) as u64);
-        let mut error = 0.0;
-        for round in 1.. {
-            iteration.solve(&r, budget, &mut steps).ok()?;
-            error +=
-                if round == 1 { steps.error_bounds[0].absolute } else { kernel::max_abs(&steps.x) };
-            x.iter_mut().zip(steps.x.drain(..)).for_each(|(x, step)| *x += step);
-            residual::accurate_residual(rows, [b], x.as_chunks().0, r.as_chunks_mut().0);
-            let sizes = Vec::from_iter(residual::row_sizes(rows, b, &x));
-            if r.iter().zip(&sizes).all(|(r, size)| r.abs() <= TARGET_BACKWARD_ERROR * size) {
-                break;
-            }
-            (round < MAX_ROUNDS).then_some(())?;
-            r.iter_mut()
-                .zip(sizes)
-                .filter(|(r, size)| r.abs() <= f64::EPSILON * size)
-                .for_each(|(r, _)| *r = 0.0);
-        }
-        let x_max = kernel::max_abs(&x);
+    for (b, x) in b.chunks(matrix.rows()).zip(solutions.chunks_mut(matrix.rows())) {
+        let error = iteration.solve_in_rounds(b, x)?;
         let is_unique = iteration.previous.as_mut()?.accuracy().undetermined.is_empty();
-        (is_unique && error < 1e-3 * x_max).then_some(())?;
-        solution.copy_from_slice(&x);
+        (is_unique && error < 1e-3 * kernel::max_abs(x)).then_some(())?;
     }
     Some(())
 }
