@@ -4,12 +4,10 @@ use faer::dyn_stack::{MemBuffer, MemStack, StackReq};
 use faer::perm::PermRef;
 use faer::sparse::linalg::{colamd, qr};
 
+use super::stretching::{self, Positions};
 use crate::factor::ordering::{Graph, inverse};
 use crate::factor::{FactorError, pattern};
 use crate::sparse::pattern::Adjacency;
-
-/// Rows with at most this many entries are never dense. Their fill is at most half a megabyte.
-const MIN_DENSE_ROW_LEN: usize = 256;
 
 /// The predicted entries of `L` and of `U`, and the operations of a real factorization.
 pub(super) struct Prediction {
@@ -22,55 +20,62 @@ pub(super) struct Columns {
     /// The column of each step, and the row that is its pivot unless that is too small.
     order: Vec<u32>,
     preferred_rows: Vec<u32>,
-    /// The rows of each step's column, and the index in CSR form of each of these entries.
+    /// The rows of each step's column, and the index in [`Positions`] of each of these entries.
     rows: Graph,
     entries: Vec<u32>,
-    /// The pattern in CSR form.
+    origins: Vec<u32>,
+    /// The pattern of `A` in CSR form.
     pattern: Graph,
 }
 
 impl Columns {
-    /// Orders the columns by COLAMD, and prefers the diagonal. The prediction is an upper bound, unless
-    /// a dense row becomes a pivot early.
+    /// Stretches dense rows, orders the columns by COLAMD, and prefers the diagonal. The prediction is an
+    /// upper bound.
     pub fn order(lists: Adjacency) -> Result<(Self, Prediction), FactorError> {
-        let n = lists.count();
-        let dense = dense_rows(lists);
-        let sparse = Graph::from_lists(n, |row, list| {
+        let dense = stretching::dense_rows(lists);
+        let sparse = Graph::from_lists(lists.count(), |row, list| {
             if dense.binary_search(&row).is_err() {
                 list.extend(lists.cols(row));
             }
         });
-        let transposed = Graph::transposed(sparse.lists());
-        let mut order = vec![0; n];
-        let mut steps = vec![0; n];
-        let mut memory = MemBuffer::new(colamd::order_scratch::<u32>(n, n, sparse.neighbors.len()));
-        let stack = MemStack::new(&mut memory);
-        let by_cols = pattern(transposed.lists());
-        colamd::order(&mut order, &mut steps, by_cols, colamd::Control::default(), stack)
-            .map_err(|_| FactorError::TOO_LARGE)?;
-        let permutation = PermRef::new_checked(&order, &steps, n);
-        let mut prediction = fill_bound(sparse.lists(), transposed.lists(), permutation);
-        prediction.entries[0] += (dense.len() * n) as f64;
-        prediction.flops += 2.0 * dense.len() as f64 * prediction.entries.iter().sum::<f64>();
-        Ok((Self::new(lists, order.clone(), order), prediction))
+        let (mut order, mut prediction) = order_by_colamd(sparse.lists())?;
+        let mut positions = Positions::new(lists);
+        if !dense.is_empty() {
+            positions.stretch(lists, &dense, &inverse(&order));
+            u32::try_from(positions.rows.len()).map_err(|_| FactorError::TOO_LARGE)?;
+            (order, prediction) = order_by_colamd(positions.to_graph().lists())?;
+        }
+        Ok((Self::new(lists, positions, order.clone(), order), prediction))
     }
 
-    /// Takes the column and the preferred pivot row of each step.
-    pub fn new(lists: Adjacency, order: Vec<u32>, preferred_rows: Vec<u32>) -> Self {
-        let n = lists.count();
+    /// Takes the `positions` of the entries of `lists`, and the column and the preferred pivot row of
+    /// each step.
+    pub fn new(
+        lists: Adjacency,
+        positions: Positions,
+        order: Vec<u32>,
+        preferred_rows: Vec<u32>,
+    ) -> Self {
         let steps = inverse(&order);
-        let keys = Vec::from_iter(lists.indices.iter().map(|&col| steps[col as usize]));
+        let keys = Vec::from_iter(positions.cols.iter().map(|&col| steps[col as usize]));
         Self {
             order,
             preferred_rows,
-            rows: Graph::from_edges(n, &keys, lists.entry_rows()),
-            entries: Graph::from_edges(n, &keys, 0..keys.len() as u32).neighbors,
+            rows: Graph::from_edges(positions.order, &keys, positions.rows.into_iter()),
+            entries: Graph::from_edges(positions.order, &keys, 0..keys.len() as u32).neighbors,
+            origins: positions.origins,
             pattern: Graph::from_pattern(lists),
         }
     }
 
+    /// Returns the order of the stretched matrix.
     pub fn count(&self) -> usize {
         self.order.len()
+    }
+
+    /// Returns the row of `A` of which each further row is a piece.
+    pub fn origins(&self) -> &[u32] {
+        &self.origins
     }
 
     /// Returns the column that is eliminated at `step`.
@@ -85,10 +90,14 @@ impl Columns {
 
     /// Iterates over the rows of the column of `step`, each with its entry of `values`.
     #[inline(always)]
-    pub fn entries<T: Copy>(&self, step: usize, values: &[T]) -> impl Iterator<Item = (usize, T)> {
+    pub fn entries<const P: usize>(
+        &self,
+        step: usize,
+        values: &[[f64; P]],
+    ) -> impl Iterator<Item = (usize, [f64; P])> {
         let range = self.rows.lists().range(step);
         let pairs = self.rows.neighbors[range.clone()].iter().zip(&self.entries[range]);
-        pairs.map(|(&row, &entry)| (row as usize, values[entry as usize]))
+        pairs.map(|(&row, &entry)| (row as usize, stretching::value(values, entry as usize)))
     }
 
     pub fn is_pattern_of(&self, lists: Adjacency) -> bool {
@@ -96,21 +105,34 @@ impl Columns {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        (16 * self.count() + 12 * self.entries.len()) as u64
+        (16 * self.count() + 12 * self.entries.len() + 4 * self.origins.len()) as u64
     }
 }
 
-/// Returns the rows that are long enough to dominate the fill bound, by a criterion like UMFPACK's.
-/// Returns no rows if there are so many that their columns would fill in anyway.
-fn dense_rows(lists: Adjacency) -> Vec<usize> {
-    let max_len = MIN_DENSE_ROW_LEN.max((10 * lists.count()).isqrt());
-    let dense = Vec::from_iter((0..lists.count()).filter(|&row| lists.cols(row).len() > max_len));
-    if 8 * dense.len() > max_len { vec![] } else { dense }
+/// Returns an order of the columns of `rows` that is a postorder of their elimination tree.
+fn order_by_colamd(rows: Adjacency) -> Result<(Vec<u32>, Prediction), FactorError> {
+    let n = rows.count();
+    let columns = Graph::transposed(rows);
+    let sorted_rows = Graph::transposed(columns.lists());
+    let mut order = vec![0; n];
+    let mut steps = vec![0; n];
+    let mut memory = MemBuffer::new(colamd::order_scratch::<u32>(n, n, rows.indices.len()));
+    let stack = MemStack::new(&mut memory);
+    colamd::order(&mut order, &mut steps, pattern(columns.lists()), Default::default(), stack)
+        .map_err(|_| FactorError::TOO_LARGE)?;
+    let permutation = PermRef::new_checked(&order, &steps, n);
+    let (postorder, prediction) = fill_bound(sorted_rows.lists(), columns.lists(), permutation);
+    Ok((postorder.into_iter().map(|step| order[step as usize]).collect(), prediction))
 }
 
 /// Bounds the entries and the operations of the factor for any pivots. The pattern of `U` is
-/// contained in that of the Cholesky factor of `AᵀA` (George and Ng 1985).
-fn fill_bound(rows: Adjacency, columns: Adjacency, order: PermRef<'_, u32>) -> Prediction {
+/// contained in that of the Cholesky factor of `AᵀA` (George and Ng 1985). Also returns the steps in
+/// postorder.
+fn fill_bound(
+    rows: Adjacency,
+    columns: Adjacency,
+    order: PermRef<'_, u32>,
+) -> (Vec<u32>, Prediction) {
     let n = rows.count();
     let mut memory = MemBuffer::new(StackReq::any_of(&[
         qr::col_etree_scratch::<u32>(n, n),
@@ -142,5 +164,5 @@ fn fill_bound(rows: Adjacency, columns: Adjacency, order: PermRef<'_, u32>) -> P
         entries[1] += upper;
         flops += lower + 2.0 * upper * lower;
     }
-    Prediction { entries, flops }
+    (postorder, Prediction { entries, flops })
 }

@@ -83,10 +83,14 @@ impl PivotedLu {
         workspace: &mut PanelWorkspace,
         cancel: &CancelToken,
     ) -> Result<(), KernelError> {
-        let n = matrix.order();
+        let n = self.columns.count();
         let values = aligned_block::<W>(&mut workspace.values, P * n);
         self.factors.reset(n);
-        equilibrate(matrix, &mut self.factors.row_scales, &mut values.as_flattened_mut()[..n]);
+        let (row_scales, piece_scales) = self.factors.row_scales.split_at_mut(matrix.order());
+        equilibrate(matrix, row_scales, &mut values.as_flattened_mut()[..matrix.order()]);
+        for (scale, &origin) in piece_scales.iter_mut().zip(self.columns.origins()) {
+            *scale = row_scales[origin as usize];
+        }
         values.fill([0.0; W]);
         workspace.structure.reset(n);
         let mut panel = Panel::<P, W> {
@@ -277,8 +281,7 @@ impl<const P: usize, const W: usize> Panel<'_, P, W> {
 }
 
 /// Multiplies `row_scales` by factors that equilibrate the matrix, so that the units of its rows and
-/// columns do not decide the pivots. The entries of a dense row become small, which keeps it from
-/// being chosen early.
+/// columns do not decide the pivots.
 ///
 /// Source: Sinkhorn and Knopp, Pacific J. Math. 21 (1967).
 fn equilibrate(matrix: MatrixView, row_scales: &mut [f64], col_sums: &mut [f64]) {

@@ -1,7 +1,8 @@
 //! `P A Q = L U` with threshold partial pivoting, in real or complex arithmetic.
 //!
 //! The order `Q` of the columns is computed once. New values are first factorized with the previous
-//! pivots, whose factor has a known pattern. Rows keep their numbers in `L` and `U`.
+//! pivots, whose factor has a known pattern. Rows keep their numbers in `L` and `U`. Dense rows are
+//! [stretched](stretching), so the factor can have a larger order than `A`.
 //!
 //! Source: Gilbert and Peierls, *Sparse partial pivoting in time proportional to arithmetic
 //! operations*, SIAM J. Sci. Stat. Comput. 9 (1988); Davis and Palamadai Natarajan, *Algorithm 907:
@@ -11,6 +12,7 @@ mod columns;
 mod elimination;
 mod replay;
 mod solve;
+mod stretching;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use crate::types::cancel::CancelToken;
 
 use columns::{Columns, Prediction};
 pub(super) use elimination::PanelWorkspace;
+use stretching::Positions;
 
 /// The most operations per entry of the factor for which pivots are replayed. Above that, choosing
 /// them again is faster, because it eliminates eight columns in one pass.
@@ -133,7 +136,8 @@ impl PivotedLu {
         let entries = MAX_GROWTH * (2.0 * fill.entries / parts.powi(2) + matrix.nonzeros() as f64);
         let prediction =
             Prediction { entries: [entries / 2.0; 2], flops: fill.flops / parts.powi(3) };
-        let columns = Columns::new(matrix.lists(), order, pivot_rows);
+        let columns =
+            Columns::new(matrix.lists(), Positions::new(matrix.lists()), order, pivot_rows);
         Self::new(columns, matrix.field(), prediction, entries as usize)
     }
 

@@ -21,7 +21,7 @@ impl PivotedLu {
     ) -> bool {
         let Factors { lower, upper, pivot_rows, inverse_pivots, steps, row_scales, .. } =
             &mut self.factors;
-        let column = aligned_block::<P>(scratch, matrix.order());
+        let column = aligned_block::<P>(scratch, self.columns.count());
         column.fill([0.0; P]);
         for (step, &pivot_row) in pivot_rows.iter().enumerate() {
             for (row, value) in self.columns.entries(step, matrix.values().as_chunks().0) {

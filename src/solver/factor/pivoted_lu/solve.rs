@@ -14,21 +14,22 @@ impl PivotedLu {
         orientation: Orientation,
         scratch: &mut Vec<f64>,
     ) {
-        let copy = aligned_block::<K>(scratch, block.len());
-        copy.copy_from_slice(block);
+        let len = self.field.parts() * self.columns.count();
+        let (b, x) = aligned_block::<K>(scratch, 2 * len).split_at_mut(len);
+        b[..block.len()].copy_from_slice(block);
+        b[block.len()..].fill([0.0; K]);
         kernel::vectorized(
             #[inline(always)]
             || match (orientation, self.field) {
-                (Orientation::Normal, Field::Real) => self.substitute::<1, K>(copy, block),
-                (Orientation::Normal, Field::Complex) => self.substitute::<2, K>(copy, block),
-                (Orientation::Transposed, Field::Real) => {
-                    self.substitute_adjoint::<1, K>(copy, block)
-                }
+                (Orientation::Normal, Field::Real) => self.substitute::<1, K>(b, x),
+                (Orientation::Normal, Field::Complex) => self.substitute::<2, K>(b, x),
+                (Orientation::Transposed, Field::Real) => self.substitute_adjoint::<1, K>(b, x),
                 (Orientation::Transposed, Field::Complex) => {
-                    self.substitute_adjoint::<2, K>(copy, block);
+                    self.substitute_adjoint::<2, K>(b, x);
                 }
             },
         );
+        block.copy_from_slice(&x[..block.len()]);
     }
 
     #[inline(always)]

@@ -148,6 +148,47 @@ fn dense_row_causes_little_fill() {
     check(&mut factor, &problem, rng);
 }
 
+fn check_queue_with_normalization<T: Number>(weight: f64) {
+    // Eliminating the balance equations makes the entries of the last row grow.
+    let n = 3_000;
+    let rng = &mut TestRng::seeded(1);
+    let phase = T::random(rng);
+    let moves = (1..n).flat_map(|state| [(state - 1, state, 0.9), (state, state - 1, 1.0)]);
+    let balances = moves.flat_map(|(from, to, rate)| [(to, from, rate), (from, from, -rate)]);
+    let sum = (0..n).map(|state| (n - 1, state, weight));
+    let mut problem = Problem { n, rows: vec![], cols: vec![], values: vec![] };
+    for (row, col, value) in balances.filter(|entry| entry.0 != n - 1).chain(sum) {
+        problem.rows.push(row);
+        problem.cols.push(col);
+        problem.values.push(phase * value);
+    }
+    let lu = Factorization::new(problem.matrix()).unwrap();
+    assert!(is_pivoted(&lu));
+    for orientation in [Orientation::Normal, Orientation::Transposed] {
+        let b = problem.right_hand_sides(rng, 3);
+        let x = lu.solve_with_bounds(&b, orientation, &CancelToken::new()).unwrap().x;
+        assert!(problem.backward_error(orientation, &b, &x) < n as f64 * f64::EPSILON);
+    }
+    assert!(lu.memory_bytes() < 200 * problem.values.len() as u64, "{}", lu.memory_bytes());
+
+    // By the matrix tree theorem, the determinant is (−1)ⁿ⁻¹ `weight` Σ 0.9ᵏ, times the phase of each row.
+    let phase: Complex64 = phase.into();
+    let determinant = lu.slogdet().unwrap();
+    let sign = -(phase / phase.norm()).powi(n as i32);
+    assert!((determinant.sign.into() - sign).norm() < 1e-9);
+    assert!(
+        (determinant.log_abs - n as f64 * phase.norm().ln() - (10.0 * weight).ln()).abs() < 1e-9
+    );
+}
+
+#[test]
+fn dense_row_that_would_become_a_pivot_causes_little_fill() {
+    for weight in [1.0, 1e-25, 1e25] {
+        check_queue_with_normalization::<f64>(weight);
+        check_queue_with_normalization::<Complex64>(weight);
+    }
+}
+
 #[test]
 fn memory_prediction_tightly_bounds_what_is_allocated() {
     let systems = [
