@@ -78,10 +78,9 @@ impl Columns {
         &self.origins
     }
 
-    /// Returns the column that is eliminated at `step`.
-    #[inline(always)]
-    pub fn col(&self, step: usize) -> usize {
-        self.order[step] as usize
+    /// Returns the column that is eliminated at each step.
+    pub fn cols(&self) -> &[u32] {
+        &self.order
     }
 
     pub fn preferred_row(&self, step: usize) -> u32 {

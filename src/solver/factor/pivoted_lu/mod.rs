@@ -107,6 +107,19 @@ impl Triangle {
         let values = &self.values.as_chunks::<P>().0[self.range(step)];
         self.rows[self.range(step)].iter().zip(values).map(|(&row, &value)| (row as usize, value))
     }
+
+    /// Iterates over all columns, each as its rows and its values. A column has only a few entries in
+    /// a very sparse factor, where this takes far fewer instructions than [`column`](Self::column).
+    #[inline(always)]
+    fn columns<const P: usize>(
+        &self,
+    ) -> impl DoubleEndedIterator<Item = impl Iterator<Item = (usize, [f64; P])>> + ExactSizeIterator
+    {
+        let rows = &self.rows[..];
+        let values = &self.values.as_chunks::<P>().0[..rows.len()];
+        let entry = move |index: usize| (rows[index] as usize, values[index]);
+        self.starts.windows(2).map(move |ends| (ends[0]..ends[1]).map(entry))
+    }
 }
 
 impl Factors {
@@ -283,8 +296,8 @@ impl PivotedLu {
     /// Returns the row of the pivot of each column.
     pub fn matching(&self) -> Vec<u32> {
         let mut matching = vec![0; self.columns.count()];
-        for (step, &row) in self.factors.pivot_rows.iter().enumerate() {
-            matching[self.columns.col(step)] = row;
+        for (&col, &row) in self.columns.cols().iter().zip(&self.factors.pivot_rows) {
+            matching[col as usize] = row;
         }
         matching
     }

@@ -1,6 +1,6 @@
 //! Forward and back substitution for `K` right-hand sides.
 
-use super::{Factors, PivotedLu, Triangle};
+use super::{Factors, PivotedLu};
 use crate::sparse::kernel;
 use crate::sparse::kernel::lanes::{self, Row, aligned_block};
 use crate::sparse::view::Field;
@@ -37,13 +37,14 @@ impl PivotedLu {
         let Factors { lower, upper, pivot_rows, inverse_pivots, .. } = &self.factors;
         let b = b.as_chunks_mut::<P>().0;
         let x = x.as_chunks_mut::<P>().0;
-        for (step, &row) in pivot_rows.iter().enumerate() {
-            lower.subtract_column(step, b[row as usize], b);
+        for (column, &row) in lower.columns().zip(pivot_rows) {
+            subtract_column(column, b[row as usize], b);
         }
-        for (step, &row) in pivot_rows.iter().enumerate().rev() {
-            let known = lanes::scaled(inverse_pivots.as_chunks().0[step], b[row as usize]);
-            x[self.columns.col(step)] = known;
-            upper.subtract_column(step, known, b);
+        let pivots = pivot_rows.iter().zip(inverse_pivots.as_chunks().0).zip(self.columns.cols());
+        for (column, ((&row, &inverse), &col)) in upper.columns().rev().zip(pivots.rev()) {
+            let known = lanes::scaled(inverse, b[row as usize]);
+            x[col as usize] = known;
+            subtract_column(column, known, b);
         }
     }
 
@@ -56,42 +57,38 @@ impl PivotedLu {
         let Factors { lower, upper, pivot_rows, inverse_pivots, .. } = &self.factors;
         let b = b.as_chunks::<P>().0;
         let x = x.as_chunks_mut::<P>().0;
-        for (step, &row) in pivot_rows.iter().enumerate() {
-            let inverse = lanes::conjugate(inverse_pivots.as_chunks().0[step]);
-            let sum = upper.subtract_dot(step, b[self.columns.col(step)], x);
-            x[row as usize] = lanes::scaled(inverse, sum);
+        let pivots = pivot_rows.iter().zip(inverse_pivots.as_chunks().0).zip(self.columns.cols());
+        for (column, ((&row, &inverse), &col)) in upper.columns().zip(pivots) {
+            let sum = subtract_dot(column, b[col as usize], x);
+            x[row as usize] = lanes::scaled(lanes::conjugate(inverse), sum);
         }
-        for (step, &row) in pivot_rows.iter().enumerate().rev() {
-            x[row as usize] = lower.subtract_dot(step, x[row as usize], x);
+        for (column, &row) in lower.columns().rev().zip(pivot_rows.iter().rev()) {
+            x[row as usize] = subtract_dot(column, x[row as usize], x);
         }
     }
 }
 
-impl Triangle {
-    /// Subtracts a column, times `known`, from `x`.
-    #[inline(always)]
-    fn subtract_column<const P: usize, const K: usize>(
-        &self,
-        step: usize,
-        known: Row<P, K>,
-        x: &mut [Row<P, K>],
-    ) {
-        for (row, value) in self.column(step) {
-            x[row] = lanes::difference(x[row], lanes::scaled(value, known));
-        }
+/// Subtracts a column, times `known`, from `x`.
+#[inline(always)]
+fn subtract_column<const P: usize, const K: usize>(
+    column: impl Iterator<Item = (usize, [f64; P])>,
+    known: Row<P, K>,
+    x: &mut [Row<P, K>],
+) {
+    for (row, value) in column {
+        x[row] = lanes::difference(x[row], lanes::scaled(value, known));
     }
+}
 
-    /// Returns `sum` less the inner product of a column with `x`.
-    #[inline(always)]
-    fn subtract_dot<const P: usize, const K: usize>(
-        &self,
-        step: usize,
-        mut sum: Row<P, K>,
-        x: &[Row<P, K>],
-    ) -> Row<P, K> {
-        for (row, value) in self.column(step) {
-            sum = lanes::difference(sum, lanes::scaled(lanes::conjugate(value), x[row]));
-        }
-        sum
+/// Returns `sum` less the inner product of a column with `x`.
+#[inline(always)]
+fn subtract_dot<const P: usize, const K: usize>(
+    column: impl Iterator<Item = (usize, [f64; P])>,
+    mut sum: Row<P, K>,
+    x: &[Row<P, K>],
+) -> Row<P, K> {
+    for (row, value) in column {
+        sum = lanes::difference(sum, lanes::scaled(lanes::conjugate(value), x[row]));
     }
+    sum
 }
