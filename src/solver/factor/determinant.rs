@@ -1,8 +1,10 @@
 //! The determinant, as the product of the pivots.
 
+use super::ordering::scaling_exponents;
 use super::setup::perturbed;
 use super::{Factor, FactorError, FactorOptions, FactorWorkspace, Kernel, Level, random_probe};
 use crate::sparse::kernel::error_free;
+use crate::sparse::system::Rows;
 use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
 use crate::types::orientation::Orientation;
@@ -47,20 +49,23 @@ impl LogDeterminant<Complex64> {
 }
 
 impl Factor {
-    /// Returns the determinant of `matrix`, of which this is the ready factor. Costs one solve, unless
-    /// the factor is inaccurate. The matrix is then factorized again, with partial pivoting.
+    /// Returns the determinant of `matrix`, of which this is the ready factor. Costs a weighted
+    /// matching and one solve. If the factor is inaccurate, the matrix is scaled and factorized again, with partial pivoting.
     pub fn determinant(
         &self,
         matrix: MatrixView,
         cancel: &CancelToken,
     ) -> Result<LogDeterminant<Complex64>, FactorError> {
-        let is_accurate =
-            || !self.is_perturbed() && self.componentwise_error(matrix) <= MAX_BACKWARD_ERROR;
-        if self.has_best_pivots() || is_accurate() {
+        let scaling = Scaling::new(matrix, cancel);
+        if !self.is_perturbed() && self.componentwise_error(matrix, &scaling) <= MAX_BACKWARD_ERROR
+        {
             return Ok(self.product_of_pivots());
         }
-        let determinant = self.at_level(Level::Pivoted).untested_determinant(matrix, cancel)?;
-        determinant.ok_or(FactorError::Singular(vec![]))
+        let values = scaling.apply(matrix);
+        let scaled = MatrixView::new(matrix.pattern(), &values, matrix.field());
+        let determinant = self.at_level(Level::Pivoted).untested_determinant(scaled, cancel)?;
+        let LogDeterminant { sign, log_abs } = determinant.ok_or(FactorError::Singular(vec![]))?;
+        Ok(LogDeterminant { sign, log_abs: log_abs - scaling.log_determinant() })
     }
 
     /// Returns the determinant of a `matrix` that has failed the test of its factors, or `None` unless
@@ -108,17 +113,59 @@ impl Factor {
         LogDeterminant { sign: inverse.sign.conj(), log_abs: 0.0 - inverse.log_abs }
     }
 
-    /// Returns the componentwise backward error of a solve in which all columns of `A` contribute
-    /// equally to `b`. It does not depend on their scaling.
-    fn componentwise_error(&self, matrix: MatrixView) -> f64 {
-        let mut weights = vec![0.0; matrix.real_order()];
-        matrix.row_norms(Orientation::Transposed, &mut weights);
-        weights.iter_mut().for_each(|norm| *norm = norm.recip());
+    /// Returns the componentwise backward error of a solve in which the matched entry of each row
+    /// contributes most to `b`. It does not depend on the units of the rows and the columns.
+    fn componentwise_error(&self, matrix: MatrixView, scaling: &Scaling) -> f64 {
+        let weight =
+            |col: usize| times_power_of_two(1.0, scaling.cols[col / matrix.field().parts()]);
+        let weights = Vec::from_iter((0..matrix.real_order()).map(weight));
         let probe = random_probe(&weights);
         let mut b = vec![0.0; probe.len()];
         matrix.for_each_entry(Orientation::Normal, |row, col, value| b[row] += value * probe[col]);
+        if !weights.iter().all(|weight| weight.is_normal()) {
+            return f64::INFINITY;
+        }
         let mut x = b.clone();
         self.solve(x.as_chunks_mut::<1>().0, Orientation::Normal);
         matrix.backward_error(&b, &x)
     }
+}
+
+/// The powers of 2 that remove the units of the rows and the columns, which could hide an inaccurate pivot
+/// or mislead partial pivoting.
+struct Scaling {
+    rows: Vec<i64>,
+    cols: Vec<i64>,
+}
+
+impl Scaling {
+    /// Takes them from a weighted matching. They are 0 if none is found.
+    fn new(matrix: MatrixView, cancel: &CancelToken) -> Self {
+        let magnitudes =
+            Vec::from_iter((0..matrix.nonzeros()).map(|entry| matrix.magnitude(entry)));
+        let [rows, cols] = scaling_exponents(Rows::new(matrix.pattern(), &magnitudes), cancel)
+            .unwrap_or_else(|| std::array::from_fn(|_| vec![0; matrix.order()]));
+        Self { rows, cols }
+    }
+
+    /// Returns the scaled values of `matrix`.
+    fn apply(&self, matrix: MatrixView) -> Vec<f64> {
+        let mut values = matrix.values().to_vec();
+        let positions = matrix.lists().entry_rows().zip(matrix.lists().indices);
+        for (parts, (row, &col)) in values.chunks_mut(matrix.field().parts()).zip(positions) {
+            let exponent = self.rows[row as usize] + self.cols[col as usize];
+            parts.iter_mut().for_each(|part| *part = times_power_of_two(*part, exponent));
+        }
+        values
+    }
+
+    fn log_determinant(&self) -> f64 {
+        self.rows.iter().chain(&self.cols).sum::<i64>() as f64 * std::f64::consts::LN_2
+    }
+}
+
+/// Multiplies by two factors, because one could overflow although the result does not.
+fn times_power_of_two(value: f64, exponent: i64) -> f64 {
+    let exponent = exponent.clamp(-2_000, 2_000) as i32;
+    value * 2_f64.powi(exponent / 2) * 2_f64.powi(exponent - exponent / 2)
 }

@@ -333,8 +333,8 @@ impl<T: Scalar> Factorization<T> {
         layout.matches(&input) && layout.with_values(&input.values).is_ok_and(is_equal)
     }
 
-    /// Returns the sign and the logarithm of the determinant, like NumPy's `slogdet`. Costs one solve,
-    /// or a factorization with partial pivoting if the pivots are not accurate enough.
+    /// Returns the sign and the logarithm of the determinant, like NumPy's `slogdet`. Costs a few
+    /// solves, or a factorization with partial pivoting if the pivots are not accurate enough.
     ///
     /// # Errors
     /// Fails if no factor fits in memory.

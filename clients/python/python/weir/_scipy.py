@@ -368,7 +368,7 @@ class Factorization:
     def slogdet(self) -> tuple[Any, float]:
         """Return the sign and the logarithm of the determinant, as :func:`slogdet` does.
 
-        It costs about one solve, unless the pivots are not accurate enough and the matrix has to be factorized again.
+        It costs a few solves, unless the pivots are not accurate enough and the matrix has to be factorized again.
         """
         if self._factor is not None:
             with suppress(SolveError):  # Partial pivoting has found a zero pivot, or does not fit in memory.

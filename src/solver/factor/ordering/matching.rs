@@ -1,8 +1,8 @@
 //! Weighted matching: the row permutation that maximizes the product of the diagonal, as in MC64.
 //!
 //! The dual variables define a scaling in which the matched entries are 1 and no entry is larger.
-//! Elimination in a fixed order commutes with scaling, so it is not applied. It only means that the
-//! size of a pivot is judged relative to its matched entry.
+//! Elimination in a fixed order commutes with scaling, so static pivots do not apply it. It only
+//! means that the size of a pivot is judged relative to its matched entry.
 //!
 //! Source: Duff and Koster, *On algorithms for permuting large entries to the diagonal of a sparse
 //! matrix*, SIAM J. Matrix Anal. Appl. 22 (2001).
@@ -23,6 +23,23 @@ const INFINITE: i64 = i64::MAX / 4;
 /// Returns the row that is matched to each column. Returns `None` if the matrix is structurally
 /// singular, at the work limit, or on cancellation.
 pub(crate) fn match_rows(rows: Rows, cancel: &CancelToken) -> Option<Vec<u32>> {
+    search(rows, cancel).map(|search| search.col_rows)
+}
+
+/// Returns the powers of 2 for the rows and for the columns that scale the matched entries to about 1,
+/// and no entry to much more. Fails like [`match_rows`].
+pub(crate) fn scaling_exponents(rows: Rows, cancel: &CancelToken) -> Option<[Vec<i64>; 2]> {
+    let search = search(rows, cancel)?;
+    let octave = logarithm(2.0) - logarithm(1.0);
+    let of_row = |&entry: &u32| (search.cost(entry) + logarithm(1.0)).div_euclid(octave);
+    let of_col = |price: &i64| (-price).div_euclid(octave);
+    Some([
+        search.row_entries.iter().map(of_row).collect(),
+        search.prices.iter().map(of_col).collect(),
+    ])
+}
+
+fn search<'a>(rows: Rows<'a>, cancel: &CancelToken) -> Option<Search<'a>> {
     let n = rows.count();
     let mut search = Search {
         rows,
@@ -53,7 +70,7 @@ pub(crate) fn match_rows(rows: Rows, cancel: &CancelToken) -> Option<Vec<u32>> {
     for row in unmatched {
         search.augment(row).filter(|()| !cancel.is_cancelled())?;
     }
-    Some(search.col_rows)
+    Some(search)
 }
 
 /// Returns prices at which every column is the cheapest of some row, so that few rows need a search.

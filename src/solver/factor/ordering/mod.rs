@@ -25,7 +25,7 @@ use crate::sparse::pattern::Adjacency;
 pub(super) use elimination_tree::NONE;
 pub(super) use graph::{Graph, inverse};
 use graph::{select, sort_by_keys};
-pub(super) use matching::match_rows;
+pub(super) use matching::{match_rows, scaling_exponents};
 pub(super) use pattern::{Pattern, Supernode};
 
 /// The most operations per entry of a factor for which their targets are stored. Power grids have

@@ -246,3 +246,25 @@ fn determinant_is_zero_only_if_the_pivots_are_not_reliable() {
     let found = determinant(Matrix::from_triplets(3, rank_two).into());
     assert_eq!((found.sign, found.log_abs), (0.0, f64::NEG_INFINITY));
 }
+
+#[test]
+fn determinant_follows_the_scaling_of_rows_and_columns() {
+    for seed in 0..300 {
+        let rng = &mut TestRng::seeded(seed);
+        let (side, dimensions) = [(60, 1), (6, 2)][seed as usize % 2];
+        let mut problem = Problem::<Complex64>::grid(rng, side, dimensions, 1e-13);
+        let unscaled = slogdet(problem.matrix()).unwrap();
+        let logs = Vec::from_iter((0..2 * problem.n).map(|_| 100.0 * rng.number()));
+        for (index, value) in problem.values.iter_mut().enumerate() {
+            *value *= logs[problem.rows[index]].exp() * logs[problem.n + problem.cols[index]].exp();
+        }
+        let scaled = slogdet(problem.matrix()).unwrap();
+        let difference = scaled.log_abs - unscaled.log_abs - logs.iter().sum::<f64>();
+        let error = difference.abs() + (scaled.sign - unscaled.sign).norm();
+        match Factorization::new(problem.matrix()) {
+            Ok(_) => assert!(error < 1e-6, "seed {seed}: {error:e}"),
+            // A matrix that appears singular gets 0, or pivots that are reliable to four digits.
+            Err(_) => assert!(scaled.sign == Complex64::ZERO || error < 1e-4, "seed {seed}"),
+        }
+    }
+}
