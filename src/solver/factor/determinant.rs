@@ -50,7 +50,8 @@ impl LogDeterminant<Complex64> {
 
 impl Factor {
     /// Returns the determinant of `matrix`, of which this is the ready factor. Costs a weighted
-    /// matching and one solve. If the factor is inaccurate, the matrix is scaled and factorized again, with partial pivoting.
+    /// matching and one solve. If the factor is inaccurate, the matrix is scaled and factorized again,
+    /// with partial pivoting.
     pub fn determinant(
         &self,
         matrix: MatrixView,

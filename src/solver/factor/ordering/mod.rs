@@ -38,7 +38,7 @@ const MAX_NETWORK_OPERATIONS: f64 = 10.0;
 const DISSECTION_FLOPS: [f64; 2] = [4_000.0, 500.0];
 
 /// Minimum degree sets aside the nodes with more than this multiple of √n neighbors, whose lists it
-/// would scan at most steps. With the usual 10, it took half of a whole solve on some economic models.
+/// would scan at most steps. With the usual 10, a cold solve of `orani678` takes 1.4 times as long.
 const DENSE_DEGREE: f64 = 5.0;
 
 /// The explicit zeros that a supernode may have: this number plus this fraction of its entries.
