@@ -93,22 +93,22 @@
 //! | `serde` | no | Derives `Serialize` and `Deserialize` for updates, accuracy reports and method names. |
 //! | `schemars` | no | Derives `JsonSchema` for analyses, diagnoses and method names. Implies `serde`. |
 
-#![warn(unnameable_types)]
+#![warn(unnameable_types, clippy::self_named_module_files)]
 
 pub mod advanced;
 pub mod gallery;
 
 mod accuracy;
 mod analysis;
+mod api;
 mod diagnose;
+mod direct;
 mod driver;
 mod entries;
 mod error;
-mod factor;
 mod factorization;
 mod iterative;
 mod network;
-mod solver;
 mod sparse;
 mod system;
 #[cfg(test)]
@@ -121,8 +121,9 @@ mod what_if;
 #[cfg(test)]
 extern crate self as weir_solver;
 
+pub use api::{Solution, Solver, Status, solve};
+pub use direct::determinant::{Complex64, LogDeterminant};
 pub use error::{Error, ErrorKind};
-pub use factor::determinant::{Complex64, LogDeterminant};
 pub use factorization::{
     BlockSolution, Cached, Factorization, FactorizationCache, MatrixRef, Refine, Reuse, Scalar,
     SolveOptions, SolveReport, SparseIndex, SymbolicFactorization, slogdet, slogdet_with,
@@ -132,13 +133,12 @@ pub use faer;
 pub use network::Network;
 pub use network::islands::Island;
 pub use network::outputs::{LimitState, OutputSelection, OutputValue};
-pub use solver::{Solution, Solver, Status, solve};
+pub use sparse::csr::CsrMatrix;
 pub use sparse::input::Matrix;
-pub use sparse::system::CsrMatrix;
 /// The version of `sprs` whose matrices this crate accepts.
 pub use sprs;
-pub use types::accuracy::{Accuracy, BoundKind, ErrorBound};
 pub use types::cancel::CancelToken;
+pub use types::error_bound::{Accuracy, BoundKind, ErrorBound};
 pub use types::network::{
     Edge, Ground, Id, Limits, NetworkDefinition, NetworkEdits, NetworkError, NetworkField, Output,
 };

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::kernel::error_free::subtract_products;
-use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
 use crate::types::update::{EditError, EntryIndex, Update};
 
 /// Memory used by a new entry that has not yet been merged into the CSR matrix.

@@ -6,7 +6,7 @@
 use std::ops::Index;
 
 use crate::accuracy::rounding::{sub_down, sum_slack};
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 use crate::types::decimal::Decimal;
 
 /// A vector `v > 0` with `w = ⟨A⟩ v > 0`, which proves that `A` is a nonsingular H-matrix.
@@ -208,7 +208,7 @@ fn argmin(values: &[f64]) -> (usize, f64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sparse::system::{LinearSystem, MatrixArrays};
+    use crate::sparse::csr::{LinearSystem, MatrixArrays};
 
     fn dense(n: usize, values: &[f64]) -> LinearSystem {
         let arrays = MatrixArrays::Dense { values: values.to_vec() };

@@ -30,7 +30,7 @@ pub use crate::network::labels::Labels;
 pub use crate::network::names::NoSuggestions;
 pub use crate::network::{Applied, ReplayError, replay};
 pub use crate::sparse::assembly::{assemble, matrix_errors};
-pub use crate::sparse::system::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
+pub use crate::sparse::csr::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
 pub use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
 pub use crate::types::decimal::{ByteSize, Decimal};
 pub use crate::types::memory_fault::{FaultTarget, MemoryFault};

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::{ChangeTracker, ChangedEntries, Claim, SolverState, StepReport};
 use crate::analysis::Analysis;
+use crate::api::Solver;
 use crate::driver::{Activity, Mode, NextStep, SetupResult, TrackedBounds};
 use crate::entries::{Deadline, EntryOptions, Estimates, LiveEntrySolver, PushWorkspace, estimate};
 use crate::error::Error;
 use crate::network::outputs::{OutputSelection, OutputValue};
-use crate::solver::Solver;
-use crate::sparse::system::{CsrMatrix, LinearSystem};
+use crate::sparse::csr::{CsrMatrix, LinearSystem};
 use crate::types::correction::{Correction, CorrectionReport};
 use crate::types::memory_fault::MemoryFault;
 use crate::types::options::Options;

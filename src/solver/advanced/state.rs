@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::api::Solver;
 use crate::driver::{Failure, Mode, Settlement, SetupJob, Step};
 use crate::error::Error;
-use crate::solver::Solver;
 use crate::types::correction::AvailableCorrections;
 use crate::types::outcome::{MethodSwitch, Outcome, Preparation, Progress, Work};
 

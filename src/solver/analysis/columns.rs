@@ -1,8 +1,8 @@
 //! Column sums of a CSR matrix, computed without a transpose.
 
 use super::dominance::LineSum;
+use crate::sparse::csr::Rows;
 use crate::sparse::kernel::prefetch;
-use crate::sparse::system::Rows;
 
 /// Minimum number of columns for prefetching. With fewer, the sums stay in cache.
 const MIN_PREFETCHED_COLUMNS: usize = 1 << 15;

@@ -3,7 +3,7 @@
 
 use super::stats::MatrixStats;
 use super::{Entry, HMatrixProof, SYMMETRY_ROUNDING, Symmetry};
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 
 /// What the analysis established about the definiteness of `A`.
 #[derive(Debug, Clone, PartialEq)]

@@ -2,7 +2,7 @@
 //! classify weak diagonal dominance.
 
 use super::dominance::{Connectivity, LineDominance};
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 
 /// The directed graph of `A` or of `Aᵀ`. Explicit zeros are not edges.
 #[derive(Clone, Copy)]

@@ -5,7 +5,7 @@
 //! diagonal. The worst case is O(nnz √n), but the search is cut off at a multiple of nnz, and most
 //! systems need only a scan of the diagonal.
 
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 
 /// Work limit of the search for a maximum row-column matching (the structural rank), in entry
 /// visits per stored entry or row.
@@ -242,7 +242,7 @@ mod tests {
 
     use super::*;
     use crate::sparse::assembly::assemble;
-    use crate::sparse::system::MatrixArrays;
+    use crate::sparse::csr::MatrixArrays;
 
     fn dense_rank(n: usize, dense: &[f64]) -> StructuralRank {
         let matrix = assemble(n, n, MatrixArrays::Dense { values: dense.to_vec() }).unwrap();

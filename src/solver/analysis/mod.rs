@@ -20,8 +20,8 @@ pub use dominance::{Dominance, DominanceKind, Violation};
 pub use matching::StructuralRank;
 pub use suitability::{Suitability, Verdict};
 
+use crate::sparse::csr::{LinearSystem, Rows};
 use crate::sparse::parallel;
-use crate::sparse::system::{LinearSystem, Rows};
 use crate::types::options::MethodName;
 
 use columns::ColumnSum;
@@ -379,7 +379,7 @@ pub(crate) fn is_symmetric(rows: Rows) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sparse::system::MatrixArrays;
+    use crate::sparse::csr::MatrixArrays;
 
     fn analyze(dense: &[&[f64]]) -> Analysis {
         let n = dense.len();

@@ -9,8 +9,8 @@ use super::dominance::{DominanceCounts, LineDominance, LineSum};
 use super::graph::{ColumnPattern, Digraph};
 use super::matching::StructuralRank;
 use super::{Bandwidth, Diagonal, Entry, Signs, Structure};
+use crate::sparse::csr::Rows;
 use crate::sparse::parallel::prelude::*;
-use crate::sparse::system::Rows;
 
 const BLOCK_ROWS: usize = 4096;
 /// Minimum number of stored entries of `A` for its analysis to run in parallel. A smaller scan

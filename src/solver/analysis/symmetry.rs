@@ -5,9 +5,9 @@
 //! earlier rows in ascending column order, so one cursor per row is enough to find them all.
 
 use super::{Asymmetry, Components, SYMMETRY_ROUNDING, Symmetry};
+use crate::sparse::csr::Rows;
 use crate::sparse::kernel::prefetch;
 use crate::sparse::pattern::Adjacency;
-use crate::sparse::system::Rows;
 
 /// Minimum number of rows for the symmetry scan to prefetch. With fewer, its per-row cursors stay
 /// in cache.

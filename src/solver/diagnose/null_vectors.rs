@@ -11,9 +11,9 @@ use faer::Mat;
 
 use super::Scaling;
 use super::pins::{MAX_NUMERICAL_PINS, PinKind, Pins};
-use crate::factor::{Factor, Pin, null_space};
+use crate::direct::{Factor, Pin, null_space};
+use crate::sparse::csr::{LinearSystem, Rows};
 use crate::sparse::random::uniform_vector;
-use crate::sparse::system::{LinearSystem, Rows};
 use crate::sparse::{convergence, floating, kernel, residual};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::StopReason;

@@ -9,9 +9,9 @@
 
 use crate::analysis::matching::missing_entries;
 use crate::analysis::{Analysis, StructuralRank};
-use crate::factor::Pin;
+use crate::direct::Pin;
+use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::floating::{self, ClosedClassSearch};
-use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::{convergence, kernel};
 
 /// Maximum number of unknowns that factorizations may pin (fix at 0) to make a singular matrix

@@ -1,8 +1,8 @@
 //! Scales a system of extreme magnitude so that squares neither overflow nor underflow. The factors
 //! are powers of two, so the scaling is exact.
 
+use crate::sparse::csr::LinearSystem;
 use crate::sparse::kernel;
-use crate::sparse::system::LinearSystem;
 
 /// No scaling is applied if the binary exponent of the largest entry is within ± this value, which
 /// covers 1e-100 to 1e100. The squares of such numbers are well within the range of f64.

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Driver, Engine, State};
 use crate::accuracy::rounding::{add_up, mul_up};
 use crate::analysis::Analysis;
+use crate::sparse::csr::LinearSystem;
 use crate::sparse::kernel;
-use crate::sparse::system::LinearSystem;
 use crate::system::{Edits, Storage, System};
 use crate::types::update::{BIndex, EntryIndex, PlannedEdit};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::costs::PUSH_WEIGHT;
 use super::{Driver, Engine, Mode, Origin, Step, Strategy};
-use crate::factor::{EntryChange, Refinement, RefinementWorkspace, estimated_error};
+use crate::direct::{EntryChange, Refinement, RefinementWorkspace, estimated_error};
 use crate::iterative::{Run, RunTarget};
 use crate::sparse::iterate::{Halt, Problem};
 use crate::sparse::{huge_pages, kernel};

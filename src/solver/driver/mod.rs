@@ -14,13 +14,13 @@
 //! settled or failed. Once its first step is taken, a version is solved to that end: later updates
 //! are accepted into the [`Backlog`], and become the next version.
 
-mod accuracy;
 mod alternatives;
 mod backlog;
 mod correction;
 mod costs;
 mod engines;
 mod escalation;
+mod estimate;
 mod report;
 pub(crate) mod search;
 mod selection;
@@ -34,14 +34,14 @@ use std::sync::{Arc, OnceLock};
 use crate::accuracy::Goal;
 use crate::analysis::Analysis;
 use crate::diagnose::{Scaling, Singularity};
-use crate::factor::{Factor, Pin, Refinement};
+use crate::direct::{Factor, Pin, Refinement};
 use crate::iterative::{Method, Run};
+use crate::sparse::csr::LinearSystem;
 use crate::sparse::iterate::Halt;
-use crate::sparse::system::LinearSystem;
 use crate::sparse::{huge_pages, kernel};
 use crate::system::{Push, Scope, System, Verdict};
-use crate::types::accuracy::Accuracy;
 use crate::types::cancel::CancelToken;
+use crate::types::error_bound::Accuracy;
 use crate::types::options::{MethodName, Options};
 use crate::types::outcome::{MethodError, StopReason, Work};
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::SetupJob;
-use crate::types::accuracy::ErrorBound;
+use crate::types::error_bound::ErrorBound;
 use crate::types::outcome::{MethodError, MethodSwitch, Preparation, Progress, StopReason, Work};
 use crate::types::undetermined::Undetermined;
 

@@ -6,7 +6,7 @@
 use super::{Driver, Mode};
 use crate::accuracy::{ScalingVector, ScalingVectorError};
 use crate::diagnose::ldexp;
-use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
 
@@ -248,7 +248,7 @@ fn shortfall(scaled: Rows, v: &[f64]) -> f64 {
 mod tests {
     use super::*;
     use crate::gallery;
-    use crate::sparse::system::MatrixArrays;
+    use crate::sparse::csr::MatrixArrays;
 
     fn assert_found(system: LinearSystem) -> ScalingVector {
         let scaling = find(system.rows(), SearchLimits::default()).unwrap();

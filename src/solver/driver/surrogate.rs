@@ -6,7 +6,7 @@ use super::selection::Candidate;
 use super::{Driver, Engine, NextStep, Origin, Role, Step, Validity};
 use crate::accuracy::Goal;
 use crate::diagnose::{PinnedSystem, Pins, Scaling};
-use crate::factor::{Pin, run_cancellable};
+use crate::direct::{Pin, run_cancellable};
 use crate::sparse::{convergence, kernel};
 use crate::system::{Scope, Verdict};
 use crate::types::outcome::{MethodError, Preparation, Progress, StopReason, Work};

@@ -7,7 +7,7 @@ use super::{Attempt, Driver, Engine, Origin, SetupKind, State, Validity};
 use crate::accuracy::Goal;
 use crate::analysis::SYMMETRY_ROUNDING;
 use crate::iterative::EntryEdit;
-use crate::sparse::system::{LinearSystem, Rows};
+use crate::sparse::csr::{LinearSystem, Rows};
 use crate::sparse::{floating, kernel};
 use crate::system::{Edits, MAX_ENTRIES, Scope, Verdict};
 use crate::types::options::Options;

@@ -3,10 +3,10 @@
 
 use crate::analysis::Analysis;
 use crate::driver::{Driver, Mode};
-use crate::entries::solver::{BoundKind, EntryOptions, EntryResult, EntrySolveError};
+use crate::entries::sequence::{BoundKind, EntryOptions, EntryResult, EntrySolveError};
 use crate::entries::{AccuracyTarget, Deadline, EntryMethod, EntryOutcome};
-use crate::sparse::system::LinearSystem;
-use crate::types::accuracy::{self, ErrorBound};
+use crate::sparse::csr::LinearSystem;
+use crate::types::error_bound::{self, ErrorBound};
 use crate::types::options::{MethodName, Options};
 use crate::types::outcome::StopReason;
 
@@ -76,7 +76,9 @@ impl FullSolve {
         // reported.
         let is_unfinished = matches!(outcome, EntryOutcome::OverBudget | EntryOutcome::OutOfTime);
         let bound = match solve.error_bound() {
-            bound if is_unfinished && bound.kind != accuracy::BoundKind::Proven => ErrorBound::NONE,
+            bound if is_unfinished && bound.kind != error_bound::BoundKind::Proven => {
+                ErrorBound::NONE
+            }
             bound => bound,
         };
         let x = solve.x().to_vec();

@@ -7,27 +7,27 @@
 //! `x` with residual `r`, they are applied to the error `e = x* − x` instead, which solves
 //! `A e = r` and has a much smaller `q`.
 
-mod accuracy;
 mod dual;
 pub(crate) mod estimates;
 mod estimator;
 mod full_solve;
 mod live;
 mod push;
-mod solver;
+mod sequence;
 mod source;
+mod target;
 mod walk;
 
-pub use accuracy::{AccuracyTarget, Deadline};
 pub(crate) use dual::correct_entry;
 pub use estimates::Estimates;
 pub(crate) use estimates::estimate;
 pub use live::LiveEntrySolver;
 pub use push::PushWorkspace;
-pub use solver::{
+pub use sequence::{
     BoundKind, EntryMethod, EntryOptions, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
 };
 pub use source::{CsrSource, EntrySource};
+pub use target::{AccuracyTarget, Deadline};
 
 use crate::accuracy::scaling_vector::ScalingVector;
 

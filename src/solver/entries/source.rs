@@ -2,7 +2,7 @@
 //! residual of a known `x`.
 
 use crate::accuracy::Residual;
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 
 /// Row-by-row read access to an n × n matrix `A` and its right-hand side (or the residual of a
 /// known `x`), for estimating single entries of the solution.

@@ -4,10 +4,10 @@ mod hint;
 
 use std::fmt;
 
+use crate::direct::FactorError;
 use crate::driver::{AlternativeMethod, Failure, LiveStartError};
-use crate::factor::FactorError;
 
-use crate::sparse::system::SystemError;
+use crate::sparse::csr::SystemError;
 use crate::types::network::{NetworkError, NetworkField};
 use crate::types::options::MethodName;
 use crate::types::outcome::{MethodError, StopReason};

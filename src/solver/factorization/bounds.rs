@@ -7,10 +7,10 @@
 //! 12.2.
 
 use super::check::{Solved, column_maxima};
-use crate::factor::{Factor, InverseNorm, estimated_error};
+use crate::direct::{Factor, InverseNorm, estimated_error};
 use crate::sparse::kernel::{self, larger};
 use crate::sparse::view::MatrixView;
-use crate::types::accuracy::{BoundKind, ErrorBound};
+use crate::types::error_bound::{BoundKind, ErrorBound};
 use crate::types::orientation::Orientation;
 
 /// The solutions for k right-hand sides, with their error bounds.

@@ -6,7 +6,7 @@
 //! backward error*, SIAM J. Matrix Anal. Appl. 10 (1989).
 
 use super::options::Refine;
-use crate::factor::{Factor, Refinement, RefinementWorkspace};
+use crate::direct::{Factor, Refinement, RefinementWorkspace};
 use crate::sparse::kernel::lanes::aligned_block;
 use crate::sparse::kernel::simd::array;
 use crate::sparse::kernel::{self, larger};

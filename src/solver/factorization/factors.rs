@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::check::{Block, Check, SolveWorkspace, Solved};
 use super::options::Refine;
-use crate::factor::{Factor, FactorError, FactorWorkspace};
+use crate::direct::{Factor, FactorError, FactorWorkspace};
 use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
 

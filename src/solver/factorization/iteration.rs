@@ -3,7 +3,7 @@
 use super::bounds::BlockSolution;
 use crate::driver::{AlternativeMethod, Driver, Mode};
 use crate::error::{Diagnosis, Error};
-use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::view::MatrixView;
 use crate::sparse::{kernel, residual};
 use crate::types::cancel::CancelToken;

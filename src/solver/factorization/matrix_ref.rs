@@ -8,8 +8,8 @@ use faer::sparse::{SparseColMat, SparseColMatRef, SparseRowMat, SparseRowMatRef}
 use sprs::{CsMatBase, SpIndex, TriMatI};
 
 use super::scalar::{Scalar, SparseIndex};
+use crate::sparse::csr::{MatrixArrays, SystemError, SystemField};
 use crate::sparse::input::{Matrix, to_u32_indices};
-use crate::sparse::system::{MatrixArrays, SystemError, SystemField};
 use crate::sparse::view::Field;
 
 /// The borrowed arrays of a real or complex n × n matrix, as input to a

@@ -26,11 +26,11 @@ use std::sync::{Arc, LazyLock, Mutex};
 use num_complex::Complex64;
 use sprs::CsMatI;
 
+use crate::direct::determinant::LogDeterminant;
+use crate::direct::{Factor, FactorWorkspace};
 use crate::driver::Driver;
 use crate::error::{Diagnosis, Error, ErrorKind};
-use crate::factor::determinant::LogDeterminant;
-use crate::factor::{Factor, FactorWorkspace};
-use crate::sparse::system::{CsrMatrix, Rows};
+use crate::sparse::csr::{CsrMatrix, Rows};
 use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
 use crate::types::orientation::Orientation;

@@ -6,8 +6,8 @@ use sprs::CsMatI;
 
 use super::matrix_ref::{Format, Input, Structure};
 use crate::sparse::assembly::{self, check_values};
+use crate::sparse::csr::{CsrMatrix, SystemError, SystemField};
 use crate::sparse::pattern::{Adjacency, SparsityPattern};
-use crate::sparse::system::{CsrMatrix, SystemError, SystemField};
 use crate::sparse::view::{Field, MatrixView};
 
 /// The real form of a complex matrix has four times its entries, which 32 bits must count.

@@ -9,8 +9,8 @@ use super::matrix_ref::{MatrixRef, parts};
 use super::scalar::Scalar;
 use super::stored::Layout;
 use super::{Factorization, NEVER_CANCELLED, store};
+use crate::direct::Factor;
 use crate::error::{Diagnosis, Error};
-use crate::factor::Factor;
 use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
 

@@ -1,7 +1,7 @@
 //! A COO builder for generated matrices, with support for resistor networks.
 
 use crate::sparse::assembly::assemble;
-use crate::sparse::system::{CsrMatrix, MatrixArrays};
+use crate::sparse::csr::{CsrMatrix, MatrixArrays};
 
 pub(super) struct CooBuilder {
     rows: Vec<u32>,

@@ -11,10 +11,10 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
 use crate::sparse::assembly::assemble;
+use crate::sparse::csr::{CsrMatrix, LinearSystem, MatrixArrays, Rows};
 use crate::sparse::random::{
     conductance, rmat_edge, uniform, uniform_index, uniform_signed, uniform_vector,
 };
-use crate::sparse::system::{CsrMatrix, LinearSystem, MatrixArrays, Rows};
 
 use coordinates::CooBuilder;
 use validation::{check_integer_range, check_range, grid_cells};

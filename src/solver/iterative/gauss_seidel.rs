@@ -1,10 +1,10 @@
 //! Forward and symmetric Gauss-Seidel. The damping factor is the SOR or SSOR weight.
 
 use crate::iterative::preconditioner::refresh_diagonal;
+use crate::sparse::csr::Rows;
 use crate::sparse::huge_pages;
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::sparse::kernel::{self, AccessPattern, CHUNK, Pair};
-use crate::sparse::system::Rows;
 use crate::types::options::Sweep;
 use crate::types::outcome::Work;
 
@@ -148,7 +148,7 @@ mod tests {
 
     use super::*;
     use crate::gallery;
-    use crate::sparse::system::LinearSystem;
+    use crate::sparse::csr::LinearSystem;
     use crate::types::cancel::CancelToken;
 
     /// Runs one textbook Gauss-Seidel sweep.

@@ -283,7 +283,7 @@ mod tests {
 
     use super::*;
     use crate::gallery;
-    use crate::sparse::system::LinearSystem;
+    use crate::sparse::csr::LinearSystem;
     use crate::types::cancel::CancelToken;
 
     /// Returns the largest entry of `|VᵀV − I|` after `steps` steps.

@@ -12,9 +12,9 @@ mod run;
 mod single;
 mod stall;
 
+use crate::sparse::csr::Rows;
 use crate::sparse::iterate::{Halt, Iterate, Problem};
 use crate::sparse::kernel;
-use crate::sparse::system::Rows;
 use crate::types::options::{MethodName, PreconditionerName, Sweep};
 use crate::types::outcome::{Preparation, Work};
 

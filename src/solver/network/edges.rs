@@ -10,8 +10,8 @@ use super::Changes;
 use super::islands::Islands;
 use super::names::Names;
 use crate::accuracy::rounding::{add_up, div_up, sum_slack};
+use crate::sparse::csr::CsrMatrix;
 use crate::sparse::kernel::vectorized;
-use crate::sparse::system::CsrMatrix;
 
 /// The parameters of an edge's flow.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]

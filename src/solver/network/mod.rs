@@ -12,7 +12,7 @@ mod target;
 use std::sync::Arc;
 
 use crate::error::Error;
-use crate::sparse::system::LinearSystem;
+use crate::sparse::csr::LinearSystem;
 use crate::types::network::{
     Edge, Ground, Id, Limits, NetworkDefinition, NetworkError, NetworkField, Output,
 };

@@ -4,7 +4,7 @@ use super::edges::lookup;
 use super::islands::Islands;
 use super::{Changes, Network};
 use crate::accuracy::rounding::{add_up, mul_up, sub_down, sum_slack};
-use crate::types::accuracy::BoundKind;
+use crate::types::error_bound::BoundKind;
 use crate::types::network::{Id, Limits, NetworkError, NetworkField};
 
 /// Which outputs a query returns.

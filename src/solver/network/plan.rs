@@ -9,7 +9,7 @@ use super::structure::Journal;
 use super::target::Target;
 use super::{Direction, Network, PlainOutputs, check_limits, check_value};
 use crate::error::{Diagnosis, Error};
-use crate::sparse::system::LinearSystem;
+use crate::sparse::csr::LinearSystem;
 use crate::system::Storage;
 use crate::types::network::{Coordinate, Id, Limits, NetworkError, NetworkField, OutputEdit};
 use crate::types::update::{

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::edges::{EdgeValues, Terminals, Topology};
 use super::{Direction, Network, names};
-use crate::sparse::system::CsrMatrix;
+use crate::sparse::csr::CsrMatrix;
 use crate::types::network::{Edge, Id, Limits, NetworkError, NetworkField, StructureEdits};
 
 /// When the positions run out, at least 1 / `GROWTH_DIVISOR` of their number is added. The solver then

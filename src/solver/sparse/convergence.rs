@@ -15,8 +15,8 @@
 //!
 //! Source: Oettli and Prager 1964; Arioli, Demmel and Duff 1989; Higham 2002, §7.1.
 
+use crate::sparse::csr::Rows;
 use crate::sparse::kernel;
-use crate::sparse::system::Rows;
 
 /// Returns the 1-norm of a row: the sum of the absolute values of its entries.
 #[inline]

@@ -5,7 +5,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 
 /// Returns the floating components of `A`: connected sets of unknowns whose rows all sum to 0, each
 /// as a sorted list. O(nnz); for a connected matrix it stops at the first row with a nonzero sum.
@@ -192,7 +192,7 @@ impl ClosedClassSearch {
 mod tests {
     use super::*;
     use crate::analysis::Analysis;
-    use crate::sparse::system::{LinearSystem, MatrixArrays};
+    use crate::sparse::csr::{LinearSystem, MatrixArrays};
 
     fn check(n: usize, branches: &[(u32, u32, f64)], grounds: &[u32], expected: &[&[u32]]) {
         let mut entries: Vec<(u32, u32, f64)> =

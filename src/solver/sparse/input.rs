@@ -5,7 +5,7 @@ use std::fmt::Display;
 use sprs::{CsMatI, CsMatViewI, SpIndex, TriMatI};
 
 use crate::sparse::assembly;
-use crate::sparse::system::{CsrMatrix, LinearSystem, MatrixArrays, SystemError, SystemField};
+use crate::sparse::csr::{CsrMatrix, LinearSystem, MatrixArrays, SystemError, SystemField};
 
 /// The matrix `A` as input to [`solve`](crate::solve) or [`Solver::new`](crate::Solver::new).
 ///

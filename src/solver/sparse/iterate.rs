@@ -1,8 +1,8 @@
 //! The problem and the iterate `(x, r)`. All methods share these types, so a solve can switch
 //! methods without losing progress.
 
+use crate::sparse::csr::Rows;
 use crate::sparse::kernel;
-use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 use crate::types::options::MethodName;
 use crate::types::outcome::{StopReason, Work};

@@ -2,6 +2,7 @@
 
 pub mod assembly;
 pub mod convergence;
+pub mod csr;
 pub mod floating;
 pub mod huge_pages;
 pub mod input;
@@ -14,5 +15,4 @@ pub mod real_form;
 pub mod residual;
 pub mod row_order;
 pub mod stencils;
-pub mod system;
 pub mod view;

@@ -2,8 +2,8 @@
 
 use sprs::CsMatI;
 
+use crate::sparse::csr::Rows;
 use crate::sparse::pattern::SquarePattern;
-use crate::sparse::system::Rows;
 use crate::sparse::view::{Field, MatrixView};
 
 /// The complex matrix behind a real form.

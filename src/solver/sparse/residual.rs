@@ -1,9 +1,9 @@
 //! Rounding limits of the residual, extra-precise residuals, and the distance of a matrix to
 //! singularity.
 
+use crate::sparse::csr::Rows;
 use crate::sparse::iterate::{Iterate, Problem};
 use crate::sparse::kernel::{self, error_free};
-use crate::sparse::system::Rows;
 
 /// Returns the largest `‖b − A x‖₂` that rounding alone can cause: `γ ‖|A| |x| + |b|‖₂`, where
 /// `γ = (k + 2) u`, `k` is the length of the longest row and `u = 2⁻⁵³`. A computed residual below
@@ -112,7 +112,7 @@ fn relative_product(rows: Rows, z: &[f64]) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sparse::system::{LinearSystem, MatrixArrays};
+    use crate::sparse::csr::{LinearSystem, MatrixArrays};
 
     fn check(n: usize, entry: impl Fn(usize, usize) -> f64, z: &[f64], expected: f64) {
         let values = (0..n * n).map(|k| entry(k / n, k % n)).collect();

@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
     use crate::gallery;
-    use crate::sparse::system::LinearSystem;
+    use crate::sparse::csr::LinearSystem;
 
     fn detect_stencils(system: &LinearSystem) -> Option<Stencils> {
         let rows = system.rows();

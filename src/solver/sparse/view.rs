@@ -4,12 +4,12 @@
 //! side. A complex matrix acts on it as its *real form*, in which `p + qi` is the block
 //! `[[p, −q], [q, p]]`. The transpose of the real form is the conjugate transpose.
 
+use crate::sparse::csr::{CsrMatrix, Rows};
 use crate::sparse::kernel::lanes::{self, Row, aligned_block};
 use crate::sparse::kernel::simd::array;
 use crate::sparse::kernel::{self, error_free};
 use crate::sparse::pattern::{Adjacency, SquarePattern};
 use crate::sparse::residual;
-use crate::sparse::system::{CsrMatrix, Rows};
 use crate::types::orientation::Orientation;
 
 /// The size of a row below which its terms underflow, and have no relative accuracy.

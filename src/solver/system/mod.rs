@@ -14,9 +14,9 @@ use crate::accuracy::digest::RowDigest;
 use crate::accuracy::rounding::mul_up;
 use crate::accuracy::{Measurement, MeasurementTree, ScalingVector};
 use crate::analysis::dominance::LineSum;
-use crate::sparse::system::{LinearSystem, Rows};
+use crate::sparse::csr::{LinearSystem, Rows};
 use crate::sparse::{floating, huge_pages, kernel};
-use crate::types::accuracy::{BoundKind, ErrorBound};
+use crate::types::error_bound::{BoundKind, ErrorBound};
 use crate::types::update::PlannedEdit;
 
 pub(crate) use edits::{Edits, MAX_ENTRIES};

@@ -5,7 +5,7 @@
 use crate::accuracy::ScalingVector;
 use crate::analysis::columns;
 use crate::analysis::dominance::LineSum;
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 
 /// Relative margin of diagonal dominance at or above which iterations are faster than any
 /// factorization.

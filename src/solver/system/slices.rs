@@ -4,10 +4,10 @@
 //!
 //! Source: Kreutzer, Hager, Wellein, Fehske and Bishop, SIAM J. Sci. Comput. 36 (2014).
 
+use crate::sparse::csr::Rows;
 use crate::sparse::kernel::simd::{Quad, Simd, array};
 use crate::sparse::kernel::{PREFETCH_DISTANCE, prefetch_address};
 use crate::sparse::row_order::{BATCH_ROWS, RowOrder};
-use crate::sparse::system::Rows;
 
 const BATCH_SLICES: usize = BATCH_ROWS / 4;
 

@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use super::overlay::Overlay;
 use super::slices::Slices;
+use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::iterate::EntryDifference;
-use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::{huge_pages, kernel};
 use crate::types::update::EntryIndex;
 

@@ -519,7 +519,7 @@ proptest! {
 impl Hierarchy {
     /// Builds the hierarchy without cancellation.
     pub fn build(
-        rows: crate::sparse::system::Rows,
+        rows: crate::sparse::csr::Rows,
         symmetry: Symmetry,
         max_memory_bytes: u64,
     ) -> Result<Self, AmgError> {

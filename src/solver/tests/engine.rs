@@ -4,8 +4,8 @@
 use super::error_bounds::exact;
 use super::support::*;
 use crate::advanced::{LinearSystem, Strategy};
-use crate::factor::{Factor, FactorOptions};
-use crate::sparse::system::Rows;
+use crate::direct::{Factor, FactorOptions};
+use crate::sparse::csr::Rows;
 use crate::system::{Edits, System};
 use crate::tests::support::update_for;
 use crate::{

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use super::error_bounds::exact;
 use super::support::{TestRng, max_abs, max_difference, power_grid, update_for};
-use crate::factor::{EntryChange, Factor, FactorError, FactorOptions};
-use crate::sparse::system::Rows;
+use crate::direct::{EntryChange, Factor, FactorError, FactorOptions};
+use crate::sparse::csr::Rows;
 use crate::{
     CancelToken, Complex64, CsrMatrix, Factorization, Matrix, MatrixRef, MethodName, Options,
     Orientation, Solver, Update, gallery,

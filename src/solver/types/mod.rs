@@ -1,9 +1,9 @@
 //! Options, updates and outcomes: the plain values that all other modules exchange.
 
-pub mod accuracy;
 pub mod cancel;
 pub mod correction;
 pub mod decimal;
+pub mod error_bound;
 pub mod memory_fault;
 pub mod network;
 pub mod options;

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use super::flow_gain::FlowGain;
+use crate::direct::{Factor, InverseNorm, subtract_scaled};
 use crate::error::{Diagnosis, Error};
-use crate::factor::{Factor, InverseNorm, subtract_scaled};
 use crate::factorization::Factorization;
 use crate::network::edges::Residual;
 use crate::network::islands::Islands;
 use crate::network::outputs::{Errors, Reading};
 use crate::network::{Changes, Network};
-use crate::sparse::system::{CsrMatrix, LinearSystem, Rows};
+use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::{convergence, kernel};
 use crate::system::Storage;
-use crate::types::accuracy::BoundKind;
 use crate::types::cancel::CancelToken;
+use crate::types::error_bound::BoundKind;
 use crate::types::options::Options;
 use crate::types::orientation::Orientation;
 use crate::types::update::Update;

@@ -9,16 +9,16 @@ pub(crate) mod sensitivities;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use crate::direct::Factor;
 use crate::error::{Diagnosis, Error};
-use crate::factor::Factor;
 use crate::factorization::BLOCK_WIDTH;
 use crate::network::edges::Residual;
 use crate::network::islands::{Islands, Search};
 use crate::network::outputs::{LimitState, OutputSelection, OutputValue, Reading};
 use crate::network::{Changes, Network, check_length};
+use crate::sparse::csr::{CsrMatrix, LinearSystem};
 use crate::sparse::kernel::lanes::aligned_block;
 use crate::sparse::kernel::vectorized;
-use crate::sparse::system::{CsrMatrix, LinearSystem};
 use crate::types::cancel::CancelToken;
 use crate::types::network::NetworkField;
 use crate::types::options::Options;

@@ -2,9 +2,9 @@
 //! predicts the iteration count, because each iteration propagates information along one edge. The
 //! fill-in of a small subgraph predicts whether a factorization is cheap.
 
-use crate::factor::minimum_degree;
+use crate::direct::minimum_degree;
+use crate::sparse::csr::Rows;
 use crate::sparse::pattern::Adjacency;
-use crate::sparse::system::Rows;
 
 /// Breadth-first search depth above which the diameter is classified as large, and simple
 /// iterations converge slowly.
@@ -150,7 +150,7 @@ impl BreadthFirstSearch {
 mod tests {
     use super::*;
     use crate::gallery;
-    use crate::sparse::system::{LinearSystem, MatrixArrays};
+    use crate::sparse::csr::{LinearSystem, MatrixArrays};
 
     #[test]
     fn classifies_diameter_of_grids_cubes_and_random_graphs() {

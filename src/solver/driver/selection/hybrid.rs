@@ -5,10 +5,10 @@
 use super::graph_shape::{self, Diameter, MAX_BFS_DEPTH};
 use super::{Candidate, method_label};
 use crate::analysis::{Analysis, Asymmetry, Definiteness, Diagonal, Verdict};
-use crate::driver::accuracy::MAX_SUSPECT_ORDER;
+use crate::driver::estimate::MAX_SUSPECT_ORDER;
 use crate::driver::search::{self, SearchLimits};
 use crate::sparse::convergence::ROW_ROUNDING;
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 use crate::system::{Profile, STRONG_DOMINANCE_GAP};
 use crate::types::decimal::Decimal;
 use crate::types::options::{MethodName, Options, PreconditionerName};
@@ -562,7 +562,7 @@ mod tests {
     use super::*;
     use crate::driver::selection::MethodChoice;
     use crate::gallery;
-    use crate::sparse::system::{LinearSystem, MatrixArrays};
+    use crate::sparse::csr::{LinearSystem, MatrixArrays};
 
     fn last_choice(system: &LinearSystem, options: &Options) -> MethodChoice {
         let mut choice = MethodChoice::new(&Analysis::new(system), system.rows(), options).unwrap();

@@ -9,7 +9,7 @@ use crate::analysis::{Analysis, Definiteness};
 use crate::iterative::MethodSpec;
 use crate::iterative::preconditioner::PreconditionerSpec;
 use crate::iterative::preconditioner::amg::Symmetry;
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 use crate::system::Profile;
 use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::{MethodError, StopReason};

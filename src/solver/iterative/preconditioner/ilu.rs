@@ -6,9 +6,9 @@
 
 use std::ops::Range;
 
+use crate::sparse::csr::Rows;
 use crate::sparse::iterate::Problem;
 use crate::sparse::kernel::{self, AccessPattern};
-use crate::sparse::system::Rows;
 use crate::types::options::PreconditionerName;
 use crate::types::outcome::{Preparation, StopReason, Work};
 
@@ -399,8 +399,8 @@ impl Triangle {
 mod tests {
     use super::*;
     use crate::gallery;
+    use crate::sparse::csr::{LinearSystem, MatrixArrays};
     use crate::sparse::kernel::norm2;
-    use crate::sparse::system::{LinearSystem, MatrixArrays};
 
     /// Asserts that ILU(0) is exact on a pattern that causes no fill-in.
     fn check_exact(n: usize, has_entry: impl Fn(usize, usize) -> bool) {

@@ -1,7 +1,7 @@
 //! The inverse diagonal of `A`, used by the Jacobi preconditioner and by the methods `jacobi` and
 //! `gauss_seidel`.
 
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 use crate::sparse::{huge_pages, kernel};
 
 /// Returns `1 / aᵢᵢ` for every row. The diagonal must have no zeros.

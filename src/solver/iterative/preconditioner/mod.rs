@@ -8,8 +8,8 @@ mod jacobi;
 mod multigrid;
 
 use crate::iterative::preconditioner::amg::{Hierarchy, Symmetry};
+use crate::sparse::csr::Rows;
 use crate::sparse::iterate::Problem;
-use crate::sparse::system::Rows;
 use crate::types::options::{MethodName, PreconditionerName};
 use crate::types::outcome::{Preparation, StopReason, Work};
 

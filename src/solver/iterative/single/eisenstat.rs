@@ -10,10 +10,10 @@
 
 use super::matrix::{GROUP_KEYS, LANES, Layout, SlicedMatrix};
 use super::{EntryEdit, Estimate, SetupError, total};
+use crate::sparse::csr::Rows;
 use crate::sparse::floating;
 use crate::sparse::iterate::Problem;
 use crate::sparse::kernel::simd::{Lanes, Simd};
-use crate::sparse::system::Rows;
 
 const LOWER: usize = 0;
 const UPPER: usize = 1;

@@ -1,7 +1,7 @@
 //! Validation of a matrix's input arrays, before anything is allocated for it.
 
+use crate::sparse::csr::{MatrixArrays, SystemError, SystemField};
 use crate::sparse::kernel;
-use crate::sparse::system::{MatrixArrays, SystemError, SystemField};
 
 /// Maximum amount by which the row count of COO input may exceed its entry count. Without this
 /// limit, a tiny input could claim a huge size and cause a huge allocation.

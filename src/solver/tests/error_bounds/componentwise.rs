@@ -3,7 +3,7 @@
 use crate::accuracy::Residual;
 use crate::accuracy::rounding::{div_up, mul_up};
 use crate::accuracy::scaling_vector::ScalingVector;
-use crate::sparse::system::Rows;
+use crate::sparse::csr::Rows;
 
 /// The error bound `|x* − x|_i ≤ v_i q`, where `q = max_k |r_k| / w_k` (Ostrowski 1937). `x*` is
 /// the exact solution, `r = b − A x`, and `v` and `w` are those of a [`ScalingVector`].
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
     use crate::driver::search::{SearchLimits, find};
     use crate::gallery;
-    use crate::sparse::system::{LinearSystem, MatrixArrays};
+    use crate::sparse::csr::{LinearSystem, MatrixArrays};
 
     fn find_scaling(system: &LinearSystem) -> ScalingVector {
         find(system.rows(), SearchLimits::default()).unwrap()

@@ -1,7 +1,7 @@
 //! Block and transposed solves, compared with dense elimination.
 
-mod accuracy;
 mod allocation;
+mod backward_error;
 mod inputs;
 mod malformed;
 mod pivoting;

@@ -2,9 +2,9 @@
 
 use super::allocation::on_one_thread;
 use super::problem::{Number, Problem};
-use crate::factor::{Factor, FactorError, FactorOptions, FactorWorkspace};
+use crate::direct::{Factor, FactorError, FactorOptions, FactorWorkspace};
+use crate::sparse::csr::Rows;
 use crate::sparse::pattern::SquarePattern;
-use crate::sparse::system::Rows;
 use crate::sparse::view::{Field, MatrixView};
 use crate::tests::oracle::TestRng;
 use crate::{

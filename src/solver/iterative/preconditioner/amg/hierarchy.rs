@@ -13,8 +13,8 @@ use super::error::AmgError;
 use super::galerkin::triple_product;
 use super::level_matrix::{LevelMatrix, SparseRows, Symmetry};
 use super::prolongation::Transfer;
+use crate::sparse::csr::Rows;
 use crate::sparse::huge_pages;
-use crate::sparse::system::Rows;
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::Work;
 

@@ -4,8 +4,8 @@
 use super::blocks::BlockedRows;
 use super::budget::MemoryBudget;
 use super::error::AmgError;
+use crate::sparse::csr::Rows;
 use crate::sparse::huge_pages;
-use crate::sparse::system::Rows;
 
 /// Whether `A` is known to be symmetric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

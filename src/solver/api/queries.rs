@@ -1,0 +1,171 @@
+//! The methods of [`Solver`] for networks, outputs and what-if queries.
+
+use crate::accuracy::rounding::mul_up;
+use crate::api::Solver;
+use crate::error::{Error, ErrorKind};
+use crate::network::islands::Islands;
+use crate::network::outputs::{Errors, OutputSelection, OutputValue, Reading};
+use crate::network::{Applied, Changes, Network, check_length};
+use crate::sparse::csr::CsrMatrix;
+use crate::types::error_bound::{BoundKind, ErrorBound};
+use crate::types::network::{NetworkError, NetworkField};
+use crate::types::options::Options;
+use crate::types::update::Update;
+use crate::what_if::WhatIf;
+
+impl Solver {
+    /// Creates a solver for the system that the edges of `network` define. See [`Network`] for an
+    /// example.
+    ///
+    /// # Errors
+    /// Fails like [`new`](Self::new), or if `network` has no edges.
+    pub fn from_network(network: Network, options: Options) -> Result<Self, Error> {
+        let missing = || NetworkError::new("edges", "none").at(NetworkField::Edges, 0);
+        let (a, b) = network.edges.as_ref().ok_or_else(missing)?.system();
+        let mut solver = Self::new(a, b, options).map_err(|it| it.with_labels(Some(&network)))?;
+        solver.network = Some(network);
+        Ok(solver)
+    }
+
+    /// Attaches labels and outputs to the system, in place of any earlier ones.
+    ///
+    /// # Errors
+    /// Fails if `network` has another number of unknowns, or edges that define another system.
+    pub fn set_network(&mut self, network: Network) -> Result<(), Error> {
+        check_length(NetworkField::Labels, network.order(), self.order())?;
+        if let Some((a, b)) = network.edges.as_ref().map(|edges| edges.system()) {
+            let is_nonzero = |(value, _): &(&f64, _)| **value != 0.0;
+            let own = self.matrix();
+            if b != self.b() || !a.iter().filter(is_nonzero).eq(own.iter().filter(is_nonzero)) {
+                let error = NetworkError::new("edges that define the solver's system", "others");
+                return Err(error.at(NetworkField::Edges, 0).into());
+            }
+        }
+        if network.has_vacancies() {
+            network.check_vacant_b(self.b()).and(network.check_vacant_entries(&self.matrix()))?;
+        }
+        (self.network, self.inverse) = (Some(network), None);
+        Ok(())
+    }
+
+    /// Returns the current labels, edges and outputs, if the system has any.
+    pub fn network(&self) -> Option<&Network> {
+        self.network.as_ref()
+    }
+
+    /// Works like [`apply`](Self::apply), and returns what `update` has changed.
+    ///
+    /// # Errors
+    /// Same as [`apply`](Self::apply).
+    pub fn apply_and_translate<'u>(&mut self, update: &'u Update) -> Result<Applied<'u>, Error> {
+        self.live_driver()?;
+        let applied = Network::apply(&mut self.network, update, &mut self.driver)?;
+        if !applied.edits.entries().is_empty() {
+            self.matrix_changed();
+        }
+        Ok(applied)
+    }
+
+    /// Returns the selected outputs of the current `x`, so call [`settle`](Self::settle) first.
+    /// Takes O(n + edges), times log n with other outputs or negative weights.
+    ///
+    /// If edges define the system and it has islands, or the solver has failed, the outputs come
+    /// from the factorization of [`what_if`](Self::what_if) instead. Those of the grounded part are
+    /// therefore accurate even after `settle` has failed. The same holds if a weight is negative
+    /// and the solver has a factor or guarantees fewer than three digits.
+    ///
+    /// # Errors
+    /// Fails if a listed output does not exist, or if that factorization is cancelled.
+    pub fn outputs(&mut self, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
+        self.read_outputs(selection, u64::MAX)
+    }
+
+    pub(crate) fn read_outputs(
+        &mut self,
+        selection: &OutputSelection,
+        max_bytes: u64,
+    ) -> Result<Vec<OutputValue>, Error> {
+        let (empty, changes) = (Network::empty(self.order()), &Changes::default());
+        let indices = self.network().unwrap_or(&empty).select(selection)?;
+        let edges = self.network().and_then(|network| network.edges.as_ref());
+        let islands = &edges.map(|edges| Islands::find(edges, changes)).unwrap_or_default();
+        let (has_edges, is_provable) =
+            (edges.is_some(), edges.is_some_and(|it| it.negative_count() == 0));
+        let bound = if is_provable { ErrorBound::NONE } else { self.error_bound() };
+        let is_vague = !is_provable
+            && self.is_settled()
+            && (self.driver.last_factor().is_some() || !bound.is_tight());
+        if has_edges && (!islands.groups.is_empty() || is_vague || self.driver.failure().is_some())
+        {
+            match self.what_if_within(max_bytes) {
+                Ok(what_if) => return what_if.base(selection),
+                Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
+                // The bounds below hold for any `x`.
+                Err(_) => {}
+            }
+        }
+        let mut x = self.iterate();
+        let is_reliable = self.is_settled() || bound.kind == BoundKind::Proven;
+        let ErrorBound { kind, absolute, .. } = if is_reliable { bound } else { ErrorBound::NONE };
+        let (network, mut errors) = (
+            self.network().unwrap_or(&empty),
+            Errors { flow: None, estimated_flow: f64::INFINITY, x: absolute, x_kind: kind },
+        );
+        x.push(0.0);
+        if let Some(edges) = &network.edges {
+            let (x, r) = (x.as_chunks().0, &mut vec![[0.0]; x.len()]);
+            let residual = edges.measure([(changes, islands)], x, r, |_, _| {})[0].bound;
+            // The solver's bound refers to `A`, whose sums of weights are rounded.
+            let x_error = || mul_up(edges.max_resistance(), residual);
+            errors = match is_provable {
+                true => {
+                    let needs_x = indices.iter().any(|&index| index >= edges.values.len());
+                    let x = if needs_x { x_error() } else { f64::INFINITY };
+                    Errors { flow: Some(residual), x, x_kind: BoundKind::Proven, ..errors }
+                }
+                false => {
+                    Errors { x: absolute.max(x_error()), x_kind: BoundKind::Estimated, ..errors }
+                }
+            };
+        }
+        let reading = Reading { network, changes, islands, x: &|node| x[node as usize], errors };
+        Ok(indices.into_iter().map(|index| reading.value(index)).collect())
+    }
+
+    /// Returns a snapshot of the current system for what-if and sensitivity queries. Later updates
+    /// do not affect it, and it does not change `x`.
+    ///
+    /// It shares the factorization that keeps `x` solved, and builds that if there is none. A call
+    /// then costs a few solves.
+    ///
+    /// # Errors
+    /// Same as [`WhatIf::new`].
+    pub fn what_if(&mut self) -> Result<WhatIf, Error> {
+        self.what_if_within(u64::MAX)
+    }
+
+    /// Returns a snapshot for which no new factor larger than `max_bytes` is built.
+    fn what_if_within(&mut self, max_bytes: u64) -> Result<WhatIf, Error> {
+        let network = self.network.clone().unwrap_or_else(|| Network::empty(self.order()));
+        let own = || self.driver.to_system().into_parts();
+        let system = network.edges.as_ref().map_or_else(own, |edges| edges.system());
+        let (mut options, cancel) = (self.options().clone(), self.driver.cancel_token().clone());
+        let may_share =
+            max_bytes >= options.max_memory_bytes || self.driver.last_factor().is_some();
+        options.max_memory_bytes = options.max_memory_bytes.min(max_bytes);
+        // The snapshot has another matrix if it grounds islands.
+        let shared = |a: &CsrMatrix| {
+            let is_own = |(value, (row, col)): (&f64, (u32, u32))| {
+                self.driver.entry(row as usize, col as usize).unwrap_or(0.0) == *value
+            };
+            let is_shared = may_share
+                && a.iter().all(is_own)
+                && self.driver.singularity().undetermined.is_empty();
+            Ok(if is_shared { self.driver.share_factor(f64::INFINITY)? } else { None })
+        };
+        let what_if =
+            WhatIf::reusing(system, network, self.inverse.take(), shared, &options, &cancel)?;
+        self.inverse = Some(what_if.inverse());
+        Ok(what_if)
+    }
+}

@@ -1,0 +1,172 @@
+//! The determinant, as the product of the pivots.
+
+use super::ordering::scaling_exponents;
+use super::setup::perturbed;
+use super::{Factor, FactorError, FactorOptions, FactorWorkspace, Kernel, Level, random_probe};
+use crate::sparse::csr::Rows;
+use crate::sparse::kernel::error_free;
+use crate::sparse::view::MatrixView;
+use crate::types::cancel::CancelToken;
+use crate::types::orientation::Orientation;
+
+pub use num_complex::Complex64;
+
+/// The largest backward error of a factor whose pivots give the determinant. Unlike a solution, the
+/// determinant cannot be refined.
+const MAX_BACKWARD_ERROR: f64 = 1e-11;
+
+/// The pivots of a matrix that appears singular are reliable if changing its entries by the first
+/// fraction changes their product by less than the second. Rounding errors are 10⁴ times smaller.
+const PERTURBATION: f64 = 1e-12;
+const MAX_RESPONSE: f64 = 1e-4;
+
+/// The determinant `sign · exp(log_abs)`, in a form that neither overflows nor underflows.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct LogDeterminant<T = f64> {
+    /// 1 or −1 for a real matrix, and a number of modulus 1 for a complex one.
+    pub sign: T,
+    /// The natural logarithm of the absolute value.
+    pub log_abs: f64,
+}
+
+impl LogDeterminant<Complex64> {
+    /// Multiplies the `pivots` and the sign of the `permutation`.
+    pub(crate) fn from_pivots(pivots: &[Complex64], permutation: &[u32]) -> Self {
+        let mut sign: Complex64 = pivots.iter().map(|pivot| pivot / pivot.norm()).product();
+        let mut permutation = permutation.to_vec();
+        for index in 0..permutation.len() {
+            while let image = permutation[index] as usize
+                && image != index
+            {
+                permutation.swap(index, image);
+                sign = -sign;
+            }
+        }
+        let log_abs =
+            error_free::subtract_products(0.0, pivots.iter().map(|it| (it.norm().ln(), -1.0)));
+        Self { sign: sign / sign.norm(), log_abs }
+    }
+}
+
+impl Factor {
+    /// Returns the determinant of `matrix`, of which this is the ready factor. Costs a weighted
+    /// matching and one solve. If the factor is inaccurate, the matrix is scaled and factorized again,
+    /// with partial pivoting.
+    pub fn determinant(
+        &self,
+        matrix: MatrixView,
+        cancel: &CancelToken,
+    ) -> Result<LogDeterminant<Complex64>, FactorError> {
+        let scaling = Scaling::new(matrix, cancel);
+        if !self.is_perturbed() && self.componentwise_error(matrix, &scaling) <= MAX_BACKWARD_ERROR
+        {
+            return Ok(self.product_of_pivots());
+        }
+        let values = scaling.apply(matrix);
+        let scaled = MatrixView::new(matrix.pattern(), &values, matrix.field());
+        let determinant = self.at_level(Level::Pivoted).untested_determinant(scaled, cancel)?;
+        let LogDeterminant { sign, log_abs } = determinant.ok_or(FactorError::Singular(vec![]))?;
+        Ok(LogDeterminant { sign, log_abs: log_abs - scaling.log_determinant() })
+    }
+
+    /// Returns the determinant of a `matrix` that has failed the test of its factors, or `None` unless
+    /// its pivots are reliable. Those of a triangular matrix are, even if its inverse overflows.
+    pub fn reliable_determinant(
+        matrix: MatrixView,
+        options: FactorOptions,
+        cancel: &CancelToken,
+    ) -> Result<Option<LogDeterminant<Complex64>>, FactorError> {
+        let values = perturbed(matrix.values(), PERTURBATION);
+        let neighbor = MatrixView::new(matrix.pattern(), &values, matrix.field());
+        for level in [Level::Diagonal, Level::Pivoted] {
+            let mut factor = Self { level, ..Self::new(options) };
+            let Some(other) = factor.untested_determinant(neighbor, cancel)? else { continue };
+            let Some(own) = factor.untested_determinant(matrix, cancel)? else { continue };
+            if (own.sign - other.sign).norm() + (own.log_abs - other.log_abs).abs() < MAX_RESPONSE {
+                return Ok(Some(own));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Factorizes `matrix`, and multiplies its pivots. Returns `None` if one is 0 or was replaced.
+    fn untested_determinant(
+        &mut self,
+        matrix: MatrixView,
+        cancel: &CancelToken,
+    ) -> Result<Option<LogDeterminant<Complex64>>, FactorError> {
+        if self.kernel.is_none() {
+            self.analyze(matrix, cancel)?;
+        }
+        match self.compute(matrix, &mut FactorWorkspace::default(), cancel) {
+            Ok(()) => Ok((!self.is_perturbed()).then(|| self.product_of_pivots())),
+            Err(error) => self.fatal_error(error).map_or(Ok(None), Err),
+        }
+    }
+
+    fn product_of_pivots(&self) -> LogDeterminant<Complex64> {
+        let mut inverses = vec![];
+        self.kernel().for_each_inverse_pivot(|inverse| inverses.push(inverse));
+        let inverse = match self.kernel() {
+            Kernel::Static(kernel) => LogDeterminant::from_pivots(&inverses, kernel.matching()),
+            Kernel::Pivoted(kernel) => LogDeterminant::from_pivots(&inverses, &kernel.matching()),
+        };
+        LogDeterminant { sign: inverse.sign.conj(), log_abs: 0.0 - inverse.log_abs }
+    }
+
+    /// Returns the componentwise backward error of a solve in which the matched entry of each row
+    /// contributes most to `b`. It does not depend on the units of the rows and the columns.
+    fn componentwise_error(&self, matrix: MatrixView, scaling: &Scaling) -> f64 {
+        let weight =
+            |col: usize| times_power_of_two(1.0, scaling.cols[col / matrix.field().parts()]);
+        let weights = Vec::from_iter((0..matrix.real_order()).map(weight));
+        let probe = random_probe(&weights);
+        let mut b = vec![0.0; probe.len()];
+        matrix.for_each_entry(Orientation::Normal, |row, col, value| b[row] += value * probe[col]);
+        if !weights.iter().all(|weight| weight.is_normal()) {
+            return f64::INFINITY;
+        }
+        let mut x = b.clone();
+        self.solve(x.as_chunks_mut::<1>().0, Orientation::Normal);
+        matrix.backward_error(&b, &x)
+    }
+}
+
+/// The powers of 2 that remove the units of the rows and the columns, which could hide an inaccurate pivot
+/// or mislead partial pivoting.
+struct Scaling {
+    rows: Vec<i64>,
+    cols: Vec<i64>,
+}
+
+impl Scaling {
+    /// Takes them from a weighted matching. They are 0 if none is found.
+    fn new(matrix: MatrixView, cancel: &CancelToken) -> Self {
+        let magnitudes =
+            Vec::from_iter((0..matrix.nonzeros()).map(|entry| matrix.magnitude(entry)));
+        let [rows, cols] = scaling_exponents(Rows::new(matrix.pattern(), &magnitudes), cancel)
+            .unwrap_or_else(|| std::array::from_fn(|_| vec![0; matrix.order()]));
+        Self { rows, cols }
+    }
+
+    /// Returns the scaled values of `matrix`.
+    fn apply(&self, matrix: MatrixView) -> Vec<f64> {
+        let mut values = matrix.values().to_vec();
+        let positions = matrix.lists().entry_rows().zip(matrix.lists().indices);
+        for (parts, (row, &col)) in values.chunks_mut(matrix.field().parts()).zip(positions) {
+            let exponent = self.rows[row as usize] + self.cols[col as usize];
+            parts.iter_mut().for_each(|part| *part = times_power_of_two(*part, exponent));
+        }
+        values
+    }
+
+    fn log_determinant(&self) -> f64 {
+        self.rows.iter().chain(&self.cols).sum::<i64>() as f64 * std::f64::consts::LN_2
+    }
+}
+
+/// Multiplies by two factors, because one could overflow although the result does not.
+fn times_power_of_two(value: f64, exponent: i64) -> f64 {
+    let exponent = exponent.clamp(-2_000, 2_000) as i32;
+    value * 2_f64.powi(exponent / 2) * 2_f64.powi(exponent - exponent / 2)
+}

@@ -1,0 +1,481 @@
+//! [`Factor`]: the one sparse factorization behind solves, updates, block solves and what-if
+//! queries.
+//!
+//! A test solve decides whether a factor can be trusted. If not, it escalates:
+//!
+//! ```text
+//! diagonal pivots → pivots of a weighted matching → partial pivoting → search for a null space
+//! ```
+//!
+//! New values start at the level that the previous ones have reached. No solution is accepted without
+//! a residual, unless the caller asks for that.
+
+mod cancellable;
+mod condition;
+pub(crate) mod determinant;
+mod fill;
+mod last_test;
+mod limits;
+pub(crate) mod null_space;
+mod ordering;
+mod pivoted_lu;
+mod refinement;
+mod separator;
+mod setup;
+mod static_lu;
+
+use faer::sparse::SymbolicSparseColMatRef;
+use num_complex::Complex64;
+
+use crate::sparse::csr::Rows;
+use crate::sparse::pattern::Adjacency;
+use crate::sparse::view::{Field, MatrixView};
+use crate::types::orientation::Orientation;
+use crate::types::outcome::{StopReason, Work};
+
+pub(crate) use cancellable::run_cancellable;
+pub(crate) use condition::{Condition, InverseNorm, estimated_error, random_probe};
+use condition::{TestWorkspace, Verdict};
+use fill::FillEstimate;
+use last_test::LastTest;
+pub(crate) use limits::FactorOptions;
+pub(crate) use ordering::minimum_degree;
+use pivoted_lu::{PanelWorkspace, PivotedLu};
+pub(crate) use refinement::{Refinement, RefinementWorkspace};
+pub(crate) use static_lu::EntryChange;
+use static_lu::{FrontWorkspace, NetChanges, StaticLu};
+
+/// A factorization with partial pivoting is expensive from this many orderings on. Trying static
+/// pivots again then adds little to it.
+const EXPENSIVE_ORDERINGS: u64 = 16;
+
+/// Why a matrix was not factorized.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum FactorError {
+    /// The step can be repeated.
+    Cancelled,
+    /// The predicted cost exceeds `max_flops`. Contains the explanation.
+    TooExpensive(String),
+    OutOfMemory {
+        needed_bytes: u64,
+        limit_bytes: u64,
+    },
+    /// `A` is singular to working precision. Contains one pin per null vector that was found.
+    Singular(Vec<Pin>),
+}
+
+/// A position at which adding an entry reduces the nullity of `A`. If `row` depends linearly on the
+/// other rows, the entry fixes `x[col]` at 0.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Pin {
+    pub row: usize,
+    pub col: usize,
+}
+
+/// A factorization of an n × n matrix, built by calling [`prepare`](Self::prepare) until it
+/// [is ready](Self::is_ready). It does not store the matrix.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Factor {
+    pub options: FactorOptions,
+    level: Level,
+    /// `None` before the ordering.
+    kernel: Option<(Kernel, FillEstimate)>,
+    /// `None` unless the kernel holds the values of a factor that can be trusted.
+    condition: Option<Condition>,
+    last_test: LastTest,
+    /// How much updates have changed `A` since `condition` was estimated. `None` if there were no
+    /// updates since the factorization.
+    drift: Option<f64>,
+    changes: NetChanges,
+    /// Whether `A` has changed since its analysis.
+    has_changed: bool,
+}
+
+/// The buffers of a numeric factorization and its test. If they are reused, a refactorization on
+/// one thread allocates nothing.
+#[derive(Debug, Default)]
+pub(crate) struct FactorWorkspace {
+    fronts: FrontWorkspace,
+    panel: PanelWorkspace,
+    test: TestWorkspace,
+    cursors: Vec<u32>,
+}
+
+/// How far a factorization has escalated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum Level {
+    #[default]
+    Diagonal,
+    /// Static pivots from a weighted matching. Tiny ones are replaced.
+    Matched,
+    /// Partial pivoting. The pivots of earlier values are reused while they are large enough.
+    Pivoted,
+    /// The LU factor of a perturbed `A`. It reveals the null space, whereas the factor of `A` shows
+    /// little more than the direction of its smallest pivot.
+    Perturbed,
+    /// LU again, after the search has found no null vector.
+    Regular,
+}
+
+#[derive(Debug, Clone)]
+enum Kernel {
+    Static(Box<StaticLu>),
+    Pivoted(Box<PivotedLu>),
+}
+
+/// Why a kernel computed no factor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum KernelError {
+    Cancelled,
+    ZeroPivot,
+    /// The matrix does not fit the symbolic analysis.
+    Mismatch,
+    OutOfMemory,
+}
+
+impl Factor {
+    pub fn new(options: FactorOptions) -> Self {
+        Self { options, ..Self::default() }
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.condition.is_some()
+    }
+
+    pub fn is_pivoted(&self) -> bool {
+        self.level >= Level::Pivoted
+    }
+
+    /// Returns whether entries were changed by [`update`](Self::update) since the factorization.
+    pub fn is_updated(&self) -> bool {
+        self.drift.is_some()
+    }
+
+    /// Returns whether partial pivoting has chosen the pivots for the current values.
+    pub fn has_best_pivots(&self) -> bool {
+        self.is_pivoted() && !self.pivoted_lu().is_some_and(PivotedLu::is_replayed)
+    }
+
+    /// Discards the values, because `A` has changed. The ordering and the pivots are reused if the
+    /// new matrix allows.
+    pub fn invalidate(&mut self) {
+        self.condition = None;
+        self.drift = None;
+        self.has_changed = true;
+        self.level = self.level.min(Level::Pivoted);
+    }
+
+    /// Returns whether the next matrix with `nonzeros` entries should start with static pivots again.
+    /// One that needed partial pivoting must not impose an expensive factor on successors that have
+    /// shown that they do not, and neither must one that was singular.
+    pub fn is_worth_restarting(&self, nonzeros: usize) -> bool {
+        let expensive = EXPENSIVE_ORDERINGS * Self::ordering_work(nonzeros).nonzeros;
+        self.next_work(nonzeros).nonzeros > expensive
+            && self.pivoted_lu().is_some_and(|lu| !self.is_ready() || lu.has_preferred_pivots())
+    }
+
+    /// Discards the factor in favor of one with partial pivoting.
+    pub fn require_pivoting(&mut self) {
+        *self = self.at_level(Level::Pivoted);
+    }
+
+    /// Returns a factor, which is not ready, with the next better pivots for the same `matrix`. Returns
+    /// `None` if there are none.
+    pub fn with_better_pivots(&self, matrix: MatrixView) -> Option<Self> {
+        match self.level {
+            // An update leaves the rounding errors of the old entries behind.
+            _ if self.is_updated() => {
+                let mut same = self.clone();
+                same.invalidate();
+                Some(same)
+            }
+            Level::Diagonal => Some(self.at_level(Level::Matched)),
+            // A matching of earlier values may not suit these.
+            Level::Matched if self.has_changed => Some(self.at_level(Level::Matched)),
+            Level::Matched => Some(Self {
+                kernel: self.pivoted_in_same_order(matrix),
+                ..self.at_level(Level::Pivoted)
+            }),
+            Level::Pivoted | Level::Perturbed | Level::Regular => {
+                let replayed = self.pivoted_lu().filter(|lu| lu.is_replayed())?;
+                let kernel = Kernel::Pivoted(Box::new(replayed.without_values()));
+                let kernel = Some((kernel, replayed.actual_cost()));
+                Some(Self { kernel, has_changed: true, ..self.at_level(Level::Pivoted) })
+            }
+        }
+    }
+
+    /// Returns a factor, which is not ready, with static pivots, unless they have been tried for these
+    /// values. They can preserve tiny entries of `x` that partial pivoting loses.
+    pub fn with_skipped_pivots(&self) -> Option<Self> {
+        (self.is_pivoted() && self.has_changed).then(|| self.at_level(Level::Matched))
+    }
+
+    /// Returns a kernel with partial pivoting that follows this static one, if that is very sparse.
+    fn pivoted_in_same_order(&self, matrix: MatrixView) -> Option<(Kernel, FillEstimate)> {
+        let Some((Kernel::Static(kernel), fill)) = &self.kernel else { return None };
+        let order = kernel.pivot_order().filter(|_| kernel.field() == matrix.field())?;
+        let (lu, fill) = PivotedLu::following(matrix, order, *fill);
+        self.options.check_limits(fill).ok().map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
+    }
+
+    fn at_level(&self, level: Level) -> Self {
+        Self { level, ..Self::new(self.options) }
+    }
+
+    /// Minimum degree visits each entry a few dozen times.
+    pub fn ordering_work(nonzeros: usize) -> Work {
+        Work::from_entries(40 * nonzeros as u64)
+    }
+
+    /// Returns the predicted work of [`prepare`](Self::prepare) for a matrix with `nonzeros`
+    /// entries, or of a refactorization if the factor is ready.
+    pub fn next_work(&self, nonzeros: usize) -> Work {
+        match &self.kernel {
+            None => Self::ordering_work(nonzeros),
+            Some((Kernel::Static(kernel), fill)) => {
+                let flops_per_entry = if kernel.is_multifrontal() { 24.0 } else { 3.0 };
+                let nonzeros = (fill.flops / flops_per_entry + 6.0 * fill.entries) as u64;
+                Work { nonzeros, flops: fill.flops as u64 }
+            }
+            Some((Kernel::Pivoted(_), fill)) => {
+                let nonzeros = (fill.flops / 6.0 + 12.0 * fill.entries) as u64;
+                Work { nonzeros, flops: fill.flops as u64 }
+            }
+        }
+    }
+
+    /// Returns the memory that [`prepare`](Self::prepare) needs in addition to
+    /// [`memory_bytes`](Self::memory_bytes), for a matrix of the given order.
+    pub fn next_step_bytes(&self, order: usize) -> u64 {
+        let peak = self.kernel.as_ref().map_or(0, |(_, fill)| fill.peak_bytes);
+        let search =
+            if self.level == Level::Perturbed { null_space::search_bytes(order) } else { 0 };
+        peak.saturating_sub(self.memory_bytes()) + search
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let Some((kernel, fill)) = &self.kernel else { return 0 };
+        fill.symbolic_bytes + if kernel.has_values() { fill.factor_bytes } else { 0 }
+    }
+
+    /// Returns the most memory that the factorization needs, or `None` before the ordering.
+    pub fn peak_bytes(&self) -> Option<u64> {
+        self.kernel.as_ref().map(|(_, fill)| fill.peak_bytes)
+    }
+
+    /// Returns the work of one forward and one back substitution, or `None` before the ordering.
+    pub fn solve_work(&self) -> Option<Work> {
+        self.kernel.as_ref().map(|(_, fill)| fill.solve_work())
+    }
+
+    /// Returns the predicted work of [`update`](Self::update) for `count` changed entries, or
+    /// `None` if this factor cannot be updated.
+    pub fn update_work(&self, count: usize) -> Option<Work> {
+        Some(self.static_lu()?.update_work()? * count as u64)
+    }
+
+    /// Applies `changes`, sorted by position, to the ready factor, which then belongs to `rows`. If
+    /// that is impossible or would lose too many digits, the factor is no longer ready.
+    pub fn update(&mut self, changes: &[EntryChange], rows: Rows) {
+        let Some((Kernel::Static(kernel), fill)) = &mut self.kernel else {
+            return self.invalidate();
+        };
+        if self.drift.is_none() {
+            self.changes = NetChanges::new(kernel.negative_eigenvalues());
+        }
+        let had_one_side = kernel.has_one_side();
+        let drift = kernel.update(changes, rows, &mut self.changes);
+        if had_one_side && !kernel.is_symmetric() {
+            (fill.factor_bytes, fill.peak_bytes, fill.flops) =
+                (2 * fill.factor_bytes, 2 * fill.peak_bytes, 2.0 * fill.flops);
+        }
+        if !self.options.defers_condition && drift.is_some_and(|drift| self.scale_condition(drift))
+        {
+            return;
+        }
+        match drift.map(|_| self.judge(rows.into(), &mut TestWorkspace::default())) {
+            Some(Verdict::Trusted(condition)) if !condition.is_ill_conditioned() => {
+                self.condition = Some(condition);
+                self.drift = Some(0.0);
+                self.changes.clear();
+            }
+            Some(_) | None => self.invalidate(),
+        }
+    }
+
+    /// Returns the estimated condition of `A`.
+    ///
+    /// # Panics
+    /// Panics unless the factor is ready.
+    pub fn condition(&self) -> &Condition {
+        self.condition.as_ref().expect("the factor is ready")
+    }
+
+    fn is_symmetric(&self) -> bool {
+        self.static_lu().is_some_and(|it| it.is_plain() && it.is_symmetric())
+    }
+
+    fn static_lu(&self) -> Option<&StaticLu> {
+        match &self.kernel {
+            Some((Kernel::Static(kernel), _)) => Some(kernel),
+            Some((Kernel::Pivoted(_), _)) | None => None,
+        }
+    }
+
+    fn pivoted_lu(&self) -> Option<&PivotedLu> {
+        match &self.kernel {
+            Some((Kernel::Pivoted(kernel), _)) => Some(kernel),
+            Some((Kernel::Static(_), _)) | None => None,
+        }
+    }
+
+    /// Returns the kernel of a factor that has been analyzed.
+    fn kernel(&self) -> &Kernel {
+        &self.kernel.as_ref().expect("the ordering comes first").0
+    }
+
+    /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᴴ block`, without refinement. Each
+    /// column's result is independent of the other columns.
+    pub fn solve<const K: usize>(&self, block: &mut [[f64; K]], orientation: Orientation) {
+        cancellable::check_cancelled();
+        self.solve_with(block, orientation, &mut vec![]);
+    }
+
+    /// Works like [`solve`](Self::solve), and allocates only if `scratch` is too short.
+    pub fn solve_with<const K: usize>(
+        &self,
+        block: &mut [[f64; K]],
+        orientation: Orientation,
+        scratch: &mut Vec<f64>,
+    ) {
+        match self.kernel() {
+            Kernel::Static(kernel) => kernel.solve(block, orientation, scratch),
+            Kernel::Pivoted(kernel) => kernel.solve(block, orientation, scratch),
+        }
+    }
+
+    /// Works like [`solve`](Self::solve) with `A`, for a `block` that is 0 outside the rows
+    /// `support`. The forward substitution visits only their paths in the elimination tree.
+    pub fn solve_sparse<const K: usize>(
+        &self,
+        support: impl Iterator<Item = u32>,
+        block: &mut [[f64; K]],
+    ) {
+        match self.static_lu().and_then(|it| Some((it, it.paths(support)?))) {
+            Some((kernel, paths)) => kernel.solve_from(&paths, block),
+            None => self.solve(block, Orientation::Normal),
+        }
+    }
+
+    /// Returns `A⁻¹[unknowns, unknowns]` by rows. The n rows of `scratch` are 0 before and after.
+    pub fn inverse_entries<const K: usize>(
+        &self,
+        unknowns: &[u32],
+        scratch: &mut [[f64; K]],
+    ) -> Vec<f64> {
+        let size = unknowns.len();
+        let mut entries = vec![0.0; size * size];
+        let paths = self.static_lu().and_then(|it| Some((it, it.paths(unknowns.iter().copied())?)));
+        for (first, cols) in (0..).step_by(K).zip(unknowns.chunks(K)) {
+            cols.iter().enumerate().for_each(|(lane, &col)| scratch[col as usize][lane] = 1.0);
+            match &paths {
+                Some((kernel, paths)) => kernel.solve_along(paths, scratch),
+                None => self.solve(scratch, Orientation::Normal),
+            }
+            for (row, &unknown) in entries.chunks_mut(size).zip(unknowns) {
+                row[first..][..cols.len()]
+                    .copy_from_slice(&scratch[unknown as usize][..cols.len()]);
+            }
+            match &paths {
+                Some((kernel, paths)) => paths
+                    .iter()
+                    .flat_map(|it| kernel.nodes(it.clone()))
+                    .for_each(|it| scratch[it] = [0.0; K]),
+                None => scratch.fill([0.0; K]),
+            }
+        }
+        entries
+    }
+}
+
+impl Kernel {
+    fn field(&self) -> Field {
+        match self {
+            Self::Static(kernel) => kernel.field(),
+            Self::Pivoted(kernel) => kernel.field(),
+        }
+    }
+
+    fn has_values(&self) -> bool {
+        match self {
+            Self::Static(kernel) => kernel.has_values(),
+            Self::Pivoted(kernel) => kernel.has_values(),
+        }
+    }
+
+    /// Returns the order of the pivots, whose determinants [`for_each_inverse_pivot`](Self::for_each_inverse_pivot) visits.
+    fn pivot_size(&self) -> f64 {
+        match self {
+            Self::Static(kernel) => (kernel.node_size() / kernel.field().parts()) as f64,
+            Self::Pivoted(_) => 1.0,
+        }
+    }
+
+    /// Calls `visit` with numbers whose product is the inverse of the determinant, up to its sign.
+    #[inline(always)]
+    fn for_each_inverse_pivot(&self, visit: impl FnMut(Complex64)) {
+        match self {
+            Self::Static(kernel) => kernel.for_each_inverse_pivot(visit),
+            Self::Pivoted(kernel) => kernel.for_each_inverse_pivot(visit),
+        }
+    }
+
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Static(kernel) if kernel.is_symmetric() => "LDLᵀ",
+            Self::Static(_) => "LDU",
+            Self::Pivoted(_) => "LU",
+        }
+    }
+}
+
+impl FactorError {
+    /// The indices of the factor would overflow.
+    const TOO_LARGE: Self = Self::OutOfMemory { needed_bytes: u64::MAX, limit_bytes: 0 };
+
+    /// Returns the reason with which a solve stops after this error, if it is a final one.
+    pub fn stop_reason(&self) -> Option<StopReason> {
+        match *self {
+            Self::Cancelled | Self::TooExpensive(_) => None,
+            Self::OutOfMemory { needed_bytes, limit_bytes } => {
+                Some(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes })
+            }
+            Self::Singular(ref pins) => {
+                let evidence = match pins.is_empty() {
+                    true => "and LU found a zero pivot",
+                    false => "and its rows are linearly dependent",
+                };
+                Some(StopReason::Singular { evidence: evidence.to_owned() })
+            }
+        }
+    }
+}
+
+/// Views the CSR pattern of `A` as the CSC pattern of `Aᵀ`, which equals `A` if it is symmetric.
+fn pattern(rows: Adjacency<'_>) -> SymbolicSparseColMatRef<'_, u32> {
+    let n = rows.count();
+    SymbolicSparseColMatRef::new_checked(n, n, rows.pointers, None, rows.indices)
+}
+
+/// Computes `target −= factor · values`.
+#[inline(always)]
+pub(crate) fn subtract_scaled<const K: usize>(
+    target: &mut [f64; K],
+    factor: f64,
+    values: &[f64; K],
+) {
+    for lane in 0..K {
+        target[lane] -= factor * values[lane];
+    }
+}

@@ -1,0 +1,263 @@
+//! The symbolic analysis: an elimination order for `A + Aᵀ`, and the shape of its factor, which is
+//! known before any large allocation.
+//!
+//! ```text
+//! groups → block triangular form → fill-reducing order → elimination tree → supernodes → pattern
+//! ```
+//!
+//! A *node* is what one pivot eliminates: an unknown, or a pair of unknowns.
+
+mod dissection;
+mod elimination_tree;
+mod graph;
+mod groups;
+mod leaves;
+mod matching;
+mod pattern;
+mod triangular;
+
+use faer::dyn_stack::{MemBuffer, MemStack};
+use faer::sparse::linalg::amd;
+
+use super::{FactorError, FactorOptions, fill};
+use crate::sparse::pattern::Adjacency;
+
+pub(super) use elimination_tree::NONE;
+pub(super) use graph::{Graph, inverse};
+use graph::{select, sort_by_keys};
+pub(super) use matching::{match_rows, scaling_exponents};
+pub(super) use pattern::{Pattern, Supernode};
+
+/// The most operations per entry of a factor for which their targets are stored. Power grids have
+/// about 4, and a mesh of 100 × 100 has 30.
+const MAX_SIMPLICIAL_OPERATIONS: f64 = 10.0;
+
+/// The operations per edge above which nested dissection is tried too: for one factorization, and
+/// for a live system. It costs about 2,000, and on 2D meshes saves half of the operations and a sixth
+/// of every solve.
+const DISSECTION_FLOPS: [f64; 2] = [4_000.0, 500.0];
+
+/// Minimum degree sets aside the nodes with more than this multiple of √n neighbors, whose lists it
+/// would scan at most steps. With the usual 10, a cold solve of `orani678` takes 1.4 times as long.
+const DENSE_DEGREE: f64 = 5.0;
+
+/// The explicit zeros that a supernode may have: this number plus this fraction of its entries.
+/// Solves on 2D meshes are fastest for 8 to 20.
+const MAX_ZEROS: f64 = 12.0;
+const MAX_ZERO_FRACTION: f64 = 0.04;
+
+/// The number of consecutive groups that are sorted together. Their data stays in the cache.
+const WINDOW: usize = 4_096;
+
+/// The kernel for which a factor is laid out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// Every supernode is one unknown.
+    Simplicial,
+    /// Every supernode is one pair of unknowns.
+    Pairs,
+    Multifrontal,
+}
+
+/// Whether two unknowns of a group may share a 2 × 2 pivot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pairing {
+    Allowed,
+    Forbidden,
+}
+
+pub(super) struct Ordering {
+    layout: Layout,
+    supernodes: Vec<Supernode>,
+    /// Whether `A + Aᵀ` has at most one more entry per row than `A`.
+    pub is_nearly_symmetric: bool,
+    /// The undirected graph of the groups, and the unknowns and the stage of each.
+    graph: Graph,
+    members: Graph,
+    stages: Vec<u32>,
+    /// The groups in the order of elimination.
+    order: Vec<u32>,
+}
+
+impl Ordering {
+    /// Orders the pattern `rows`, whose lists are sorted.
+    ///
+    /// # Errors
+    /// Returns the error of `check_size`, which gets the graph before minimum degree starts.
+    pub fn new(
+        rows: Adjacency,
+        pairing: Pairing,
+        options: FactorOptions,
+        check_size: impl FnOnce(Adjacency) -> Result<(), FactorError>,
+    ) -> Result<Self, FactorError> {
+        let n = rows.count();
+        let (members, quotient) = groups::find(rows).unzip();
+        let members = members.unwrap_or_else(|| Graph::singletons(n));
+        let directed = quotient.as_ref().map_or(rows, Graph::lists);
+        let (graph, stages) = symmetrize(directed, quotient.is_none().then_some(rows));
+        let is_nearly_symmetric = graph.neighbors.len() <= directed.indices.len() + stages.len();
+        let (order, flops) = match fill::has_no_fill(graph.lists()) {
+            true => ((0..stages.len() as u32).collect(), 0.0),
+            false => {
+                check_size(graph.lists())?;
+                leaves_first(graph.lists())?
+            }
+        };
+        let arrange = |order: Vec<u32>| postorder(&graph, &sort_by_keys(&order, &stages));
+        let is_better = |(order, parents): &(Vec<u32>, Vec<u32>)| {
+            let counts = elimination_tree::column_counts(
+                &graph.permuted(order),
+                parents,
+                &vec![1; order.len()],
+            );
+            counts.iter().map(|&it| f64::from(it + 1).powi(2)).sum::<f64>() < flops
+        };
+        let flops_per_edge =
+            flops * (n as f64 / stages.len() as f64).powi(3) / graph.neighbors.len() as f64;
+        let dissected = (flops_per_edge > DISSECTION_FLOPS[usize::from(options.expects_updates)])
+            .then(|| arrange(dissection::order(graph.lists())));
+        let (order, parents) = dissected.filter(is_better).unwrap_or_else(|| arrange(order));
+        let mut this = Self {
+            layout: Layout::Pairs,
+            supernodes: vec![],
+            is_nearly_symmetric,
+            graph,
+            members,
+            stages,
+            order,
+        };
+        // A node with only one unknown is padded.
+        let has_pairs =
+            pairing == Pairing::Allowed && 8 * this.widths().iter().sum::<u32>() as usize <= 5 * n;
+        let pairs = has_pairs.then(|| this.columns(&parents)).filter(|it| is_very_sparse(it));
+        this.layout = if pairs.is_some() { Layout::Pairs } else { Layout::Simplicial };
+        let columns = pairs.unwrap_or_else(|| this.columns(&parents));
+        match is_very_sparse(&columns) {
+            true => this.sort_by_height(&columns, &parents),
+            false => {
+                (this.layout, this.supernodes) =
+                    (Layout::Multifrontal, amalgamate(&columns, &parents))
+            }
+        }
+        Ok(this)
+    }
+
+    pub fn layout(&self) -> Layout {
+        self.layout
+    }
+
+    pub fn supernodes(&self) -> &[Supernode] {
+        &self.supernodes
+    }
+
+    /// Returns the number of nodes of each group, in the order of elimination.
+    fn widths(&self) -> Vec<u32> {
+        let sizes =
+            self.order.iter().map(|&it| self.members.lists().cols(it as usize).len() as u32);
+        sizes
+            .map(|size| if self.layout == Layout::Pairs { size.div_ceil(2) } else { size })
+            .collect()
+    }
+
+    /// Returns the shape of the columns of each group.
+    fn columns(&self, parents: &[u32]) -> Vec<Supernode> {
+        let widths = self.widths();
+        let counts =
+            elimination_tree::column_counts(&self.graph.permuted(&self.order), parents, &widths);
+        widths.into_iter().zip(counts).map(|(width, below)| Supernode { width, below }).collect()
+    }
+
+    /// Splits the groups into single columns. A pass over them would mostly wait for mispredicted
+    /// loop ends and for the previous column. They are therefore sorted by their height in the
+    /// elimination tree, which makes neighbors independent, and then by length.
+    fn sort_by_height(&mut self, columns: &[Supernode], parents: &[u32]) {
+        let mut heights = vec![0; columns.len()];
+        for (group, &parent) in parents.iter().enumerate().filter(|it| *it.1 != NONE) {
+            heights[parent as usize] = heights[parent as usize].max(heights[group] + 1);
+        }
+        let mut windows = select(&self.stages, &self.order);
+        windows.iter_mut().enumerate().for_each(|(index, it)| *it += (index / WINDOW) as u32);
+        let keys = [columns.iter().map(|it| it.below).collect(), heights, windows];
+        let identity = Vec::from_iter(0..columns.len() as u32);
+        let sorted = keys.iter().fold(identity, |indices, keys| sort_by_keys(&indices, keys));
+        self.order = select(&self.order, &sorted);
+        for Supernode { width, below } in sorted.into_iter().map(|it| columns[it as usize]) {
+            self.supernodes
+                .extend((below..below + width).rev().map(|below| Supernode { width: 1, below }));
+        }
+    }
+}
+
+/// Returns the graph of `A + Aᵀ` within the stages of the block triangular form, and those stages.
+/// `sorted` is `rows` with sorted lists, if that is at hand.
+fn symmetrize(rows: Adjacency, sorted: Option<Adjacency>) -> (Graph, Vec<u32>) {
+    let transposed = Graph::transposed(rows);
+    let own_sorted = sorted.is_none().then(|| Graph::transposed(transposed.lists()));
+    let sorted = sorted.or(own_sorted.as_ref().map(Graph::lists)).expect("one of them exists");
+    if transposed.is_pattern_of(sorted) {
+        return (transposed, vec![0; rows.count()]);
+    }
+    let stages = triangular::stages(rows);
+    (Graph::union(sorted, transposed.lists(), &stages), stages)
+}
+
+/// Works like [`minimum_degree`] on an undirected `graph`, but starts with its trees.
+fn leaves_first(graph: Adjacency) -> Result<(Vec<u32>, f64), FactorError> {
+    let leaves::Split { leaves, core, core_edges } = leaves::split(graph);
+    let (core_order, core_flops) = minimum_degree(core_edges.lists())?;
+    let flops = core_flops + leaves.len() as f64 * Supernode { width: 1, below: 1 }.flops();
+    Ok(([leaves, select(&core, &core_order)].concat(), flops))
+}
+
+/// Orders by approximate minimum degree, with dense rows last (Amestoy, Davis and Duff 1996). Also
+/// returns an estimate of the operations of a symmetric factorization.
+pub(crate) fn minimum_degree(rows: Adjacency) -> Result<(Vec<u32>, f64), FactorError> {
+    let n = rows.count();
+    let control = amd::Control { dense: DENSE_DEGREE, ..Default::default() };
+    let (mut order, mut position) = (vec![0; n], vec![0; n]);
+    let mut memory = MemBuffer::new(amd::order_scratch::<u32>(n, rows.indices.len()));
+    let count = amd::order(
+        &mut order,
+        &mut position,
+        super::pattern(rows),
+        control,
+        MemStack::new(&mut memory),
+    );
+    let count = count.map_err(|_| FactorError::TOO_LARGE)?;
+    Ok((order, 2.0 * count.n_mult_subs_ldl + count.n_div + n as f64))
+}
+
+/// Rearranges `order` into a postorder of its elimination tree, and returns it with that tree.
+fn postorder(graph: &Graph, order: &[u32]) -> (Vec<u32>, Vec<u32>) {
+    let parents = elimination_tree::parents(&graph.permuted(order));
+    let steps = elimination_tree::postorder(&parents);
+    let position = inverse(&steps);
+    let parent = |&step: &u32| *position.get(parents[step as usize] as usize).unwrap_or(&NONE);
+    (select(order, &steps), steps.iter().map(parent).collect())
+}
+
+fn is_very_sparse(columns: &[Supernode]) -> bool {
+    let (entries, flops) = Supernode::totals(columns.iter().copied());
+    flops / 2.0 <= MAX_SIMPLICIAL_OPERATIONS * entries
+}
+
+/// Merges groups with their parents into relaxed supernodes, where that adds few explicit zeros.
+fn amalgamate(columns: &[Supernode], parents: &[u32]) -> Vec<Supernode> {
+    // Each supernode with its number of nonzeros and its parent group.
+    let mut list: Vec<(Supernode, f64, u32)> = vec![];
+    for (group, (&column, &parent)) in (0..).zip(columns.iter().zip(parents)) {
+        let (mut node, mut nonzeros) = (column, column.entries());
+        while let Some(&(child, child_nonzeros, _)) = list.last().filter(|it| it.2 <= group) {
+            let merged = Supernode { width: child.width + node.width, ..node };
+            if merged.entries() - nonzeros - child_nonzeros
+                > MAX_ZEROS + MAX_ZERO_FRACTION * merged.entries()
+            {
+                break;
+            }
+            (node, nonzeros) = (merged, nonzeros + child_nonzeros);
+            list.pop();
+        }
+        list.push((node, nonzeros, parent));
+    }
+    list.into_iter().map(|it| it.0).collect()
+}

@@ -1,0 +1,242 @@
+//! The sparsity pattern that `L` and `M` share in the factorization `L D Mᵀ`.
+
+use std::ops::Range;
+
+use super::{Layout, NONE, Ordering, inverse};
+
+/// The shape of `width` adjacent columns of `L` that have the same `below` rows after them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Supernode {
+    pub width: u32,
+    pub below: u32,
+}
+
+impl Supernode {
+    /// Returns the number of entries, including the diagonal.
+    pub fn entries(self) -> f64 {
+        f64::from(self.width) * ((f64::from(self.width) + 1.0) / 2.0 + f64::from(self.below))
+    }
+
+    /// Returns the operations of a symmetric factorization: the sum of the squared column lengths.
+    pub fn flops(self) -> f64 {
+        let (width, below) = (f64::from(self.width), f64::from(self.below));
+        width * (below * (below + width + 1.0) + (width + 1.0) * (2.0 * width + 1.0) / 6.0)
+    }
+
+    /// Returns the sums of [`entries`](Self::entries) and of [`flops`](Self::flops).
+    pub fn totals(all: impl Iterator<Item = Self>) -> (f64, f64) {
+        all.fold((0.0, 0.0), |sums, it| (sums.0 + it.entries(), sums.1 + it.flops()))
+    }
+}
+
+/// The filled pattern, by supernodes in the order of elimination. Nodes keep the numbering of the
+/// unknowns, so that a substitution permutes nothing.
+///
+/// Unsafe code relies on these invariants:
+/// - `starts` and `firsts` ascend strictly from 0, to the length of `nodes` and to the node count.
+/// - The list of a supernode has its own nodes, and then those below it, in the order of elimination.
+///   Those below it are in the list of its parent too. Every node is less than the node count.
+/// - With [`Layout::Multifrontal`], the last node below is repeated up to a multiple of four.
+#[derive(Debug)]
+pub(crate) struct Pattern {
+    starts: Vec<u32>,
+    nodes: Vec<u32>,
+    /// The number of nodes that are eliminated before each supernode.
+    firsts: Vec<u32>,
+    parents: Vec<u32>,
+    positions: Vec<u32>,
+    owners: Vec<u32>,
+    stage_ends: Vec<u32>,
+}
+
+impl Ordering {
+    /// Returns the index `2 · node + lane` of each unknown with [`Layout::Pairs`], and the nodes that
+    /// have only one.
+    pub fn pair_places(&self) -> (Vec<u32>, Vec<u32>) {
+        let (mut places, mut padded, mut next) = (vec![0; self.members.neighbors.len()], vec![], 0);
+        for members in self.order.iter().map(|&group| self.members.lists().cols(group as usize)) {
+            (next..).zip(members).for_each(|(place, &unknown)| places[unknown as usize] = place);
+            next += members.len().next_multiple_of(2) as u32;
+            padded.extend((members.len() % 2 == 1).then_some(next / 2 - 1));
+        }
+        (places, padded)
+    }
+
+    /// Computes the pattern of the factor, in time proportional to its size.
+    pub fn to_pattern(&self) -> Pattern {
+        let (widths, members) = (self.widths(), self.members.lists());
+        let order: Vec<u32> = match self.layout {
+            Layout::Pairs => (0..widths.iter().sum()).collect(),
+            Layout::Simplicial | Layout::Multifrontal => {
+                self.order.iter().flat_map(|&group| members.cols(group as usize)).copied().collect()
+            }
+        };
+        let mut pattern = Pattern::without_rows(&self.supernodes, &order, self.layout);
+        let Pattern { starts, nodes, parents, owners, stage_ends, .. } = &mut pattern;
+        let mut ends =
+            Vec::from_iter(starts.iter().zip(&self.supernodes).map(|(start, it)| start + it.width));
+        // The first supernode of each group that has been visited, and the last row of each list.
+        let (mut leaves, mut marks) = (vec![NONE; widths.len()], vec![NONE; ends.len()]);
+        let mut remaining = order.iter();
+        for (&group, &width) in self.order.iter().zip(&widths) {
+            // The pattern of a row is the union of the tree paths from its entries in `A`.
+            for &node in remaining.by_ref().take(width as usize) {
+                let (group, owner) = (group as usize, owners[node as usize]);
+                leaves[group] = leaves[group].min(owner);
+                let neighbors =
+                    self.graph.lists().cols(group).iter().map(|&it| leaves[it as usize]);
+                neighbors.chain([leaves[group]]).for_each(|mut next| {
+                    while next < owner && std::mem::replace(&mut marks[next as usize], node) != node
+                    {
+                        let at = next as usize;
+                        (nodes[ends[at] as usize], ends[at]) = (node, ends[at] + 1);
+                        parents[at] = parents[at].min(owner);
+                        next = parents[at];
+                    }
+                });
+                stage_ends.truncate(self.stages[group] as usize);
+                stage_ends.push(owner + 1);
+            }
+        }
+        for (at, it) in self.supernodes.iter().enumerate() {
+            assert!(ends[at] == starts[at] + it.width + it.below, "the column counts are exact");
+            nodes[ends[at] as usize..starts[at + 1] as usize].fill(marks[at]);
+        }
+        pattern
+    }
+}
+
+impl Pattern {
+    fn without_rows(supernodes: &[Supernode], order: &[u32], layout: Layout) -> Self {
+        let (mut starts, mut firsts) =
+            (vec![0; supernodes.len() + 1], vec![0; supernodes.len() + 1]);
+        for (at, &Supernode { width, below }) in supernodes.iter().enumerate() {
+            let below =
+                if layout == Layout::Multifrontal { below.next_multiple_of(4) } else { below };
+            (starts[at + 1], firsts[at + 1]) = (starts[at] + width + below, firsts[at] + width);
+        }
+        let (mut nodes, mut owners) =
+            (vec![0; starts[supernodes.len()] as usize], vec![0; order.len()]);
+        for at in 0..supernodes.len() {
+            for (index, &node) in
+                (starts[at]..).zip(&order[firsts[at] as usize..firsts[at + 1] as usize])
+            {
+                (nodes[index as usize], owners[node as usize]) = (node, at as u32);
+            }
+        }
+        let (parents, positions) = (vec![NONE; supernodes.len()], inverse(order));
+        Self { starts, nodes, firsts, parents, positions, owners, stage_ends: vec![] }
+    }
+
+    /// Returns where the list of each supernode starts in [`nodes`](Self::nodes).
+    #[inline(always)]
+    pub fn starts(&self) -> &[u32] {
+        &self.starts
+    }
+
+    /// Returns the lists of all supernodes, one after another.
+    #[inline(always)]
+    pub fn nodes(&self) -> &[u32] {
+        &self.nodes
+    }
+
+    /// Returns the parent of each supernode in the elimination tree, or [`NONE`].
+    #[inline(always)]
+    pub fn parents(&self) -> &[u32] {
+        &self.parents
+    }
+
+    /// Returns the position of each node in the order of elimination.
+    #[inline(always)]
+    pub fn positions(&self) -> &[u32] {
+        &self.positions
+    }
+
+    /// Returns the supernode that eliminates each node.
+    #[inline(always)]
+    pub fn owners(&self) -> &[u32] {
+        &self.owners
+    }
+
+    /// Returns the supernode before which each stage of the block triangular form ends.
+    #[inline(always)]
+    pub fn stage_ends(&self) -> &[u32] {
+        &self.stage_ends
+    }
+
+    /// Returns the number of supernodes.
+    pub fn count(&self) -> usize {
+        self.parents.len()
+    }
+
+    #[inline(always)]
+    pub fn range(&self, supernode: usize) -> Range<usize> {
+        self.starts[supernode] as usize..self.starts[supernode + 1] as usize
+    }
+
+    #[inline(always)]
+    pub fn list(&self, supernode: usize) -> &[u32] {
+        &self.nodes[self.range(supernode)]
+    }
+
+    #[inline(always)]
+    pub fn width(&self, supernode: usize) -> usize {
+        (self.firsts[supernode + 1] - self.firsts[supernode]) as usize
+    }
+
+    /// Returns the shape of a supernode, including its padding.
+    #[inline(always)]
+    pub fn shape(&self, supernode: usize) -> Supernode {
+        let width = self.width(supernode) as u32;
+        Supernode { width, below: self.range(supernode).len() as u32 - width }
+    }
+
+    /// Returns the index of `node` in the list of `supernode`.
+    #[inline(always)]
+    pub fn find(&self, supernode: usize, node: u32) -> Option<usize> {
+        let range = self.range(supernode);
+        // Most lists are short. Comparing a fixed number of nodes avoids a mispredicted branch.
+        let head = self.nodes[range.start..].first_chunk::<8>().filter(|_| range.len() <= 8);
+        let Some(head) = head else {
+            return self.list(supernode).iter().position(|&other| other == node);
+        };
+        let matches: u32 = (0..8).map(|index| u32::from(head[index] == node) << index).sum();
+        Some(matches.trailing_zeros() as usize).filter(|&index| index < range.len())
+    }
+
+    /// Returns the supernodes on the paths from `nodes` to the roots of the elimination tree, in
+    /// ascending order.
+    pub fn paths(&self, nodes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
+        let (mut marks, mut paths) = (vec![0_u64; self.count().div_ceil(64)], vec![]);
+        for mut at in nodes.map(|node| self.owners[node as usize] as usize) {
+            while at < self.count() && marks[at / 64] >> (at % 64) & 1 == 0 {
+                marks[at / 64] |= 1 << (at % 64);
+                at = self.parents[at] as usize;
+            }
+        }
+        for (word, mut bits) in marks.into_iter().enumerate() {
+            while bits != 0 {
+                let at = 64 * word + bits.trailing_zeros() as usize;
+                paths.push(at..at + 1);
+                bits &= bits - 1;
+            }
+        }
+        paths
+    }
+
+    /// Returns the mean number of entries on the path from a node to its root.
+    pub fn mean_path_entries(&self) -> f64 {
+        let (mut entries, mut sum) = (vec![0.0; self.count()], 0.0);
+        for at in (0..self.count()).rev() {
+            entries[at] =
+                self.shape(at).entries() + entries.get(self.parents[at] as usize).unwrap_or(&0.0);
+            sum += entries[at] * self.width(at) as f64;
+        }
+        sum / self.owners.len() as f64
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        4 * (3 * self.count() + self.nodes.len() + 2 * self.owners.len() + self.stage_ends.len())
+            as u64
+    }
+}

@@ -1,0 +1,314 @@
+//! The steps that make a [`Factor`] ready: an ordering, then a numeric factorization and its test, and
+//! both again with better pivots if the test fails.
+
+use super::cancellable::{Cancelled, run_cancellable};
+use super::condition::{TestWorkspace, Verdict, random_values};
+use super::fill::FillEstimate;
+use super::pivoted_lu::PivotedLu;
+use super::static_lu::{Plan, StaticLu, is_symmetric};
+use super::{Factor, FactorError, FactorWorkspace, Kernel, KernelError, Level, Pin, null_space};
+use crate::analysis;
+use crate::sparse::csr::Rows;
+use crate::sparse::real_form::ComplexMatrix;
+use crate::sparse::view::{Field, MatrixView};
+use crate::types::cancel::CancelToken;
+use crate::types::decimal::Decimal;
+use crate::types::orientation::Orientation;
+use crate::types::outcome::Preparation;
+
+/// Operations per entry of `A` above which a second ordering costs little in comparison.
+const HEAVY_FLOPS_PER_ENTRY: f64 = 30_000.0;
+
+/// The relative perturbation of the entries of `A` whose factor reveals the null space.
+const PERTURBATION: f64 = 1e-8;
+
+/// What a step of the setup has done.
+#[derive(Clone, Copy)]
+enum Step {
+    Ordered,
+    Ready,
+    /// The matrix does not fit the ordering.
+    Mismatch,
+    /// The factor with this name has failed its test.
+    Escalated(&'static str),
+    NoNullVector,
+}
+
+impl Factor {
+    /// Runs the next step of the setup for `rows`: an ordering or a numeric factorization. The real
+    /// form of a complex matrix is factorized as that, unless updates are expected.
+    ///
+    /// # Errors
+    /// See [`FactorError`]. The limits are checked before any large allocation.
+    pub fn prepare(
+        &mut self,
+        rows: Rows,
+        cancel: &CancelToken,
+    ) -> Result<Preparation, FactorError> {
+        let work = self.next_work(rows.values().len());
+        let may_be_complex = match &self.kernel {
+            Some((kernel, _)) => kernel.field() == Field::Complex,
+            None => !self.options.expects_updates,
+        };
+        let complex = may_be_complex.then(|| ComplexMatrix::from_real_form(rows)).flatten();
+        let matrix = complex.as_ref().map_or(rows.into(), ComplexMatrix::view);
+        let step = self.step(matrix, &mut FactorWorkspace::default(), cancel)?;
+        Ok(Preparation { description: self.describe(step), work })
+    }
+
+    /// Takes steps until the factor is ready, and returns their number.
+    pub fn complete(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FactorWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<u32, FactorError> {
+        let mut steps = 0;
+        while !self.is_ready() {
+            self.step(matrix, workspace, cancel)?;
+            if cancel.is_cancelled() {
+                return Err(FactorError::Cancelled);
+            }
+            steps += 1;
+        }
+        Ok(steps)
+    }
+
+    fn step(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FactorWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<Step, FactorError> {
+        match (&self.kernel, self.level) {
+            (None, _) => self.analyze(matrix, cancel).map(|()| Step::Ordered),
+            (Some(_), Level::Perturbed) => self.search_null_space(matrix, workspace, cancel),
+            (Some(_), _) => self.factorize(matrix, workspace, cancel),
+        }
+    }
+
+    /// Chooses the kernel and its ordering.
+    pub fn analyze(&mut self, matrix: MatrixView, cancel: &CancelToken) -> Result<(), FactorError> {
+        let (kernel, fill) = match self.is_pivoted() {
+            true => self.analyze_pivoted(matrix)?,
+            false => self.analyze_static(matrix, cancel)?,
+        };
+        if matches!(kernel, Kernel::Pivoted(_)) {
+            self.level = self.level.max(Level::Pivoted);
+        }
+        self.kernel = Some((kernel, fill));
+        self.has_changed = false;
+        self.last_test.clear();
+        Ok(())
+    }
+
+    fn analyze_static(
+        &mut self,
+        matrix: MatrixView,
+        cancel: &CancelToken,
+    ) -> Result<(Kernel, FillEstimate), FactorError> {
+        let Some(plan) = Plan::new(matrix, self.level, self.options, cancel)? else {
+            return self.analyze_pivoted(matrix);
+        };
+        let fill = plan.fill();
+        let verdict = self.options.check_limits(fill);
+        let is_heavy = fill.flops > HEAVY_FLOPS_PER_ENTRY * matrix.values().len() as f64;
+        // Partial pivoting has less fill only if most of this comes from `Aᵀ`.
+        if !plan.has_nearly_symmetric_pattern()
+            && (verdict.is_err() || is_heavy)
+            && let Ok(pivoted) = self.analyze_pivoted(matrix)
+            && pivoted.1.flops < fill.flops
+        {
+            return Ok(pivoted);
+        }
+        self.level = self.level.max(plan.level());
+        let (kernel, fill) = verdict.and_then(|()| plan.build())?;
+        self.options.check_limits(fill).map(|()| (Kernel::Static(Box::new(kernel)), fill))
+    }
+
+    fn analyze_pivoted(&self, matrix: MatrixView) -> Result<(Kernel, FillEstimate), FactorError> {
+        self.options.check_front(matrix.lists(), matrix.order(), false)?;
+        let (lu, fill) = PivotedLu::analyze(matrix)?;
+        self.options.check_limits(fill).map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
+    }
+
+    /// Computes the values of the kernel, without a test.
+    pub(super) fn compute(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FactorWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), KernelError> {
+        match self.kernel.as_mut().expect("the ordering comes first") {
+            (Kernel::Static(kernel), _)
+                if self.has_changed
+                    && kernel.has_one_side()
+                    && !is_symmetric(matrix, &mut workspace.cursors) =>
+            {
+                Err(KernelError::Mismatch)
+            }
+            (Kernel::Static(kernel), _) => kernel.factorize(matrix, &mut workspace.fronts, cancel),
+            (Kernel::Pivoted(kernel), fill) => {
+                let max_bytes = self.options.max_memory_bytes;
+                kernel.factorize(matrix, max_bytes, &mut workspace.panel, cancel)?;
+                *fill = kernel.actual_cost();
+                if !kernel.is_replayed() {
+                    self.last_test.clear();
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the error of a kernel that other pivots would not prevent.
+    pub(super) fn fatal_error(&self, error: KernelError) -> Option<FactorError> {
+        match error {
+            KernelError::Cancelled => Some(FactorError::Cancelled),
+            // The size of the whole factor is unknown.
+            KernelError::OutOfMemory => {
+                Some(self.options.out_of_memory(self.options.max_memory_bytes.saturating_mul(2)))
+            }
+            KernelError::ZeroPivot | KernelError::Mismatch => None,
+        }
+    }
+
+    fn factorize(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FactorWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<Step, FactorError> {
+        let verdict = match self.compute(matrix, workspace, cancel) {
+            Ok(()) => self.judge(matrix, &mut workspace.test),
+            Err(KernelError::Mismatch) => {
+                self.kernel = None;
+                return Ok(Step::Mismatch);
+            }
+            Err(error) => self.fatal_error(error).map_or(Ok(Verdict::Unstable), Err)?,
+        };
+        let name = self.kernel().name();
+        let better = match verdict {
+            Verdict::Trusted(condition) => {
+                self.condition = Some(condition);
+                return Ok(Step::Ready);
+            }
+            Verdict::Singular if self.options.skips_null_space => None,
+            Verdict::Singular if !self.is_pivoted() => Some(self.at_level(Level::Pivoted)),
+            Verdict::Singular | Verdict::Unstable => self.with_better_pivots(matrix),
+        };
+        match better {
+            Some(better) => *self = better,
+            None if self.options.skips_null_space || self.level == Level::Regular => {
+                return Err(FactorError::Singular(vec![]));
+            }
+            None => self.raise_pivoted_level(Level::Perturbed),
+        }
+        Ok(Step::Escalated(name))
+    }
+
+    /// Tests the values that were just computed, unless the last test shows that to be needless.
+    pub(super) fn judge(&mut self, matrix: MatrixView, workspace: &mut TestWorkspace) -> Verdict {
+        if !self.options.defers_condition || self.is_perturbed() {
+            return self.assess(matrix, workspace);
+        }
+        if let Some(condition) = self.last_test.infer_condition(self, workspace) {
+            return Verdict::Trusted(condition);
+        }
+        let verdict = self.assess(matrix, workspace);
+        if let (Verdict::Trusted(condition), Some((kernel, _))) = (&verdict, &self.kernel) {
+            self.last_test.record(kernel, workspace.probe(matrix.real_order()), *condition);
+        }
+        verdict
+    }
+
+    /// Moves to a `level` that has the same kernel, with new pivots.
+    fn raise_pivoted_level(&mut self, level: Level) {
+        self.level = level;
+        if let Some((Kernel::Pivoted(kernel), _)) = &mut self.kernel {
+            kernel.release();
+        }
+    }
+
+    fn search_null_space(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FactorWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<Step, FactorError> {
+        let values = perturbed(matrix.values(), PERTURBATION);
+        let perturbed = MatrixView::new(matrix.pattern(), &values, matrix.field());
+        match self.compute(perturbed, workspace, cancel) {
+            Ok(()) => {}
+            Err(KernelError::Mismatch) => {
+                self.kernel = None;
+                return Ok(Step::Mismatch);
+            }
+            Err(error) => {
+                return Err(self.fatal_error(error).unwrap_or(FactorError::Singular(vec![])));
+            }
+        }
+        let real_form = (matrix.field() == Field::Complex).then(|| matrix.to_real_form());
+        let rows = real_form.as_ref().map(Rows::from_matrix).or(matrix.real_rows());
+        let rows = rows.expect("a matrix is real or has a real form");
+        let search = || {
+            null_space::find_null_vectors(
+                rows,
+                analysis::is_symmetric(rows),
+                self.options.max_memory_bytes,
+                |r| self.solve(r.as_chunks_mut::<1>().0, Orientation::Normal),
+                |r| self.solve(r.as_chunks_mut::<1>().0, Orientation::Transposed),
+            )
+        };
+        let pairs = run_cancellable(cancel, search).map_err(|Cancelled| FactorError::Cancelled)?;
+        if pairs.is_empty() {
+            self.raise_pivoted_level(Level::Regular);
+            return Ok(Step::NoNullVector);
+        }
+        let pins = pairs.iter().map(|pair| Pin { row: pair.row, col: pair.col });
+        Err(FactorError::Singular(pins.collect()))
+    }
+
+    fn describe(&self, step: Step) -> String {
+        match (step, &self.kernel) {
+            (Step::Ordered, Some((kernel, fill))) => format!(
+                "ordering for {}: at most {:.0} entries, {:.3} operations",
+                kernel.name(),
+                fill.entries,
+                Decimal(fill.flops)
+            ),
+            (Step::Ready, Some((kernel, fill))) => {
+                let negative = self.static_lu().and_then(StaticLu::negative_eigenvalues);
+                let inertia = negative
+                    .filter(|count| *count > 0)
+                    .map_or(String::new(), |count| format!(", {count} negative eigenvalues"));
+                format!("{} factorization, {:.0} entries{inertia}", kernel.name(), fill.entries)
+            }
+            (Step::Ordered | Step::Ready | Step::Mismatch, _) => {
+                "the structure of the matrix has changed, so it is ordered again".to_owned()
+            }
+            (Step::Escalated(name), _) => {
+                let remark = match self.level {
+                    Level::Diagonal | Level::Matched => {
+                        "is unstable, so large entries are permuted to the diagonal"
+                    }
+                    Level::Pivoted | Level::Regular => {
+                        "is unstable without pivoting; falling back to LU with partial pivoting"
+                    }
+                    Level::Perturbed => {
+                        "appears singular, so the entries are perturbed by 1e-8 to find the null space"
+                    }
+                };
+                format!("the {name} factorization {remark}")
+            }
+            (Step::NoNullVector, _) => {
+                "the perturbed factorization reveals no null vector".to_owned()
+            }
+        }
+    }
+}
+
+/// Returns `values`, each changed by a fixed pseudorandom fraction of at most `amount`.
+pub(super) fn perturbed(values: &[f64], amount: f64) -> Vec<f64> {
+    let perturb = |(value, random): (&f64, f64)| value * (1.0 + amount * random);
+    values.iter().zip(random_values()).map(perturb).collect()
+}

@@ -1,0 +1,338 @@
+//! The factorization `L D Mᵀ` with static pivots, which are chosen before the elimination. `L` and
+//! `M` are unit lower triangular with one pattern, and are equal if `A` is symmetric.
+//!
+//! This module maps `A` to a kernel: it permutes matched rows, pairs unknowns, and applies the entries
+//! outside the diagonal blocks of the block triangular form.
+//!
+//! Source: Li and Demmel, *Making sparse Gaussian elimination scalable by static pivoting*, 1998;
+//! Tinney, Brandwajn and Chan, *Sparse vector methods*, 1985, for solves along paths.
+
+#![expect(clippy::needless_range_loop, reason = "the kernels index several small arrays together")]
+
+mod couplings;
+mod multifrontal;
+mod plan;
+mod simplicial;
+mod solve;
+mod symmetry;
+mod update;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use num_complex::Complex64;
+
+use super::KernelError;
+use super::ordering::Pattern;
+use crate::sparse::pattern::SparsityPattern;
+use crate::sparse::view::{Field, MatrixView};
+use crate::types::cancel::CancelToken;
+
+use couplings::Couplings;
+pub(super) use multifrontal::FrontWorkspace;
+use multifrontal::Multifrontal;
+pub(super) use plan::Plan;
+use simplicial::Simplicial;
+pub(super) use symmetry::is_symmetric;
+pub(crate) use update::EntryChange;
+pub(super) use update::NetChanges;
+
+/// The smallest pivot after a matching, relative to its matched entry. At `√ε`, the perturbation is
+/// as large as the rounding errors that the pivot amplifies.
+const MIN_MATCHED_PIVOT: f64 = 1e-8;
+
+#[derive(Debug, Clone)]
+pub(super) struct StaticLu {
+    pattern: Arc<Pattern>,
+    kernel: Kernel,
+    /// The row that is matched to each node. Empty if the pivots are the diagonal of `A`.
+    matching: Vec<u32>,
+    /// The index in the kernel's matrix of each row and each column of `A`, unless they are the same.
+    places: Option<[Vec<u32>; 2]>,
+    couplings: Couplings,
+    /// `None` without values.
+    placement: Option<Arc<Placement>>,
+    /// The least magnitude of the pivot of each node. Empty without a matching.
+    floors: Vec<f64>,
+    mean_path_entries: f64,
+    field: Field,
+    /// Whether a tiny pivot was replaced, so that every solve needs refinement.
+    pub is_perturbed: bool,
+    /// The estimated relative error that updates have accumulated since the factorization.
+    update_error: f64,
+}
+
+#[derive(Debug, Clone)]
+enum Kernel {
+    Scalars(Simplicial<1>),
+    Pairs(Simplicial<2>),
+    Real(Multifrontal<1>),
+    Complex(Multifrontal<2>),
+}
+
+/// Evaluates the same expression for any kernel.
+macro_rules! with_kernel {
+    ($kernel:expr, $it:ident => $body:expr) => {
+        match $kernel {
+            Kernel::Scalars($it) => $body,
+            Kernel::Pairs($it) => $body,
+            Kernel::Real($it) => $body,
+            Kernel::Complex($it) => $body,
+        }
+    };
+}
+use with_kernel;
+
+/// What is known about the pattern whose entries the kernel has placed.
+#[derive(Debug)]
+struct Placement {
+    pattern: Arc<SparsityPattern>,
+    /// Whether only one triangle was placed.
+    has_one_side: bool,
+    /// The entry that is matched to each node, if it is stored.
+    matched_entries: Vec<Option<u32>>,
+}
+
+/// One of the two triangular factors.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Side {
+    L,
+    M,
+}
+
+impl Side {
+    fn other(self) -> Self {
+        if self == Self::L { Self::M } else { Self::L }
+    }
+}
+
+/// The values of `A` in the numbering of a kernel. The two parts of a complex entry are the first
+/// column of its block in the real form.
+#[derive(Clone, Copy)]
+struct Entries<'a> {
+    matrix: MatrixView<'a>,
+    places: Option<&'a [Vec<u32>; 2]>,
+    /// The stage of each place. Entries in the column of an earlier stage are left out.
+    stages: &'a [u32],
+}
+
+impl Entries<'_> {
+    fn count(self) -> usize {
+        self.matrix.values().len()
+    }
+
+    /// Calls `visit` with the index, the row and the column of each value, until it returns `None`.
+    #[inline(always)]
+    fn try_for_each(self, mut visit: impl FnMut(usize, usize, usize) -> Option<()>) -> Option<()> {
+        let lists = self.matrix.lists();
+        let parts = self.matrix.field().parts();
+        let place = |side: usize, index: usize| {
+            self.places.map_or(index, |places| places[side][index] as usize)
+        };
+        for (entry, (row, &col)) in lists.entry_rows().zip(lists.indices).enumerate() {
+            let col = place(1, parts * col as usize);
+            for part in 0..parts {
+                let row = place(0, parts * row as usize + part);
+                if self.stages.is_empty() || self.stages[row] <= self.stages[col] {
+                    visit(parts * entry + part, row, col)?;
+                }
+            }
+        }
+        Some(())
+    }
+}
+
+/// What a kernel consults at each pivot.
+struct Pivoting<'a> {
+    /// The least magnitude of the pivot of each node. Empty if no pivot is replaced.
+    floors: &'a [f64],
+    is_perturbed: AtomicBool,
+    cancel: &'a CancelToken,
+}
+
+impl Pivoting<'_> {
+    #[inline(always)]
+    fn check_cancelled(&self) -> Result<(), KernelError> {
+        if self.cancel.is_cancelled() { Err(KernelError::Cancelled) } else { Ok(()) }
+    }
+
+    /// Returns the real number that replaces a real or complex `pivot`, if that is too small.
+    #[inline(always)]
+    fn replacement<const P: usize>(&self, node: u32, pivot: [f64; P]) -> Option<f64> {
+        let floor = *self.floors.get(node as usize)?;
+        pivot.iter().all(|part| part.abs() < floor).then(|| {
+            self.is_perturbed.store(true, Relaxed);
+            floor.copysign(pivot[0])
+        })
+    }
+}
+
+#[inline(always)]
+fn reciprocal(pivot: f64) -> Result<f64, KernelError> {
+    if pivot.is_normal() { Ok(1.0 / pivot) } else { Err(KernelError::ZeroPivot) }
+}
+
+impl StaticLu {
+    pub fn is_symmetric(&self) -> bool {
+        with_kernel!(&self.kernel, it => it.is_symmetric)
+    }
+
+    pub fn has_values(&self) -> bool {
+        self.placement.is_some()
+    }
+
+    pub fn is_multifrontal(&self) -> bool {
+        matches!(self.kernel, Kernel::Real(_) | Kernel::Complex(_))
+    }
+
+    /// Returns whether `M` has no storage.
+    pub fn has_one_side(&self) -> bool {
+        self.is_multifrontal() && self.is_symmetric()
+    }
+
+    /// Returns the number of places per node.
+    pub fn node_size(&self) -> usize {
+        1 + usize::from(matches!(self.kernel, Kernel::Pairs(_) | Kernel::Complex(_)))
+    }
+
+    pub fn field(&self) -> Field {
+        self.field
+    }
+
+    /// Returns the row that is matched to each column. Empty if the pivots are the diagonal.
+    pub fn matching(&self) -> &[u32] {
+        &self.matching
+    }
+
+    /// Returns the column and the matched row of each pivot, if the factor is very sparse. The stages
+    /// are reversed, so that a column has no entries in the rows of later stages.
+    pub fn pivot_order(&self) -> Option<[Vec<u32>; 2]> {
+        if self.matching.is_empty() || self.is_multifrontal() {
+            return None;
+        }
+        let ends = self.pattern.stage_ends();
+        let stage = |index: usize| {
+            index.checked_sub(1).map_or(0, |previous| ends[previous] as usize)..ends[index] as usize
+        };
+        let nodes = (0..ends.len()).rev().flat_map(|index| self.nodes(stage(index)));
+        let (cols, rows) = nodes.map(|col| (col as u32, self.matching[col])).unzip();
+        Some([cols, rows])
+    }
+
+    /// Computes the values in place. Frees them on failure. A kernel that
+    /// [has one side](Self::has_one_side) reads only one triangle.
+    pub fn factorize(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FrontWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), KernelError> {
+        self.try_factorize(matrix, workspace, cancel).inspect_err(|_| {
+            with_kernel!(&mut self.kernel, kernel => kernel.release());
+            self.couplings = Couplings::default();
+            self.placement = None;
+        })
+    }
+
+    fn try_factorize(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FrontWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), KernelError> {
+        let placement = self.place(matrix).ok_or(KernelError::Mismatch)?;
+        self.floors.clear();
+        self.floors.extend(placement.matched_entries.iter().map(|entry| {
+            entry.map_or(0.0, |entry| MIN_MATCHED_PIVOT * matrix.magnitude(entry as usize))
+        }));
+        self.couplings.assign(matrix.values());
+        let pivoting =
+            Pivoting { floors: &self.floors, is_perturbed: AtomicBool::new(false), cancel };
+        match &mut self.kernel {
+            Kernel::Scalars(kernel) => kernel.factorize(matrix, &pivoting),
+            Kernel::Pairs(kernel) => kernel.factorize(matrix, &pivoting),
+            Kernel::Real(kernel) => kernel.factorize(matrix.values(), &pivoting, workspace),
+            Kernel::Complex(kernel) => kernel.factorize(matrix.values(), &pivoting, workspace),
+        }?;
+        self.is_perturbed = pivoting.is_perturbed.into_inner();
+        self.update_error = 0.0;
+        Ok(())
+    }
+
+    /// Finds the place of each entry, unless the pattern is the last one. Returns `None` if the
+    /// matrix does not fit the analysis.
+    fn place(&mut self, matrix: MatrixView) -> Option<Arc<Placement>> {
+        let place_count = self.node_size() * self.pattern.owners().len();
+        let real_order = self.places.as_ref().map_or(place_count, |[rows, _]| rows.len());
+        if matrix.field() != self.field || matrix.real_order() != real_order {
+            return None;
+        }
+        let lists = matrix.lists();
+        let has_one_side = self.has_one_side();
+        let known = self.placement.as_ref().filter(|placement| {
+            placement.has_one_side == has_one_side && matrix.pattern().equals(&placement.pattern)
+        });
+        if known.is_some() {
+            return known.cloned();
+        }
+        let stages = self.stages_of_places();
+        let all = Entries { matrix, places: self.places.as_ref(), stages: &[] };
+        self.couplings = Couplings::find(all, &stages, self.pattern.stage_ends().len());
+        with_kernel!(&mut self.kernel, kernel => kernel.place(Entries { stages: &stages, ..all }))?;
+        let matched_entry =
+            |(col, &row): (u32, &u32)| lists.find(row as usize, col).map(|entry| entry as u32);
+        self.placement = Some(Arc::new(Placement {
+            pattern: matrix.pattern().to_shared(),
+            has_one_side,
+            matched_entries: (0..).zip(&self.matching).map(matched_entry).collect(),
+        }));
+        self.placement.clone()
+    }
+
+    /// Returns the stage of the block triangular form of each place, or nothing if there is only one.
+    fn stages_of_places(&self) -> Vec<u32> {
+        let ends = self.pattern.stage_ends();
+        let stage = |owner: &u32| ends.partition_point(|end| end <= owner) as u32;
+        let owners = if ends.len() > 1 { self.pattern.owners() } else { &[] };
+        owners
+            .iter()
+            .flat_map(|owner| std::iter::repeat_n(stage(owner), self.node_size()))
+            .collect()
+    }
+
+    /// Calls `visit` with the inverse of each pivot, or with the determinant of the inverse of a real
+    /// 2 × 2 pivot.
+    #[inline(always)]
+    pub fn for_each_inverse_pivot(&self, mut visit: impl FnMut(Complex64)) {
+        match (&self.kernel, self.field) {
+            (Kernel::Scalars(kernel), _) => {
+                kernel.inverse_pivots().for_each(|[[a]]| visit(a.into()))
+            }
+            (Kernel::Pairs(kernel), Field::Real) => {
+                kernel.inverse_pivots().for_each(|[[a, c], [b, d]]| visit((a * d - b * c).into()));
+            }
+            (Kernel::Pairs(kernel), Field::Complex) => {
+                kernel.inverse_pivots().for_each(|[[p, q], _]| visit(Complex64::new(p, q)));
+            }
+            (Kernel::Real(kernel), _) => kernel.for_each_inverse_pivot(|[a]| visit(a.into())),
+            (Kernel::Complex(kernel), _) => {
+                kernel.for_each_inverse_pivot(|[p, q]| visit(Complex64::new(p, q)));
+            }
+        }
+    }
+
+    /// Counts the negative pivots, if `A` is real and symmetric (Sylvester's law of inertia).
+    pub fn negative_eigenvalues(&self) -> Option<usize> {
+        (self.is_symmetric() && self.is_plain()).then(|| {
+            let mut count = 0;
+            self.for_each_inverse_pivot(|inverse| count += usize::from(inverse.re < 0.0));
+            count
+        })
+    }
+
+    /// Returns whether the kernel has all of `A`, and its nodes are the unknowns.
+    pub fn is_plain(&self) -> bool {
+        self.places.is_none() && self.node_size() == 1 && self.pattern.stage_ends().len() == 1
+    }
+}

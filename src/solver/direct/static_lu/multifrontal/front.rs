@@ -1,0 +1,426 @@
+//! A front: the dense matrix in which the columns of one supernode are eliminated.
+//!
+//! It has one *plane* for each side (`L`, `M`) and each part of its entries. A plane is a lower
+//! triangle, stored as column-major strips that start at the diagonal. Small fronts have strips of
+//! one panel. Large ones have wide strips, which faer updates in parallel, one product each.
+
+use std::ops::Range;
+
+use faer::linalg::matmul::matmul;
+use faer::{Accum, MatMut, MatRef, Par};
+
+use super::panel_len;
+use super::tree::Streams;
+use crate::direct::KernelError;
+use crate::direct::ordering::Supernode;
+use crate::direct::static_lu::{Pivoting, reciprocal};
+use crate::sparse::kernel::simd::{Quad, Simd, array};
+use crate::sparse::parallel::{self, prelude::*};
+
+/// A front is large from this many rows and pivots on. Its strips then have [`WIDE_STRIP`] columns.
+const MIN_LARGE: Supernode = Supernode { width: 16, below: 256 };
+const WIDE_STRIP: usize = 64;
+
+/// The layout of a plane. `pivots` and `size` are multiples of 4, and `strip` is a power of 2.
+#[derive(Clone, Copy)]
+pub(super) struct Shape {
+    /// The number of empty rows and columns that complete the first panel.
+    pub skip: usize,
+    /// The end of the columns to eliminate.
+    pivots: usize,
+    size: usize,
+    strip: usize,
+    pub len: usize,
+}
+
+impl Shape {
+    #[inline(always)]
+    pub fn new(Supernode { width, below }: Supernode) -> Self {
+        let is_large = width >= MIN_LARGE.width && width + below >= MIN_LARGE.below;
+        let (pivots, strip) =
+            ((width as usize).next_multiple_of(4), if is_large { WIDE_STRIP } else { 4 });
+        let (skip, size) = (pivots - width as usize, pivots + below as usize);
+        let shape = Self { skip, pivots, size, strip, len: 0 };
+        Self { len: shape.column(0, size.saturating_sub(1)) + size, ..shape }
+    }
+
+    /// Returns the shape of the Schur complement on the stack.
+    #[inline(always)]
+    pub fn complement(self) -> Self {
+        Self::new(Supernode { width: 0, below: (self.size - self.pivots) as u32 })
+    }
+
+    /// Returns the index that row 0 of `col` would have. It is a multiple of 4.
+    #[inline(always)]
+    pub fn column(self, plane: usize, col: usize) -> usize {
+        let first = col & !(self.strip - 1);
+        let start = first * (2 * self.size + self.strip - first) / 2;
+        plane * self.len + start + (col - first) * (self.size - first) - first
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Scratch {
+    /// The index in the first plane and the pivot of each column that has been eliminated.
+    columns: Vec<(usize, [f64; 2])>,
+    terms: Vec<Term>,
+    /// The right factor of a product, for each part.
+    multiples: [Vec<Quad>; 2],
+}
+
+/// The index of a column, and its multiples for the four columns of a panel.
+type Term = (usize, Quad);
+
+/// Invariant: `values` has `sides · P` planes of the given shape.
+pub(super) struct Front<'a, const P: usize> {
+    values: &'a mut [f64],
+    shape: Shape,
+    sides: usize,
+    scratch: &'a mut Scratch,
+}
+
+impl<'a, const P: usize> Front<'a, P> {
+    #[inline(always)]
+    pub fn zeroed(
+        buffer: &'a mut [f64],
+        shape: Shape,
+        sides: usize,
+        scratch: &'a mut Scratch,
+    ) -> Self {
+        let values = &mut buffer[..sides * P * shape.len];
+        values.fill(0.0);
+        scratch.columns.clear();
+        Self { values, shape, sides, scratch }
+    }
+
+    #[inline(always)]
+    pub fn set(&mut self, slot: usize, value: f64) {
+        self.values[slot] = value;
+    }
+
+    /// Removes the Schur complement of a child from `stack`, and adds it at the rows and columns
+    /// `indices`.
+    ///
+    /// # Safety
+    /// The indices must be less than the number of nodes of this front.
+    #[inline(always)]
+    pub unsafe fn pop_complement(&mut self, stack: &mut Vec<f64>, indices: &[u32]) {
+        let (shape, tiles) = (self.shape, indices.as_chunks::<4>().0);
+        let start = stack.len() - self.sides * P * 8 * tiles.len() * (tiles.len() + 1);
+        let (mut source, values) = (stack[start..].as_ptr(), self.values.as_mut_ptr());
+        for plane in 0..self.sides * P {
+            for (first, cols) in tiles.iter().enumerate() {
+                let (rows, height) = (&tiles[first..], 4 * (tiles.len() - first));
+                let targets = array!(j < 4 => shape.column(plane, shape.skip + cols[j] as usize) + shape.skip);
+                // SAFETY: the targets are in the plane, and the strips add up to the end of `stack`.
+                unsafe {
+                    for j in 0..4 {
+                        for i in j..4 {
+                            *values.add(targets[j] + cols[i] as usize) +=
+                                *source.add(j * height + i);
+                        }
+                    }
+                    for (tile, &rows) in rows.iter().enumerate().skip(1) {
+                        for j in 0..4 {
+                            let (target, source) =
+                                (values.add(targets[j]), source.add(j * height + 4 * tile));
+                            (0..4).for_each(|i| *target.add(rows[i] as usize) += *source.add(i));
+                        }
+                    }
+                    source = source.add(4 * height);
+                }
+            }
+        }
+        stack.truncate(start);
+    }
+
+    #[inline(always)]
+    pub fn push_complement(&self, stack: &mut Vec<f64>) {
+        let shape @ Shape { pivots, size, len, .. } = self.shape;
+        for plane in 0..self.sides * P {
+            match shape.strip {
+                4 => stack.extend(&self.values[plane * len..][len - shape.complement().len..len]),
+                _ => (pivots..size).for_each(|col| {
+                    stack.extend(&self.values[shape.column(plane, col)..][col & !3..size])
+                }),
+            }
+        }
+    }
+
+    /// Eliminates the first of the `nodes`, appends their panels to `streams`, and leaves the Schur
+    /// complement.
+    #[inline(always)]
+    pub fn eliminate(
+        &mut self,
+        simd: Simd,
+        nodes: &[u32],
+        pivoting: &Pivoting,
+        streams: &mut Streams,
+    ) -> Result<(), KernelError> {
+        let Shape { pivots, size, strip, .. } = self.shape;
+        let (mut first, step) = (0, if strip == 4 { size } else { strip });
+        while first < pivots {
+            let end = size.min(first + step);
+            for col in (first / 4..end / 4).map(|panel| 4 * panel) {
+                pivoting.check_cancelled()?;
+                if col > first {
+                    self.update_panel(simd, col);
+                }
+                if col < pivots {
+                    self.factorize_panel(simd, col, nodes, pivoting, streams)?;
+                }
+            }
+            if end < size {
+                self.update_strips(first..end, pivoting)?;
+                self.scratch.columns.clear();
+            }
+            first = end;
+        }
+        Ok(())
+    }
+
+    /// Subtracts the columns of the scratch list from the panel that starts at `col`.
+    #[inline(always)]
+    fn update_panel(&mut self, simd: Simd, col: usize) {
+        let (shape, Scratch { columns, terms, .. }) = (self.shape, &mut *self.scratch);
+        let quads = self.values.as_chunks_mut::<4>().0;
+        if terms.len() < P * columns.len() {
+            terms.resize(P * columns.len(), Term::default());
+        }
+        let terms = &mut terms[..P * columns.len()];
+        for plane in 0..self.sides * P {
+            let (own, other) = (plane / P * P, (self.sides - 1 - plane / P) * P);
+            for (terms, &(column, pivot)) in terms.as_chunks_mut::<P>().0.iter_mut().zip(&*columns)
+            {
+                let entries =
+                    array!(part < P => quads[((other + part) * shape.len + column + col) / 4]);
+                let multiples = multiples(simd, entries, pivot, plane % P);
+                for part in 0..P {
+                    terms[part] = ((own + part) * shape.len + column, multiples[part]);
+                }
+            }
+            let (targets, mut row) = (array!(j < 4 => shape.column(plane, col + j)), col);
+            let values = quads.as_mut_ptr().cast::<f64>();
+            // SAFETY: every column is followed by `size` values, and `size − col` is a multiple of 4.
+            unsafe {
+                while row + 8 <= shape.size {
+                    subtract_terms::<2>(simd, values.add(row), targets, terms);
+                    row += 8;
+                }
+                if row < shape.size {
+                    subtract_terms::<1>(simd, values.add(row), targets, terms);
+                }
+            }
+        }
+    }
+
+    /// Factorizes the panel that starts at `col`, and appends it to `streams`.
+    #[inline(always)]
+    fn factorize_panel(
+        &mut self,
+        simd: Simd,
+        col: usize,
+        nodes: &[u32],
+        pivoting: &Pivoting,
+        streams: &mut Streams,
+    ) -> Result<(), KernelError> {
+        let (shape, sides, quads) = (self.shape, self.sides, self.values.as_chunks_mut::<4>().0);
+        let (first, tiles) = (shape.skip.saturating_sub(col), (shape.size - col) / 4);
+        let (start, height) = (shape.column(0, col), shape.size - (col & !(shape.strip - 1)));
+        let index = |side, part, j| ((side * P + part) * shape.len + start + j * height + col) / 4;
+        // The inverse pivots, and each side's first tile before its columns are divided by them.
+        let (mut inverses, mut unscaled) = ([[0.0; P]; 4], [[[[0.0; 4]; P]; 4]; 2]);
+        for j in first..4 {
+            let mut pivot = array!(part < P => quads[index(0, part, j)][j]);
+            if let Some(value) = pivoting.replacement(nodes[col + j - shape.skip], pivot) {
+                pivot = array!(part < P => [value, 0.0][part]);
+            }
+            inverses[j] = invert(pivot)?;
+            self.scratch.columns.push((start + j * height, [pivot[0], pivot[P - 1]]));
+            (0..sides).for_each(|side| {
+                unscaled[side][j] = array!(part < P => quads[index(side, part, j)])
+            });
+            for side in 0..sides {
+                let column =
+                    simd.product(unscaled[side][j], array!(part < P => [inverses[j][part]; 4]));
+                (0..P).for_each(|part| quads[index(side, part, j)] = column[part]);
+                for later in j + 1..4 {
+                    let product = simd.product(
+                        column,
+                        array!(part < P => [unscaled[sides - 1 - side][j][part][later]; 4]),
+                    );
+                    for (part, product) in product.into_iter().enumerate() {
+                        let target = &mut quads[index(side, part, later)];
+                        *target = simd.sub(*target, product);
+                    }
+                }
+            }
+        }
+        for (side, stream) in streams[..sides].iter_mut().enumerate() {
+            let panel = stream.split_off_mut(..P * panel_len(4 - first, 4 * (tiles - 1)));
+            let mut output = panel.expect("the stream has room for every panel").as_mut_ptr();
+            let (multiples, indices) = (
+                &unscaled[sides - 1 - side],
+                array!(j < 4 => array!(part < P => index(side, part, j))),
+            );
+            // SAFETY: the loops write one triangle and `tiles − 1` tiles, which is the length of
+            // `panel`. Each column has `tiles` quads from its index on.
+            unsafe {
+                for i in first..4 {
+                    for j in first..=i {
+                        *output.cast() = if j == i {
+                            inverses[i]
+                        } else {
+                            array!(part < P => quads[indices[j][part]][i])
+                        };
+                        output = output.add(P);
+                    }
+                }
+                for tile in (1..tiles).map(|tile| quads.as_mut_ptr().add(tile)) {
+                    let mut columns =
+                        array!(j < 4 => array!(part < P => *tile.add(indices[j][part])));
+                    for j in 0..4 {
+                        if j >= first {
+                            let column = simd
+                                .product(columns[j], array!(part < P => [inverses[j][part]; 4]));
+                            (0..P).for_each(|part| *tile.add(indices[j][part]) = column[part]);
+                            (*output.cast(), output) = (column, output.add(4 * P));
+                            for later in j + 1..4 {
+                                let product = simd.product(
+                                    column,
+                                    array!(part < P => [multiples[j][part][later]; 4]),
+                                );
+                                columns[later] = array!(part < P => simd.sub(columns[later][part], product[part]));
+                            }
+                        }
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Subtracts the columns of the scratch list, which are in `strip`, from all later strips.
+    fn update_strips(
+        &mut self,
+        strip: Range<usize>,
+        pivoting: &Pivoting,
+    ) -> Result<(), KernelError> {
+        let Self { shape, sides, .. } = *self;
+        let mut sources: [&[f64]; 4] = Default::default();
+        let mut later: [&mut [f64]; 4] = Default::default();
+        for (plane, values) in self.values.chunks_mut(shape.len).enumerate() {
+            let (source, rest) = values.split_at_mut(shape.column(0, strip.end) + strip.end);
+            sources[plane] = source;
+            later[plane] = rest;
+        }
+        let mut targets =
+            later.into_iter().take(sides * P).enumerate().flat_map(|(plane, mut rest)| {
+                (strip.end..shape.size).step_by(WIDE_STRIP).map(move |first| {
+                    let height = shape.size - first;
+                    let width = WIDE_STRIP.min(height);
+                    let values =
+                        rest.split_off_mut(..height * width).expect("the strips fill the plane");
+                    Strip {
+                        plane,
+                        first,
+                        values: MatMut::from_column_major_slice_mut(values, height, width),
+                    }
+                })
+            });
+        let columns = &self.scratch.columns[..];
+        let update = |target: &mut Strip, scaled: &mut [Vec<Quad>; 2]| {
+            pivoting.check_cancelled()?;
+            let own = &sources[target.plane / P * P..];
+            let other = &sources[(sides - 1 - target.plane / P) * P..];
+            let (height, width) = target.values.shape();
+            scaled.iter_mut().for_each(Vec::clear);
+            for &(column, pivot) in columns {
+                for tile in (column + target.first) / 4..(column + target.first + width) / 4 {
+                    let entries = array!(part < P => other[part].as_chunks().0[tile]);
+                    let multiples = multiples(Simd::Portable, entries, pivot, target.plane % P);
+                    (0..P).for_each(|part| scaled[part].push(multiples[part]));
+                }
+            }
+            for (source, scaled) in own.iter().zip(&scaled[..P]) {
+                let source = &source[columns[0].0 + target.first..];
+                let stride = shape.size - strip.start;
+                let depth = columns.len();
+                let left =
+                    MatRef::from_column_major_slice_with_stride(source, height, depth, stride);
+                let right = MatRef::from_row_major_slice(scaled.as_flattened(), depth, width);
+                matmul(target.values.as_mut(), Accum::Add, left, right, -1.0, Par::Seq);
+            }
+            Ok(())
+        };
+        if shape.size - strip.end < MIN_LARGE.below as usize || parallel::current_num_threads() == 1
+        {
+            let scaled = &mut self.scratch.multiples;
+            return targets.try_for_each(|mut target| update(&mut target, scaled));
+        }
+        let buffer =
+            |part| Vec::with_capacity(if part < P { WIDE_STRIP * WIDE_STRIP / 4 } else { 0 });
+        Vec::from_iter(targets)
+            .par_iter_mut()
+            .try_for_each(|target| update(target, &mut std::array::from_fn(buffer)))
+    }
+}
+
+/// The columns of one plane of a large front, from `first` on, that one product updates.
+struct Strip<'a> {
+    plane: usize,
+    first: usize,
+    values: MatMut<'a, f64>,
+}
+
+/// Returns the factors by which the parts of a column contribute to one `part` of its product with
+/// `pivot · entries`.
+#[inline(always)]
+fn multiples<const P: usize>(
+    simd: Simd,
+    entries: [Quad; P],
+    pivot: [f64; 2],
+    part: usize,
+) -> [Quad; P] {
+    let mut product = simd.product(entries, array!(part < P => [pivot[part]; 4]));
+    match (P, part) {
+        (1, _) => {}
+        (_, 0) => product[1] = simd.sub([0.0; 4], product[1]),
+        _ => product.swap(0, 1),
+    }
+    product
+}
+
+#[inline(always)]
+fn invert<const P: usize>(pivot: [f64; P]) -> Result<[f64; P], KernelError> {
+    if P == 1 {
+        return Ok([reciprocal(pivot[0])?; P]);
+    }
+    let scale = reciprocal(pivot[0] * pivot[0] + pivot[1] * pivot[1])?;
+    Ok(array!(part < P => [scale, -scale][part] * pivot[part]))
+}
+
+/// Subtracts `terms` from `H` tiles of the columns `targets`.
+///
+/// # Safety
+/// `values` must have `4 H` elements at each target and at the index of each term.
+#[inline(always)]
+unsafe fn subtract_terms<const H: usize>(
+    simd: Simd,
+    values: *mut f64,
+    targets: [usize; 4],
+    terms: &[Term],
+) {
+    // SAFETY: see above.
+    unsafe {
+        let mut sums = array!(j < 4 => *values.add(targets[j]).cast::<[Quad; H]>());
+        for (column, multiples) in terms {
+            let source = *values.add(*column).cast::<[Quad; H]>();
+            for j in 0..4 {
+                sums[j] =
+                    array!(h < H => simd.sub_product(sums[j][h], source[h], [multiples[j]; 4]));
+            }
+        }
+        (0..4).for_each(|j| *values.add(targets[j]).cast() = sums[j]);
+    }
+}

@@ -1,0 +1,117 @@
+//! Rank-k updates and downdates. All terms climb the elimination tree together, so that each panel is
+//! read from memory once.
+
+use std::collections::BTreeMap;
+
+use super::{Multifrontal, panel_len, panels};
+use crate::direct::ordering::NONE;
+use crate::direct::static_lu::update::RankOne;
+use crate::sparse::kernel::simd::{Quad, Simd};
+
+/// The most terms that climb together. Their vectors stay in the cache.
+const MAX_RANK: usize = 32;
+
+impl Multifrontal<1> {
+    /// Adds the `terms`, in their order. Returns `None` if one is outside the pattern.
+    pub fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
+        if !terms.iter().all(RankOne::is_symmetric) && std::mem::take(&mut self.is_symmetric) {
+            self.streams[1] = self.streams[0].clone();
+        }
+        terms.chunks_mut(MAX_RANK).try_for_each(|terms| {
+            Simd::run(
+                #[inline(always)]
+                |simd| match self.is_symmetric {
+                    true => self.climb::<1>(simd, terms),
+                    false => self.climb::<2>(simd, terms),
+                },
+            )
+        })
+    }
+
+    #[inline(always)]
+    fn climb<const SIDES: usize>(&mut self, simd: Simd, terms: &mut [RankOne]) -> Option<()> {
+        let (pattern, mut spare) = (&*self.pattern, vec![]);
+        // The terms that have reached each supernode, with their vectors in its rows.
+        let mut waiting = BTreeMap::<usize, Vec<(usize, [Vec<f64>; SIDES])>>::new();
+        for (id, term) in terms.iter().enumerate() {
+            let (at, indices) = term.locate(pattern, 1)?;
+            let vectors = std::array::from_fn(|side| {
+                let mut vector = vec![0.0; pattern.list(at).len()];
+                (0..2).for_each(|k| vector[indices[k]] += term.vectors[side][k]);
+                vector
+            });
+            waiting.entry(at).or_default().push((id, vectors));
+        }
+        while let Some((at, mut active)) = waiting.pop_first() {
+            let (width, size, mut start) =
+                (pattern.width(at), pattern.list(at).len(), self.offsets[at]);
+            active.sort_unstable_by_key(|it| it.0);
+            for cols in panels(width) {
+                for (id, vectors) in &mut active {
+                    let (streams, term) = (&mut self.streams, &mut terms[*id]);
+                    match cols.len() {
+                        4 => update_panel(simd, (streams, start), (vectors, cols.start), 4, term),
+                        len => {
+                            update_panel(simd, (streams, start), (vectors, cols.start), len, term)
+                        }
+                    }
+                }
+                start += panel_len(cols.len(), size - cols.end);
+            }
+            if pattern.parents()[at] != NONE {
+                let (parent, indices) =
+                    (pattern.parents()[at] as usize, &self.relative[pattern.range(at)]);
+                for vector in active.iter_mut().flat_map(|it| &mut it.1) {
+                    spare.clear();
+                    spare.resize(pattern.list(parent).len(), 0.0);
+                    let below = indices[width..].iter().zip(&vector[width..]);
+                    below.for_each(|(&index, value)| spare[index as usize] += value);
+                    std::mem::swap(vector, &mut spare);
+                }
+                waiting.entry(parent).or_default().extend(active);
+            }
+        }
+        Some(())
+    }
+}
+
+/// Applies `term` to the panel at `start`, whose first column is row `first` of the `vectors`.
+#[inline(always)]
+fn update_panel<const SIDES: usize>(
+    simd: Simd,
+    (streams, start): (&mut [Vec<f64>; 2], usize),
+    (vectors, first): (&mut [Vec<f64>; SIDES], usize),
+    width: usize,
+    term: &mut RankOne,
+) {
+    let (mut heads, mut weights) = ([[0.0; 4]; SIDES], [[0.0; 4]; SIDES]);
+    for i in 0..width {
+        let row = start + panel_len(i, 0);
+        for side in 0..SIDES {
+            let mut head = vectors[side][first + i];
+            for (j, entry) in streams[side][row..row + i].iter_mut().enumerate() {
+                head -= heads[side][j] * *entry;
+                *entry += weights[side][j] * head;
+            }
+            heads[side][i] = head;
+        }
+        let inverse = streams[0][row + i];
+        let ratio = term.advance(heads[0][i] * heads[SIDES - 1][i] * inverse);
+        for side in 0..SIDES {
+            streams[side][row + i] = inverse * ratio;
+            weights[side][i] = term.alpha * inverse * heads[SIDES - 1 - side][i];
+        }
+    }
+    for side in 0..SIDES {
+        let tiles =
+            streams[side][start + panel_len(width, 0)..].as_chunks_mut().0.chunks_exact_mut(width);
+        for (rest, tile) in vectors[side][first + width..].as_chunks_mut().0.iter_mut().zip(tiles) {
+            let mut vector: Quad = *rest;
+            for (j, column) in tile.iter_mut().enumerate() {
+                vector = simd.sub_product(vector, *column, [heads[side][j]; 4]);
+                *column = simd.add(*column, simd.mul(vector, [weights[side][j]; 4]));
+            }
+            *rest = vector;
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! The choice of the pivots, the ordering and the kernel for a matrix.
+
+use std::sync::Arc;
+
+use super::{Kernel, Multifrontal, Simplicial, StaticLu, is_symmetric, with_kernel};
+use crate::direct::fill::FillEstimate;
+use crate::direct::ordering::{Graph, Layout, Ordering, Pairing, Supernode, inverse, match_rows};
+use crate::direct::{FactorError, FactorOptions, Level};
+use crate::sparse::csr::Rows;
+use crate::sparse::pattern::Adjacency;
+use crate::sparse::view::{Field, MatrixView};
+use crate::types::cancel::CancelToken;
+
+/// The analysis of a matrix, before anything of the size of its factor is allocated.
+pub(crate) struct Plan {
+    ordering: Ordering,
+    /// The entries of one triangular factor, and the operations of a symmetric factorization.
+    totals: (f64, f64),
+    /// The row that is matched to each column.
+    matching: Option<Vec<u32>>,
+    field: Field,
+    is_symmetric: bool,
+    /// The number of `f64` values in a vector, and in the matrix.
+    order: u64,
+    nonzeros: u64,
+}
+
+impl Plan {
+    /// Analyzes `matrix`, with a weighted matching at [`Level::Matched`] or if the diagonal is of no
+    /// use. Returns `None` if no matching is found.
+    ///
+    /// # Errors
+    /// Fails if the graph shows that a factor would exceed the limits of `options`.
+    pub fn new(
+        matrix: MatrixView,
+        level: Level,
+        options: FactorOptions,
+        cancel: &CancelToken,
+    ) -> Result<Option<Self>, FactorError> {
+        let order = matrix.real_order() as u64;
+        let nonzeros = matrix.values().len() as u64;
+        if nonzeros > u64::from(u32::MAX / 2) {
+            return Err(FactorError::TOO_LARGE);
+        }
+        let field = matrix.field();
+        let is_complex = field == Field::Complex;
+        let is_symmetric = options.is_symmetric && !is_complex || is_symmetric(matrix, &mut vec![]);
+        let magnitudes: Vec<f64>;
+        let rows = match matrix.real_rows() {
+            Some(rows) => rows,
+            None => {
+                magnitudes = (0..matrix.nonzeros()).map(|entry| matrix.magnitude(entry)).collect();
+                Rows::new(matrix.pattern(), &magnitudes)
+            }
+        };
+        let needs_matching = level == Level::Matched || {
+            let is_zero = |row: &usize| rows.diagonal(*row).unwrap_or(0.0) == 0.0;
+            let zeros = Vec::from_iter((0..rows.count()).filter(is_zero));
+            !is_symmetric && lacks_diagonal(rows, &zeros)
+                || meets_zero_pivot(rows, &zeros, is_symmetric)
+        };
+        let matching = needs_matching.then(|| match_rows(rows, cancel)).flatten();
+        if needs_matching && matching.is_none() {
+            return if cancel.is_cancelled() { Err(FactorError::Cancelled) } else { Ok(None) };
+        }
+        let permuted = matching.as_ref().map(|matching| permute(rows, matching));
+        let pairing = if is_symmetric || is_complex || needs_matching {
+            Pairing::Forbidden
+        } else {
+            Pairing::Allowed
+        };
+        let is_symmetric = is_symmetric && !needs_matching;
+        let check_size = |graph: Adjacency| options.check_front(graph, rows.count(), is_symmetric);
+        let ordering = Ordering::new(
+            permuted.as_ref().map_or(rows.lists(), Graph::lists),
+            pairing,
+            options,
+            check_size,
+        )?;
+        let totals = Supernode::totals(ordering.supernodes().iter().copied());
+        Ok(Some(Self { ordering, totals, matching, field, is_symmetric, order, nonzeros }))
+    }
+
+    pub fn level(&self) -> Level {
+        if self.matching.is_some() { Level::Matched } else { Level::Diagonal }
+    }
+
+    pub fn has_nearly_symmetric_pattern(&self) -> bool {
+        self.ordering.is_nearly_symmetric
+    }
+
+    /// Returns the cost of the factorization. Its bytes are only those of the values.
+    pub fn fill(&self) -> FillEstimate {
+        let (entries, flops) = self.totals;
+        let (entries, flops) = match (self.ordering.layout(), self.field == Field::Complex) {
+            (Layout::Pairs, _) | (Layout::Simplicial, true) => (4.0 * entries, 8.0 * flops),
+            (Layout::Multifrontal, true) => (2.0 * entries, 4.0 * flops),
+            (Layout::Simplicial | Layout::Multifrontal, false) => (entries, flops),
+        };
+        let sides = if self.is_symmetric { 1.0 } else { 2.0 };
+        let flops = sides * flops;
+        let bytes = (8.0 * sides * entries) as u64;
+        FillEstimate { entries, flops, symbolic_bytes: 0, factor_bytes: bytes, peak_bytes: bytes }
+    }
+
+    /// Computes the pattern of the factor, and its whole cost.
+    ///
+    /// # Errors
+    /// Fails if the pattern is too large for 32-bit indices.
+    pub fn build(self) -> Result<(StaticLu, FillEstimate), FactorError> {
+        let is_complex = self.field == Field::Complex;
+        let is_symmetric = self.is_symmetric;
+        let fill = self.fill();
+        let indices =
+            self.ordering.supernodes().iter().map(|shape| u64::from(shape.width + shape.below) + 3);
+        u32::try_from(8 * indices.sum::<u64>()).map_err(|_| FactorError::TOO_LARGE)?;
+        let pattern = Arc::new(self.ordering.to_pattern());
+        let parts = self.field.parts() as u32;
+        let mut places = self.matching.as_ref().map(|matching| {
+            let rows = inverse(matching).into_iter().flat_map(|col| parts * col..parts * (col + 1));
+            [rows.collect(), (0..self.order as u32).collect()]
+        });
+        let shared = pattern.clone();
+        let kernel = match (self.ordering.layout(), is_complex) {
+            (Layout::Pairs, _) => {
+                let (pairs, padded) = self.ordering.pair_places();
+                places = Some([pairs.clone(), pairs]);
+                Kernel::Pairs(Simplicial::new(shared, padded, false))
+            }
+            (Layout::Simplicial, true) => Kernel::Pairs(Simplicial::new(shared, vec![], false)),
+            (Layout::Simplicial, false) => {
+                Kernel::Scalars(Simplicial::new(shared, vec![], is_symmetric))
+            }
+            (Layout::Multifrontal, true) => {
+                Kernel::Complex(Multifrontal::new(shared, is_symmetric))
+            }
+            (Layout::Multifrontal, false) => Kernel::Real(Multifrontal::new(shared, is_symmetric)),
+        };
+        let (values, workspace) = with_kernel!(&kernel, it => it.predict_bytes(self.nonzeros));
+        let has_couplings = pattern.stage_ends().len() > 1;
+        let coupling_bytes = if has_couplings { 24 * u64::from(parts) * self.nonzeros } else { 0 };
+        let placement_bytes = 4 * (self.nonzeros + self.order);
+        let factor_bytes = values + coupling_bytes + placement_bytes;
+        let symbolic_bytes =
+            pattern.memory_bytes() + if places.is_some() { 28 * self.order } else { 0 };
+        // The test of the factor takes a few vectors.
+        let peak_bytes = symbolic_bytes + factor_bytes + workspace.max(48 * self.order);
+        let factor = StaticLu {
+            mean_path_entries: pattern.mean_path_entries(),
+            pattern,
+            kernel,
+            matching: self.matching.unwrap_or_default(),
+            places,
+            couplings: Default::default(),
+            placement: None,
+            floors: vec![],
+            field: self.field,
+            is_perturbed: false,
+            update_error: 0.0,
+        };
+        Ok((factor, FillEstimate { symbolic_bytes, factor_bytes, peak_bytes, ..fill }))
+    }
+}
+
+/// Returns the pattern with the matched entries on the diagonal.
+fn permute(rows: Rows, matching: &[u32]) -> Graph {
+    Graph::from_lists(rows.count(), |col, list| list.extend(rows.cols(matching[col] as usize)))
+}
+
+/// Returns whether the `zeros` on the diagonal are unlikely to be filled before they become pivots. That
+/// takes pairs of entries `(i, j)` and `(j, i)`, as in a saddle point problem.
+fn lacks_diagonal(rows: Rows, zeros: &[usize]) -> bool {
+    let (mut paired, mut all) = (0, 0);
+    for &row in zeros {
+        let is_paired = |col: &&u32| rows.value_at(**col as usize, row as u32) != 0.0;
+        match rows.cols(row).iter().filter(is_paired).count() {
+            0 => return true,
+            count => (paired, all) = (paired + count, all + rows.cols(row).len()),
+        }
+    }
+    4 * paired < 3 * all
+}
+
+/// Returns whether minimum degree will probably choose one of the `zeros` on the diagonal before any of its
+/// neighbors has filled it, because it has a lower degree than they do. A symmetric matrix gets the
+/// benefit of a tie, because a matching would double the cost of its factor.
+fn meets_zero_pivot(rows: Rows, zeros: &[usize], is_symmetric: bool) -> bool {
+    let degree = |row: usize| rows.cols(row).len() - usize::from(rows.diagonal(row).is_some());
+    zeros.iter().any(|&row| {
+        let least = degree(row) + usize::from(is_symmetric);
+        let mut neighbors = rows.cols(row).iter().map(|&col| col as usize);
+        neighbors.all(|col| col == row || degree(col) >= least)
+    })
+}

@@ -1,0 +1,98 @@
+//! The test whether a real or complex matrix is symmetric, so that one triangular factor suffices.
+
+use crate::analysis::SYMMETRY_ROUNDING;
+use crate::sparse::view::{Field, MatrixView};
+
+/// Returns whether `matrix` equals its transpose up to rounding, without conjugation. One pass over
+/// `A`, which ends at the first difference. `cursors` is a scratch buffer.
+pub(crate) fn is_symmetric(matrix: MatrixView, cursors: &mut Vec<u32>) -> bool {
+    // The first entry of each row that no earlier row has looked up.
+    cursors.clear();
+    cursors.extend_from_slice(matrix.lists().pointers);
+    match matrix.field() {
+        Field::Real => scan::<1>(matrix, cursors),
+        Field::Complex => scan::<2>(matrix, cursors),
+    }
+}
+
+fn scan<const P: usize>(matrix: MatrixView, cursors: &mut [u32]) -> bool {
+    let lists = matrix.lists();
+    let values = matrix.values().as_chunks::<P>().0;
+    let equals = |entry: usize, mirror: [f64; P]| {
+        values[entry].into_iter().zip(mirror).all(|(part, mirrored)| {
+            let difference = (part - mirrored).abs();
+            difference <= SYMMETRY_ROUNDING * part.abs()
+                || difference <= SYMMETRY_ROUNDING * diagonal_scale(matrix, entry)
+        })
+    };
+    for row in 0..lists.count() {
+        for entry in cursors[row] as usize..lists.pointers[row + 1] as usize {
+            let col = lists.indices[entry] as usize;
+            let mut mirror = if col == row { values[entry] } else { [0.0; P] };
+            while col > row
+                && cursors[col] < lists.pointers[col + 1]
+                && lists.indices[cursors[col] as usize] as usize <= row
+            {
+                let other = cursors[col] as usize;
+                cursors[col] += 1;
+                if lists.indices[other] as usize == row {
+                    mirror = values[other];
+                    break;
+                } else if !equals(other, [0.0; P]) {
+                    return false;
+                }
+            }
+            if !equals(entry, mirror) {
+                return false;
+            }
+        }
+    }
+    true
+}
+
+/// Returns `√|aᵢᵢ aⱼⱼ|` for the entry `aᵢⱼ`. If that has cancelled, it has the absolute error of terms
+/// of this size.
+#[cold]
+fn diagonal_scale(matrix: MatrixView, entry: usize) -> f64 {
+    let lists = matrix.lists();
+    let root = |index: usize| {
+        lists.find(index, index as u32).map_or(0.0, |diagonal| matrix.magnitude(diagonal).sqrt())
+    };
+    root(lists.row_of(entry)) * root(lists.indices[entry] as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sparse::csr::Rows;
+    use crate::tests::oracle::TestRng;
+
+    #[test]
+    fn symmetry_matches_a_dense_comparison() {
+        let rng = &mut TestRng::seeded(1);
+        let mut counts = [0; 2];
+        for round in 0..2_000 {
+            let n = 1 + round % 7;
+            let mut dense = vec![vec![0.0; n]; n];
+            let mut triplets = sprs::TriMatI::<f64, u32>::new((n, n));
+            for _ in 0..rng.below(2 * n) {
+                let row = rng.below(n);
+                let col = rng.below(n);
+                // An explicit zero needs no mirror image.
+                let value = rng.below(3) as f64;
+                let positions = [(row, col), (col, row)];
+                let count = if value == 0.0 || rng.below(6) == 0 { 1 } else { 2 };
+                for &(row, col) in &positions[..count] {
+                    dense[row][col] += value;
+                    triplets.add_triplet(row, col, value);
+                }
+            }
+            let expected = (0..n).all(|row| (0..n).all(|col| dense[row][col] == dense[col][row]));
+            let matrix = triplets.to_csr();
+            let found = is_symmetric(Rows::from_matrix(&matrix).into(), &mut vec![]);
+            assert_eq!(found, expected, "{dense:?}");
+            counts[usize::from(expected)] += 1;
+        }
+        assert!(counts.iter().all(|&count| count > 200));
+    }
+}

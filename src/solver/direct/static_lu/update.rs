@@ -1,0 +1,195 @@
+//! Changed entries of `A` as rank-one updates of `L D Mᵀ`, along paths of the elimination tree.
+//!
+//! For `A + α u vᵀ` and each column `j` on the path, with pivot `d`, `p = uⱼ` and `q = vⱼ`:
+//!
+//! ```text
+//! d' = d + α p q      u −= p Lⱼ      Lⱼ += (α q / d') u
+//! α' = α d / d'       v −= q Mⱼ      Mⱼ += (α p / d') v
+//! ```
+//!
+//! Source: Bennett, *Triangular factors of modified matrices*, Numerische Mathematik 7 (1965);
+//! Davis and Hager 1999 and 2001 for the paths.
+
+use std::collections::BTreeMap;
+
+use super::{Kernel, StaticLu};
+use crate::direct::ordering::Pattern;
+use crate::sparse::convergence;
+use crate::sparse::csr::Rows;
+use crate::sparse::kernel::larger;
+use crate::sparse::view::Field;
+use crate::types::outcome::Work;
+
+/// The estimated relative error at which updates have spoiled a factor.
+const MAX_UPDATE_ERROR: f64 = 1e-9;
+
+/// The addition of `difference` to `A[row, col]`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct EntryChange {
+    pub row: u32,
+    pub col: u32,
+    pub difference: f64,
+}
+
+/// The term `alpha u vᵀ`. Its two `vectors` are 0 except at two `places`, which may be equal.
+#[derive(Clone, Copy)]
+pub(super) struct RankOne {
+    pub alpha: f64,
+    pub places: [u32; 2],
+    pub vectors: [[f64; 2]; 2],
+    /// The largest factor by which a pivot has changed. One that shrinks loses digits itself, and one
+    /// that grows makes its column lose them.
+    growth: f64,
+}
+
+impl RankOne {
+    fn new(alpha: f64, places: [u32; 2], vectors: [[f64; 2]; 2]) -> Self {
+        Self { alpha, places, vectors, growth: 1.0 }
+    }
+
+    pub fn is_symmetric(&self) -> bool {
+        self.places[0] == self.places[1] || self.vectors[0] == self.vectors[1]
+    }
+
+    /// Returns the first supernode of the path, and the indices of both places in its list.
+    pub fn locate(&self, pattern: &Pattern, node_size: usize) -> Option<(usize, [usize; 2])> {
+        let [a, b] = self.places.map(|place| place / node_size as u32);
+        let first = pattern.owners()[a as usize].min(pattern.owners()[b as usize]) as usize;
+        Some((first, [pattern.find(first, a)?, pattern.find(first, b)?]))
+    }
+
+    /// Passes a column for which `p q / d` is `quotient`, and returns `d / d'`.
+    #[inline(always)]
+    pub fn advance(&mut self, quotient: f64) -> f64 {
+        let factor = 1.0 + self.alpha * quotient;
+        let ratio = 1.0 / factor;
+        self.growth = larger(self.growth, larger(factor.abs(), ratio.abs()));
+        self.alpha *= ratio;
+        ratio
+    }
+}
+
+/// The terms since the condition of `A` was estimated. An update that makes `A` nearly singular
+/// shrinks the determinant by as much as `‖A⁻¹‖` grows.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NetChanges {
+    /// The change of `ln |det A|` by the terms at each pair of places. Restoring an edge cancels its
+    /// outage.
+    logarithms: BTreeMap<[u32; 2], f64>,
+    /// The sum of their absolute values. If `A` is positive definite, increases only shrink `A⁻¹`, so
+    /// just the largest counts, for the growth of its rows.
+    sum: f64,
+    largest_increase: f64,
+    is_definite: bool,
+}
+
+impl NetChanges {
+    const MAX_LEN: usize = 1_024;
+
+    pub fn new(negative_eigenvalues: Option<usize>) -> Self {
+        Self { is_definite: negative_eigenvalues == Some(0), ..Self::default() }
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self { is_definite: self.is_definite, ..Self::default() };
+    }
+
+    /// Records a term that has divided the determinant by `ratio`.
+    fn add(&mut self, term: &RankOne, ratio: f64) {
+        if !(ratio > 0.0 && term.is_symmetric()) && std::mem::take(&mut self.is_definite) {
+            self.sum += self.logarithms.values().map(|it| it.max(0.0)).sum::<f64>();
+        }
+        let weight = |net: f64| if self.is_definite { (-net).max(0.0) } else { net.abs() };
+        let net = self.logarithms.entry(term.places).or_default();
+        let old = std::mem::replace(net, *net - ratio.abs().ln());
+        self.sum += weight(*net) - weight(old);
+        self.largest_increase = self.largest_increase.max(*net - weight(*net));
+    }
+
+    /// Returns the drift: an estimate of how much the logarithm of the condition may have grown.
+    fn drift(&self) -> f64 {
+        if self.logarithms.len() > Self::MAX_LEN {
+            f64::INFINITY
+        } else {
+            self.sum + self.largest_increase
+        }
+    }
+}
+
+impl StaticLu {
+    /// Returns the mean work of changing one entry, or `None` if the factor cannot be updated.
+    pub fn update_work(&self) -> Option<Work> {
+        let per_entry = match self.kernel {
+            _ if self.field == Field::Complex || self.is_perturbed => return None,
+            Kernel::Scalars(_) => 2.0,
+            Kernel::Pairs(_) => 4.0,
+            Kernel::Real(_) | Kernel::Complex(_) => 0.2,
+        };
+        let sides = if self.is_symmetric() { 1.0 } else { 2.0 };
+        Some(Work::from_entries(1 + (per_entry * sides * self.mean_path_entries) as u64))
+    }
+
+    /// Applies `changes`, which lead to the matrix `rows`, adds them to `net`, and returns its
+    /// drift. Returns `None`, and leaves the values unusable, if an entry is
+    /// outside the pattern or a pivot loses too many digits.
+    pub fn update(
+        &mut self,
+        changes: &[EntryChange],
+        rows: Rows,
+        net: &mut NetChanges,
+    ) -> Option<f64> {
+        self.update_work()?;
+        let is_symmetric = self.is_symmetric() && self.places.is_none();
+        let terms = symmetric_terms(changes, rows).filter(|_| is_symmetric).unwrap_or_else(|| {
+            let term = |&EntryChange { row, col, difference }| {
+                let places = self
+                    .places
+                    .as_ref()
+                    .map_or([row, col], |[rows, cols]| [rows[row as usize], cols[col as usize]]);
+                // Such a change can enlarge `A⁻¹` without changing the determinant.
+                let norm = || convergence::row_norm(rows, row as usize);
+                net.sum += if places[0] == places[1] { 0.0 } else { difference.abs() / norm() };
+                RankOne::new(difference, places, [[1.0, 0.0], [0.0, 1.0]])
+            };
+            changes.iter().map(term).collect()
+        });
+        let mut applied = terms.clone();
+        match &mut self.kernel {
+            Kernel::Scalars(it) => it.update(&mut applied)?,
+            Kernel::Pairs(it) => it.update(&mut applied)?,
+            Kernel::Real(it) => it.update(&mut applied)?,
+            Kernel::Complex(_) => return None,
+        }
+        for (before, after) in terms.iter().zip(applied) {
+            // This is the determinant before the term divided by the one after it.
+            let ratio = Some(after.alpha / before.alpha).filter(|ratio| ratio.is_normal())?;
+            net.add(before, ratio);
+            self.update_error += f64::EPSILON * after.growth;
+        }
+        (self.update_error <= MAX_UPDATE_ERROR).then(|| net.drift())
+    }
+}
+
+/// Writes symmetric `changes` as symmetric terms, increases first so that a definite matrix stays
+/// definite. Removing an edge of a network takes one term. Returns `None` for other changes.
+fn symmetric_terms(changes: &[EntryChange], rows: Rows) -> Option<Vec<RankOne>> {
+    let (mut terms, mut diagonal) = (vec![], BTreeMap::<u32, f64>::new());
+    for &EntryChange { row, col, difference } in changes {
+        let mirrored = changes.binary_search_by_key(&(col, row), |it| (it.row, it.col)).ok()?;
+        if changes[mirrored].difference != difference {
+            return None;
+        }
+        *diagonal.entry(row).or_default() += difference;
+        if row < col {
+            terms.push(RankOne::new(-difference, [row, col], [[1.0, -1.0]; 2]));
+        }
+    }
+    for (row, alpha) in diagonal {
+        // What remains of a removed edge is smaller than the factor's own rounding errors.
+        if alpha.abs() > f64::EPSILON * rows.diagonal(row as usize).unwrap_or(0.0).abs() {
+            terms.push(RankOne::new(alpha, [row; 2], [[1.0, 0.0]; 2]));
+        }
+    }
+    terms.sort_by_key(|term| term.alpha < 0.0);
+    Some(terms)
+}
