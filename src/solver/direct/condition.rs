@@ -35,6 +35,22 @@ pub(super) const NEARLY_SINGULAR: f64 = 1e-3 / f64::EPSILON;
 const MAX_DRIFT: f64 = 0.5;
 const MAX_SYMMETRIC_DRIFT: f64 = 4.0;
 
+/// The largest backward error at which a failed test is blamed on `A` instead of on its factor.
+const MAX_ACCURATE_ERROR: f64 = 16.0 * f64::EPSILON;
+
+/// The factor by which an error estimate allows the estimated condition number to be too small.
+const CONDITION_SAFETY_FACTOR: f64 = 3.0;
+
+/// A deferred estimate is computed if the probe suggests a condition number within this factor of
+/// [`NEARLY_SINGULAR`].
+const PROBE_SAFETY_FACTOR: f64 = 16.0;
+
+/// The number of steps of inverse iteration that give a null vector.
+const INVERSE_ITERATIONS: usize = 2;
+
+/// The number of steps of Hager's method in an estimate with refined solves.
+const REFINED_ESTIMATE_STEPS: usize = 3;
+
 /// An estimate of `‖ |A⁻¹| w ‖∞` from below, for weights `w ≥ 0`.
 #[derive(Debug, Clone)]
 pub(crate) struct InverseNorm {
@@ -59,7 +75,9 @@ impl InverseNorm {
         for _ in 0..steps {
             let mut x: Vec<f64> = match best.row.is_empty() {
                 true => random_probe(weights),
-                false => weights.iter().zip(&best.row).map(|(w, it)| w.copysign(*it)).collect(),
+                false => {
+                    weights.iter().zip(&best.row).map(|(w, entry)| w.copysign(*entry)).collect()
+                }
             };
             solve(&mut x, Orientation::Normal);
             let largest = kernel::max_abs(&x);
@@ -113,7 +131,9 @@ impl Condition {
 /// Estimates the error of `x` from Skeel's condition number and `maxᵢ |rᵢ| / ‖aᵢ‖₁`. It allows for
 /// the rounding of the residual, and for an estimate of the condition that is 3 times too small.
 pub(crate) fn estimated_error(skeel: f64, scaled_residual: f64, x_max: f64) -> f64 {
-    3.0 * skeel * (scaled_residual + f64::EPSILON * x_max.max(f64::MIN_POSITIVE))
+    CONDITION_SAFETY_FACTOR
+        * skeel
+        * (scaled_residual + f64::EPSILON * x_max.max(f64::MIN_POSITIVE))
 }
 
 /// The buffers of the test of a factor, which a later one can reuse.
@@ -150,18 +170,19 @@ impl Factor {
     /// Adjusts the condition to updates that may have multiplied it by `exp(drift)` since it was
     /// estimated. Returns `false` if it must be estimated again.
     pub(super) fn scale_condition(&mut self, drift: f64) -> bool {
-        let growth = (drift - self.drift.replace(drift).unwrap_or(0.0)).exp();
+        let previous_drift = self.drift.replace(drift).unwrap_or(0.0);
+        let growth = (drift - previous_drift).exp();
         let is_symmetric = self.is_symmetric();
         let condition = self.condition.as_mut().expect("the factor is ready");
         condition.skeel = condition.skeel.map(|skeel| skeel * growth);
         condition.typical *= growth;
         condition.sensitivity *= growth;
-        drift
-            < if is_symmetric && !condition.is_ill_conditioned() {
-                MAX_SYMMETRIC_DRIFT
-            } else {
-                MAX_DRIFT
-            }
+        let max_drift = if is_symmetric && !condition.is_ill_conditioned() {
+            MAX_SYMMETRIC_DRIFT
+        } else {
+            MAX_DRIFT
+        };
+        drift < max_drift
     }
 
     /// Tests the factor of `matrix` by one solve and two passes over `A`. Estimating the condition
@@ -170,9 +191,12 @@ impl Factor {
         let n = matrix.real_order();
         let scratch = &mut workspace.scratch;
         let mut vectors = aligned_block::<1>(&mut workspace.vectors, 5 * n).chunks_mut(n);
-        let [probe, norms, z, work, sizes] =
-            std::array::from_fn(|_| vectors.next().expect("there are five vectors"));
-        let [norms, probe, sizes] = [norms, probe, sizes].map(|vector| vector.as_flattened_mut());
+        let mut next_vector = || vectors.next().expect("there are five vectors");
+        let probe = next_vector().as_flattened_mut();
+        let norms = next_vector().as_flattened_mut();
+        let z = next_vector();
+        let work = next_vector();
+        let sizes = next_vector().as_flattened_mut();
 
         matrix.row_norms(Orientation::Normal, norms);
         probe.copy_from_slice(norms);
@@ -211,13 +235,13 @@ impl Factor {
                     || f64::EPSILON * self.refined_inverse_norm(matrix, sizes)
                         <= RESOLUTION_LIMIT * z_max);
             if !is_resolved {
-                let is_accurate = backward_error <= 16.0 * f64::EPSILON;
+                let is_accurate = backward_error <= MAX_ACCURATE_ERROR;
                 return if is_accurate { Verdict::Singular } else { Verdict::Unstable };
             }
         }
 
         // A random probe reaches about 1 / √n of the condition number.
-        let is_suspicious = 16.0 * (n as f64).sqrt() * z_max > NEARLY_SINGULAR;
+        let is_suspicious = PROBE_SAFETY_FACTOR * (n as f64).sqrt() * z_max > NEARLY_SINGULAR;
         if self.options.defers_condition && !is_suspicious {
             return Verdict::Trusted(Condition { skeel: None, typical: z_max, sensitivity });
         }
@@ -251,7 +275,7 @@ impl Factor {
         let mut norms = vec![0.0; matrix.real_order()];
         matrix.row_norms(Orientation::Normal, &mut norms);
         let mut z = random_probe(&vec![1.0; norms.len()]);
-        for _ in 0..2 {
+        for _ in 0..INVERSE_ITERATIONS {
             z.iter_mut().zip(&norms).for_each(|(entry, norm)| *entry *= norm);
             self.solve(z.as_chunks_mut::<1>().0, Orientation::Normal);
             let largest = Some(kernel::max_abs(&z)).filter(|largest| largest.is_normal())?;
@@ -276,7 +300,7 @@ impl Factor {
         let solve = |x: &mut [f64], orientation| {
             x.copy_from_slice(&self.solve_refined(matrix, orientation, x));
         };
-        InverseNorm::estimate(weights, 3, solve).value
+        InverseNorm::estimate(weights, REFINED_ESTIMATE_STEPS, solve).value
     }
 }
 

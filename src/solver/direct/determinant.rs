@@ -20,6 +20,9 @@ const MAX_BACKWARD_ERROR: f64 = 1e-11;
 const PERTURBATION: f64 = 1e-12;
 const MAX_RESPONSE: f64 = 1e-4;
 
+/// The largest exponent of a scaling, each half of which is within the range of an `f64`.
+const MAX_EXPONENT: i64 = 2_000;
+
 /// The determinant `sign · exp(log_abs)`, in a form that neither overflows nor underflows.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LogDeterminant<T = f64> {
@@ -42,8 +45,10 @@ impl LogDeterminant<Complex64> {
                 sign = -sign;
             }
         }
-        let log_abs =
-            error_free::subtract_products(0.0, pivots.iter().map(|it| (it.norm().ln(), -1.0)));
+        let log_abs = error_free::subtract_products(
+            0.0,
+            pivots.iter().map(|pivot| (pivot.norm().ln(), -1.0)),
+        );
         Self { sign: sign / sign.norm(), log_abs }
     }
 }
@@ -144,9 +149,10 @@ impl Scaling {
     fn new(matrix: MatrixView, cancel: &CancelToken) -> Self {
         let magnitudes =
             Vec::from_iter((0..matrix.nonzeros()).map(|entry| matrix.magnitude(entry)));
-        let [rows, cols] = scaling_exponents(Rows::new(matrix.pattern(), &magnitudes), cancel)
-            .unwrap_or_else(|| std::array::from_fn(|_| vec![0; matrix.order()]));
-        Self { rows, cols }
+        match scaling_exponents(Rows::new(matrix.pattern(), &magnitudes), cancel) {
+            Some((rows, cols)) => Self { rows, cols },
+            None => Self { rows: vec![0; matrix.order()], cols: vec![0; matrix.order()] },
+        }
     }
 
     /// Returns the scaled values of `matrix`.
@@ -167,6 +173,6 @@ impl Scaling {
 
 /// Multiplies by two factors, because one could overflow although the result does not.
 fn times_power_of_two(value: f64, exponent: i64) -> f64 {
-    let exponent = exponent.clamp(-2_000, 2_000) as i32;
+    let exponent = exponent.clamp(-MAX_EXPONENT, MAX_EXPONENT) as i32;
     value * 2_f64.powi(exponent / 2) * 2_f64.powi(exponent - exponent / 2)
 }

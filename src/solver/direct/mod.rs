@@ -287,8 +287,9 @@ impl Factor {
         let had_one_side = kernel.has_one_side();
         let drift = kernel.update(changes, rows, &mut self.changes);
         if had_one_side && !kernel.is_symmetric() {
-            (fill.factor_bytes, fill.peak_bytes, fill.flops) =
-                (2 * fill.factor_bytes, 2 * fill.peak_bytes, 2.0 * fill.flops);
+            fill.factor_bytes *= 2;
+            fill.peak_bytes *= 2;
+            fill.flops *= 2.0;
         }
         if !self.options.defers_condition && drift.is_some_and(|drift| self.scale_condition(drift))
         {
@@ -313,7 +314,7 @@ impl Factor {
     }
 
     fn is_symmetric(&self) -> bool {
-        self.static_lu().is_some_and(|it| it.is_plain() && it.is_symmetric())
+        self.static_lu().is_some_and(|lu| lu.is_plain() && lu.is_symmetric())
     }
 
     fn static_lu(&self) -> Option<&StaticLu> {
@@ -362,7 +363,7 @@ impl Factor {
         support: impl Iterator<Item = u32>,
         block: &mut [[f64; K]],
     ) {
-        match self.static_lu().and_then(|it| Some((it, it.paths(support)?))) {
+        match self.static_lu().and_then(|lu| Some((lu, lu.paths(support)?))) {
             Some((kernel, paths)) => kernel.solve_from(&paths, block),
             None => self.solve(block, Orientation::Normal),
         }
@@ -376,7 +377,7 @@ impl Factor {
     ) -> Vec<f64> {
         let size = unknowns.len();
         let mut entries = vec![0.0; size * size];
-        let paths = self.static_lu().and_then(|it| Some((it, it.paths(unknowns.iter().copied())?)));
+        let paths = self.static_lu().and_then(|lu| Some((lu, lu.paths(unknowns.iter().copied())?)));
         for (first, cols) in (0..).step_by(K).zip(unknowns.chunks(K)) {
             cols.iter().enumerate().for_each(|(lane, &col)| scratch[col as usize][lane] = 1.0);
             match &paths {
@@ -390,8 +391,8 @@ impl Factor {
             match &paths {
                 Some((kernel, paths)) => paths
                     .iter()
-                    .flat_map(|it| kernel.nodes(it.clone()))
-                    .for_each(|it| scratch[it] = [0.0; K]),
+                    .flat_map(|path| kernel.nodes(path.clone()))
+                    .for_each(|node| scratch[node] = [0.0; K]),
                 None => scratch.fill([0.0; K]),
             }
         }

@@ -55,13 +55,14 @@ pub(crate) fn find_null_vectors(
     solve_transposed: impl Fn(&mut [f64]),
 ) -> Vec<NullVectorPair> {
     let (row_scales, col_scales) = equilibrate(rows);
-    let mut z = null_space_basis(rows, (&row_scales, &col_scales), max_bytes, solve);
+    let mut z = null_space_basis(rows, &row_scales, &col_scales, max_bytes, solve);
     let mut w = z.clone();
     if !is_symmetric && !z.is_empty() {
         let transposed = rows.transposed();
         w = null_space_basis(
             Rows::from_matrix(&transposed),
-            (&col_scales, &row_scales),
+            &col_scales,
+            &row_scales,
             max_bytes,
             solve_transposed,
         );
@@ -96,7 +97,7 @@ pub(crate) fn find_dense_pins(
     bilinear_backward_error: impl Fn(&[f64], &[f64]) -> f64,
 ) -> Vec<(usize, usize)> {
     let n = matrix.nrows();
-    let Some((u, v, values)) = full_svd(matrix) else { return vec![] };
+    let Some(Svd { u, v, values }) = full_svd(matrix) else { return vec![] };
     let vector = |basis: &Mat<f64>, index: usize| -> Vec<f64> {
         (0..n).map(|row| basis[(row, index)]).collect()
     };
@@ -148,7 +149,8 @@ const DROP_TOLERANCE: f64 = 1e-3;
 /// `r` and `c` are the diagonals of `R` and `C`.
 fn null_space_basis(
     rows: Rows,
-    (r, c): (&[f64], &[f64]),
+    r: &[f64],
+    c: &[f64],
     max_bytes: u64,
     solve: impl Fn(&mut [f64]),
 ) -> Vec<Vec<f64>> {
@@ -196,7 +198,8 @@ fn null_space_basis(
 /// relative to the largest. Returns no vectors if any entry is not finite.
 fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
     const RELATIVE_DROP_TOLERANCE: f64 = 1e-10;
-    let (mut basis, mut max_norm) = (vec![], 0.0_f64);
+    let mut basis = vec![];
+    let mut max_norm = 0.0_f64;
     if vectors.iter().flatten().any(|v| !v.is_finite()) {
         return basis;
     }
@@ -204,7 +207,7 @@ fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
         .iter()
         .map(|v| kernel::norm2(v))
         .enumerate()
-        .max_by(|(_, unit), (_, other)| unit.total_cmp(other))
+        .max_by(|(_, norm), (_, other)| norm.total_cmp(other))
     {
         max_norm = max_norm.max(norm);
         // `min_norm` is 0 before the first projection, when even a tiny remainder is a useful
@@ -228,18 +231,32 @@ fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
     basis
 }
 
-/// Returns `U`, `V` and the singular values in descending order.
-fn full_svd(dense: &Mat<f64>) -> Option<(Mat<f64>, Mat<f64>, Vec<f64>)> {
+/// The singular value decomposition `U diag(values) Vᵀ`.
+struct Svd {
+    u: Mat<f64>,
+    v: Mat<f64>,
+    /// In descending order.
+    values: Vec<f64>,
+}
+
+fn full_svd(dense: &Mat<f64>) -> Option<Svd> {
     let n = dense.nrows();
-    let (mut u, mut v, mut s) = (Mat::zeros(n, n), Mat::zeros(n, n), Diag::zeros(n));
-    let (par, full) = (Par::Seq, ComputeSvdVectors::Full);
+    let mut u = Mat::zeros(n, n);
+    let mut v = Mat::zeros(n, n);
+    let mut s = Diag::zeros(n);
+    let par = Par::Seq;
+    let full = ComputeSvdVectors::Full;
     let mut memory = MemBuffer::new(svd_scratch::<f64>(n, n, full, full, par, Default::default()));
     let stack = MemStack::new(&mut memory);
-    let (left, right) = (Some(u.as_mut()), Some(v.as_mut()));
+    let left = Some(u.as_mut());
+    let right = Some(v.as_mut());
     svd(dense.as_ref(), s.as_mut(), left, right, par, stack, Default::default()).ok()?;
     let values = (0..n).map(|index| s[index]).collect();
-    Some((u, v, values))
+    Some(Svd { u, v, values })
 }
+
+/// An overlap of at least this fraction of the largest one counts as a tie.
+const NEAR_TIE: f64 = 0.99;
 
 /// Pairs right null vectors `z` with left null vectors `w`, giving each pair a distinct row and
 /// column, and undoes the column scaling of `z`.
@@ -248,7 +265,8 @@ fn pair_null_vectors(
     mut w: Vec<Vec<f64>>,
     col_scales: &[f64],
 ) -> Vec<NullVectorPair> {
-    let (cols, rows) = (reduce_to_echelon(&mut z), reduce_to_echelon(&mut w));
+    let cols = reduce_to_echelon(&mut z);
+    let rows = reduce_to_echelon(&mut w);
     let mut free: Vec<usize> = (0..z.len()).collect();
     let pairs = cols.into_iter().zip(z).map(|(col, mut z)| {
         // Choose the left vector that overlaps `z` the most, or the first in a near tie.
@@ -256,9 +274,10 @@ fn pair_null_vectors(
             |index: &usize| -> f64 { w[*index].iter().zip(&z).map(|(w, z)| (w * z).abs()).sum() };
         let overlaps: Vec<f64> = free.iter().map(overlap).collect();
         let max = kernel::max_abs(&overlaps);
-        let best = overlaps.iter().position(|value| *value >= 0.99 * max).unwrap_or(0);
+        let best = overlaps.iter().position(|value| *value >= NEAR_TIE * max).unwrap_or(0);
         let best = free.remove(best);
-        let (row, w) = (rows[best], w[best].clone());
+        let row = rows[best];
+        let w = w[best].clone();
         z.iter_mut().zip(col_scales).for_each(|(z, scale)| *z *= scale);
         let pivot = z[col];
         z.iter_mut().for_each(|z| *z /= pivot);
@@ -276,9 +295,11 @@ const NOISE_FLOOR: f64 = 1e-9;
 /// about 1.
 fn equilibrate(rows: Rows) -> (Vec<f64>, Vec<f64>) {
     let n = rows.count();
-    let (mut row_scales, mut col_scales) = (vec![1.0; n], vec![1.0; n]);
+    let mut row_scales = vec![1.0; n];
+    let mut col_scales = vec![1.0; n];
     for _ in 0..EQUILIBRATION_PASSES {
-        let (mut row_max, mut col_max) = (vec![0.0_f64; n], vec![0.0_f64; n]);
+        let mut row_max = vec![0.0_f64; n];
+        let mut col_max = vec![0.0_f64; n];
         for row in 0..n {
             for (col, value) in rows.entries(row) {
                 let magnitude = (value * row_scales[row] * col_scales[col as usize]).abs();
@@ -310,8 +331,7 @@ fn reduce_to_echelon(vectors: &mut [Vec<f64>]) -> Vec<usize> {
             |position: usize| rest.iter().map(|v| v[position] * v[position]).sum::<f64>().sqrt();
         let norms: Vec<f64> = (0..rest[0].len()).map(norm_at).collect();
         let max = kernel::max_abs(&norms);
-        let position =
-            norms.iter().position(|norm_at| *norm_at >= PIVOT_THRESHOLD * max).unwrap_or(0);
+        let position = norms.iter().position(|norm| *norm >= PIVOT_THRESHOLD * max).unwrap_or(0);
         let coefficients: Vec<f64> = rest.iter().map(|v| v[position] / norms[position]).collect();
         let mut direction = vec![0.0; norms.len()];
         coefficients

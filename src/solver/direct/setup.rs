@@ -116,10 +116,10 @@ impl Factor {
         // Partial pivoting has less fill only if most of this comes from `Aᵀ`.
         if !plan.has_nearly_symmetric_pattern()
             && (verdict.is_err() || is_heavy)
-            && let Ok(pivoted) = self.analyze_pivoted(matrix)
-            && pivoted.1.flops < fill.flops
+            && let Ok((pivoted, pivoted_fill)) = self.analyze_pivoted(matrix)
+            && pivoted_fill.flops < fill.flops
         {
-            return Ok(pivoted);
+            return Ok((pivoted, pivoted_fill));
         }
         self.level = self.level.max(plan.level());
         let (kernel, fill) = verdict.and_then(|()| plan.build())?;

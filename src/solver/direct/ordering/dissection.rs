@@ -8,13 +8,17 @@
 use super::NONE;
 use crate::sparse::pattern::Adjacency;
 
+/// Neither side of a separator may have more than this many quarters of the nodes.
+const MAX_SIDE_QUARTERS: usize = 3;
+
 /// Returns an elimination order for an undirected graph. O(nnz log n).
 pub(super) fn order(graph: Adjacency) -> Vec<u32> {
     let n = graph.count();
     let mut search =
         Search { graph, marks: vec![0; n], mark: 0, nodes: vec![0; n + 1], levels: vec![] };
     // Nodes of the components that remain, the peripheral ones on top.
-    let (mut starts, mut order) = (Vec::from_iter(0..n as u32), Vec::with_capacity(n));
+    let mut starts = Vec::from_iter(0..n as u32);
+    let mut order = Vec::with_capacity(n);
     while let Some(&start) = starts.last() {
         if search.marks[start as usize] == NONE {
             starts.pop();
@@ -22,18 +26,26 @@ pub(super) fn order(graph: Adjacency) -> Vec<u32> {
         }
         let peripheral = search.run(start);
         starts.push(search.run(peripheral));
-        let (Search { marks, nodes, levels, .. }, first) = (&mut search, order.len());
+        let Search { marks, nodes, levels, .. } = &mut search;
+        let first = order.len();
         let count = levels[levels.len() - 1];
-        // Neither side may have more than three quarters of the nodes.
-        let balanced =
-            levels.windows(3).filter(|it| it[0] > 0 && 4 * it[0].max(count - it[1]) <= 3 * count);
-        let cost = |it: &[usize]| (it[1] - it[0]) as f64 / (it[0] as f64 * (count - it[1]) as f64);
+        let balanced = levels.windows(3).filter(|bounds| {
+            let before = bounds[0];
+            let after = count - bounds[1];
+            before > 0 && 4 * before.max(after) <= MAX_SIDE_QUARTERS * count
+        });
+        let cost = |bounds: &[usize]| {
+            let before = bounds[0];
+            let separator = bounds[1] - bounds[0];
+            let after = count - bounds[1];
+            separator as f64 / (before as f64 * after as f64)
+        };
         match balanced.min_by(|a, b| cost(a).total_cmp(&cost(b))) {
             Some(&[begin, end, next]) => {
                 // A node without a neighbor in the next level separates nothing.
                 nodes[end..next].iter().for_each(|&node| marks[node as usize] = 0);
                 let separates = |node: &&u32| {
-                    graph.cols(**node as usize).iter().any(|&it| marks[it as usize] == 0)
+                    graph.cols(**node as usize).iter().any(|&other| marks[other as usize] == 0)
                 };
                 order.extend(nodes[begin..end].iter().filter(separates));
             }
@@ -60,11 +72,15 @@ impl Search<'_> {
     /// remaining neighbors.
     fn run(&mut self, start: u32) -> u32 {
         self.mark += 1;
-        let (graph, mark, marks, nodes) =
-            (self.graph, self.mark, &mut self.marks[..], &mut self.nodes[..]);
-        (nodes[0], marks[start as usize]) = (start, mark);
+        let graph = self.graph;
+        let mark = self.mark;
+        let marks = &mut self.marks[..];
+        let nodes = &mut self.nodes[..];
+        nodes[0] = start;
+        marks[start as usize] = mark;
         self.levels.clear();
-        let (mut level, mut count) = (0..0, 1);
+        let mut level = 0..0;
+        let mut count = 1;
         while level.end < count {
             level = level.end..count;
             self.levels.push(level.start);
@@ -72,14 +88,19 @@ impl Search<'_> {
                 for &other in graph.cols(nodes[index] as usize) {
                     // There is no branch, because it would be mispredicted.
                     let old = marks[other as usize];
-                    (nodes[count], marks[other as usize]) = (other, old.max(mark));
+                    nodes[count] = other;
+                    marks[other as usize] = old.max(mark);
                     count += usize::from(old < mark);
                 }
             }
         }
         self.levels.push(count);
         let degree = |node: &u32| {
-            graph.cols(*node as usize).iter().filter(|&&it| marks[it as usize] != NONE).count()
+            graph
+                .cols(*node as usize)
+                .iter()
+                .filter(|&&other| marks[other as usize] != NONE)
+                .count()
         };
         nodes[level].iter().copied().min_by_key(degree).unwrap_or(start)
     }

@@ -39,10 +39,12 @@ pub(super) fn parents(graph: &Permuted) -> Vec<u32> {
 pub(super) fn postorder(parents: &[u32]) -> Vec<u32> {
     // Node n is the parent of all roots.
     let n = parents.len();
-    let (parent, mut sizes) = (|node: usize| n.min(parents[node] as usize), vec![1; n + 1]);
+    let parent = |node: usize| n.min(parents[node] as usize);
+    let mut sizes = vec![1; n + 1];
     (0..n).for_each(|node| sizes[parent(node)] += sizes[node]);
     // Each subtree takes the last free positions within that of its parent.
-    let (mut order, mut ends) = (vec![0; n], vec![n; n + 1]);
+    let mut order = vec![0; n];
+    let mut ends = vec![n; n + 1];
     for node in (0..n).rev() {
         ends[node] = ends[parent(node)] - 1;
         ends[parent(node)] -= sizes[node];
@@ -160,7 +162,8 @@ mod tests {
     }
 
     fn check(n: usize, edges: &[(usize, usize)]) {
-        let (graph, identity) = (graph_from_edges(n, edges), Vec::from_iter(0..n as u32));
+        let graph = graph_from_edges(n, edges);
+        let identity = Vec::from_iter(0..n as u32);
         let order = postorder(&parents(&graph.permuted(&identity)));
         let graph = graph.permuted(&order);
         let parents = parents(&graph);

@@ -15,7 +15,8 @@ pub(crate) struct Graph {
 impl Graph {
     /// Builds the lists of `count` nodes in order. `append` adds the neighbors of one node.
     pub fn from_lists(count: usize, mut append: impl FnMut(usize, &mut Vec<u32>)) -> Self {
-        let (mut pointers, mut neighbors) = (vec![0; count + 1], vec![]);
+        let mut pointers = vec![0; count + 1];
+        let mut neighbors = vec![];
         for node in 0..count {
             append(node, &mut neighbors);
             pointers[node + 1] = neighbors.len() as u32;
@@ -25,7 +26,8 @@ impl Graph {
 
     /// Builds the graph with the edges from `sources` to `targets`, by a stable counting sort.
     pub fn from_edges(count: usize, sources: &[u32], targets: impl Iterator<Item = u32>) -> Self {
-        let (mut pointers, mut neighbors) = (vec![0; count + 2], vec![0; sources.len()]);
+        let mut pointers = vec![0; count + 2];
+        let mut neighbors = vec![0; sources.len()];
         sources.iter().for_each(|&source| pointers[source as usize + 2] += 1);
         (2..count + 2).for_each(|node| pointers[node] += pointers[node - 1]);
         targets.enumerate().for_each(|(edge, target)| {
@@ -68,10 +70,11 @@ impl Graph {
                     let entry = lists.indices.get(rest.start).copied().unwrap_or(NONE);
                     std::hint::select_unpredictable(rest.is_empty(), NONE, entry)
                 };
-                let heads = [head(first, &left), head(second, &right)];
-                let next = heads[0].min(heads[1]);
-                left.start += usize::from(heads[0] == next);
-                right.start += usize::from(heads[1] == next);
+                let left_head = head(first, &left);
+                let right_head = head(second, &right);
+                let next = left_head.min(right_head);
+                left.start += usize::from(left_head == next);
+                right.start += usize::from(right_head == next);
                 neighbors[count] = next;
                 count += usize::from(stages[next as usize] == stages[node]);
             }

@@ -15,16 +15,33 @@ const MIN_ORDER: usize = 64;
 /// neighbors on a scalar grid.
 const MIN_BLOCK_DENSITY: f64 = 0.66;
 
+/// The sizes of the blocks that are looked for, in order of preference.
+const BLOCK_SIZES: [usize; 5] = [6, 5, 4, 3, 2];
+
+/// A grouping is used only if it leaves at most this many quarters of the nodes.
+const MAX_GROUP_QUARTERS: usize = 3;
+
+/// Equal rows are searched for if at least one in this many sampled rows has a twin.
+const MAX_ROWS_PER_TWIN: usize = 10;
+
 /// Returns the members of each group and the graph of the groups, or `None` if that would not have a
 /// quarter fewer nodes. O(nnz).
 pub(super) fn find(rows: Adjacency) -> Option<(Graph, Graph)> {
-    let n = Some(rows.count()).filter(|n| *n >= MIN_ORDER)?;
-    let groups = match [6, 5, 4, 3, 2].into_iter().find(|&size| has_blocks(rows, size)) {
+    let n = rows.count();
+    if n < MIN_ORDER {
+        return None;
+    }
+    let groups = match BLOCK_SIZES.into_iter().find(|&size| has_blocks(rows, size)) {
         Some(size) => (0..n).map(|row| (row / size) as u32).collect(),
-        None => may_have_equal_rows(rows).then(|| equal_rows(rows))?,
+        None if may_have_equal_rows(rows) => equal_rows(rows),
+        None => return None,
     };
-    let count = Some(1 + *groups.iter().max()? as usize).filter(|count| 4 * count <= 3 * n)?;
-    let (members, mut marks) = (Graph::from_edges(count, &groups, 0..n as u32), vec![NONE; count]);
+    let count = 1 + *groups.iter().max()? as usize;
+    if 4 * count > MAX_GROUP_QUARTERS * n {
+        return None;
+    }
+    let members = Graph::from_edges(count, &groups, 0..n as u32);
+    let mut marks = vec![NONE; count];
     let quotient = Graph::from_lists(count, |group, list| {
         let mut previous = &[][..];
         for cols in members.lists().cols(group).iter().map(|&row| rows.cols(row as usize)) {
@@ -49,14 +66,16 @@ fn has_blocks(rows: Adjacency, size: usize) -> bool {
     if !rows.count().is_multiple_of(size) {
         return false;
     }
-    let (mut stored, mut filled) = (0, 0);
+    let mut stored = 0;
+    let mut filled = 0;
     for first in (0..rows.count()).step_by(size * (rows.count() / MIN_ORDER)) {
         let cols =
             &rows.indices[rows.pointers[first] as usize..rows.pointers[first + size] as usize];
         let mut blocks = Vec::from_iter(cols.iter().map(|col| col / size as u32));
         blocks.sort_unstable();
         blocks.dedup();
-        (stored, filled) = (stored + cols.len(), filled + size * size * blocks.len());
+        stored += cols.len();
+        filled += size * size * blocks.len();
     }
     stored as f64 > MIN_BLOCK_DENSITY * filled as f64
 }
@@ -69,21 +88,23 @@ fn may_have_equal_rows(rows: Adjacency) -> bool {
     };
     // The stride is odd, so that it does not follow a layout of the unknowns in pairs.
     let sample = (0..rows.count()).step_by((rows.count() / (2 * MIN_ORDER)) | 1);
-    10 * sample.clone().filter(has_twin).count() >= sample.len()
+    MAX_ROWS_PER_TWIN * sample.clone().filter(has_twin).count() >= sample.len()
 }
 
 /// Numbers the sets of adjacent rows whose patterns have the same hash.
 fn equal_rows(rows: Adjacency) -> Vec<u32> {
     let mix = |sum: u32, col: &u32| (sum ^ col).wrapping_mul(0x9E37_79B1);
     let hashes = Vec::from_iter((0..rows.count()).map(|row| rows.cols(row).iter().fold(NONE, mix)));
-    let (mut groups, mut count) = (vec![NONE; rows.count()], 0);
+    let mut groups = vec![NONE; rows.count()];
+    let mut count = 0;
     for row in 0..rows.count() {
         if groups[row] == NONE {
             for col in rows.cols(row).iter().map(|&col| col as usize) {
                 let is_equal = (hashes[col] == hashes[row]) & (groups[col] == NONE);
                 groups[col] = std::hint::select_unpredictable(is_equal, count, groups[col]);
             }
-            (groups[row], count) = (count, count + 1);
+            groups[row] = count;
+            count += 1;
         }
     }
     groups

@@ -28,15 +28,14 @@ pub(crate) fn match_rows(rows: Rows, cancel: &CancelToken) -> Option<Vec<u32>> {
 
 /// Returns the powers of 2 for the rows and for the columns that scale the matched entries to about 1,
 /// and no entry to much more. Fails like [`match_rows`].
-pub(crate) fn scaling_exponents(rows: Rows, cancel: &CancelToken) -> Option<[Vec<i64>; 2]> {
+pub(crate) fn scaling_exponents(rows: Rows, cancel: &CancelToken) -> Option<(Vec<i64>, Vec<i64>)> {
     let search = search(rows, cancel)?;
     let octave = logarithm(2.0) - logarithm(1.0);
     let of_row = |&entry: &u32| (search.cost(entry) + logarithm(1.0)).div_euclid(octave);
     let of_col = |price: &i64| (-price).div_euclid(octave);
-    Some([
-        search.row_entries.iter().map(of_row).collect(),
-        search.prices.iter().map(of_col).collect(),
-    ])
+    let row_exponents = search.row_entries.iter().map(of_row).collect();
+    let col_exponents = search.prices.iter().map(of_col).collect();
+    Some((row_exponents, col_exponents))
 }
 
 fn search<'a>(rows: Rows<'a>, cancel: &CancelToken) -> Option<Search<'a>> {
@@ -68,7 +67,10 @@ fn search<'a>(rows: Rows<'a>, cancel: &CancelToken) -> Option<Search<'a>> {
         }
     }
     for row in unmatched {
-        search.augment(row).filter(|()| !cancel.is_cancelled())?;
+        search.augment(row)?;
+        if cancel.is_cancelled() {
+            return None;
+        }
     }
     Some(search)
 }
@@ -112,7 +114,7 @@ impl<'a> Search<'a> {
         let pointers = self.rows.pointers();
         let values = self.rows.values();
         (pointers[row as usize]..pointers[row as usize + 1])
-            .filter(|&it| values[it as usize] != 0.0)
+            .filter(|&entry| values[entry as usize] != 0.0)
     }
 
     fn col(&self, entry: u32) -> usize {
@@ -126,20 +128,28 @@ impl<'a> Search<'a> {
 
     fn assign(&mut self, row: u32, entry: u32) {
         let col = self.col(entry);
-        (self.col_rows[col], self.row_entries[row as usize]) = (row, entry);
+        self.col_rows[col] = row;
+        self.row_entries[row as usize] = entry;
     }
 
     /// Matches `start` along the shortest augmenting path, by Dijkstra's algorithm.
     fn augment(&mut self, start: u32) -> Option<()> {
-        let (mut next, mut shortest, mut end) = (Some((start, 0)), INFINITE, None);
+        let mut next = Some((start, 0));
+        let mut shortest = INFINITE;
+        let mut end = None;
         while let Some((row, offset)) = next.take() {
             self.budget = self.budget.checked_sub(self.rows.cols(row as usize).len())?;
             for entry in self.entries(row) {
-                let (col, distance) = (self.col(entry), offset + self.cost(entry));
+                let col = self.col(entry);
+                let distance = offset + self.cost(entry);
                 if distance < shortest.min(self.distances[col]) {
-                    (self.distances[col], self.sources[col]) = (distance, (row, entry));
+                    self.distances[col] = distance;
+                    self.sources[col] = (row, entry);
                     match self.col_rows[col] {
-                        NONE => (shortest, end) = (distance, Some(col)),
+                        NONE => {
+                            shortest = distance;
+                            end = Some(col);
+                        }
                         _ => self.queue.push(Reverse((distance, self.reached.len()))),
                     }
                     self.reached.push(col);
@@ -161,8 +171,8 @@ impl<'a> Search<'a> {
         }
         self.queue.clear();
         for col in self.reached.drain(..) {
-            self.prices[col] +=
-                (shortest - std::mem::replace(&mut self.distances[col], INFINITE)).max(0);
+            let distance = std::mem::replace(&mut self.distances[col], INFINITE);
+            self.prices[col] += (shortest - distance).max(0);
         }
         Some(())
     }

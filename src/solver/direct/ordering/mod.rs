@@ -35,7 +35,8 @@ const MAX_SIMPLICIAL_OPERATIONS: f64 = 10.0;
 /// The operations per edge above which nested dissection is tried too: for one factorization, and
 /// for a live system. It costs about 2,000, and on 2D meshes saves half of the operations and a sixth
 /// of every solve.
-const DISSECTION_FLOPS: [f64; 2] = [4_000.0, 500.0];
+const DISSECTION_FLOPS: f64 = 4_000.0;
+const LIVE_DISSECTION_FLOPS: f64 = 500.0;
 
 /// Minimum degree sets aside the nodes with more than this multiple of √n neighbors, whose lists it
 /// would scan at most steps. With the usual 10, a cold solve of `orani678` takes 1.4 times as long.
@@ -48,6 +49,9 @@ const MAX_ZERO_FRACTION: f64 = 0.04;
 
 /// The number of consecutive groups that are sorted together. Their data stays in the cache.
 const WINDOW: usize = 4_096;
+
+/// Unknowns are paired only if that leaves at most this many eighths as many nodes.
+const MAX_PAIRED_EIGHTHS: usize = 5;
 
 /// The kernel for which a factor is laid out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,12 +114,14 @@ impl Ordering {
                 parents,
                 &vec![1; order.len()],
             );
-            counts.iter().map(|&it| f64::from(it + 1).powi(2)).sum::<f64>() < flops
+            counts.iter().map(|&count| f64::from(count + 1).powi(2)).sum::<f64>() < flops
         };
         let flops_per_edge =
             flops * (n as f64 / stages.len() as f64).powi(3) / graph.neighbors.len() as f64;
-        let dissected = (flops_per_edge > DISSECTION_FLOPS[usize::from(options.expects_updates)])
-            .then(|| arrange(dissection::order(graph.lists())));
+        let dissection_flops =
+            if options.expects_updates { LIVE_DISSECTION_FLOPS } else { DISSECTION_FLOPS };
+        let dissected =
+            (flops_per_edge > dissection_flops).then(|| arrange(dissection::order(graph.lists())));
         let (order, parents) = dissected.filter(is_better).unwrap_or_else(|| arrange(order));
         let mut this = Self {
             layout: Layout::Pairs,
@@ -127,16 +133,17 @@ impl Ordering {
             order,
         };
         // A node with only one unknown is padded.
-        let has_pairs =
-            pairing == Pairing::Allowed && 8 * this.widths().iter().sum::<u32>() as usize <= 5 * n;
-        let pairs = has_pairs.then(|| this.columns(&parents)).filter(|it| is_very_sparse(it));
+        let has_pairs = pairing == Pairing::Allowed
+            && 8 * this.widths().iter().sum::<u32>() as usize <= MAX_PAIRED_EIGHTHS * n;
+        let pairs =
+            has_pairs.then(|| this.columns(&parents)).filter(|columns| is_very_sparse(columns));
         this.layout = if pairs.is_some() { Layout::Pairs } else { Layout::Simplicial };
         let columns = pairs.unwrap_or_else(|| this.columns(&parents));
         match is_very_sparse(&columns) {
             true => this.sort_by_height(&columns, &parents),
             false => {
-                (this.layout, this.supernodes) =
-                    (Layout::Multifrontal, amalgamate(&columns, &parents))
+                this.layout = Layout::Multifrontal;
+                this.supernodes = amalgamate(&columns, &parents);
             }
         }
         Ok(this)
@@ -153,7 +160,7 @@ impl Ordering {
     /// Returns the number of nodes of each group, in the order of elimination.
     fn widths(&self) -> Vec<u32> {
         let sizes =
-            self.order.iter().map(|&it| self.members.lists().cols(it as usize).len() as u32);
+            self.order.iter().map(|&group| self.members.lists().cols(group as usize).len() as u32);
         sizes
             .map(|size| if self.layout == Layout::Pairs { size.div_ceil(2) } else { size })
             .collect()
@@ -172,16 +179,19 @@ impl Ordering {
     /// elimination tree, which makes neighbors independent, and then by length.
     fn sort_by_height(&mut self, columns: &[Supernode], parents: &[u32]) {
         let mut heights = vec![0; columns.len()];
-        for (group, &parent) in parents.iter().enumerate().filter(|it| *it.1 != NONE) {
+        for (group, &parent) in parents.iter().enumerate().filter(|&(_, &parent)| parent != NONE) {
             heights[parent as usize] = heights[parent as usize].max(heights[group] + 1);
         }
         let mut windows = select(&self.stages, &self.order);
-        windows.iter_mut().enumerate().for_each(|(index, it)| *it += (index / WINDOW) as u32);
-        let keys = [columns.iter().map(|it| it.below).collect(), heights, windows];
+        windows
+            .iter_mut()
+            .enumerate()
+            .for_each(|(index, window)| *window += (index / WINDOW) as u32);
+        let keys = [columns.iter().map(|column| column.below).collect(), heights, windows];
         let identity = Vec::from_iter(0..columns.len() as u32);
         let sorted = keys.iter().fold(identity, |indices, keys| sort_by_keys(&indices, keys));
         self.order = select(&self.order, &sorted);
-        for Supernode { width, below } in sorted.into_iter().map(|it| columns[it as usize]) {
+        for Supernode { width, below } in sorted.into_iter().map(|group| columns[group as usize]) {
             self.supernodes
                 .extend((below..below + width).rev().map(|below| Supernode { width: 1, below }));
         }
@@ -214,7 +224,8 @@ fn leaves_first(graph: Adjacency) -> Result<(Vec<u32>, f64), FactorError> {
 pub(crate) fn minimum_degree(rows: Adjacency) -> Result<(Vec<u32>, f64), FactorError> {
     let n = rows.count();
     let control = amd::Control { dense: DENSE_DEGREE, ..Default::default() };
-    let (mut order, mut position) = (vec![0; n], vec![0; n]);
+    let mut order = vec![0; n];
+    let mut position = vec![0; n];
     let mut memory = MemBuffer::new(amd::order_scratch::<u32>(n, rows.indices.len()));
     let count = amd::order(
         &mut order,
@@ -241,23 +252,32 @@ fn is_very_sparse(columns: &[Supernode]) -> bool {
     flops / 2.0 <= MAX_SIMPLICIAL_OPERATIONS * entries
 }
 
+/// A supernode that may still be merged with its parent.
+#[derive(Clone, Copy)]
+struct Candidate {
+    shape: Supernode,
+    /// The number of its entries that are not explicit zeros.
+    nonzeros: f64,
+    parent_group: u32,
+}
+
 /// Merges groups with their parents into relaxed supernodes, where that adds few explicit zeros.
 fn amalgamate(columns: &[Supernode], parents: &[u32]) -> Vec<Supernode> {
-    // Each supernode with its number of nonzeros and its parent group.
-    let mut list: Vec<(Supernode, f64, u32)> = vec![];
-    for (group, (&column, &parent)) in (0..).zip(columns.iter().zip(parents)) {
-        let (mut node, mut nonzeros) = (column, column.entries());
-        while let Some(&(child, child_nonzeros, _)) = list.last().filter(|it| it.2 <= group) {
-            let merged = Supernode { width: child.width + node.width, ..node };
-            if merged.entries() - nonzeros - child_nonzeros
-                > MAX_ZEROS + MAX_ZERO_FRACTION * merged.entries()
-            {
+    let mut list: Vec<Candidate> = vec![];
+    for (group, (&column, &parent_group)) in (0..).zip(columns.iter().zip(parents)) {
+        let mut shape = column;
+        let mut nonzeros = column.entries();
+        while let Some(&child) = list.last().filter(|last| last.parent_group <= group) {
+            let merged = Supernode { width: child.shape.width + shape.width, ..shape };
+            let zeros = merged.entries() - nonzeros - child.nonzeros;
+            if zeros > MAX_ZEROS + MAX_ZERO_FRACTION * merged.entries() {
                 break;
             }
-            (node, nonzeros) = (merged, nonzeros + child_nonzeros);
+            shape = merged;
+            nonzeros += child.nonzeros;
             list.pop();
         }
-        list.push((node, nonzeros, parent));
+        list.push(Candidate { shape, nonzeros, parent_group });
     }
-    list.into_iter().map(|it| it.0).collect()
+    list.into_iter().map(|candidate| candidate.shape).collect()
 }

@@ -4,6 +4,9 @@ use std::ops::Range;
 
 use super::{Layout, NONE, Ordering, inverse};
 
+/// A list of at most this many nodes is searched without a branch per node.
+const SHORT_LIST: usize = 8;
+
 /// The shape of `width` adjacent columns of `L` that have the same `below` rows after them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Supernode {
@@ -19,13 +22,16 @@ impl Supernode {
 
     /// Returns the operations of a symmetric factorization: the sum of the squared column lengths.
     pub fn flops(self) -> f64 {
-        let (width, below) = (f64::from(self.width), f64::from(self.below));
+        let width = f64::from(self.width);
+        let below = f64::from(self.below);
         width * (below * (below + width + 1.0) + (width + 1.0) * (2.0 * width + 1.0) / 6.0)
     }
 
     /// Returns the sums of [`entries`](Self::entries) and of [`flops`](Self::flops).
     pub fn totals(all: impl Iterator<Item = Self>) -> (f64, f64) {
-        all.fold((0.0, 0.0), |sums, it| (sums.0 + it.entries(), sums.1 + it.flops()))
+        all.fold((0.0, 0.0), |(entries, flops), shape| {
+            (entries + shape.entries(), flops + shape.flops())
+        })
     }
 }
 
@@ -53,18 +59,23 @@ impl Ordering {
     /// Returns the index `2 · node + lane` of each unknown with [`Layout::Pairs`], and the nodes that
     /// have only one.
     pub fn pair_places(&self) -> (Vec<u32>, Vec<u32>) {
-        let (mut places, mut padded, mut next) = (vec![0; self.members.neighbors.len()], vec![], 0);
+        let mut places = vec![0; self.members.neighbors.len()];
+        let mut padded = vec![];
+        let mut next = 0;
         for members in self.order.iter().map(|&group| self.members.lists().cols(group as usize)) {
             (next..).zip(members).for_each(|(place, &unknown)| places[unknown as usize] = place);
             next += members.len().next_multiple_of(2) as u32;
-            padded.extend((members.len() % 2 == 1).then_some(next / 2 - 1));
+            if members.len() % 2 == 1 {
+                padded.push(next / 2 - 1);
+            }
         }
         (places, padded)
     }
 
     /// Computes the pattern of the factor, in time proportional to its size.
     pub fn to_pattern(&self) -> Pattern {
-        let (widths, members) = (self.widths(), self.members.lists());
+        let widths = self.widths();
+        let members = self.members.lists();
         let order: Vec<u32> = match self.layout {
             Layout::Pairs => (0..widths.iter().sum()).collect(),
             Layout::Simplicial | Layout::Multifrontal => {
@@ -73,23 +84,27 @@ impl Ordering {
         };
         let mut pattern = Pattern::without_rows(&self.supernodes, &order, self.layout);
         let Pattern { starts, nodes, parents, owners, stage_ends, .. } = &mut pattern;
-        let mut ends =
-            Vec::from_iter(starts.iter().zip(&self.supernodes).map(|(start, it)| start + it.width));
+        let mut ends = Vec::from_iter(
+            starts.iter().zip(&self.supernodes).map(|(start, shape)| start + shape.width),
+        );
         // The first supernode of each group that has been visited, and the last row of each list.
-        let (mut leaves, mut marks) = (vec![NONE; widths.len()], vec![NONE; ends.len()]);
+        let mut leaves = vec![NONE; widths.len()];
+        let mut marks = vec![NONE; ends.len()];
         let mut remaining = order.iter();
         for (&group, &width) in self.order.iter().zip(&widths) {
             // The pattern of a row is the union of the tree paths from its entries in `A`.
             for &node in remaining.by_ref().take(width as usize) {
-                let (group, owner) = (group as usize, owners[node as usize]);
+                let group = group as usize;
+                let owner = owners[node as usize];
                 leaves[group] = leaves[group].min(owner);
                 let neighbors =
-                    self.graph.lists().cols(group).iter().map(|&it| leaves[it as usize]);
+                    self.graph.lists().cols(group).iter().map(|&other| leaves[other as usize]);
                 neighbors.chain([leaves[group]]).for_each(|mut next| {
                     while next < owner && std::mem::replace(&mut marks[next as usize], node) != node
                     {
                         let at = next as usize;
-                        (nodes[ends[at] as usize], ends[at]) = (node, ends[at] + 1);
+                        nodes[ends[at] as usize] = node;
+                        ends[at] += 1;
                         parents[at] = parents[at].min(owner);
                         next = parents[at];
                     }
@@ -98,8 +113,11 @@ impl Ordering {
                 stage_ends.push(owner + 1);
             }
         }
-        for (at, it) in self.supernodes.iter().enumerate() {
-            assert!(ends[at] == starts[at] + it.width + it.below, "the column counts are exact");
+        for (at, shape) in self.supernodes.iter().enumerate() {
+            assert!(
+                ends[at] == starts[at] + shape.width + shape.below,
+                "the column counts are exact"
+            );
             nodes[ends[at] as usize..starts[at + 1] as usize].fill(marks[at]);
         }
         pattern
@@ -108,23 +126,26 @@ impl Ordering {
 
 impl Pattern {
     fn without_rows(supernodes: &[Supernode], order: &[u32], layout: Layout) -> Self {
-        let (mut starts, mut firsts) =
-            (vec![0; supernodes.len() + 1], vec![0; supernodes.len() + 1]);
+        let mut starts = vec![0; supernodes.len() + 1];
+        let mut firsts = vec![0; supernodes.len() + 1];
         for (at, &Supernode { width, below }) in supernodes.iter().enumerate() {
             let below =
                 if layout == Layout::Multifrontal { below.next_multiple_of(4) } else { below };
-            (starts[at + 1], firsts[at + 1]) = (starts[at] + width + below, firsts[at] + width);
+            starts[at + 1] = starts[at] + width + below;
+            firsts[at + 1] = firsts[at] + width;
         }
-        let (mut nodes, mut owners) =
-            (vec![0; starts[supernodes.len()] as usize], vec![0; order.len()]);
+        let mut nodes = vec![0; starts[supernodes.len()] as usize];
+        let mut owners = vec![0; order.len()];
         for at in 0..supernodes.len() {
             for (index, &node) in
                 (starts[at]..).zip(&order[firsts[at] as usize..firsts[at + 1] as usize])
             {
-                (nodes[index as usize], owners[node as usize]) = (node, at as u32);
+                nodes[index as usize] = node;
+                owners[node as usize] = at as u32;
             }
         }
-        let (parents, positions) = (vec![NONE; supernodes.len()], inverse(order));
+        let parents = vec![NONE; supernodes.len()];
+        let positions = inverse(order);
         Self { starts, nodes, firsts, parents, positions, owners, stage_ends: vec![] }
     }
 
@@ -196,18 +217,22 @@ impl Pattern {
     pub fn find(&self, supernode: usize, node: u32) -> Option<usize> {
         let range = self.range(supernode);
         // Most lists are short. Comparing a fixed number of nodes avoids a mispredicted branch.
-        let head = self.nodes[range.start..].first_chunk::<8>().filter(|_| range.len() <= 8);
+        let head = self.nodes[range.start..]
+            .first_chunk::<SHORT_LIST>()
+            .filter(|_| range.len() <= SHORT_LIST);
         let Some(head) = head else {
             return self.list(supernode).iter().position(|&other| other == node);
         };
-        let matches: u32 = (0..8).map(|index| u32::from(head[index] == node) << index).sum();
+        let matches: u32 =
+            (0..SHORT_LIST).map(|index| u32::from(head[index] == node) << index).sum();
         Some(matches.trailing_zeros() as usize).filter(|&index| index < range.len())
     }
 
     /// Returns the supernodes on the paths from `nodes` to the roots of the elimination tree, in
     /// ascending order.
     pub fn paths(&self, nodes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
-        let (mut marks, mut paths) = (vec![0_u64; self.count().div_ceil(64)], vec![]);
+        let mut marks = vec![0_u64; self.count().div_ceil(64)];
+        let mut paths = vec![];
         for mut at in nodes.map(|node| self.owners[node as usize] as usize) {
             while at < self.count() && marks[at / 64] >> (at % 64) & 1 == 0 {
                 marks[at / 64] |= 1 << (at % 64);
@@ -226,7 +251,8 @@ impl Pattern {
 
     /// Returns the mean number of entries on the path from a node to its root.
     pub fn mean_path_entries(&self) -> f64 {
-        let (mut entries, mut sum) = (vec![0.0; self.count()], 0.0);
+        let mut entries = vec![0.0; self.count()];
+        let mut sum = 0.0;
         for at in (0..self.count()).rev() {
             entries[at] =
                 self.shape(at).entries() + entries.get(self.parents[at] as usize).unwrap_or(&0.0);

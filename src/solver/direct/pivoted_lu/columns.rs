@@ -11,7 +11,8 @@ use crate::sparse::pattern::Adjacency;
 
 /// The predicted entries of `L` and of `U`, and the operations of a real factorization.
 pub(super) struct Prediction {
-    pub entries: [f64; 2],
+    pub lower_entries: f64,
+    pub upper_entries: f64,
     pub flops: f64,
 }
 
@@ -156,12 +157,13 @@ fn fill_bound(
             lower[parent] = lower[parent].saturating_add(lower[col].saturating_sub(1));
         }
     }
-    let mut entries = [0.0; 2];
+    let mut lower_entries = 0.0;
+    let mut upper_entries = 0.0;
     let mut flops = 0.0;
     for (upper, lower) in upper.into_iter().map(f64::from).zip(lower.into_iter().map(f64::from)) {
-        entries[0] += lower;
-        entries[1] += upper;
+        lower_entries += lower;
+        upper_entries += upper;
         flops += lower + 2.0 * upper * lower;
     }
-    (postorder, Prediction { entries, flops })
+    (postorder, Prediction { lower_entries, upper_entries, flops })
 }

@@ -218,19 +218,23 @@ impl<const P: usize, const W: usize> Panel<'_, P, W> {
     /// Returns the index of the pivot in `lower_rows`, or `None` if all candidates are 0.
     #[inline(always)]
     fn choose_pivot(&self, step: usize, lane: usize) -> Option<usize> {
-        let mut largest = (None, 0.0);
-        let mut preferred = (None, 0.0);
+        let mut largest = None;
+        let mut largest_size = 0.0;
+        let mut preferred = None;
+        let mut preferred_size = 0.0;
         for (index, &row) in self.structure.lower_rows.iter().enumerate() {
             let size =
                 lanes::magnitude(self.entry(row, lane)) * self.factors.row_scales[row as usize];
-            if size > largest.1 {
-                largest = (Some(index), size);
+            if size > largest_size {
+                largest = Some(index);
+                largest_size = size;
             }
             if row == self.columns.preferred_row(step) {
-                preferred = (Some(index), size);
+                preferred = Some(index);
+                preferred_size = size;
             }
         }
-        if preferred.1 > PREFERENCE_THRESHOLD * largest.1 { preferred.0 } else { largest.0 }
+        if preferred_size > PREFERENCE_THRESHOLD * largest_size { preferred } else { largest }
     }
 
     /// Shortens the search through column `earlier` of `L`, which the current column depends on. If it

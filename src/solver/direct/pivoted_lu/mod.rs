@@ -20,6 +20,7 @@ use std::sync::Arc;
 use num_complex::Complex64;
 
 use super::fill::FillEstimate;
+use super::static_lu::PivotOrder;
 use super::{FactorError, KernelError};
 use crate::sparse::kernel::lanes;
 use crate::sparse::kernel::simd::array;
@@ -139,18 +140,20 @@ impl PivotedLu {
     }
 
     /// Follows a static factor, which costs `fill`, except where its pivots are too small. That saves
-    /// an ordering, and usually has less fill. It takes the column and the pivot row of each step.
+    /// an ordering, and usually has less fill.
     pub fn following(
         matrix: MatrixView,
-        [order, pivot_rows]: [Vec<u32>; 2],
+        PivotOrder { cols, rows }: PivotOrder,
         fill: FillEstimate,
     ) -> (Self, FillEstimate) {
         let parts = matrix.field().parts() as f64;
         let entries = MAX_GROWTH * (2.0 * fill.entries / parts.powi(2) + matrix.nonzeros() as f64);
-        let prediction =
-            Prediction { entries: [entries / 2.0; 2], flops: fill.flops / parts.powi(3) };
-        let columns =
-            Columns::new(matrix.lists(), Positions::new(matrix.lists()), order, pivot_rows);
+        let prediction = Prediction {
+            lower_entries: entries / 2.0,
+            upper_entries: entries / 2.0,
+            flops: fill.flops / parts.powi(3),
+        };
+        let columns = Columns::new(matrix.lists(), Positions::new(matrix.lists()), cols, rows);
         Self::new(columns, matrix.field(), prediction, entries as usize)
     }
 
@@ -160,15 +163,16 @@ impl PivotedLu {
         prediction: Prediction,
         max_entries: usize,
     ) -> (Self, FillEstimate) {
+        let Prediction { lower_entries, upper_entries, flops } = prediction;
         let lu = Self {
             columns: Arc::new(columns),
             field,
-            predicted_entries: prediction.entries.map(|entries| entries as usize),
+            predicted_entries: [lower_entries as usize, upper_entries as usize],
             max_entries,
             factors: Factors::default(),
             is_replayed: false,
         };
-        let fill = lu.cost(prediction.entries.iter().sum(), prediction.flops);
+        let fill = lu.cost(lower_entries + upper_entries, flops);
         (lu, fill)
     }
 
@@ -265,19 +269,20 @@ impl PivotedLu {
         let affordable = max_bytes.saturating_sub(overhead) / (4 + 8 * P as u64);
         let affordable = affordable.try_into().unwrap_or(usize::MAX);
         let is_first = !self.has_values();
-        let Factors { lower, upper, .. } = &mut self.factors;
-        for (triangle, entries) in
-            [lower, upper].into_iter().zip(self.predicted_entries).filter(|_| is_first)
-        {
-            // The prediction is an upper bound, so the factor may fit even if this does not.
-            let _ = triangle.rows.try_reserve_exact(entries);
-            let _ = triangle.values.try_reserve_exact(P * entries);
+        if is_first {
+            let Factors { lower, upper, .. } = &mut self.factors;
+            for (triangle, entries) in [lower, upper].into_iter().zip(self.predicted_entries) {
+                // The prediction is an upper bound, so the factor may fit even if this does not.
+                let _ = triangle.rows.try_reserve_exact(entries);
+                let _ = triangle.values.try_reserve_exact(P * entries);
+            }
         }
         self.eliminate::<P, W>(matrix, affordable, workspace, cancel)?;
-        let Factors { lower, upper, .. } = &mut self.factors;
-        for triangle in [lower, upper].into_iter().filter(|_| is_first) {
-            triangle.rows.shrink_to_fit();
-            triangle.values.shrink_to_fit();
+        if is_first {
+            for triangle in [&mut self.factors.lower, &mut self.factors.upper] {
+                triangle.rows.shrink_to_fit();
+                triangle.values.shrink_to_fit();
+            }
         }
         Ok(())
     }

@@ -18,6 +18,13 @@ use crate::sparse::pattern::Adjacency;
 /// Rows with at most this many entries are never dense. Their fill is at most half a megabyte.
 const MIN_DENSE_ROW_LEN: usize = 256;
 
+/// A dense row has more entries than the square root of this multiple of n.
+const DENSE_ROW_FACTOR: usize = 10;
+
+/// No row is stretched unless the length from which a row is dense is at least this multiple of the
+/// number of dense rows.
+const MIN_LEN_PER_DENSE_ROW: usize = 8;
+
 /// The number of entries in a piece, as a multiple of the number of dense rows. Short pieces need many
 /// unknowns, and long ones cause fill.
 const PIECE_ENTRIES: usize = 2;
@@ -80,7 +87,7 @@ pub(super) fn value<const P: usize>(values: &[[f64; P]], entry: usize) -> [f64; 
 /// Returns the rows that are long enough to dominate the fill, by a criterion like UMFPACK's. Returns no
 /// rows if there are so many that their columns would fill in anyway.
 pub(super) fn dense_rows(lists: Adjacency) -> Vec<usize> {
-    let max_len = MIN_DENSE_ROW_LEN.max((10 * lists.count()).isqrt());
+    let max_len = MIN_DENSE_ROW_LEN.max((DENSE_ROW_FACTOR * lists.count()).isqrt());
     let dense = Vec::from_iter((0..lists.count()).filter(|&row| lists.cols(row).len() > max_len));
-    if 8 * dense.len() > max_len { vec![] } else { dense }
+    if MIN_LEN_PER_DENSE_ROW * dense.len() > max_len { vec![] } else { dense }
 }

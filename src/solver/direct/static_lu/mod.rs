@@ -73,12 +73,12 @@ enum Kernel {
 
 /// Evaluates the same expression for any kernel.
 macro_rules! with_kernel {
-    ($kernel:expr, $it:ident => $body:expr) => {
+    ($kernel:expr, $name:ident => $body:expr) => {
         match $kernel {
-            Kernel::Scalars($it) => $body,
-            Kernel::Pairs($it) => $body,
-            Kernel::Real($it) => $body,
-            Kernel::Complex($it) => $body,
+            Kernel::Scalars($name) => $body,
+            Kernel::Pairs($name) => $body,
+            Kernel::Real($name) => $body,
+            Kernel::Complex($name) => $body,
         }
     };
 }
@@ -92,6 +92,12 @@ struct Placement {
     has_one_side: bool,
     /// The entry that is matched to each node, if it is stored.
     matched_entries: Vec<Option<u32>>,
+}
+
+/// The column and the row of each pivot, in the order of elimination.
+pub(super) struct PivotOrder {
+    pub cols: Vec<u32>,
+    pub rows: Vec<u32>,
 }
 
 /// One of the two triangular factors.
@@ -175,7 +181,7 @@ fn reciprocal(pivot: f64) -> Result<f64, KernelError> {
 
 impl StaticLu {
     pub fn is_symmetric(&self) -> bool {
-        with_kernel!(&self.kernel, it => it.is_symmetric)
+        with_kernel!(&self.kernel, kernel => kernel.is_symmetric)
     }
 
     pub fn has_values(&self) -> bool {
@@ -207,7 +213,7 @@ impl StaticLu {
 
     /// Returns the column and the matched row of each pivot, if the factor is very sparse. The stages
     /// are reversed, so that a column has no entries in the rows of later stages.
-    pub fn pivot_order(&self) -> Option<[Vec<u32>; 2]> {
+    pub fn pivot_order(&self) -> Option<PivotOrder> {
         if self.matching.is_empty() || self.is_multifrontal() {
             return None;
         }
@@ -217,7 +223,7 @@ impl StaticLu {
         };
         let nodes = (0..ends.len()).rev().flat_map(|index| self.nodes(stage(index)));
         let (cols, rows) = nodes.map(|col| (col as u32, self.matching[col])).unzip();
-        Some([cols, rows])
+        Some(PivotOrder { cols, rows })
     }
 
     /// Computes the values in place. Frees them on failure. A kernel that

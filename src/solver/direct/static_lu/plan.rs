@@ -11,11 +11,16 @@ use crate::sparse::pattern::Adjacency;
 use crate::sparse::view::{Field, MatrixView};
 use crate::types::cancel::CancelToken;
 
+/// Zeros on the diagonal are expected to be filled if at least this many quarters of the entries in
+/// their rows have a mirror image.
+const MIN_PAIRED_QUARTERS: usize = 3;
+
 /// The analysis of a matrix, before anything of the size of its factor is allocated.
 pub(crate) struct Plan {
     ordering: Ordering,
     /// The entries of one triangular factor, and the operations of a symmetric factorization.
-    totals: (f64, f64),
+    entries: f64,
+    flops: f64,
     /// The row that is matched to each column.
     matching: Option<Vec<u32>>,
     field: Field,
@@ -77,8 +82,8 @@ impl Plan {
             options,
             check_size,
         )?;
-        let totals = Supernode::totals(ordering.supernodes().iter().copied());
-        Ok(Some(Self { ordering, totals, matching, field, is_symmetric, order, nonzeros }))
+        let (entries, flops) = Supernode::totals(ordering.supernodes().iter().copied());
+        Ok(Some(Self { ordering, entries, flops, matching, field, is_symmetric, order, nonzeros }))
     }
 
     pub fn level(&self) -> Level {
@@ -91,7 +96,7 @@ impl Plan {
 
     /// Returns the cost of the factorization. Its bytes are only those of the values.
     pub fn fill(&self) -> FillEstimate {
-        let (entries, flops) = self.totals;
+        let Self { entries, flops, .. } = *self;
         let (entries, flops) = match (self.ordering.layout(), self.field == Field::Complex) {
             (Layout::Pairs, _) | (Layout::Simplicial, true) => (4.0 * entries, 8.0 * flops),
             (Layout::Multifrontal, true) => (2.0 * entries, 4.0 * flops),
@@ -136,7 +141,8 @@ impl Plan {
             }
             (Layout::Multifrontal, false) => Kernel::Real(Multifrontal::new(shared, is_symmetric)),
         };
-        let (values, workspace) = with_kernel!(&kernel, it => it.predict_bytes(self.nonzeros));
+        let (values, workspace) =
+            with_kernel!(&kernel, kernel => kernel.predict_bytes(self.nonzeros));
         let has_couplings = pattern.stage_ends().len() > 1;
         let coupling_bytes = if has_couplings { 24 * u64::from(parts) * self.nonzeros } else { 0 };
         let placement_bytes = 4 * (self.nonzeros + self.order);
@@ -170,15 +176,19 @@ fn permute(rows: Rows, matching: &[u32]) -> Graph {
 /// Returns whether the `zeros` on the diagonal are unlikely to be filled before they become pivots. That
 /// takes pairs of entries `(i, j)` and `(j, i)`, as in a saddle point problem.
 fn lacks_diagonal(rows: Rows, zeros: &[usize]) -> bool {
-    let (mut paired, mut all) = (0, 0);
+    let mut paired = 0;
+    let mut all = 0;
     for &row in zeros {
         let is_paired = |col: &&u32| rows.value_at(**col as usize, row as u32) != 0.0;
         match rows.cols(row).iter().filter(is_paired).count() {
             0 => return true,
-            count => (paired, all) = (paired + count, all + rows.cols(row).len()),
+            count => {
+                paired += count;
+                all += rows.cols(row).len();
+            }
         }
     }
-    4 * paired < 3 * all
+    4 * paired < MIN_PAIRED_QUARTERS * all
 }
 
 /// Returns whether minimum degree will probably choose one of the `zeros` on the diagonal before any of its

@@ -60,12 +60,15 @@ impl<const B: usize> Simplicial<B> {
     }
 
     pub fn release(&mut self) {
-        (self.targets, self.slots, self.values) = Default::default();
+        self.targets = Arc::default();
+        self.slots = Arc::default();
+        self.values = vec![];
     }
 
     /// Finds the slots of the `entries`. Returns `None` if one is outside the pattern.
     pub fn place(&mut self, entries: Entries) -> Option<()> {
-        let (pattern, len) = (&*self.pattern, self.pattern.nodes().len());
+        let pattern = &*self.pattern;
+        let len = self.pattern.nodes().len();
         let mut slots = vec![(2 * len * B * B) as u32; entries.count()];
         entries.try_for_each(|entry, row, col| {
             let is_upper = pattern.owners()[row / B] < pattern.owners()[col / B];
@@ -161,11 +164,13 @@ impl<const B: usize> Simplicial<B> {
     fn complete_complex_blocks(&mut self) {
         let (lower, upper) = self.values.split_at_mut(self.pattern.nodes().len());
         for block in lower {
-            let [p, q] = [block[0][0], block[0][B - 1]];
+            let p = block[0][0];
+            let q = block[0][B - 1];
             *block = from_quad([p, q, -q, p]);
         }
         for block in upper {
-            let [p, q] = [block[0][0], block[B - 1][0]];
+            let p = block[0][0];
+            let q = block[B - 1][0];
             *block = from_quad([p, -q, q, p]);
         }
     }
@@ -189,9 +194,11 @@ impl<const B: usize> Simplicial<B> {
         let starts = self.pattern.starts();
         let nodes = self.pattern.nodes();
         let len = nodes.len();
-        let (values, mut target) = (self.values[..2 * len].as_mut_ptr(), self.targets.as_ptr());
+        let values = self.values[..2 * len].as_mut_ptr();
+        let mut target = self.targets.as_ptr();
         for ends in starts.windows(2) {
-            let (start, end) = (ends[0] as usize, ends[1] as usize);
+            let start = ends[0] as usize;
+            let end = ends[1] as usize;
             pivoting.check_cancelled()?;
             // SAFETY: the entries of a column and their targets are less than `len`, and
             // `find_targets` has listed one target for each pass of the innermost loop.
@@ -237,13 +244,16 @@ impl<const B: usize> Simplicial<B> {
     /// columns `up`.
     pub fn substitute<const K: usize>(
         &self,
-        [down, up]: [&[Range<usize>]; 2],
+        down: &[Range<usize>],
+        up: &[Range<usize>],
         side: Side,
         x: &mut [[f64; K]],
     ) {
         let x = x.as_chunks_mut::<B>().0[..self.pattern.count()].as_mut_ptr();
-        let (starts, nodes) = (self.pattern.starts(), self.pattern.nodes().as_ptr());
-        let [lower, upper] = [side, side.other()].map(|side| self.side(side).as_ptr());
+        let starts = self.pattern.starts();
+        let nodes = self.pattern.nodes().as_ptr();
+        let lower = self.side(side).as_ptr();
+        let upper = self.side(side.other()).as_ptr();
         // Most columns are short, and as long as the next. With a constant length, they need no loop.
         macro_rules! sweep {
             ($kernel:ident, $values:ident, $columns:expr) => {{
@@ -276,11 +286,14 @@ impl<const B: usize> Simplicial<B> {
 
     /// Adds the `terms`. Returns `None` if one is outside the pattern.
     pub fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
-        let (pattern, len) = (&*self.pattern, self.pattern.nodes().len());
-        if !terms.iter().all(RankOne::is_symmetric) && std::mem::take(&mut self.is_symmetric) {
+        let pattern = &*self.pattern;
+        let len = self.pattern.nodes().len();
+        if !terms.iter().all(RankOne::is_symmetric) && self.is_symmetric {
+            self.is_symmetric = false;
             self.values.copy_within(..len, len);
         }
-        let (sides, mut spare) = (2 - usize::from(self.is_symmetric), vec![]);
+        let sides = 2 - usize::from(self.is_symmetric);
+        let mut spare = vec![];
         for term in terms {
             let (mut column, indices) = term.locate(pattern, B)?;
             // The two vectors of the term, in the rows of the current column.
@@ -289,13 +302,14 @@ impl<const B: usize> Simplicial<B> {
                 vectors[indices[k]][side][term.places[k] as usize % B] += term.vectors[side][k];
             }
             loop {
-                let (range, heads) = (pattern.range(column), vectors[0]);
+                let range = pattern.range(column);
+                let heads = vectors[0];
                 let solved = array!(side < 2 => apply(self.values[side % sides * len + range.start], heads[side % sides]));
                 let ratio = term.advance((0..B).map(|i| heads[sides - 1][i] * solved[0][i]).sum());
                 for side in 0..sides {
                     let (inverse, rest) =
                         self.values[side * len..][range.clone()].split_first_mut()?;
-                    let weights = solved[1 - side].map(|it| term.alpha * it);
+                    let weights = solved[1 - side].map(|entry| term.alpha * entry);
                     *inverse = match B {
                         1 => [[inverse[0][0] * ratio; B]; B],
                         _ => {
@@ -313,8 +327,10 @@ impl<const B: usize> Simplicial<B> {
                 }
                 let mut rows = pattern.nodes()[range].iter().zip(&vectors).skip(1).peekable();
                 column = pattern.parents()[column] as usize;
-                let value =
-                    |node| rows.next_if(|it| it.0 == node).map_or([[0.0; B]; 2], |it| *it.1);
+                let value = |node| {
+                    rows.next_if(|&(row, _)| row == node)
+                        .map_or([[0.0; B]; 2], |(_, vector)| *vector)
+                };
                 spare.clear();
                 spare.extend(pattern.list(column).iter().map(value));
                 std::mem::swap(&mut vectors, &mut spare);
@@ -337,8 +353,8 @@ unsafe fn forward<const B: usize, const K: usize>(
     unsafe {
         let known = *x.add(*nodes as usize);
         for k in 1..len {
-            let (target, product) =
-                (&mut *x.add(*nodes.add(k) as usize), apply_lanes(*values.add(k), known));
+            let target = &mut *x.add(*nodes.add(k) as usize);
+            let product = apply_lanes(*values.add(k), known);
             *target = array!(i < B => array!(lane < K => target[i][lane] - product[i][lane]));
         }
     }
@@ -376,7 +392,7 @@ fn apply_lanes<const B: usize, const K: usize>(a: Block<B>, x: [[f64; K]; B]) ->
 
 #[inline(always)]
 fn apply<const B: usize>(a: Block<B>, x: [f64; B]) -> [f64; B] {
-    apply_lanes(a, x.map(|it| [it])).map(|[it]| it)
+    apply_lanes(a, x.map(|entry| [entry])).map(|[entry]| entry)
 }
 
 #[inline(always)]

@@ -66,7 +66,8 @@ impl StaticLu {
                 Side::L => self.couplings.apply(stage, side, x),
                 Side::M => conjugate(x, range.clone()),
             }
-            self.substitute([slice::from_ref(&range); 2], side, x, gathered);
+            let supernodes = slice::from_ref(&range);
+            self.substitute(supernodes, supernodes, side, x, gathered);
             if side == Side::M {
                 conjugate(x, range);
                 self.couplings.apply(stage, side, x);
@@ -76,22 +77,25 @@ impl StaticLu {
 
     fn substitute<const K: usize>(
         &self,
-        ranges: [&[Range<usize>]; 2],
+        down: &[Range<usize>],
+        up: &[Range<usize>],
         side: Side,
         x: &mut [[f64; K]],
         gathered: &mut [[f64; K]],
     ) {
         match &self.kernel {
-            Kernel::Scalars(kernel) => kernel.substitute(ranges, side, x),
-            Kernel::Pairs(kernel) => kernel.substitute(ranges, side, x),
-            Kernel::Real(kernel) => kernel.substitute(ranges, side, x, gathered),
-            Kernel::Complex(kernel) => kernel.substitute(ranges, side, x, gathered),
+            Kernel::Scalars(kernel) => kernel.substitute(down, up, side, x),
+            Kernel::Pairs(kernel) => kernel.substitute(down, up, side, x),
+            Kernel::Real(kernel) => kernel.substitute(down, up, side, x, gathered),
+            Kernel::Complex(kernel) => kernel.substitute(down, up, side, x, gathered),
         }
     }
 
     /// Returns the nodes that the supernodes `range` eliminate.
     pub fn nodes(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
-        range.flat_map(|at| &self.pattern.list(at)[..self.pattern.width(at)]).map(|&it| it as usize)
+        range
+            .flat_map(|at| &self.pattern.list(at)[..self.pattern.width(at)])
+            .map(|&node| node as usize)
     }
 
     /// Returns the supernodes on the paths from `unknowns` to the roots of the elimination tree, if
@@ -104,11 +108,11 @@ impl StaticLu {
     pub fn solve_from<const K: usize>(&self, paths: &[Range<usize>], block: &mut [[f64; K]]) {
         let all = 0..self.pattern.count();
         let mut gathered = vec![[0.0; K]; self.gathered_rows()];
-        self.substitute([paths, slice::from_ref(&all)], Side::L, block, &mut gathered);
+        self.substitute(paths, slice::from_ref(&all), Side::L, block, &mut gathered);
     }
 
     /// Computes the rows of `A⁻¹ block` that lie on `paths`, for a `block` that is 0 elsewhere.
     pub fn solve_along<const K: usize>(&self, paths: &[Range<usize>], block: &mut [[f64; K]]) {
-        self.substitute([paths; 2], Side::L, block, &mut vec![[0.0; K]; self.gathered_rows()]);
+        self.substitute(paths, paths, Side::L, block, &mut vec![[0.0; K]; self.gathered_rows()]);
     }
 }

@@ -23,6 +23,11 @@ use crate::types::outcome::Work;
 /// The estimated relative error at which updates have spoiled a factor.
 const MAX_UPDATE_ERROR: f64 = 1e-9;
 
+/// The work of an update per entry on its path, for scalar, 2 × 2 and multifrontal kernels.
+const SCALAR_UPDATE_WORK: f64 = 2.0;
+const PAIR_UPDATE_WORK: f64 = 4.0;
+const MULTIFRONTAL_UPDATE_WORK: f64 = 0.2;
+
 /// The addition of `difference` to `A[row, col]`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct EntryChange {
@@ -53,7 +58,8 @@ impl RankOne {
 
     /// Returns the first supernode of the path, and the indices of both places in its list.
     pub fn locate(&self, pattern: &Pattern, node_size: usize) -> Option<(usize, [usize; 2])> {
-        let [a, b] = self.places.map(|place| place / node_size as u32);
+        let a = self.places[0] / node_size as u32;
+        let b = self.places[1] / node_size as u32;
         let first = pattern.owners()[a as usize].min(pattern.owners()[b as usize]) as usize;
         Some((first, [pattern.find(first, a)?, pattern.find(first, b)?]))
     }
@@ -84,6 +90,7 @@ pub(crate) struct NetChanges {
 }
 
 impl NetChanges {
+    /// The most pairs of places that are tracked. With more, the drift is infinite.
     const MAX_LEN: usize = 1_024;
 
     pub fn new(negative_eigenvalues: Option<usize>) -> Self {
@@ -96,8 +103,9 @@ impl NetChanges {
 
     /// Records a term that has divided the determinant by `ratio`.
     fn add(&mut self, term: &RankOne, ratio: f64) {
-        if !(ratio > 0.0 && term.is_symmetric()) && std::mem::take(&mut self.is_definite) {
-            self.sum += self.logarithms.values().map(|it| it.max(0.0)).sum::<f64>();
+        if !(ratio > 0.0 && term.is_symmetric()) && self.is_definite {
+            self.is_definite = false;
+            self.sum += self.logarithms.values().map(|net| net.max(0.0)).sum::<f64>();
         }
         let weight = |net: f64| if self.is_definite { (-net).max(0.0) } else { net.abs() };
         let net = self.logarithms.entry(term.places).or_default();
@@ -121,9 +129,9 @@ impl StaticLu {
     pub fn update_work(&self) -> Option<Work> {
         let per_entry = match self.kernel {
             _ if self.field == Field::Complex || self.is_perturbed => return None,
-            Kernel::Scalars(_) => 2.0,
-            Kernel::Pairs(_) => 4.0,
-            Kernel::Real(_) | Kernel::Complex(_) => 0.2,
+            Kernel::Scalars(_) => SCALAR_UPDATE_WORK,
+            Kernel::Pairs(_) => PAIR_UPDATE_WORK,
+            Kernel::Real(_) | Kernel::Complex(_) => MULTIFRONTAL_UPDATE_WORK,
         };
         let sides = if self.is_symmetric() { 1.0 } else { 2.0 };
         Some(Work::from_entries(1 + (per_entry * sides * self.mean_path_entries) as u64))
@@ -155,9 +163,9 @@ impl StaticLu {
         });
         let mut applied = terms.clone();
         match &mut self.kernel {
-            Kernel::Scalars(it) => it.update(&mut applied)?,
-            Kernel::Pairs(it) => it.update(&mut applied)?,
-            Kernel::Real(it) => it.update(&mut applied)?,
+            Kernel::Scalars(kernel) => kernel.update(&mut applied)?,
+            Kernel::Pairs(kernel) => kernel.update(&mut applied)?,
+            Kernel::Real(kernel) => kernel.update(&mut applied)?,
             Kernel::Complex(_) => return None,
         }
         for (before, after) in terms.iter().zip(applied) {
@@ -173,9 +181,11 @@ impl StaticLu {
 /// Writes symmetric `changes` as symmetric terms, increases first so that a definite matrix stays
 /// definite. Removing an edge of a network takes one term. Returns `None` for other changes.
 fn symmetric_terms(changes: &[EntryChange], rows: Rows) -> Option<Vec<RankOne>> {
-    let (mut terms, mut diagonal) = (vec![], BTreeMap::<u32, f64>::new());
+    let mut terms = vec![];
+    let mut diagonal = BTreeMap::<u32, f64>::new();
     for &EntryChange { row, col, difference } in changes {
-        let mirrored = changes.binary_search_by_key(&(col, row), |it| (it.row, it.col)).ok()?;
+        let mirrored =
+            changes.binary_search_by_key(&(col, row), |change| (change.row, change.col)).ok()?;
         if changes[mirrored].difference != difference {
             return None;
         }

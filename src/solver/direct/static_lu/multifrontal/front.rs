@@ -17,8 +17,9 @@ use crate::direct::static_lu::{Pivoting, reciprocal};
 use crate::sparse::kernel::simd::{Quad, Simd, array};
 use crate::sparse::parallel::{self, prelude::*};
 
-/// A front is large from this many rows and pivots on. Its strips then have [`WIDE_STRIP`] columns.
-const MIN_LARGE: Supernode = Supernode { width: 16, below: 256 };
+/// A front is large from this many pivots and rows on. Its strips then have [`WIDE_STRIP`] columns.
+const MIN_LARGE_PIVOTS: u32 = 16;
+const MIN_LARGE_ROWS: u32 = 256;
 const WIDE_STRIP: usize = 64;
 
 /// The layout of a plane. `pivots` and `size` are multiples of 4, and `strip` is a power of 2.
@@ -36,10 +37,11 @@ pub(super) struct Shape {
 impl Shape {
     #[inline(always)]
     pub fn new(Supernode { width, below }: Supernode) -> Self {
-        let is_large = width >= MIN_LARGE.width && width + below >= MIN_LARGE.below;
-        let (pivots, strip) =
-            ((width as usize).next_multiple_of(4), if is_large { WIDE_STRIP } else { 4 });
-        let (skip, size) = (pivots - width as usize, pivots + below as usize);
+        let is_large = width >= MIN_LARGE_PIVOTS && width + below >= MIN_LARGE_ROWS;
+        let pivots = (width as usize).next_multiple_of(4);
+        let strip = if is_large { WIDE_STRIP } else { 4 };
+        let skip = pivots - width as usize;
+        let size = pivots + below as usize;
         let shape = Self { skip, pivots, size, strip, len: 0 };
         Self { len: shape.column(0, size.saturating_sub(1)) + size, ..shape }
     }
@@ -105,12 +107,15 @@ impl<'a, const P: usize> Front<'a, P> {
     /// The indices must be less than the number of nodes of this front.
     #[inline(always)]
     pub unsafe fn pop_complement(&mut self, stack: &mut Vec<f64>, indices: &[u32]) {
-        let (shape, tiles) = (self.shape, indices.as_chunks::<4>().0);
+        let shape = self.shape;
+        let tiles = indices.as_chunks::<4>().0;
         let start = stack.len() - self.sides * P * 8 * tiles.len() * (tiles.len() + 1);
-        let (mut source, values) = (stack[start..].as_ptr(), self.values.as_mut_ptr());
+        let mut source = stack[start..].as_ptr();
+        let values = self.values.as_mut_ptr();
         for plane in 0..self.sides * P {
             for (first, cols) in tiles.iter().enumerate() {
-                let (rows, height) = (&tiles[first..], 4 * (tiles.len() - first));
+                let rows = &tiles[first..];
+                let height = 4 * (tiles.len() - first);
                 let targets = array!(j < 4 => shape.column(plane, shape.skip + cols[j] as usize) + shape.skip);
                 // SAFETY: the targets are in the plane, and the strips add up to the end of `stack`.
                 unsafe {
@@ -122,8 +127,8 @@ impl<'a, const P: usize> Front<'a, P> {
                     }
                     for (tile, &rows) in rows.iter().enumerate().skip(1) {
                         for j in 0..4 {
-                            let (target, source) =
-                                (values.add(targets[j]), source.add(j * height + 4 * tile));
+                            let target = values.add(targets[j]);
+                            let source = source.add(j * height + 4 * tile);
                             (0..4).for_each(|i| *target.add(rows[i] as usize) += *source.add(i));
                         }
                     }
@@ -158,7 +163,8 @@ impl<'a, const P: usize> Front<'a, P> {
         streams: &mut Streams,
     ) -> Result<(), KernelError> {
         let Shape { pivots, size, strip, .. } = self.shape;
-        let (mut first, step) = (0, if strip == 4 { size } else { strip });
+        let mut first = 0;
+        let step = if strip == 4 { size } else { strip };
         while first < pivots {
             let end = size.min(first + step);
             for col in (first / 4..end / 4).map(|panel| 4 * panel) {
@@ -182,14 +188,16 @@ impl<'a, const P: usize> Front<'a, P> {
     /// Subtracts the columns of the scratch list from the panel that starts at `col`.
     #[inline(always)]
     fn update_panel(&mut self, simd: Simd, col: usize) {
-        let (shape, Scratch { columns, terms, .. }) = (self.shape, &mut *self.scratch);
+        let shape = self.shape;
+        let Scratch { columns, terms, .. } = &mut *self.scratch;
         let quads = self.values.as_chunks_mut::<4>().0;
         if terms.len() < P * columns.len() {
             terms.resize(P * columns.len(), Term::default());
         }
         let terms = &mut terms[..P * columns.len()];
         for plane in 0..self.sides * P {
-            let (own, other) = (plane / P * P, (self.sides - 1 - plane / P) * P);
+            let own = plane / P * P;
+            let other = (self.sides - 1 - plane / P) * P;
             for (terms, &(column, pivot)) in terms.as_chunks_mut::<P>().0.iter_mut().zip(&*columns)
             {
                 let entries =
@@ -199,7 +207,8 @@ impl<'a, const P: usize> Front<'a, P> {
                     terms[part] = ((own + part) * shape.len + column, multiples[part]);
                 }
             }
-            let (targets, mut row) = (array!(j < 4 => shape.column(plane, col + j)), col);
+            let targets = array!(j < 4 => shape.column(plane, col + j));
+            let mut row = col;
             let values = quads.as_mut_ptr().cast::<f64>();
             // SAFETY: every column is followed by `size` values, and `size − col` is a multiple of 4.
             unsafe {
@@ -224,12 +233,17 @@ impl<'a, const P: usize> Front<'a, P> {
         pivoting: &Pivoting,
         streams: &mut Streams,
     ) -> Result<(), KernelError> {
-        let (shape, sides, quads) = (self.shape, self.sides, self.values.as_chunks_mut::<4>().0);
-        let (first, tiles) = (shape.skip.saturating_sub(col), (shape.size - col) / 4);
-        let (start, height) = (shape.column(0, col), shape.size - (col & !(shape.strip - 1)));
+        let shape = self.shape;
+        let sides = self.sides;
+        let quads = self.values.as_chunks_mut::<4>().0;
+        let first = shape.skip.saturating_sub(col);
+        let tiles = (shape.size - col) / 4;
+        let start = shape.column(0, col);
+        let height = shape.size - (col & !(shape.strip - 1));
         let index = |side, part, j| ((side * P + part) * shape.len + start + j * height + col) / 4;
         // The inverse pivots, and each side's first tile before its columns are divided by them.
-        let (mut inverses, mut unscaled) = ([[0.0; P]; 4], [[[[0.0; 4]; P]; 4]; 2]);
+        let mut inverses = [[0.0; P]; 4];
+        let mut unscaled = [[[[0.0; 4]; P]; 4]; 2];
         for j in first..4 {
             let mut pivot = array!(part < P => quads[index(0, part, j)][j]);
             if let Some(value) = pivoting.replacement(nodes[col + j - shape.skip], pivot) {
@@ -259,10 +273,8 @@ impl<'a, const P: usize> Front<'a, P> {
         for (side, stream) in streams[..sides].iter_mut().enumerate() {
             let panel = stream.split_off_mut(..P * panel_len(4 - first, 4 * (tiles - 1)));
             let mut output = panel.expect("the stream has room for every panel").as_mut_ptr();
-            let (multiples, indices) = (
-                &unscaled[sides - 1 - side],
-                array!(j < 4 => array!(part < P => index(side, part, j))),
-            );
+            let multiples = &unscaled[sides - 1 - side];
+            let indices = array!(j < 4 => array!(part < P => index(side, part, j)));
             // SAFETY: the loops write one triangle and `tiles − 1` tiles, which is the length of
             // `panel`. Each column has `tiles` quads from its index on.
             unsafe {
@@ -284,7 +296,8 @@ impl<'a, const P: usize> Front<'a, P> {
                             let column = simd
                                 .product(columns[j], array!(part < P => [inverses[j][part]; 4]));
                             (0..P).for_each(|part| *tile.add(indices[j][part]) = column[part]);
-                            (*output.cast(), output) = (column, output.add(4 * P));
+                            *output.cast() = column;
+                            output = output.add(4 * P);
                             for later in j + 1..4 {
                                 let product = simd.product(
                                     column,
@@ -343,7 +356,8 @@ impl<'a, const P: usize> Front<'a, P> {
                 }
             }
             for (source, scaled) in own.iter().zip(&scaled[..P]) {
-                let source = &source[columns[0].0 + target.first..];
+                let (first_column, _) = columns[0];
+                let source = &source[first_column + target.first..];
                 let stride = shape.size - strip.start;
                 let depth = columns.len();
                 let left =
@@ -353,7 +367,7 @@ impl<'a, const P: usize> Front<'a, P> {
             }
             Ok(())
         };
-        if shape.size - strip.end < MIN_LARGE.below as usize || parallel::current_num_threads() == 1
+        if shape.size - strip.end < MIN_LARGE_ROWS as usize || parallel::current_num_threads() == 1
         {
             let scaled = &mut self.scratch.multiples;
             return targets.try_for_each(|mut target| update(&mut target, scaled));

@@ -45,6 +45,15 @@ pub(super) struct Multifrontal<const P: usize> {
     pub is_symmetric: bool,
 }
 
+/// A value of `A` with its position in the lower triangle of one plane.
+#[derive(Clone, Copy, Default)]
+struct Located {
+    entry: u32,
+    row: u32,
+    col: u32,
+    plane: u32,
+}
+
 /// Returns the number of entries in a panel of `width` columns with `below` rows after them.
 #[inline(always)]
 fn panel_len(width: usize, below: usize) -> usize {
@@ -59,12 +68,13 @@ fn panels(width: usize) -> impl DoubleEndedIterator<Item = Range<usize>> {
 
 impl<const P: usize> Multifrontal<P> {
     pub fn new(pattern: Arc<Pattern>, is_symmetric: bool) -> Self {
-        let (mut offsets, mut relative) =
-            (vec![0; pattern.count() + 1], vec![0; pattern.nodes().len()]);
+        let mut offsets = vec![0; pattern.count() + 1];
+        let mut relative = vec![0; pattern.nodes().len()];
         for at in 0..pattern.count() {
             offsets[at + 1] = offsets[at] + P * pattern.shape(at).entries() as usize;
             if pattern.parents()[at] != NONE {
-                let (list, mut index) = (pattern.list(pattern.parents()[at] as usize), 0);
+                let list = pattern.list(pattern.parents()[at] as usize);
+                let mut index = 0;
                 for k in pattern.range(at).skip(pattern.width(at)) {
                     while list[index] != pattern.nodes()[k] {
                         index += 1;
@@ -93,7 +103,8 @@ impl<const P: usize> Multifrontal<P> {
 
     /// Returns the bytes of the factor of a matrix with `nonzeros` values, and of the workspace.
     pub fn predict_bytes(&self, nonzeros: u64) -> (u64, u64) {
-        let (count, sides) = (self.pattern.count(), self.sides() as u64);
+        let count = self.pattern.count();
+        let sides = self.sides() as u64;
         let indices = 12 * count as u64 + 4 * self.relative.len() as u64;
         let entries = 6 * sides * (nonzeros + self.pattern.owners().len() as u64);
         let workspace = 8 * sides * P as u64 * Demand::of(&self.tasks, &self.pattern).peak;
@@ -101,14 +112,16 @@ impl<const P: usize> Multifrontal<P> {
     }
 
     pub fn release(&mut self) {
-        (self.entries, self.slots, self.streams) = Default::default();
+        self.entries = Graph::default();
+        self.slots = vec![];
+        self.streams = Default::default();
     }
 
     /// Finds the slots of the `entries`. Returns `None` if one is outside the pattern.
     pub fn place(&mut self, entries: Entries) -> Option<()> {
         let pattern = &*self.pattern;
         let mut owners = huge_pages::filled(0, entries.count());
-        let mut found = huge_pages::filled([0; 4], entries.count());
+        let mut found = huge_pages::filled(Located::default(), entries.count());
         let mut count = 0;
         entries.try_for_each(|entry, row, col| {
             let is_upper = pattern.positions()[row / P] < pattern.positions()[col / P];
@@ -116,7 +129,12 @@ impl<const P: usize> Multifrontal<P> {
             // There is no branch, because it would be mispredicted.
             let (row, col) = select_unpredictable(is_upper, (col / P, row / P), (row / P, col / P));
             owners[count] = pattern.owners()[col];
-            found[count] = [entry, row, col, plane].map(|index| index as u32);
+            found[count] = Located {
+                entry: entry as u32,
+                row: row as u32,
+                col: col as u32,
+                plane: plane as u32,
+            };
             count += usize::from(!(is_upper & self.is_symmetric));
             Some(())
         });
@@ -126,15 +144,19 @@ impl<const P: usize> Multifrontal<P> {
         self.slots = huge_pages::with_capacity(found.len());
         let mut indices = vec![0; pattern.owners().len()];
         for (at, ends) in self.entries.pointers.windows(2).enumerate() {
-            let (list, shape) = (pattern.list(at), Shape::new(pattern.shape(at)));
+            let list = pattern.list(at);
+            let shape = Shape::new(pattern.shape(at));
             list.iter()
                 .enumerate()
                 .rev()
                 .for_each(|(index, &node)| indices[node as usize] = index as u32);
             for id in &mut self.entries.neighbors[ends[0] as usize..ends[1] as usize] {
-                let [entry, row, col, plane] = found[*id as usize];
-                let [i, j] = [row, col].map(|node| indices[node as usize] as usize);
-                list.get(i).filter(|node| **node == row)?;
+                let Located { entry, row, col, plane } = found[*id as usize];
+                let i = indices[row as usize] as usize;
+                let j = indices[col as usize] as usize;
+                if list.get(i) != Some(&row) {
+                    return None;
+                }
                 self.slots.push(shape.column(plane as usize, shape.skip + j) + shape.skip + i);
                 *id = entry;
             }
@@ -150,7 +172,7 @@ impl<const P: usize> Multifrontal<P> {
         workspace: &mut FrontWorkspace,
     ) -> Result<(), KernelError> {
         let mut streams = std::mem::take(&mut self.streams);
-        for stream in streams[..self.sides()].iter_mut().filter(|it| it.is_empty()) {
+        for stream in streams[..self.sides()].iter_mut().filter(|stream| stream.is_empty()) {
             *stream = huge_pages::zeros(self.offsets[self.pattern.count()]);
         }
         tree::factorize(

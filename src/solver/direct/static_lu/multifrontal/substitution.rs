@@ -30,24 +30,20 @@ macro_rules! by_width {
 }
 
 impl<const P: usize> Multifrontal<P> {
-    /// Substitutes forward with `side` in the first list of supernodes, and backward with the other
-    /// side in the second. `gathered` is scratch space for [`gathered_rows`](Self::gathered_rows) rows.
+    /// Substitutes forward with `side` in the supernodes `down`, and backward with the other side in
+    /// the supernodes `up`. `gathered` is scratch space for [`gathered_rows`](Self::gathered_rows) rows.
     pub fn substitute<const K: usize>(
         &self,
-        ranges: [&[Range<usize>]; 2],
+        down: &[Range<usize>],
+        up: &[Range<usize>],
         side: Side,
         x: &mut [[f64; K]],
         gathered: &mut [[f64; K]],
     ) {
         let x = &mut x.as_chunks_mut::<P>().0[..self.pattern.owners().len()];
         let gathered = gathered.as_chunks_mut::<P>().0;
-        self.sweep::<K, true>(ranges[0].iter().cloned().flatten(), side, x, gathered);
-        self.sweep::<K, false>(
-            ranges[1].iter().cloned().flatten().rev(),
-            side.other(),
-            x,
-            gathered,
-        );
+        self.sweep::<K, true>(down.iter().cloned().flatten(), side, x, gathered);
+        self.sweep::<K, false>(up.iter().cloned().flatten().rev(), side.other(), x, gathered);
     }
 
     fn sweep<const K: usize, const FORWARD: bool>(
@@ -57,7 +53,8 @@ impl<const P: usize> Multifrontal<P> {
         x: &mut [Row<P, K>],
         gathered: &mut [Row<P, K>],
     ) {
-        let (pattern, offsets) = (&*self.pattern, &self.offsets[..]);
+        let pattern = &*self.pattern;
+        let offsets = &self.offsets[..];
         let stream =
             self.streams[side as usize % self.sides()][..offsets[pattern.count()]].as_ptr();
         let x = x.as_mut_ptr();
@@ -67,8 +64,9 @@ impl<const P: usize> Multifrontal<P> {
             #[inline(always)]
             move |simd| unsafe {
                 for at in supernodes {
-                    let (list, width, start) =
-                        (pattern.list(at), pattern.width(at), stream.add(offsets[at]));
+                    let list = pattern.list(at);
+                    let width = pattern.width(at);
+                    let start = stream.add(offsets[at]);
                     let row = |index: usize| x.add(*list.get_unchecked(index) as usize);
                     if width <= 4 {
                         let panel = Panel::<P, FORWARD> {
@@ -139,7 +137,8 @@ impl<const P: usize, const FORWARD: bool> Panel<P, FORWARD> {
                 }
                 let known = array!(j < W => to_tile([own[j]; 4]));
                 for tile in 0..self.tiles {
-                    let (columns, first) = (self.tile::<W>(tile), W + 4 * tile);
+                    let columns = self.tile::<W>(tile);
+                    let first = W + 4 * tile;
                     let targets = [row(first), row(first + 1), row(first + 2), row(first + 3)];
                     let mut sum = to_tile(array!(i < 4 => *targets[i]));
                     for j in 0..W {
@@ -154,14 +153,15 @@ impl<const P: usize, const FORWARD: bool> Panel<P, FORWARD> {
             } else {
                 let mut sums = [[[[0.0; 4]; P]; K]; W];
                 for tile in (0..self.tiles).rev() {
-                    let (columns, known) =
-                        (self.tile::<W>(tile), to_tile(array!(i < 4 => *row(W + 4 * tile + i))));
+                    let columns = self.tile::<W>(tile);
+                    let known = to_tile(array!(i < 4 => *row(W + 4 * tile + i)));
                     for (j, sum) in sums.iter_mut().enumerate() {
                         self.subtract(sum, &*columns.add(j), &known);
                     }
                 }
                 for j in (0..W).rev() {
-                    let ([a, b, c, d], y) = (to_rows(sums[j]), scaled(entry(j, j), own[j]));
+                    let [a, b, c, d] = to_rows(sums[j]);
+                    let y = scaled(entry(j, j), own[j]);
                     own[j] = array!(p < P => array!(k < K => y[p][k] + ((a[p][k] + c[p][k]) + (b[p][k] + d[p][k]))));
                     (j + 1..W)
                         .rev()

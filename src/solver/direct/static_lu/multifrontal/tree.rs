@@ -22,14 +22,19 @@ const ASSEMBLY_FLOPS: f64 = 40.0;
 #[derive(Debug, Clone)]
 pub(super) enum Task {
     Sequence(Range<usize>),
-    /// The second list is a whole subtree, whose first supernode is given.
-    Fork(Vec<Task>, usize, Vec<Task>),
+    /// Runs `before` in parallel with a whole `subtree`, which starts at the supernode `first`.
+    Fork {
+        before: Vec<Task>,
+        first: usize,
+        subtree: Vec<Task>,
+    },
 }
 
 impl Task {
     /// Divides the tree into tasks, independently of the thread count.
     pub fn plan(pattern: &Pattern) -> Vec<Self> {
-        let (mut work, mut leaves) = (vec![0.0], Vec::from_iter(0..pattern.count()));
+        let mut work = vec![0.0];
+        let mut leaves = Vec::from_iter(0..pattern.count());
         for (at, &parent) in pattern.parents().iter().enumerate() {
             let shape = pattern.shape(at);
             work.push(work[at] + shape.flops() + ASSEMBLY_FLOPS * Shape::new(shape).len as f64);
@@ -51,9 +56,11 @@ impl Task {
         let Some(root) = roots.max_by(|a, b| overlap(a).total_cmp(&overlap(b))) else {
             return vec![Self::Sequence(range)];
         };
-        let parts = [range.start..leaves[root], leaves[root]..root + 1, root + 1..range.end];
-        let [before, subtree, mut tasks] = parts.map(|part| Self::split(part, work, leaves));
-        tasks.insert(0, Self::Fork(before, leaves[root], subtree));
+        let first = leaves[root];
+        let before = Self::split(range.start..first, work, leaves);
+        let subtree = Self::split(first..root + 1, work, leaves);
+        let mut tasks = Self::split(root + 1..range.end, work, leaves);
+        tasks.insert(0, Self::Fork { before, first, subtree });
         tasks
     }
 }
@@ -81,15 +88,17 @@ impl Demand {
             match task {
                 Task::Sequence(range) => range.clone().for_each(|at| {
                     let shape = Shape::new(pattern.shape(at));
-                    while self.pending.pop_if(|it| it.0 == at as u32).is_some() {}
+                    while self.pending.pop_if(|(parent, _)| *parent == at as u32).is_some() {}
                     self.front = self.front.max(shape.len as u64);
                     self.push(pattern.parents()[at], shape.complement().len as u64);
                 }),
-                Task::Fork(before, _, subtree) => {
-                    let (earlier, mut other) = (std::mem::take(&mut self.peak), Self::default());
+                Task::Fork { before, subtree, .. } => {
+                    let earlier = std::mem::take(&mut self.peak);
+                    let mut other = Self::default();
                     self.add(before, pattern);
                     other.add(subtree, pattern);
-                    self.push(other.pending[0].0, other.pending[0].1);
+                    let (parent, len) = other.pending[0];
+                    self.push(parent, len);
                     self.peak = earlier.max(self.peak + other.peak);
                 }
             }
@@ -97,7 +106,7 @@ impl Demand {
     }
 
     fn push(&mut self, parent: u32, len: u64) {
-        let height = len + self.pending.last().map_or(0, |it| it.1);
+        let height = len + self.pending.last().map_or(0, |&(_, height)| height);
         self.pending.push((parent, height));
         self.stack = self.stack.max(height);
         self.peak = self.peak.max(self.front + self.stack);
@@ -176,10 +185,11 @@ impl<const P: usize> Worker<'_, P> {
                         Ok(())
                     },
                 )?,
-                Task::Fork(before, first, subtree) => {
+                Task::Fork { before, first, subtree } => {
                     let len = kernel.offsets[*first] - kernel.offsets[self.next];
-                    let mut own =
-                        streams.each_mut().map(|it| it.split_off_mut(..len).unwrap_or_default());
+                    let mut own = streams
+                        .each_mut()
+                        .map(|stream| stream.split_off_mut(..len).unwrap_or_default());
                     let run_subtree = || {
                         let workspace = &mut FrontWorkspace::default();
                         let mut other =
@@ -187,8 +197,10 @@ impl<const P: usize> Worker<'_, P> {
                         other.start(subtree, streams)?;
                         Ok((other.next, std::mem::take(&mut other.workspace.stack)))
                     };
-                    let results = parallel::join(|| self.run(before, &mut own), run_subtree);
-                    let (next, complement) = results.0.and(results.1)?;
+                    let (own_result, subtree_result) =
+                        parallel::join(|| self.run(before, &mut own), run_subtree);
+                    own_result?;
+                    let (next, complement) = subtree_result?;
                     self.workspace.stack.extend(complement);
                     self.workspace.pending.push(next - 1);
                     self.next = next;
@@ -200,8 +212,11 @@ impl<const P: usize> Worker<'_, P> {
 
     #[inline(always)]
     fn eliminate_next(&mut self, simd: Simd, streams: &mut Streams) -> Result<(), KernelError> {
-        let (kernel, pattern, at) = (self.kernel, &*self.kernel.pattern, self.next);
-        let (shape, sides) = (Shape::new(pattern.shape(at)), kernel.sides());
+        let kernel = self.kernel;
+        let pattern = &*self.kernel.pattern;
+        let at = self.next;
+        let shape = Shape::new(pattern.shape(at));
+        let sides = kernel.sides();
         let FrontWorkspace { pending, stack, front, scratch } = &mut *self.workspace;
         let aligned = front.as_ptr().align_offset(64).min(8);
         let mut front = Front::<P>::zeroed(&mut front[aligned..], shape, sides, scratch);

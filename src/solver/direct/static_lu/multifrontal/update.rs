@@ -14,7 +14,8 @@ const MAX_RANK: usize = 32;
 impl Multifrontal<1> {
     /// Adds the `terms`, in their order. Returns `None` if one is outside the pattern.
     pub fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
-        if !terms.iter().all(RankOne::is_symmetric) && std::mem::take(&mut self.is_symmetric) {
+        if !terms.iter().all(RankOne::is_symmetric) && self.is_symmetric {
+            self.is_symmetric = false;
             self.streams[1] = self.streams[0].clone();
         }
         terms.chunks_mut(MAX_RANK).try_for_each(|terms| {
@@ -30,7 +31,8 @@ impl Multifrontal<1> {
 
     #[inline(always)]
     fn climb<const SIDES: usize>(&mut self, simd: Simd, terms: &mut [RankOne]) -> Option<()> {
-        let (pattern, mut spare) = (&*self.pattern, vec![]);
+        let pattern = &*self.pattern;
+        let mut spare = vec![];
         // The terms that have reached each supernode, with their vectors in its rows.
         let mut waiting = BTreeMap::<usize, Vec<(usize, [Vec<f64>; SIDES])>>::new();
         for (id, term) in terms.iter().enumerate() {
@@ -43,25 +45,25 @@ impl Multifrontal<1> {
             waiting.entry(at).or_default().push((id, vectors));
         }
         while let Some((at, mut active)) = waiting.pop_first() {
-            let (width, size, mut start) =
-                (pattern.width(at), pattern.list(at).len(), self.offsets[at]);
-            active.sort_unstable_by_key(|it| it.0);
+            let width = pattern.width(at);
+            let size = pattern.list(at).len();
+            let mut start = self.offsets[at];
+            active.sort_unstable_by_key(|&(id, _)| id);
             for cols in panels(width) {
                 for (id, vectors) in &mut active {
-                    let (streams, term) = (&mut self.streams, &mut terms[*id]);
+                    let streams = &mut self.streams;
+                    let term = &mut terms[*id];
                     match cols.len() {
-                        4 => update_panel(simd, (streams, start), (vectors, cols.start), 4, term),
-                        len => {
-                            update_panel(simd, (streams, start), (vectors, cols.start), len, term)
-                        }
+                        4 => update_panel(simd, streams, start, vectors, cols.start, 4, term),
+                        len => update_panel(simd, streams, start, vectors, cols.start, len, term),
                     }
                 }
                 start += panel_len(cols.len(), size - cols.end);
             }
             if pattern.parents()[at] != NONE {
-                let (parent, indices) =
-                    (pattern.parents()[at] as usize, &self.relative[pattern.range(at)]);
-                for vector in active.iter_mut().flat_map(|it| &mut it.1) {
+                let parent = pattern.parents()[at] as usize;
+                let indices = &self.relative[pattern.range(at)];
+                for vector in active.iter_mut().flat_map(|(_, vectors)| vectors) {
                     spare.clear();
                     spare.resize(pattern.list(parent).len(), 0.0);
                     let below = indices[width..].iter().zip(&vector[width..]);
@@ -79,12 +81,15 @@ impl Multifrontal<1> {
 #[inline(always)]
 fn update_panel<const SIDES: usize>(
     simd: Simd,
-    (streams, start): (&mut [Vec<f64>; 2], usize),
-    (vectors, first): (&mut [Vec<f64>; SIDES], usize),
+    streams: &mut [Vec<f64>; 2],
+    start: usize,
+    vectors: &mut [Vec<f64>; SIDES],
+    first: usize,
     width: usize,
     term: &mut RankOne,
 ) {
-    let (mut heads, mut weights) = ([[0.0; 4]; SIDES], [[0.0; 4]; SIDES]);
+    let mut heads = [[0.0; 4]; SIDES];
+    let mut weights = [[0.0; 4]; SIDES];
     for i in 0..width {
         let row = start + panel_len(i, 0);
         for side in 0..SIDES {
