@@ -13,6 +13,9 @@ use crate::sparse::view::MatrixView;
 use crate::types::error_bound::{BoundKind, ErrorBound};
 use crate::types::orientation::Orientation;
 
+/// The number of steps of Hager's method if the factor does not know the condition number.
+const ESTIMATE_STEPS: usize = 1;
+
 /// The solutions for k right-hand sides, with their error bounds.
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
@@ -44,7 +47,8 @@ impl Bounds {
             factor.solve(x.as_chunks_mut::<1>().0, if is_normal { side } else { side.flipped() });
         };
         let known = factor.condition().skeel.filter(|_| is_normal);
-        let skeel = known.unwrap_or_else(|| InverseNorm::estimate(&norms, 1, solve).value);
+        let skeel =
+            known.unwrap_or_else(|| InverseNorm::estimate(&norms, ESTIMATE_STEPS, solve).value);
         norms.iter_mut().for_each(|norm| *norm = norm.recip().min(f64::MAX));
         Self { inverse_norms: norms, skeel }
     }

@@ -19,6 +19,9 @@ pub(super) const MAX_BACKWARD_ERROR: f64 = 1e-14;
 /// An unknown may be rounding noise if a correction has changed it by more than this fraction.
 const NOISE_FRACTION: f64 = 1e-6;
 
+/// A row passes easily if its error is at most this fraction of its limit.
+const EASY_PASS_FRACTION: f64 = 0.5;
+
 /// Halving an error of 1 this many times reaches the limit.
 const MAX_REFINEMENTS: u32 = 47;
 
@@ -255,7 +258,7 @@ impl<const K: usize> Refiner<'_, K> {
     fn find_significant_residuals(&mut self, allowances: &[f64], residuals: &mut [[f64; K]]) {
         let Block { matrix, orientation, b } = self.block;
         matrix.for_each_residual(orientation, b, self.x, self.scratch, |row| {
-            let limit = 0.5 * MAX_BACKWARD_ERROR * allowances[row.row];
+            let limit = EASY_PASS_FRACTION * MAX_BACKWARD_ERROR * allowances[row.row];
             residuals[row.row] = array!(lane < K => {
                 let is_significant = row.residual[lane].abs() > limit * row.size[lane];
                 if is_significant { row.residual[lane] } else { 0.0 }

@@ -245,7 +245,8 @@ impl Factored {
 
     pub fn check_lengths(&self, b_len: usize, x_len: usize) -> Result<(), Error> {
         let matrix = self.view();
-        let [b_len, x_len] = [b_len, x_len].map(|len| len / matrix.field().parts());
+        let b_len = b_len / matrix.field().parts();
+        let x_len = x_len / matrix.field().parts();
         let expected = match b_len.is_multiple_of(matrix.order()) {
             true if b_len == x_len => return Ok(()),
             true => format!("{x_len} values (`b` and `x` must have the same length)"),
@@ -316,8 +317,10 @@ impl Columns<'_> {
         // One unknown of a full block fills a cache line.
         let block_len = BLOCK_WIDTH / matrix.field().parts() * n;
         for (columns, x) in b.chunks(block_len).zip(x.chunks_mut(block_len)) {
+            if self.cancel.is_cancelled() {
+                return Err(Diagnosis::Cancelled.into());
+            }
             match columns.len() / n {
-                _ if self.cancel.is_cancelled() => return Err(Diagnosis::Cancelled.into()),
                 1 => self.solve_block::<1>(matrix, columns, x, &mut worst)?,
                 2 => self.solve_block::<2>(matrix, columns, x, &mut worst)?,
                 3 | 4 => self.solve_block::<4>(matrix, columns, x, &mut worst)?,

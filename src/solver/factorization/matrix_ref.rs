@@ -115,7 +115,7 @@ impl<'a, T: Scalar> MatrixRef<'a, T> {
         inner: &'a [impl SparseIndex],
         values: &'a [T],
     ) -> Self {
-        let [outer_field, inner_field] = format.fields();
+        let (outer_field, inner_field) = format.fields();
         let input = narrow(outer_field, outer).and_then(|outer| {
             let structure = Structure { shape, format, outer, inner: narrow(inner_field, inner)? };
             Ok(Input { structure, values: parts(values).into(), field: field::<T>() })
@@ -172,24 +172,26 @@ impl<'a, T: Scalar> MatrixRef<'a, T> {
 
 impl Format {
     /// Returns the names of the two index arrays.
-    fn fields(self) -> [SystemField; 2] {
+    fn fields(self) -> (SystemField, SystemField) {
         match self {
-            Self::Csr => [SystemField::RowPointers, SystemField::ColIndices],
-            Self::Csc => [SystemField::ColPointers, SystemField::RowIndices],
-            Self::Coo => [SystemField::RowIndices, SystemField::ColIndices],
+            Self::Csr => (SystemField::RowPointers, SystemField::ColIndices),
+            Self::Csc => (SystemField::ColPointers, SystemField::RowIndices),
+            Self::Coo => (SystemField::RowIndices, SystemField::ColIndices),
         }
     }
 }
 
 impl Structure<'_> {
     pub fn to_static(&self) -> Structure<'static> {
-        let [outer, inner] = [&self.outer, &self.inner].map(|indices| indices.to_vec().into());
+        let outer = self.outer.to_vec().into();
+        let inner = self.inner.to_vec().into();
         Structure { shape: self.shape, format: self.format, outer, inner }
     }
 
     /// Copies the indices into arrays that can be assembled.
     pub fn with_values(&self, values: Vec<f64>) -> MatrixArrays {
-        let [outer, inner] = [&self.outer, &self.inner].map(|indices| indices.to_vec());
+        let outer = self.outer.to_vec();
+        let inner = self.inner.to_vec();
         match self.format {
             Format::Csr => {
                 MatrixArrays::CompressedRows { row_pointers: outer, col_indices: inner, values }
@@ -237,21 +239,21 @@ fn narrow<I: SparseIndex>(
 impl From<Matrix> for MatrixRef<'_> {
     fn from(matrix: Matrix) -> Self {
         let (shape, arrays) = matrix.into_parts();
-        let input = arrays.map(|arrays| {
-            let (format, outer, inner, values) = match arrays {
-                MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
-                    (Format::Csr, row_pointers, col_indices, values)
-                }
-                MatrixArrays::CompressedColumns { col_pointers, row_indices, values } => {
-                    (Format::Csc, col_pointers, row_indices, values)
-                }
-                MatrixArrays::Coordinates { row_indices, col_indices, values } => {
-                    (Format::Coo, row_indices, col_indices, values)
-                }
-                MatrixArrays::Dense { .. } => unreachable!("a `Matrix` has no dense constructor"),
-            };
+        let to_input = |format, outer: Vec<u32>, inner: Vec<u32>, values: Vec<f64>| {
             let structure = Structure { shape, format, outer: outer.into(), inner: inner.into() };
             Input { structure, values: values.into(), field: Field::Real }
+        };
+        let input = arrays.map(|arrays| match arrays {
+            MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
+                to_input(Format::Csr, row_pointers, col_indices, values)
+            }
+            MatrixArrays::CompressedColumns { col_pointers, row_indices, values } => {
+                to_input(Format::Csc, col_pointers, row_indices, values)
+            }
+            MatrixArrays::Coordinates { row_indices, col_indices, values } => {
+                to_input(Format::Coo, row_indices, col_indices, values)
+            }
+            MatrixArrays::Dense { .. } => unreachable!("a `Matrix` has no dense constructor"),
         });
         Self { input, scalar: PhantomData }
     }

@@ -45,8 +45,11 @@ pub use matrix_ref::MatrixRef;
 use matrix_ref::parts;
 pub use options::{Refine, SolveOptions, SolveReport};
 pub use scalar::{Scalar, SparseIndex};
-use stored::StoredMatrix;
+use stored::{CsrArrays, StoredMatrix};
 pub use symbolic::SymbolicFactorization;
+
+/// The modulus of a complex error is at most √2 times its larger part, which this rounds up.
+const MODULUS_FACTOR: f64 = 1.5;
 
 static NEVER_CANCELLED: LazyLock<CancelToken> = LazyLock::new(CancelToken::new);
 
@@ -309,10 +312,11 @@ impl<T: Scalar> Factorization<T> {
         let BlockSolution { mut x, residual_norms, mut error_bounds, is_iterative } =
             self.factored.solve_with_bounds(None, b, orientation, cancel)?;
         conjugate_for::<T>(orientation, &mut x);
-        // The modulus of an error is at most √2 times its larger part.
-        for bound in error_bounds.iter_mut().filter(|_| T::IS_COMPLEX) {
-            bound.absolute *= 1.5;
-            bound.relative = bound.relative.map(|relative| 1.5 * relative);
+        if T::IS_COMPLEX {
+            for bound in &mut error_bounds {
+                bound.absolute *= MODULUS_FACTOR;
+                bound.relative = bound.relative.map(|relative| MODULUS_FACTOR * relative);
+            }
         }
         Ok(BlockSolution { x: from_parts(x), residual_norms, error_bounds, is_iterative })
     }
@@ -320,7 +324,7 @@ impl<T: Scalar> Factorization<T> {
     /// Returns a copy of `A` in CSR form, with sorted rows and without duplicates. Its values may
     /// therefore be in another order than [`refactorize`](Self::refactorize) expects.
     pub fn to_matrix(&self) -> CsMatI<T, u32> {
-        let (pointers, indices, values) = self.factored.matrix().to_arrays();
+        let CsrArrays { pointers, indices, values } = self.factored.matrix().to_arrays();
         CsMatI::new((self.order(), self.order()), pointers, indices, from_parts(values))
     }
 

@@ -13,6 +13,9 @@ use crate::sparse::view::{Field, MatrixView};
 /// The real form of a complex matrix has four times its entries, which 32 bits must count.
 const MAX_COMPLEX_ENTRIES: usize = (u32::MAX / 4) as usize;
 
+/// A padded matrix stores at most this many thirds of the entries that the caller has given.
+const MAX_PADDED_THIRDS: usize = 4;
+
 #[derive(Debug, Clone)]
 pub(super) struct StoredMatrix {
     layout: Layout,
@@ -36,6 +39,14 @@ struct Scatter {
     structure: Structure<'static>,
     /// The entry to which each of the caller's values is added.
     entries: Vec<u32>,
+}
+
+/// The arrays of a real or complex matrix in CSR form.
+pub(super) struct CsrArrays {
+    pub pointers: Vec<u32>,
+    pub indices: Vec<u32>,
+    /// The parts of each value.
+    pub values: Vec<f64>,
 }
 
 impl StoredMatrix {
@@ -126,7 +137,8 @@ impl StoredMatrix {
             return true;
         }
         let own = self.layout.pattern.lists();
-        let max_len = (earlier.nonzeros() + max_new).min(self.layout.given_entries * 4 / 3);
+        let max_len =
+            (earlier.nonzeros() + max_new).min(self.layout.given_entries * MAX_PADDED_THIRDS / 3);
         let Some(union) = Union::new(own, earlier.pattern.lists(), max_len) else { return false };
         let parts = self.layout.field.parts();
         let mut values = vec![0.0; parts * union.indices.len()];
@@ -154,9 +166,8 @@ impl StoredMatrix {
         true
     }
 
-    /// Returns the matrix without its padding, as the row pointers, the columns and the parts of the
-    /// values.
-    pub fn to_arrays(&self) -> (Vec<u32>, Vec<u32>, Vec<f64>) {
+    /// Returns the matrix without its padding.
+    pub fn to_arrays(&self) -> CsrArrays {
         let lists = self.layout.pattern.lists();
         let parts = self.layout.field.parts();
         let mut is_given = vec![self.layout.scatter.is_none(); lists.indices.len()];
@@ -173,7 +184,7 @@ impl StoredMatrix {
             }
             pointers.push(indices.len() as u32);
         }
-        (pointers, indices, values)
+        CsrArrays { pointers, indices, values }
     }
 
     pub fn memory_bytes(&self) -> u64 {
