@@ -52,17 +52,16 @@ struct Coefficients {
 
 impl Bicgstab {
     pub fn new(order: usize, preconditioner: &Preconditioner) -> Self {
-        let [shadow, p, v, t] = [order; 4].map(huge_pages::zeros);
         let is_plain = matches!(preconditioner, Preconditioner::Identity);
-        let [p_hat, s_hat] = [if is_plain { 0 } else { order }; 2].map(huge_pages::zeros);
+        let preconditioned_len = if is_plain { 0 } else { order };
         Self {
-            shadow,
+            shadow: huge_pages::zeros(order),
             shadow_norm: 0.0,
-            p,
-            v,
-            t,
-            p_hat,
-            s_hat,
+            p: huge_pages::zeros(order),
+            v: huge_pages::zeros(order),
+            t: huge_pages::zeros(order),
+            p_hat: huge_pages::zeros(preconditioned_len),
+            s_hat: huge_pages::zeros(preconditioned_len),
             previous: None,
             just_restarted: true,
         }
@@ -138,7 +137,8 @@ impl Bicgstab {
             && rho.abs() > MIN_SHADOW_COSINE * self.shadow_norm * iterate.norm
         {
             let beta = (rho / previous.rho) * (previous.alpha / previous.omega);
-            let (omega, v) = (previous.omega, &self.v);
+            let omega = previous.omega;
+            let v = &self.v;
             let next = |p: f64, i: usize| r[i] + beta * (p - omega * v[i]);
             match preconditioner {
                 Preconditioner::Jacobi(inverse) => {
@@ -183,11 +183,13 @@ impl Bicgstab {
     ) -> [f64; 2] {
         let is_unpreconditioned = matches!(preconditioner, Preconditioner::Identity);
         let p_hat = if is_unpreconditioned { &self.p } else { &self.p_hat };
-        let (s_hat, t, shadow) = (&self.s_hat, &self.t, &self.shadow);
+        let Self { s_hat, t, shadow, .. } = self;
         let entries = 3 * self.p.len();
         kernel::fold_chunks_pair(&mut iterate.x, &mut iterate.r, entries, |start, x, r| {
             let range = start..start + x.len();
-            let (p, t, shadow) = (&p_hat[range.clone()], &t[range.clone()], &shadow[range.clone()]);
+            let p = &p_hat[range.clone()];
+            let t = &t[range.clone()];
+            let shadow = &shadow[range.clone()];
             if is_unpreconditioned {
                 for i in 0..x.len() {
                     x[i] += alpha * p[i] + omega * r[i];
@@ -266,7 +268,8 @@ fn half_step(alpha: f64, v: &[f64], inverse: &[f64], r: &mut [f64], s_hat: &mut 
     let entries = 4 * r.len();
     let [square] = kernel::fold_chunks_pair(r, s_hat, entries, |start, r, s_hat| {
         let range = start..start + r.len();
-        let (v, inverse) = (&v[range.clone()], &inverse[range]);
+        let v = &v[range.clone()];
+        let inverse = &inverse[range];
         for i in 0..r.len() {
             r[i] -= alpha * v[i];
             s_hat[i] = inverse[i] * r[i];

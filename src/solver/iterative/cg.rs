@@ -45,7 +45,9 @@ impl Cg {
     pub fn new(order: usize, preconditioner: &Preconditioner) -> Self {
         let stores_z =
             matches!(preconditioner, Preconditioner::Incomplete(_) | Preconditioner::Multigrid(_));
-        let [p, q, z] = [order, order, if stores_z { order } else { 0 }].map(huge_pages::zeros);
+        let p = huge_pages::zeros(order);
+        let q = huge_pages::zeros(order);
+        let z = huge_pages::zeros(if stores_z { order } else { 0 });
         Self { p, q, z, rho: None, curvature: 0.0, rho_next: None }
     }
 
@@ -57,7 +59,8 @@ impl Cg {
     ) -> Result<(), Halt> {
         let rho = self.next_direction(preconditioner, iterate);
         let curvature = problem.product_dot(&self.p, &self.p, &mut self.q);
-        let (method, iteration) = (MethodName::Cg, problem.iteration);
+        let method = MethodName::Cg;
+        let iteration = problem.iteration;
         if curvature <= 0.0 {
             let evidence = format!("pᵀ A p = {:.4}", Decimal(curvature));
             return Err(Halt::Failed(StopReason::Indefinite { method, iteration, evidence }));
@@ -67,7 +70,8 @@ impl Cg {
             return Err(Halt::breakdown(method, problem, "r · M⁻¹ r"));
         }
         self.update(alpha, preconditioner, iterate);
-        (self.rho, self.curvature) = (Some(rho), curvature);
+        self.rho = Some(rho);
+        self.curvature = curvature;
         Ok(())
     }
 

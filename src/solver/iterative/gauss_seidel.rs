@@ -49,7 +49,8 @@ impl GaussSeidel {
             self.is_ahead = true;
         }
         for (state, x) in self.states.iter_mut().zip(&mut iterate.x) {
-            *x = state.0[0];
+            let Pair([ahead, _]) = *state;
+            *x = ahead;
             state.write([*x; 2]);
         }
         let square = self.sweep_ahead(problem, &mut iterate.r);
@@ -185,7 +186,8 @@ mod tests {
                 !iterate.x.iter().zip(&expected).any(differs),
                 "{sweep:?} {weight}, step {step}"
             );
-            let (reported, r) = (iterate.norm, iterate.r.clone());
+            let reported = iterate.norm;
+            let r = iterate.r.clone();
             iterate.measure(&problem);
             assert_eq!((reported, &r), (iterate.norm, &iterate.r), "{sweep:?}, step {step}");
         }

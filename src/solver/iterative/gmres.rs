@@ -12,6 +12,10 @@ use crate::types::outcome::{StopReason, Work};
 /// Source: Daniel, Gragg, Kaufman and Stewart, *Math. Comp.* 30 (1976) 772.
 const REORTHOGONALIZATION_THRESHOLD: f64 = 0.1;
 
+/// A new basis vector is only rounding error if Gram-Schmidt leaves at most this fraction of its
+/// norm.
+const NEGLIGIBLE_REMAINDER: f64 = 4.0 * f64::EPSILON;
+
 /// Fewest iterations between GMRES restarts to which the restart length may be shortened to fit the
 /// memory limit.
 const MIN_CYCLE_LEN: u64 = 5;
@@ -64,16 +68,16 @@ impl Gmres {
         used_bytes: u64,
         problem: &Problem,
     ) -> Result<Self, StopReason> {
-        let (vector_bytes, limit_bytes) = (8 * problem.order() as u64, problem.max_memory_bytes);
+        let vector_bytes = 8 * problem.order() as u64;
+        let limit_bytes = problem.max_memory_bytes;
         // `steps + 1` basis vectors, plus the corrections.
-        let (per_step, extra) = if is_flexible { (2, 1) } else { (1, 2) };
+        let per_step = if is_flexible { 2 } else { 1 };
+        let extra = if is_flexible { 1 } else { 2 };
         let bytes = |steps: u64| vector_bytes.saturating_mul(per_step * steps + extra);
         let requested = restart.min(problem.order()) as u64;
         let free_vectors = limit_bytes.saturating_sub(used_bytes) / vector_bytes;
-        let (steps, min_steps) = (
-            requested.min(free_vectors.saturating_sub(extra) / per_step),
-            requested.min(MIN_CYCLE_LEN),
-        );
+        let steps = requested.min(free_vectors.saturating_sub(extra) / per_step);
+        let min_steps = requested.min(MIN_CYCLE_LEN);
         if steps < min_steps {
             let needed_bytes = used_bytes.saturating_add(bytes(min_steps));
             return Err(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes });
@@ -122,13 +126,13 @@ impl Gmres {
         let w = &mut next[0];
         problem.product(correction, w);
         let mut projections = vec![0.0; column + 1];
-        let [before, mut after] = orthogonalize(previous, w, &mut projections);
+        let Norms { before, mut after } = orthogonalize(previous, w, &mut projections);
         if after < REORTHOGONALIZATION_THRESHOLD * before {
-            [_, after] = orthogonalize(previous, w, &mut projections);
+            after = orthogonalize(previous, w, &mut projections).after;
         }
         // If `w` lies in the span of the basis, its remainder is rounding error, not a new
         // direction.
-        if after <= 4.0 * f64::EPSILON * before {
+        if after <= NEGLIGIBLE_REMAINDER * before {
             after = 0.0;
         } else {
             normalize(w, after);
@@ -155,7 +159,8 @@ impl Gmres {
     /// Appends a Hessenberg column to the QR factorization, using Givens rotations.
     fn apply_givens(&mut self, mut column: Vec<f64>, subdiagonal: f64, scale: f64) {
         for (k, &(cosine, sine)) in self.rotations.iter().enumerate() {
-            let (upper, lower) = (column[k], column[k + 1]);
+            let upper = column[k];
+            let lower = column[k + 1];
             column[k] = cosine * upper + sine * lower;
             column[k + 1] = cosine * lower - sine * upper;
         }
@@ -258,14 +263,20 @@ impl Gmres {
     }
 }
 
+/// The 2-norm of a vector before and after its orthogonalization.
+struct Norms {
+    before: f64,
+    after: f64,
+}
+
 /// Orthogonalizes `w` against `basis` by classical Gram-Schmidt, and adds the coefficients to
 /// `projections`. Returns `‖w‖₂` before and after. Reads the basis twice, four vectors at a time.
-fn orthogonalize(basis: &[Vec<f64>], w: &mut [f64], projections: &mut [f64]) -> [f64; 2] {
+fn orthogonalize(basis: &[Vec<f64>], w: &mut [f64], projections: &mut [f64]) -> Norms {
     let (dots, square) = kernel::dots_and_square(basis, w);
     let before = kernel::norm_from_square(square, w);
     let square = kernel::subtract_combination(w, basis, &dots);
     projections.iter_mut().zip(&dots).for_each(|(sum, dot)| *sum += dot);
-    [before, kernel::norm_from_square(square, w)]
+    Norms { before, after: kernel::norm_from_square(square, w) }
 }
 
 /// Divides `v` by `length`, multiplying by the reciprocal if that is a normal number.
@@ -294,9 +305,9 @@ mod tests {
         let norm = kernel::norm2(&r);
         let mut iterate = Iterate { x: vec![0.0; r.len()], r, norm, is_true_residual: true };
         let mut gmres = Gmres::new(steps + 1, false, 0, &problem).unwrap();
-        (0..steps).for_each(|_| {
-            gmres.step(&mut Preconditioner::Identity, &problem, &mut iterate).unwrap()
-        });
+        for _ in 0..steps {
+            gmres.step(&mut Preconditioner::Identity, &problem, &mut iterate).unwrap();
+        }
         let basis = &gmres.basis[..=steps];
         let mut largest = 0.0_f64;
         for (k, v) in basis.iter().enumerate() {

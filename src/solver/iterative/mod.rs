@@ -27,6 +27,22 @@ use rate::ConvergenceRate;
 pub(crate) use run::{Run, RunTarget};
 pub(crate) use single::{EntryEdit, SinglePrecision};
 
+/// Number of iterations over which the progress of Jacobi, Gauss-Seidel and the single-precision
+/// methods is checked for stagnation.
+const STATIONARY_STALL_WINDOW: u64 = 200;
+
+/// Fewest iterations over which the progress of CG is checked for stagnation.
+const MIN_CG_STALL_WINDOW: u64 = 100;
+
+/// Most iterations over which the progress of CG is checked for stagnation.
+const MAX_CG_STALL_WINDOW: u64 = 2_000;
+
+/// Number of iterations over which the progress of BiCGStab is checked for stagnation.
+const BICGSTAB_STALL_WINDOW: u64 = 300;
+
+/// Number of iterations by which the stagnation window of GMRES exceeds two restart cycles.
+const GMRES_STALL_MARGIN: u64 = 50;
+
 /// Everything but the matrix that determines a [`Method`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MethodSpec {
@@ -81,11 +97,11 @@ impl Method {
         let MethodSpec { name, preconditioner: mut wanted, damping, sweep, restart, .. } = spec;
         let rate = ConvergenceRate::with_budget(spec.max_flops);
         if spec.is_single {
-            let method = SinglePrecision::new(name, problem);
-            let kind =
-                Kind::Single(method.map_err(|it| Halt::TooExpensive(it.to_string()))?.into());
-            let (description, work) =
-                ("sorted copy of the rows".to_owned(), spec.build_cost(problem).0);
+            let method = SinglePrecision::new(name, problem)
+                .map_err(|error| Halt::TooExpensive(error.to_string()))?;
+            let kind = Kind::Single(Box::new(method));
+            let description = "sorted copy of the rows".to_owned();
+            let (work, _) = spec.build_cost(problem);
             let method = Self { kind, preconditioner: Preconditioner::Identity, rate };
             return Ok((method, Preparation { description, work }));
         }
@@ -104,8 +120,8 @@ impl Method {
         } else if name == MethodName::Jacobi {
             wanted.name = PreconditionerName::Jacobi;
         }
-        let (preconditioner, mut preparation) =
-            Preconditioner::build(wanted, name, problem).map_err(|it| it.map(Halt::Failed))?;
+        let (preconditioner, mut preparation) = Preconditioner::build(wanted, name, problem)
+            .map_err(|reason| reason.map(Halt::Failed))?;
         let kind = match name {
             MethodName::Jacobi => Kind::Jacobi { damping },
             MethodName::GaussSeidel => {
@@ -119,7 +135,8 @@ impl Method {
             MethodName::Bicgstab => Kind::Bicgstab(Bicgstab::new(order, &preconditioner)),
             MethodName::Gmres => {
                 let gmres = gmres(preconditioner.memory_bytes())?;
-                let (requested, steps) = (restart.min(order) as u64, gmres.restart_len());
+                let requested = restart.min(order) as u64;
+                let steps = gmres.restart_len();
                 if steps < requested {
                     preparation.description += &format!(
                         "; restart shortened from {requested} to {steps} to fit max_memory_bytes"
@@ -257,13 +274,13 @@ impl Method {
     /// for stagnation.
     fn stall_window(&self, order: usize) -> u64 {
         match &self.kind {
-            Kind::Jacobi { .. } | Kind::GaussSeidel(_) | Kind::Single(_) => 200,
+            Kind::Jacobi { .. } | Kind::GaussSeidel(_) | Kind::Single(_) => STATIONARY_STALL_WINDOW,
             // The residual norm of CG can oscillate for about √κ iterations before it decreases.
-            Kind::Cg(_) => (order as u64).clamp(100, 2_000),
-            Kind::Bicgstab(_) => 300,
+            Kind::Cg(_) => (order as u64).clamp(MIN_CG_STALL_WINDOW, MAX_CG_STALL_WINDOW),
+            Kind::Bicgstab(_) => BICGSTAB_STALL_WINDOW,
             // A cycle may make no progress before its last step, so the window covers two full
             // cycles.
-            Kind::Gmres(method) => 2 * method.restart_len() + 50,
+            Kind::Gmres(method) => 2 * method.restart_len() + GMRES_STALL_MARGIN,
         }
     }
 }

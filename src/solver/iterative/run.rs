@@ -18,6 +18,13 @@ const MEASURE_INTERVAL: u64 = 50;
 /// The largest reduction of the norm that one run attempts.
 const MAX_REDUCTION: f64 = 1e-14;
 
+/// A run has reached its rounding floor once the true residual norm exceeds this multiple of the
+/// tracked one.
+const MAX_TRUE_TO_TRACKED_RATIO: f64 = 2.0;
+
+/// A correction is discarded unless all its entries are below this magnitude.
+const MAX_CORRECTION: f64 = f64::MAX / 4.0;
+
 /// What a run has to reach, in the caller's scale.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RunTarget {
@@ -26,6 +33,13 @@ pub(crate) struct RunTarget {
     pub max: f64,
     /// Whether the method is known to converge, so that slow progress does not end the run.
     pub is_guaranteed: bool,
+}
+
+/// A correction `d` with the norm of its residual, both in the scale of the run.
+#[derive(Debug)]
+struct Correction {
+    d: Vec<f64>,
+    norm: f64,
 }
 
 #[derive(Debug)]
@@ -41,8 +55,8 @@ pub(crate) struct Run {
     history: ResidualGap,
     /// The iterate with the smallest true residual, and the first one that got halfway to the
     /// target on a logarithmic scale, each with its norm.
-    best: Option<(Vec<f64>, f64)>,
-    checkpoint: Option<(Vec<f64>, f64)>,
+    best: Option<Correction>,
+    checkpoint: Option<Correction>,
     /// The largest relative gap between the tracked and the true norm that rounding cannot explain.
     pub gap: f64,
     /// Set once the run has ended. A run that reaches its rounding floor ends without an error.
@@ -66,8 +80,9 @@ impl Run {
             scaled.extend(r.iter().map(|r| r * scale.recip()));
             scaled
         };
-        let (x, norm, floor) =
-            (huge_pages::zeros(r.len()), start_norm / scale, MAX_REDUCTION * start_norm);
+        let x = huge_pages::zeros(r.len());
+        let norm = start_norm / scale;
+        let floor = MAX_REDUCTION * start_norm;
         Self {
             b: scaled(),
             scale,
@@ -108,7 +123,8 @@ impl Run {
     ) -> Option<Progress> {
         let threshold = self.target.norm.min(self.target.max);
         let problem = Problem { b: &self.b, threshold: threshold / self.scale, ..problem };
-        let (iterate, previous) = (&mut self.iterate, self.history.iterations);
+        let iterate = &mut self.iterate;
+        let previous = self.history.iterations;
         let previous_norm = (!iterate.is_true_residual).then_some(iterate.norm);
         let mut work = match method.step(&problem, iterate) {
             Ok(work) => work,
@@ -135,20 +151,21 @@ impl Run {
                 self.gap = self.gap.max(self.history.excess(norms, scale, limit) / scale);
             }
             self.history = ResidualGap { peak_norm: iterate.norm, iterations: 0 };
-            if self.best.as_ref().is_none_or(|best| iterate.norm < best.1) {
-                self.best = Some((iterate.x.clone(), iterate.norm));
+            if self.best.as_ref().is_none_or(|best| iterate.norm < best.norm) {
+                self.best = Some(Correction { d: iterate.x.clone(), norm: iterate.norm });
             }
         }
         let norm = self.scale * iterate.norm;
         let is_halfway = (norm / self.start_norm).powi(2) <= threshold / self.start_norm;
         if wants_gain && is_halfway && norm > threshold && self.checkpoint.is_none() {
-            let x = method.form_solution(iterate);
-            self.checkpoint = Some((x.unwrap_or_else(|| iterate.x.clone()), iterate.norm));
+            let d = method.form_solution(iterate).unwrap_or_else(|| iterate.x.clone());
+            self.checkpoint = Some(Correction { d, norm: iterate.norm });
         }
         let is_peak_small = || self.scale * method.peak(iterate) <= self.target.max;
         let is_reached = norm <= self.target.norm && (norm <= self.target.max || is_peak_small());
         // The true residual no longer follows the recurrence.
-        let is_at_floor = tracked.is_some_and(|tracked| iterate.norm > 2.0 * tracked);
+        let is_at_floor =
+            tracked.is_some_and(|tracked| iterate.norm > MAX_TRUE_TO_TRACKED_RATIO * tracked);
         let iteration = problem.iteration + 1;
         let context = IterationContext { iteration, iterations_left, threshold };
         let stall = self.stall_detector.observe(norm, context).filter(|_| {
@@ -179,16 +196,17 @@ impl Run {
     /// the residual that it removed.
     pub fn finish(self, method: &mut Method, x: &mut [f64]) -> f64 {
         let formed = method.form_solution(&self.iterate);
-        let last = (formed.unwrap_or(self.iterate.x), self.iterate.norm);
-        let is_useful = |(d, norm): &(Vec<f64>, f64)| {
-            self.scale * norm <= self.start_norm && self.scale * kernel::max_abs(d) < f64::MAX / 4.0
+        let last = Correction { d: formed.unwrap_or(self.iterate.x), norm: self.iterate.norm };
+        let is_useful = |Correction { d, norm }: &Correction| {
+            self.scale * norm <= self.start_norm && self.scale * kernel::max_abs(d) < MAX_CORRECTION
         };
         let candidates = [Some(last), self.best].into_iter().flatten().filter(is_useful);
-        let Some((d, norm)) = candidates.min_by(|a, b| a.1.total_cmp(&b.1)) else { return 0.0 };
+        let best = candidates.min_by(|a, b| a.norm.total_cmp(&b.norm));
+        let Some(Correction { d, norm }) = best else { return 0.0 };
         kernel::add_scaled(x, self.scale, &d);
-        let since_checkpoint = self.checkpoint.map_or(0.0, |(mut earlier, earlier_norm)| {
-            kernel::add_scaled(&mut earlier, -1.0, &d);
-            kernel::max_abs(&earlier) / (earlier_norm + norm)
+        let since_checkpoint = self.checkpoint.map_or(0.0, |mut earlier| {
+            kernel::add_scaled(&mut earlier.d, -1.0, &d);
+            kernel::max_abs(&earlier.d) / (earlier.norm + norm)
         });
         since_checkpoint.max(kernel::max_abs(&d) / (self.start_norm / self.scale + norm))
     }

@@ -16,6 +16,9 @@ const MAX_TOTAL_GROWTH: f64 = 1e12;
 /// norm is recovering from a peak.
 const MIN_REDUCTION_PERCENT: u32 = 1;
 
+/// A residual norm is falling back from a peak if it ends a window below this fraction of the peak.
+const DESCENT_FRACTION: f64 = 0.5;
+
 /// Maximum number of consecutive windows of iterations in which a residual norm that is merely
 /// falling back from a peak counts as progress rather than stagnation.
 const MAX_DESCENTS: u32 = 3;
@@ -107,7 +110,7 @@ impl StallDetector {
         if !stalled {
             self.descents = 0;
         }
-        if stalled && norm < 0.5 * peak && self.descents < MAX_DESCENTS {
+        if stalled && norm < DESCENT_FRACTION * peak && self.descents < MAX_DESCENTS {
             self.descents += 1;
             return None;
         }
@@ -187,7 +190,8 @@ mod tests {
     fn repeated_transient_growth_with_progress_is_tolerated() {
         // Alternates a window of progress with one that rises and falls again without a new best.
         let norm = |k: u32| {
-            let (cycle, offset) = (k / 100, k % 100);
+            let cycle = k / 100;
+            let offset = k % 100;
             let best = 0.5_f64.powi(cycle as i32 + 1);
             match offset {
                 0..50 => best,

@@ -143,7 +143,8 @@ impl IncompleteFactor {
     /// Returns symmetric Gauss-Seidel, which is ILU(0) without the elimination. The diagonal must
     /// have no zeros.
     pub(super) fn ssor(rows: Rows) -> Self {
-        let (mut factor, mut row_values) = (Self::with_capacity_for(rows), vec![0.0; rows.count()]);
+        let mut factor = Self::with_capacity_for(rows);
+        let mut row_values = vec![0.0; rows.count()];
         for i in 0..rows.count() {
             for (col, value) in rows.entries(i).map(|(col, value)| (col as usize, value)) {
                 row_values[col] = value * factor.inverse_pivots.get(col).unwrap_or(&1.0);
@@ -188,7 +189,8 @@ impl IncompleteFactor {
             }
         };
         let (lower, upper) = triangle_entries(rows);
-        let (lower, upper) = (triangle(lower + MASKED_ENTRIES), triangle(upper + MASKED_ENTRIES));
+        let lower = triangle(lower + MASKED_ENTRIES);
+        let upper = triangle(upper + MASKED_ENTRIES);
         Self { lower, upper, inverse_pivots: Vec::with_capacity(n) }
     }
 
@@ -293,8 +295,8 @@ impl IncompleteFactor {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        let triangle = |t: &Triangle| {
-            4 * t.pointers.capacity() + 4 * t.cols.capacity() + 8 * t.values.capacity()
+        let triangle = |Triangle { pointers, cols, values }: &Triangle| {
+            4 * pointers.capacity() + 4 * cols.capacity() + 8 * values.capacity()
         };
         (triangle(&self.lower) + triangle(&self.upper) + 8 * self.inverse_pivots.capacity()) as u64
     }
@@ -413,7 +415,8 @@ mod tests {
         let b: Vec<f64> = (0..n).map(|i| 1.0 + i as f64).collect();
         let system = LinearSystem::assemble(n, n, MatrixArrays::Dense { values }, b).unwrap();
         let factor = IncompleteFactor::compute(system.rows(), 0.0, PivotRule::NonZero).unwrap();
-        let (mut x, mut r) = (vec![f64::NAN; n], vec![0.0; n]);
+        let mut x = vec![f64::NAN; n];
+        let mut r = vec![0.0; n];
         factor.solve(system.b(), &mut x);
         system.rows().residual(&x, system.b(), &mut r);
         assert!(norm2(&r) <= 1e-13 * norm2(system.b()), "n = {n}: {:e}", norm2(&r));

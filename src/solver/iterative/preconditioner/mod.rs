@@ -16,6 +16,9 @@ use crate::types::outcome::{Preparation, StopReason, Work};
 pub(crate) use ilu::IncompleteFactor;
 pub(crate) use jacobi::refresh_diagonal;
 
+/// Predicted cost of the SSOR setup, in products with `A`.
+const SSOR_SETUP_PRODUCTS: u64 = 2;
+
 /// Which kind of preconditioner to build (none, Jacobi, SSOR, ILU or multigrid), and whether it may
 /// assume that `A` is symmetric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,7 +184,7 @@ impl PreconditionerSpec {
         match self.name {
             PreconditionerName::None => Work::default(),
             PreconditionerName::Jacobi => problem.vector_work(1),
-            PreconditionerName::Ssor => problem.product_work() * 2,
+            PreconditionerName::Ssor => problem.product_work() * SSOR_SETUP_PRODUCTS,
             PreconditionerName::Ilu => ilu::build_work(problem.rows),
             PreconditionerName::Amg => Hierarchy::build_work(problem.rows.values().len() as u64),
         }

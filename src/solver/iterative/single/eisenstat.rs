@@ -9,7 +9,7 @@
 //! (1987); for the replaced residual, van der Vorst and Ye, SIAM J. Sci. Comput. 22 (2000).
 
 use super::matrix::{GROUP_KEYS, LANES, Layout, SlicedMatrix};
-use super::{EntryEdit, Estimate, SetupError, total};
+use super::{EntryEdit, Estimate, SetupError, Squares, total};
 use crate::sparse::csr::Rows;
 use crate::sparse::floating;
 use crate::sparse::iterate::Problem;
@@ -17,6 +17,19 @@ use crate::sparse::kernel::simd::{Lanes, Simd};
 
 const LOWER: usize = 0;
 const UPPER: usize = 1;
+
+/// Number of classes by which the lengths of a row in each triangle are sorted.
+const LENGTH_CLASSES: u32 = 32;
+
+/// Short rows are classified by their length, and long ones by this offset plus its logarithm.
+const LOG_CLASS_OFFSET: u32 = 16;
+
+/// Number of vectors for which the setup requires memory.
+const RESERVED_VECTORS: usize = 8;
+
+/// A new cycle discards the search direction if `rᵀ D r` exceeds this multiple of the value that
+/// the recurrence gave.
+const MAX_DRIFT: f64 = 2.0;
 
 #[derive(Debug)]
 pub(super) struct Eisenstat {
@@ -26,12 +39,36 @@ pub(super) struct Eisenstat {
     components: Vec<Component>,
     /// Whether `A` has changed since the vectors of the components were computed.
     is_edited: bool,
-    /// The transformed residual `r` and search direction `p`; `t = (D + U)⁻¹ p`; `q`, for which
-    /// `t + q` is the transformed product; and the solution `d`.
-    vectors: [Vec<Lanes>; 5],
+    vectors: Vectors,
     /// `rᵀ D r`, and the same for the previous iteration with its coarse part.
     square: f64,
     rho: f64,
+}
+
+#[derive(Debug)]
+struct Vectors {
+    /// The transformed residual.
+    r: Vec<Lanes>,
+    /// The transformed search direction.
+    p: Vec<Lanes>,
+    /// `(D + U)⁻¹ p`.
+    t: Vec<Lanes>,
+    /// The vector for which `t + q` is the transformed product.
+    q: Vec<Lanes>,
+    /// The solution.
+    d: Vec<Lanes>,
+}
+
+impl Vectors {
+    fn zeros(layout: &Layout) -> Self {
+        Self {
+            r: layout.zeros(),
+            p: layout.zeros(),
+            t: layout.zeros(),
+            q: layout.zeros(),
+            d: layout.zeros(),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -46,33 +83,49 @@ struct Component {
 
 impl Eisenstat {
     pub fn new(problem: &Problem) -> Result<Self, SetupError> {
-        let (rows, n) = (problem.rows, problem.order());
-        let (colors, mut lengths, mut sums) = (greedy_colors(rows), vec![[0; 2]; n], vec![0.0; n]);
+        let rows = problem.rows;
+        let n = problem.order();
+        let colors = greedy_colors(rows);
+        let mut lengths = vec![[0; 2]; n];
+        let mut sums = vec![0.0; n];
         let mut is_proper = true;
         rows.for_each_row(0..n, |row, cols, values| {
-            let (own, mut lower, mut upper) = (colors[row], 0, 0);
+            let own = colors[row];
+            let mut lower = 0;
+            let mut upper = 0;
             for color in cols.iter().map(|&col| colors[col as usize]) {
-                (lower, upper) = (lower + u32::from(color < own), upper + u32::from(color > own));
+                lower += u32::from(color < own);
+                upper += u32::from(color > own);
             }
             is_proper &= (lower + upper + 1) as usize == cols.len();
-            (lengths[row], sums[row]) = ([lower, upper], values.iter().sum());
+            lengths[row] = [lower, upper];
+            sums[row] = values.iter().sum();
         });
         if !is_proper {
             return Err(SetupError::Pattern);
         }
-        let class = |length: u32| length.min(16 + (length | 1).ilog2()).min(31);
+        let class = |length: u32| {
+            length.min(LOG_CLASS_OFFSET + (length | 1).ilog2()).min(LENGTH_CLASSES - 1)
+        };
         let keys = colors.iter().zip(&lengths);
-        let keys = keys.map(|(color, it)| color * GROUP_KEYS + 32 * class(it[0]) + class(it[1]));
+        let keys = keys.map(|(color, &[lower, upper])| {
+            color * GROUP_KEYS + LENGTH_CLASSES * class(lower) + class(upper)
+        });
         let layout = Layout::new(keys.collect(), |_| ());
-        let matrix = SlicedMatrix::new(problem, layout, |row| lengths[row], 8)?;
-        let (mut labels, mut components) = (floating::component_roots(rows), vec![]);
+        let matrix = SlicedMatrix::new(problem, layout, |row| lengths[row], RESERVED_VECTORS)?;
+        let mut labels = floating::component_roots(rows);
+        let mut components = vec![];
         for row in 0..n {
             let root = labels[row] as usize;
-            labels[row] = if root == row { components.len() as u32 } else { labels[root] };
-            components.extend((root == row).then(Component::default));
+            if root == row {
+                labels[row] = components.len() as u32;
+                components.push(Component::default());
+            } else {
+                labels[row] = labels[root];
+            }
             components[labels[row] as usize].energy += sums[row];
         }
-        let vectors = std::array::from_fn(|_| matrix.layout.zeros());
+        let vectors = Vectors::zeros(&matrix.layout);
         Ok(Self { matrix, labels, components, is_edited: true, vectors, square: 0.0, rho: 0.0 })
     }
 
@@ -89,16 +142,19 @@ impl Eisenstat {
     fn transform_constants(&mut self) {
         let Self { matrix, labels, components, .. } = self;
         let minus_ones = vec![[-1.0; LANES]; matrix.diagonal.len()];
-        components.iter_mut().for_each(|it| it.vector.clear());
+        for component in components.iter_mut() {
+            component.vector.clear();
+        }
         for (block, rows) in matrix.layout.rows.chunks(LANES).enumerate() {
             let own = matrix.diagonal[block];
-            let sums = matrix.subtract_product(Simd::Portable, own, (block, UPPER), &minus_ones);
-            for (lane, &row) in rows.iter().enumerate().filter(|it| *it.1 != u32::MAX) {
+            let sums = matrix.subtract_product(Simd::Portable, own, block, UPPER, &minus_ones);
+            for (lane, &row) in rows.iter().enumerate().filter(|&(_, &row)| row != u32::MAX) {
                 let vector = &mut components[labels[row as usize] as usize].vector;
-                if vector.last().is_none_or(|it| it.0 != block as u32) {
+                if vector.last().is_none_or(|&(last_block, _)| last_block != block as u32) {
                     vector.push((block as u32, [0.0; LANES]));
                 }
-                vector.last_mut().expect("the block is there").1[lane] = sums[lane];
+                let (_, values) = vector.last_mut().expect("the block is there");
+                values[lane] = sums[lane];
             }
         }
     }
@@ -109,36 +165,40 @@ impl Eisenstat {
         if std::mem::take(&mut self.is_edited) {
             self.transform_constants();
         }
-        let (matrix, [r, p, .., d]) = (&self.matrix, self.vectors.each_mut().map(|it| &mut it[..]));
         // An iteration that has overflowed leaves NaN in the padding too.
         if !self.square.is_finite() {
-            (self.vectors, self.square) = (std::array::from_fn(|_| matrix.layout.zeros()), 0.0);
+            self.vectors = Vectors::zeros(&self.matrix.layout);
+            self.square = 0.0;
             return self.load(residual, norm, None);
         }
+        let matrix = &self.matrix;
+        let r = &mut self.vectors.r[..];
         matrix.layout.load(residual, norm, r);
-        d.fill([0.0; LANES]);
+        self.vectors.d.fill([0.0; LANES]);
         let square = Simd::run(
             #[inline(always)]
             move |simd| {
                 let mut square = [0.0; LANES];
                 for (i, diagonal) in matrix.diagonal.iter().enumerate() {
-                    let sum = matrix.subtract_product(simd, r[i], (i, LOWER), r);
+                    let sum = matrix.subtract_product(simd, r[i], i, LOWER, r);
                     r[i] = simd.div8(sum, *diagonal);
                     square = simd.add_product8(square, sum, r[i]);
                 }
                 total(square)
             },
         );
-        let growth =
-            last_norm.map(|it| it / norm).filter(|it| square <= 2.0 * it * it * self.square);
+        let growth = last_norm
+            .map(|last_norm| last_norm / norm)
+            .filter(|growth| square <= MAX_DRIFT * growth * growth * self.square);
         if growth.is_none() {
-            p.fill([0.0; LANES]);
+            self.vectors.p.fill([0.0; LANES]);
         }
-        (self.square, self.rho) = (square, growth.map_or(f64::INFINITY, |it| it * self.rho));
+        self.square = square;
+        self.rho = growth.map_or(f64::INFINITY, |growth| growth * self.rho);
     }
 
     pub fn unload(&self, norm: f64, x: &mut [f64]) {
-        self.matrix.layout.unload(&self.vectors[4], norm, x);
+        self.matrix.layout.unload(&self.vectors.d, norm, x);
     }
 
     pub fn step(&mut self) -> Estimate {
@@ -154,7 +214,9 @@ impl Eisenstat {
 
     #[inline(always)]
     fn next_direction(&mut self, simd: Simd) {
-        let ([r, p, ..], mut rho) = (self.vectors.each_mut().map(|it| &mut it[..]), self.square);
+        let r = &self.vectors.r[..];
+        let p = &mut self.vectors.p[..];
+        let mut rho = self.square;
         for Component { energy, vector, weight } in &mut self.components {
             let mut sum = [0.0; LANES];
             for (block, values) in &*vector {
@@ -164,8 +226,9 @@ impl Eisenstat {
             *weight = if *energy > 0.0 { along * self.matrix.layout.scale / *energy } else { 0.0 };
             rho += *weight * along;
         }
-        let beta = [(rho / std::mem::replace(&mut self.rho, rho)) as f32; LANES];
-        for ((p, r), diagonal) in p.iter_mut().zip(&*r).zip(&self.matrix.diagonal) {
+        let beta = [(rho / self.rho) as f32; LANES];
+        self.rho = rho;
+        for ((p, r), diagonal) in p.iter_mut().zip(r).zip(&self.matrix.diagonal) {
             *p = simd.add_product8(simd.mul8(*diagonal, *r), beta, *p);
         }
         for Component { vector, weight, .. } in &self.components {
@@ -179,15 +242,18 @@ impl Eisenstat {
     /// Computes `t` and `q`, and returns the curvature `pᵀ (t + q)`.
     #[inline(always)]
     fn multiply(&mut self, simd: Simd) -> f64 {
-        let (matrix, [_, p, t, q, _]) =
-            (&self.matrix, self.vectors.each_mut().map(|it| &mut it[..]));
+        let matrix = &self.matrix;
+        let p = &self.vectors.p[..];
+        let t = &mut self.vectors.t[..];
+        let q = &mut self.vectors.q[..];
         let mut curvature = [0.0; LANES];
-        for (i, (diagonal, p)) in matrix.diagonal.iter().zip(&*p).enumerate().rev() {
-            t[i] = simd.div8(matrix.subtract_product(simd, *p, (i, UPPER), t), *diagonal);
+        for (i, (diagonal, p)) in matrix.diagonal.iter().zip(p).enumerate().rev() {
+            t[i] = simd.div8(matrix.subtract_product(simd, *p, i, UPPER, t), *diagonal);
         }
-        for (i, ((diagonal, p), t)) in matrix.diagonal.iter().zip(&*p).zip(&*t).enumerate() {
-            let product = simd.div8(matrix.subtract_product(simd, *p, (i, LOWER), q), *diagonal);
-            (q[i], curvature) = (simd.sub8(product, *t), simd.add_product8(curvature, *p, product));
+        for (i, ((diagonal, p), t)) in matrix.diagonal.iter().zip(p).zip(&*t).enumerate() {
+            let product = simd.div8(matrix.subtract_product(simd, *p, i, LOWER, q), *diagonal);
+            q[i] = simd.sub8(product, *t);
+            curvature = simd.add_product8(curvature, *p, product);
         }
         total(curvature)
     }
@@ -195,14 +261,18 @@ impl Eisenstat {
     #[inline(always)]
     fn advance(&mut self, simd: Simd, alpha: Lanes) -> Estimate {
         let diagonal = &self.matrix.diagonal[..];
-        let [r, _, t, q, d] = self.vectors.each_mut().map(|it| &mut it[..diagonal.len()]);
-        let (mut square, mut squares) = ([0.0; LANES], [[0.0; LANES]; 2]);
+        let r = &mut self.vectors.r[..diagonal.len()];
+        let t = &self.vectors.t[..diagonal.len()];
+        let q = &self.vectors.q[..diagonal.len()];
+        let d = &mut self.vectors.d[..diagonal.len()];
+        let mut square = [0.0; LANES];
+        let mut squares = Squares::default();
         for (i, diagonal) in diagonal.iter().enumerate() {
             d[i] = simd.add_product8(d[i], alpha, t[i]);
             r[i] = simd.sub8(r[i], simd.mul8(alpha, simd.add8(t[i], q[i])));
             let residual = simd.mul8(*diagonal, r[i]);
             square = simd.add_product8(square, residual, r[i]);
-            squares = Estimate::add_squares(simd, squares, residual);
+            squares = squares.including(simd, residual);
         }
         self.square = total(square);
         // The true residual is `(D + L) r`, whose norm is within a few percent of that of `D r`.
@@ -210,7 +280,8 @@ impl Eisenstat {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        let coarse: usize = self.components.iter().map(|it| 40 + 36 * it.vector.capacity()).sum();
+        let coarse: usize =
+            self.components.iter().map(|component| 40 + 36 * component.vector.capacity()).sum();
         self.matrix.memory_bytes() + 6 * 32 * self.matrix.diagonal.len() + coarse
     }
 }
@@ -218,11 +289,14 @@ impl Eisenstat {
 /// Gives each row the first color that none of the earlier rows among its columns has. O(nnz).
 fn greedy_colors(rows: Rows) -> Vec<u32> {
     // Color 0 stands for none. `taken` has the last row for which each color was ruled out.
-    let (mut colors, mut taken) = (vec![0; rows.count()], vec![usize::MAX]);
+    let mut colors = vec![0; rows.count()];
+    let mut taken = vec![usize::MAX];
     for row in 0..rows.count() {
         rows.cols(row).iter().for_each(|&col| taken[colors[col as usize] as usize] = row);
         let color = (1..taken.len()).find(|&color| taken[color] != row).unwrap_or(taken.len());
-        taken.extend((color == taken.len()).then_some(row));
+        if color == taken.len() {
+            taken.push(row);
+        }
         colors[row] = color as u32;
     }
     colors

@@ -24,6 +24,24 @@ const RANGE: f32 = 1e9;
 /// A long row is summed in parts of this many entries. A hub would otherwise lose three digits.
 const PARTIAL_SUM_LEN: usize = 128;
 
+/// Insertions may grow the copy to this multiple of its slices, plus [`SPARE_SLICES`].
+const MAX_GROWTH: usize = 2;
+
+/// Number of slices that insertions may add beyond [`MAX_GROWTH`].
+const SPARE_SLICES: usize = 1024;
+
+/// Number of slices that each moved block is charged in addition to its length.
+const MOVE_PENALTY_SLICES: usize = 32;
+
+/// A moved block gets one free slice, and another for every this many that it has.
+const BLOCK_SLACK_DIVISOR: usize = 16;
+
+/// A reallocation reserves one extra slice for every this many that the copy has.
+const CAPACITY_SLACK_DIVISOR: usize = 4;
+
+/// Number of slices, from an entry's index in `A` on, that are scanned before a binary search.
+const NEARBY_SLICES: usize = 8;
+
 /// One entry from each row of a block.
 #[derive(Debug, Clone, Copy, Default)]
 #[repr(align(64))]
@@ -60,11 +78,14 @@ impl Layout {
     pub fn new(mut keys: Vec<u32>, mut arrange: impl FnMut(&mut [u32])) -> Self {
         let mut next = vec![0; keys.iter().fold(0, |max, key| max.max(*key)) as usize + 1];
         keys.iter().for_each(|&key| next[key as usize] += 1);
-        let (mut len, mut ranges) = (LANES, vec![]);
+        let mut len = LANES;
+        let mut ranges = vec![];
         for group in next.chunks_mut(GROUP_KEYS as usize) {
             for count in group.iter_mut().filter(|count| **count > 0) {
                 ranges.push(len..len + *count);
-                len += std::mem::replace(count, len);
+                let start = len;
+                len += *count;
+                *count = start;
             }
             len = len.next_multiple_of(LANES);
         }
@@ -90,13 +111,15 @@ impl Layout {
 
     /// Sets `target` to `r / norm`.
     pub fn load(&self, r: &[f64], norm: f64, target: &mut [Lanes]) {
-        let (target, factor) = (target.as_flattened_mut(), norm.recip());
+        let target = target.as_flattened_mut();
+        let factor = norm.recip();
         self.positions.iter().zip(r).for_each(|(&at, r)| target[at as usize] = (r * factor) as f32);
     }
 
     /// Adds the solution `d` for a loaded residual of this `norm` to `x`.
     pub fn unload(&self, d: &[Lanes], norm: f64, x: &mut [f64]) {
-        let (d, factor) = (d.as_flattened(), norm / self.scale);
+        let d = d.as_flattened();
+        let factor = norm / self.scale;
         let pairs = self.positions.iter().zip(x);
         pairs.for_each(|(&at, x)| *x += factor * f64::from(d[at as usize]));
     }
@@ -111,7 +134,8 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         lengths: impl Fn(usize) -> [u32; PARTS],
         vectors: usize,
     ) -> Result<Self, SetupError> {
-        let (rows, blocks) = (problem.rows, layout.rows.len() / LANES);
+        let rows = problem.rows;
+        let blocks = layout.rows.len() / LANES;
         let mut ranges = vec![[const { 0..0 }; PARTS]; blocks];
         for row in 0..rows.count() {
             let parts = ranges[layout.block(row)].iter_mut().zip(lengths(row));
@@ -120,8 +144,10 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         // Slice 0 receives the diagonal entries, which saves a branch.
         let mut len = 1;
         for part in 0..PARTS {
-            for range in ranges.iter_mut().map(|it| &mut it[part]) {
-                (*range, len) = (len..len + range.end, len + range.end);
+            for range in ranges.iter_mut().map(|parts| &mut parts[part]) {
+                let end = len + range.end;
+                *range = len..end;
+                len = end;
             }
         }
         if 64 * u64::from(len) + 32 * (vectors as u64 + 4) * blocks as u64
@@ -132,28 +158,33 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         let mut slices = huge_pages::filled(Slice::default(), len as usize);
         let mut diagonal = huge_pages::filled([1.0; LANES], blocks);
         layout.scale = kernel::power_of_two_below(kernel::max_abs(rows.values()));
-        let (positions, factor, all) =
-            (&layout.positions[..], layout.scale.recip(), &mut slices[..]);
+        let positions = &layout.positions[..];
+        let factor = layout.scale.recip();
+        let all = &mut slices[..];
         rows.for_each_row(0..rows.count(), |row, cols, values| {
             let own = positions[row];
-            let (block, lane) = (own as usize / LANES, own as usize % LANES);
-            let (mut lower, mut upper) = (ranges[block][0].start, ranges[block][PARTS - 1].start);
+            let block = own as usize / LANES;
+            let lane = own as usize % LANES;
+            let mut lower = ranges[block][0].start;
+            let mut upper = ranges[block][PARTS - 1].start;
             for (&col, value) in cols.iter().zip(values) {
                 let position = positions[col as usize];
                 let is_upper = u32::from(PARTS > 1 && position > own);
                 let is_lower = u32::from(col as usize != row) - is_upper;
                 let slice = &mut all[(is_lower * lower + is_upper * upper) as usize];
-                (slice.values[lane], slice.positions[lane]) = ((value * factor) as f32, position);
-                (lower, upper) = (lower + is_lower, upper + is_upper);
+                slice.values[lane] = (value * factor) as f32;
+                slice.positions[lane] = position;
+                lower += is_lower;
+                upper += is_upper;
             }
             diagonal[block][lane] = std::mem::take(&mut all[0].values[lane]);
         });
-        match diagonal.as_flattened().iter().all(|it| it.abs() >= RANGE.recip()) {
-            true => {
-                Ok(Self { layout, diagonal, ranges, max_slices: 2 * slices.len() + 1024, slices })
-            }
-            false => Err(SetupError::Range),
+        let is_in_range = diagonal.as_flattened().iter().all(|value| value.abs() >= RANGE.recip());
+        if !is_in_range {
+            return Err(SetupError::Range);
         }
+        let max_slices = MAX_GROWTH * slices.len() + SPARE_SLICES;
+        Ok(Self { layout, diagonal, ranges, slices, max_slices })
     }
 
     /// Prefetches the two places at which the entry of `edit` most likely is.
@@ -165,8 +196,11 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
     /// Sets or inserts an entry. Returns `false` if the copy must be rebuilt instead.
     pub fn set(&mut self, EntryEdit { row, col, index, value, .. }: EntryEdit) -> bool {
         let Layout { positions, rows, scale } = &self.layout;
-        let (own, position, value) = (positions[row], positions[col], (value / scale) as f32);
-        let (block, lane) = (own as usize / LANES, own as usize % LANES);
+        let own = positions[row];
+        let position = positions[col];
+        let value = (value / scale) as f32;
+        let block = own as usize / LANES;
+        let lane = own as usize % LANES;
         if row == col {
             self.diagonal[block][lane] = value;
             return (RANGE.recip()..RANGE).contains(&value.abs());
@@ -175,7 +209,7 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         let old = range.start as usize..range.end as usize;
         let slices = &mut self.slices[old.clone()];
         // Each probe of a search misses the cache, and few entries are far from their index in `A`.
-        let mut nearby = index.saturating_sub(1)..slices.len().min(index + 8);
+        let mut nearby = index.saturating_sub(1)..slices.len().min(index + NEARBY_SLICES);
         let found = nearby.find(|&at| slices[at].positions[lane] == position);
         let col_of = |slice: &Slice| rows[slice.positions[lane] as usize];
         match found.map_or_else(|| slices.binary_search_by_key(&(col as u32), col_of), Ok) {
@@ -183,22 +217,24 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
             Err(index) => {
                 if slices.last().is_none_or(|last| last.positions[lane] != 0) {
                     // The block moves to the end, with room for further entries.
-                    let (start, len) = (self.slices.len(), old.len() + old.len() / 16 + 1);
-                    if start + len + 32 > self.max_slices {
+                    let start = self.slices.len();
+                    let len = old.len() + old.len() / BLOCK_SLACK_DIVISOR + 1;
+                    if start + len + MOVE_PENALTY_SLICES > self.max_slices {
                         return false;
                     } else if start + len > self.slices.capacity() {
-                        self.slices.reserve_exact(len + start / 4);
+                        self.slices.reserve_exact(len + start / CAPACITY_SLACK_DIVISOR);
                     }
                     // Each iteration pays a cache miss for a moved block, however short it is.
-                    self.max_slices -= 32;
+                    self.max_slices -= MOVE_PENALTY_SLICES;
                     self.slices.extend_from_within(old);
                     self.slices.resize(start + len, Slice::default());
                     *range = start as u32..(start + len) as u32;
                 }
-                let mut entry = (value, position);
+                let mut carried_value = value;
+                let mut carried_position = position;
                 for slice in &mut self.slices[range.start as usize + index..range.end as usize] {
-                    std::mem::swap(&mut slice.values[lane], &mut entry.0);
-                    std::mem::swap(&mut slice.positions[lane], &mut entry.1);
+                    std::mem::swap(&mut slice.values[lane], &mut carried_value);
+                    std::mem::swap(&mut slice.positions[lane], &mut carried_position);
                 }
             }
         }
@@ -211,11 +247,13 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         &self,
         simd: Simd,
         mut from: Lanes,
-        (block, part): (usize, usize),
+        block: usize,
+        part: usize,
         x: &[Lanes],
     ) -> Lanes {
         assert!(x.len() == self.ranges.len());
-        let (range, x) = (&self.ranges[block][part], x.as_flattened());
+        let range = &self.ranges[block][part];
+        let x = x.as_flattened();
         for slices in self.slices[range.start as usize..range.end as usize].chunks(PARTIAL_SUM_LEN)
         {
             let mut sum = [0.0; LANES];

@@ -22,6 +22,31 @@ use sweeps::Sweeps;
 /// started. Eight digits then cost about as much as a solve with multigrid.
 const MAX_ITERATIONS_PER_DIGIT: f64 = 30.0;
 
+/// Number of digits whose iterations a method may spend on getting started.
+const STARTUP_DIGITS: f64 = 2.0;
+
+/// Once a cycle has reduced the residual below this fraction, any increase ends it.
+const EXHAUSTION_THRESHOLD: f64 = 3e-5;
+
+/// The method halts if a cycle leaves more than this fraction of the true residual norm.
+const MAX_CYCLE_RATIO: f64 = 0.5;
+
+/// The smallest relative residual that a cycle of Gauss-Seidel aims for.
+const SWEEPS_PRECISION: f64 = 3e-7;
+
+/// The smallest relative residual that a cycle of CG aims for.
+const EISENSTAT_PRECISION: f64 = 1e-4;
+
+/// Two cycles share the digits if the relative residual needed is below this fraction of the
+/// precision of one.
+const SPLIT_FRACTION: f64 = 0.1;
+
+/// Number of edits by which prefetching runs ahead of the edit that is applied.
+const PREFETCH_EDITS: usize = 16;
+
+/// Number of blocks over which a dot product is summed in single precision.
+const DOT_CHUNK_BLOCKS: usize = 256;
+
 /// Why `A` has no copy in single precision.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SetupError {
@@ -92,10 +117,12 @@ impl SinglePrecision {
     /// Changes entries of `A` between runs. Returns `false` if the method must be set up again.
     /// Each costs O(log(row length)), or O(row length) if it is new.
     pub fn apply(&mut self, mut edits: impl Iterator<Item = EntryEdit> + Clone) -> bool {
-        let mut later = edits.clone().skip(16);
+        let mut later = edits.clone().skip(PREFETCH_EDITS);
         match &mut self.kernel {
             Kernel::Sweeps(kernel) => edits.all(|edit| {
-                later.next().into_iter().for_each(|it| kernel.matrix.prefetch(it));
+                if let Some(upcoming) = later.next() {
+                    kernel.matrix.prefetch(upcoming);
+                }
                 kernel.set(edit)
             }),
             Kernel::Eisenstat(kernel) => edits.all(|edit| kernel.set(edit)),
@@ -103,7 +130,8 @@ impl SinglePrecision {
     }
 
     pub fn restart(&mut self) {
-        (self.cycle, self.iterations) = (None, 0);
+        self.cycle = None;
+        self.iterations = 0;
     }
 
     /// Runs one iteration. `iterate.x` lags behind; see [`add_correction`](Self::add_correction).
@@ -112,19 +140,23 @@ impl SinglePrecision {
             Some(cycle) if !cycle.is_finished => cycle,
             Some(_) | None => self.next_cycle(problem, iterate)?,
         };
+        if cycle.norm == 0.0 {
+            return Ok(());
+        }
         let estimate = match &mut self.kernel {
-            _ if cycle.norm == 0.0 => return Ok(()),
             Kernel::Sweeps(kernel) => kernel.step(),
             Kernel::Eisenstat(kernel) => kernel.step(),
         };
-        let is_exhausted = estimate.norm < 3e-5 && estimate.norm > cycle.estimate.norm;
-        (cycle.estimate, cycle.is_finished) =
-            (estimate, estimate.norm <= cycle.goal || is_exhausted);
-        (self.cycle, self.iterations) = (Some(cycle), self.iterations + 1);
+        let is_exhausted =
+            estimate.norm < EXHAUSTION_THRESHOLD && estimate.norm > cycle.estimate.norm;
+        cycle.estimate = estimate;
+        cycle.is_finished = estimate.norm <= cycle.goal || is_exhausted;
+        self.cycle = Some(cycle);
+        self.iterations += 1;
         // The estimate does not see the rounding errors of the copy.
         iterate.track(cycle.norm * (estimate.norm + f64::from(f32::EPSILON)));
         let digits = (self.start_norm / iterate.norm).log10().max(0.0);
-        match self.iterations as f64 <= MAX_ITERATIONS_PER_DIGIT * (2.0 + digits) {
+        match self.iterations as f64 <= MAX_ITERATIONS_PER_DIGIT * (STARTUP_DIGITS + digits) {
             true => Ok(()),
             false => Err(Halt::TooExpensive(format!(
                 "convergence is too slow: {digits:.1} digits in {} iterations",
@@ -135,28 +167,33 @@ impl SinglePrecision {
 
     fn next_cycle(&mut self, problem: &Problem, iterate: &mut Iterate) -> Result<Cycle, Halt> {
         self.add_correction(&mut iterate.x);
-        let last_norm = self.cycle.take().map(|it| it.norm);
+        let last_norm = self.cycle.take().map(|cycle| cycle.norm);
         match last_norm {
             Some(_) => iterate.measure(problem),
             None => self.start_norm = iterate.norm,
         }
-        let (norm, needed) = (iterate.norm, problem.threshold / iterate.norm);
-        if last_norm.is_some_and(|last| norm > 0.5 * last) {
+        let norm = iterate.norm;
+        let needed = problem.threshold / iterate.norm;
+        if last_norm.is_some_and(|last| norm > MAX_CYCLE_RATIO * last) {
             return Err(Halt::breakdown(MethodName::Hybrid, problem, "the progress of a cycle"));
         }
         // The rounding errors of a cycle grow with the condition number.
         let precision = match &mut self.kernel {
             Kernel::Sweeps(kernel) => {
                 kernel.load(&iterate.r, norm);
-                3e-7
+                SWEEPS_PRECISION
             }
             Kernel::Eisenstat(kernel) => {
                 kernel.load(&iterate.r, norm, last_norm);
-                1e-4
+                EISENSTAT_PRECISION
             }
         };
         // Two cycles share the digits. The threshold is pessimistic if it limits single rows.
-        let goal = if needed < 0.1 * precision { needed.sqrt().max(precision) } else { precision };
+        let goal = if needed < SPLIT_FRACTION * precision {
+            needed.sqrt().max(precision)
+        } else {
+            precision
+        };
         let estimate = Estimate { norm: 1.0, peak_ratio: 1.0 };
         Ok(Cycle { norm, goal, estimate, is_finished: false })
     }
@@ -189,16 +226,25 @@ impl SinglePrecision {
     }
 }
 
-impl Estimate {
-    /// Adds `residuals` to the sum and to the maximum of the squares in each lane.
-    #[inline(always)]
-    fn add_squares(simd: Simd, [sum, max]: [Lanes; 2], residuals: Lanes) -> [Lanes; 2] {
-        let square = simd.mul8(residuals, residuals);
-        [simd.add8(sum, square), simd.max8(square, max)]
-    }
+/// The sum and the maximum of the squared residuals in each lane.
+#[derive(Clone, Copy, Default)]
+struct Squares {
+    sum: Lanes,
+    max: Lanes,
+}
 
-    fn from_squares([sum, max]: [Lanes; 2]) -> Self {
-        let (sum, max) = (total(sum), f64::from(max.into_iter().fold(0.0, f32::max)));
+impl Squares {
+    #[inline(always)]
+    fn including(self, simd: Simd, residuals: Lanes) -> Self {
+        let square = simd.mul8(residuals, residuals);
+        Self { sum: simd.add8(self.sum, square), max: simd.max8(square, self.max) }
+    }
+}
+
+impl Estimate {
+    fn from_squares(squares: Squares) -> Self {
+        let sum = total(squares.sum);
+        let max = f64::from(squares.max.into_iter().fold(0.0, f32::max));
         Self { norm: sum.sqrt(), peak_ratio: (max / sum).sqrt().min(1.0) }
     }
 }
@@ -213,10 +259,12 @@ fn dot(a: &[Lanes], b: &[Lanes]) -> f64 {
         #[inline(always)]
         move |simd| {
             let mut result = 0.0;
-            for (a, b) in a.chunks(256).zip(b.chunks(256)) {
-                let (mut sum, mut other) = Default::default();
+            for (a, b) in a.chunks(DOT_CHUNK_BLOCKS).zip(b.chunks(DOT_CHUNK_BLOCKS)) {
+                let mut sum = Lanes::default();
+                let mut other = Lanes::default();
                 for (a, b) in a.iter().zip(b) {
-                    (sum, other) = (other, simd.add_product8(sum, *a, *b));
+                    sum = simd.add_product8(sum, *a, *b);
+                    std::mem::swap(&mut sum, &mut other);
                 }
                 result += total(simd.add8(sum, other));
             }

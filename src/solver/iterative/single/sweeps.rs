@@ -7,7 +7,7 @@
 //! 49 (2011).
 
 use super::matrix::{GROUP_KEYS, LANES, Layout, SlicedMatrix};
-use super::{EntryEdit, Estimate, SetupError, dot};
+use super::{EntryEdit, Estimate, SetupError, Squares, dot};
 use crate::sparse::iterate::Problem;
 use crate::sparse::kernel::simd::{Lanes, Simd};
 
@@ -17,6 +17,20 @@ const HISTORY: usize = 5;
 /// Acceleration starts once a sweep leaves more than this fraction of the residual. Faster sweeps
 /// have no slow mode to remove, and it would add a third to their time.
 const SLOW_RATE: f64 = 0.5;
+
+/// Number of sweeps of a cycle that pass before acceleration may start.
+const WARMUP_SWEEPS: u32 = 3;
+
+/// Relative shift of the Gram matrix's diagonal, which covers the rounding errors of the dot
+/// products.
+const GRAM_SHIFT: f64 = 1e-5;
+
+/// Short rows are classified by their length, and long ones by this offset plus their length in
+/// units of [`LONG_CLASS_WIDTH`].
+const LONG_CLASS_OFFSET: u32 = 512;
+
+/// Number of lengths of long rows that share a class.
+const LONG_CLASS_WIDTH: u32 = 64;
 
 /// The number of consecutive rows of one length that are dealt to blocks in turn.
 const TILE: usize = 2048;
@@ -49,23 +63,33 @@ impl Sweeps {
     const VECTORS: usize = 2 + 2 * HISTORY;
 
     pub fn new(problem: &Problem) -> Result<Self, SetupError> {
-        let (rows, n) = (problem.rows, problem.order());
+        let rows = problem.rows;
+        let n = problem.order();
         let mut readers = vec![0_u8; n];
         for &col in rows.indices() {
             readers[col as usize] = readers[col as usize].saturating_add(1);
         }
         let length = |row: usize| rows.pointers()[row + 1] - rows.pointers()[row] - 1;
         let group = |row: usize| u32::from(length(row) > 0) * (1 + u32::from(readers[row] == 1));
-        let class = |length: u32| length.min(512 + length / 64).min(GROUP_KEYS - 1);
+        let class = |length: u32| {
+            length.min(LONG_CLASS_OFFSET + length / LONG_CLASS_WIDTH).min(GROUP_KEYS - 1)
+        };
         let keys = (0..n).map(|row| group(row) * GROUP_KEYS + class(length(row)));
         let layout = Layout::new(keys.collect(), separate_neighbors);
-        let [coupled, unread] = [1, 2].map(|wanted| {
-            let firsts = (1..).zip(layout.rows[LANES..].iter().step_by(LANES));
-            firsts.filter(|it| group(*it.1 as usize) == wanted).map(|it| it.0).collect()
-        });
+        let blocks_in_group = |wanted: u32| {
+            let first_rows = (1..).zip(layout.rows[LANES..].iter().step_by(LANES));
+            first_rows
+                .filter(|&(_, &row)| group(row as usize) == wanted)
+                .map(|(block, _)| block)
+                .collect()
+        };
+        let coupled = blocks_in_group(1);
+        let unread = blocks_in_group(2);
         let matrix = SlicedMatrix::new(problem, layout, |row| [length(row)], Self::VECTORS)?;
-        let (b, d) = (matrix.layout.zeros(), matrix.layout.zeros());
-        let (history, gram) = (vec![Sweep::default()], Default::default());
+        let b = matrix.layout.zeros();
+        let d = matrix.layout.zeros();
+        let history = vec![Sweep::default()];
+        let gram = Default::default();
         Ok(Self { matrix, coupled, unread, b, d, history, gram, used: 0, count: 0, last_norm: 0.0 })
     }
 
@@ -73,7 +97,7 @@ impl Sweeps {
     pub fn set(&mut self, edit: EntryEdit) -> bool {
         let EntryEdit { row, col, old, .. } = edit;
         if old == 0.0 {
-            for block in [row, col].map(|it| self.matrix.layout.block(it) as u32) {
+            for block in [row, col].map(|unknown| self.matrix.layout.block(unknown) as u32) {
                 if let Err(index) = self.coupled.binary_search(&block) {
                     self.coupled.insert(index, block);
                 }
@@ -86,12 +110,18 @@ impl Sweeps {
     pub fn load(&mut self, r: &[f64], norm: f64) {
         self.matrix.layout.load(r, norm, &mut self.b);
         let quotients = self.b.as_flattened().iter().zip(self.matrix.diagonal.as_flattened());
-        self.d.as_flattened_mut().iter_mut().zip(quotients).for_each(|(d, it)| *d = it.0 / it.1);
-        (self.used, self.count, self.last_norm) = (0, 0, 0.0);
+        self.d
+            .as_flattened_mut()
+            .iter_mut()
+            .zip(quotients)
+            .for_each(|(d, (b, diagonal))| *d = b / diagonal);
+        self.used = 0;
+        self.count = 0;
+        self.last_norm = 0.0;
     }
 
     pub fn unload(&mut self, norm: f64, x: &mut [f64]) {
-        let unread = self.unread.iter().filter(|it| self.coupled.binary_search(it).is_err());
+        let unread = self.unread.iter().filter(|block| self.coupled.binary_search(block).is_err());
         let blocks = Vec::from_iter(unread.copied());
         relax(&self.matrix, &blocks, &self.b, &mut self.d, &mut Sweep::default());
         self.matrix.layout.unload(&self.d, norm, x);
@@ -101,9 +131,10 @@ impl Sweeps {
         self.history.rotate_left(1);
         let sweep = self.history.last_mut().expect("there is room for one sweep");
         let seen = relax(&self.matrix, &self.coupled, &self.b, &mut self.d, sweep);
-        let rate = (seen.norm / std::mem::replace(&mut self.last_norm, seen.norm)).min(1.0);
+        let rate = (seen.norm / self.last_norm).min(1.0);
+        self.last_norm = seen.norm;
         self.count += 1;
-        if self.history.len() == 1 && self.count > 3 && rate > SLOW_RATE {
+        if self.history.len() == 1 && self.count > WARMUP_SWEEPS && rate > SLOW_RATE {
             self.history.splice(..0, vec![Sweep::default(); HISTORY - 1]);
         }
         if self.history.len() > 1 {
@@ -123,20 +154,23 @@ impl Sweeps {
         gram.iter_mut().for_each(|row| row.rotate_left(1));
         for k in first..HISTORY {
             let product = dot(&history[k].residuals, &history[LAST].residuals);
-            (gram[k][LAST], gram[LAST][k]) = (product, product);
+            gram[k][LAST] = product;
+            gram[LAST][k] = product;
         }
         let weights = least_norm_weights(*gram, first);
-        if first == LAST || !weights.iter().all(|it| it.is_finite()) {
+        if first == LAST || !weights.iter().all(|weight| weight.is_finite()) {
             return;
         }
         let values: [_; HISTORY] =
             std::array::from_fn(|k| &history[k.max(first)].values[..coupled.len()]);
-        let (coupled, d) = (&coupled[..], &mut d[..]);
+        let coupled = &coupled[..];
+        let d = &mut d[..];
         Simd::run(
             #[inline(always)]
             move |simd| {
                 for (index, &block) in coupled.iter().enumerate() {
-                    let (last, mut sum) = (values[LAST][index], [0.0; LANES]);
+                    let last = values[LAST][index];
+                    let mut sum = [0.0; LANES];
                     for k in 0..LAST {
                         let difference = simd.sub8(values[k][index], last);
                         sum = simd.add_product8(sum, [weights[k]; LANES], difference);
@@ -158,7 +192,8 @@ impl Sweeps {
 /// sequence than simultaneously.
 fn separate_neighbors(rows: &mut [u32]) {
     for tile in rows.chunks_mut(TILE).filter(|tile| tile.len() > LANES) {
-        let (old, blocks) = (tile.to_vec(), tile.len() / LANES);
+        let old = tile.to_vec();
+        let blocks = tile.len() / LANES;
         (0..blocks * LANES).for_each(|at| tile[at] = old[at % LANES * blocks + at / LANES]);
     }
 }
@@ -173,19 +208,23 @@ fn relax(
 ) -> Estimate {
     sweep.residuals.resize(blocks.len(), [0.0; LANES]);
     sweep.values.resize(blocks.len(), [0.0; LANES]);
-    let (records, diagonal) =
-        (sweep.residuals.iter_mut().zip(&mut sweep.values), &matrix.diagonal[..]);
+    let records = sweep.residuals.iter_mut().zip(&mut sweep.values);
+    let diagonal = &matrix.diagonal[..];
     Simd::run(
         #[inline(always)]
         move |simd| {
-            let mut squares = [[0.0; LANES]; 2];
-            for (block, (residual, value)) in blocks.iter().map(|it| *it as usize).zip(records) {
-                let (sum, own) =
-                    (matrix.subtract_product(simd, b[block], (block, 0), d), diagonal[block]);
+            let mut squares = Squares::default();
+            for (block, (residual, value)) in
+                blocks.iter().map(|&block| block as usize).zip(records)
+            {
+                let sum = matrix.subtract_product(simd, b[block], block, 0, d);
+                let own = diagonal[block];
                 let new = simd.div8(sum, own);
                 let seen = simd.mul8(own, simd.sub8(new, d[block]));
-                (d[block], *value, *residual) = (new, new, seen);
-                squares = Estimate::add_squares(simd, squares, seen);
+                d[block] = new;
+                *value = new;
+                *residual = seen;
+                squares = squares.including(simd, seen);
             }
             Estimate::from_squares(squares)
         },
@@ -196,8 +235,8 @@ fn relax(
 fn least_norm_weights(mut gram: [[f64; HISTORY]; HISTORY], first: usize) -> [f32; HISTORY] {
     let mut weights = [0.0; HISTORY];
     for k in first..HISTORY {
-        // The shift covers the rounding errors of the dot products.
-        (weights[k], gram[k][k]) = (1.0, gram[k][k] * (1.0 + 1e-5));
+        weights[k] = 1.0;
+        gram[k][k] *= 1.0 + GRAM_SHIFT;
     }
     for pivot in first..HISTORY {
         for row in (first..HISTORY).filter(|row| *row != pivot) {
@@ -208,5 +247,5 @@ fn least_norm_weights(mut gram: [[f64; HISTORY]; HISTORY], first: usize) -> [f32
     }
     (first..HISTORY).for_each(|k| weights[k] /= gram[k][k]);
     let sum: f64 = weights.iter().sum();
-    weights.map(|it| (it / sum) as f32)
+    weights.map(|weight| (weight / sum) as f32)
 }

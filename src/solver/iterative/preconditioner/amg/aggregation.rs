@@ -90,7 +90,8 @@ impl Aggregates {
             let mut id = NONE;
             for (col, value) in matrix.off_diagonal(row) {
                 if value.abs() > strongest && self.by_row[col as usize] != NONE {
-                    (strongest, id) = (value.abs(), self.by_row[col as usize]);
+                    strongest = value.abs();
+                    id = self.by_row[col as usize];
                 }
             }
             if id != NONE {
@@ -112,12 +113,15 @@ impl Aggregates {
             if self.by_row[row] != NONE {
                 continue;
             }
-            let (mut weight, mut largest, mut neighbor) = (0.0, 0.0, row);
+            let mut weight = 0.0;
+            let mut largest = 0.0;
+            let mut neighbor = row;
             for (col, value) in matrix.off_diagonal(row) {
                 let size = value.abs();
                 weight += f64::from(size) * v[col as usize] / v[row];
                 if size > largest {
-                    (largest, neighbor) = (size, col as usize);
+                    largest = size;
+                    neighbor = col as usize;
                 }
             }
             if weight <= MAX_DOMINATED_WEIGHT || largest > threshold {

@@ -91,7 +91,8 @@ pub(super) fn sweep_backward(
 ) {
     let n = matrix.rows();
     assert!(b.len() == n && x.len() == n);
-    let (lower, upper) = (&matrix.lower, &matrix.upper);
+    let lower = &matrix.lower;
+    let upper = &matrix.upper;
     let mut last = 0.0;
     for i in (0..n).rev() {
         // SAFETY: `i < n`, and columns are below n, the length of both vectors.

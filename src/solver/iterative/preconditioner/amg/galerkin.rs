@@ -24,7 +24,7 @@ pub(super) fn triple_product(
     budget: &mut MemoryBudget,
     check_entries: impl Fn(u64) -> Result<(), AmgError>,
 ) -> Result<BlockedRows<f64>, AmgError> {
-    let longest = prolongation.pointers.windows(2).fold(0, |len, it| len.max(it[1] - it[0]));
+    let longest = prolongation.pointers.windows(2).fold(0, |len, ends| len.max(ends[1] - ends[0]));
     let product = BlockedRows::<f32>::compute(
         matrix.rows(),
         coarse_rows,
@@ -49,7 +49,12 @@ pub(super) fn triple_product(
         coarse_rows,
         budget,
         |row| {
-            restriction_rows.row(row).0.iter().map(|&fine| product.row(fine as usize).0.len()).sum()
+            let (fine_rows, _) = restriction_rows.row(row);
+            let row_len = |&fine: &u32| {
+                let (cols, _) = product.row(fine as usize);
+                cols.len()
+            };
+            fine_rows.iter().map(row_len).sum()
         },
         |row, sum| {
             let (fine, weights) = restriction_rows.row(row);
@@ -74,17 +79,21 @@ fn sort_by_column(cols: &mut [u32], values: &mut [f64]) {
             std::iter::zip(cols.iter().copied(), values.iter().copied()).collect();
         pairs.sort_unstable_by_key(|&(col, _)| col);
         for (k, (col, value)) in pairs.into_iter().enumerate() {
-            (cols[k], values[k]) = (col, value);
+            cols[k] = col;
+            values[k] = value;
         }
         return;
     }
     for end in 1..cols.len() {
-        let (col, value) = (cols[end], values[end]);
+        let col = cols[end];
+        let value = values[end];
         let mut k = end;
         while k > 0 && cols[k - 1] > col {
-            (cols[k], values[k]) = (cols[k - 1], values[k - 1]);
+            cols[k] = cols[k - 1];
+            values[k] = values[k - 1];
             k -= 1;
         }
-        (cols[k], values[k]) = (col, value);
+        cols[k] = col;
+        values[k] = value;
     }
 }

@@ -23,6 +23,9 @@ use crate::types::outcome::Work;
 /// the entries more uniform.
 const STRENGTH_THRESHOLD: f32 = 0.08;
 
+/// Factor by which the absolute strength threshold shrinks on each coarser level.
+const STRENGTH_DECAY: f32 = 0.5;
+
 /// In a symmetric matrix, an entry must exceed this fraction of its row's largest off-diagonal
 /// magnitude to be a strong connection, along which multigrid groups unknowns.
 const RELATIVE_THRESHOLD: f32 = 0.25;
@@ -45,6 +48,15 @@ const MAX_OPERATOR_COMPLEXITY: u64 = 3;
 
 /// Approximate time to build a multigrid hierarchy, in matrix-vector products.
 const SETUP_PASSES: u64 = 80;
+
+/// Predicted size of a finished hierarchy, in bytes per entry of `A`.
+const BYTES_PER_ENTRY: u64 = 26;
+
+/// Predicted peak memory of the setup, in bytes per entry of `A`.
+const PEAK_BYTES_PER_ENTRY: u64 = 96;
+
+/// Bytes that are added to each memory prediction, whatever the size of `A`.
+const FIXED_BYTES: u64 = 1 << 20;
 
 /// The numbers of rows and stored entries of the matrix on one multigrid level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +105,14 @@ struct Transfers {
     restriction: Option<Transfer>,
 }
 
+/// A smoothed prolongator, stored both by columns and by rows.
+struct Smoothed {
+    transfer: Transfer,
+    by_rows: SparseRows,
+    /// The near-null-space vector of the coarse level.
+    coarse_v: Vec<f64>,
+}
+
 impl Hierarchy {
     /// Builds the hierarchy for `A`, whose rows must have sorted columns, and returns early once
     /// `cancel` is set. Does about as much work as 30 matrix-vector products, and never uses more
@@ -127,7 +147,7 @@ impl Hierarchy {
                 budget.release(matrix.bytes());
                 break Some(factor);
             }
-            let threshold = strength * 0.5_f32.powi(depth as i32);
+            let threshold = strength * STRENGTH_DECAY.powi(depth as i32);
             budget.reserve(8 * matrix.rows() as u64)?;
             let thresholds = thresholds(&matrix, threshold, relative);
             let aggregates = aggregate(&matrix, &v, &thresholds);
@@ -142,15 +162,17 @@ impl Hierarchy {
                 let bytes = SparseRows::bytes(coarse_rows, by_rows.cols.len());
                 budget.reserve(bytes)?;
                 let transfer = Transfer::from_rows(&by_rows, coarse_rows);
-                Ok::<_, AmgError>((transfer, by_rows, coarse_v))
+                Ok::<_, AmgError>(Smoothed { transfer, by_rows, coarse_v })
             };
-            let (mut prolongation, by_rows, coarse_v) = smoothed(&matrix, &mut budget)?;
+            let Smoothed { transfer: mut prolongation, by_rows, coarse_v } =
+                smoothed(&matrix, &mut budget)?;
             let by_rows_bytes = SparseRows::bytes(by_rows.row_count(), by_rows.cols.len());
             let mut restriction = match symmetry {
                 Symmetry::Symmetric => None,
                 Symmetry::General => {
                     let transposed = matrix.transposed(&mut budget)?;
-                    let (restriction, by_rows, coarse_v) = smoothed(&transposed, &mut budget)?;
+                    let Smoothed { transfer: restriction, by_rows, coarse_v } =
+                        smoothed(&transposed, &mut budget)?;
                     budget.release(transposed.bytes() + 8 * coarse_v.len() as u64);
                     budget.release(SparseRows::bytes(by_rows.row_count(), by_rows.cols.len()));
                     Some(restriction)
@@ -159,7 +181,8 @@ impl Hierarchy {
             let finer_entries: u64 = level_sizes.iter().map(|size| size.entries as u64).sum();
             let check = |entries: u64| match finer_entries + entries > max_entries {
                 true => {
-                    let (level, limit) = (depth + 1, MAX_OPERATOR_COMPLEXITY);
+                    let level = depth + 1;
+                    let limit = MAX_OPERATOR_COMPLEXITY;
                     Err(AmgError::ExcessiveFill { level, entries: finer_entries + entries, limit })
                 }
                 false => Ok(()),
@@ -210,7 +233,7 @@ impl Hierarchy {
     /// Returns the predicted size in bytes of a finished hierarchy for a grid-like matrix with
     /// `nonzeros` entries. Other graphs may need more.
     pub fn predicted_bytes(nonzeros: u64) -> u64 {
-        nonzeros.saturating_mul(26).saturating_add(1 << 20)
+        nonzeros.saturating_mul(BYTES_PER_ENTRY).saturating_add(FIXED_BYTES)
     }
 
     /// Returns the predicted cost of building a multigrid hierarchy for a matrix with `nonzeros`
@@ -224,7 +247,7 @@ impl Hierarchy {
     /// entries. Other graphs may need more, up to the limit passed to
     /// [`build_cancellable`](Self::build_cancellable), or be rejected.
     pub fn predicted_peak_bytes(nonzeros: u64) -> u64 {
-        nonzeros.saturating_mul(96).saturating_add(1 << 20)
+        nonzeros.saturating_mul(PEAK_BYTES_PER_ENTRY).saturating_add(FIXED_BYTES)
     }
 
     /// Computes `z = M⁻¹ r` for vectors of length n. The result is linear in `r` up to f32
@@ -327,7 +350,8 @@ impl Level {
     ) -> Result<Self, AmgError> {
         let n = matrix.rows();
         budget.reserve(8 * n as u64)?;
-        let (b, x) = (huge_pages::filled(0.0, n), huge_pages::filled(0.0, n));
+        let b = huge_pages::filled(0.0, n);
+        let x = huge_pages::filled(0.0, n);
         Ok(Self { matrix, transfers, b, x })
     }
 }
@@ -352,7 +376,8 @@ fn max_abs_product(r: &[f64], s: &[f64]) -> f64 {
     // With the sign bit cleared, floats sort like their bit patterns, with NaN above infinity.
     let bits = |r: f64, s: f64| (r * s).to_bits() & !(1 << 63);
     let mut lanes = [0_u64; 4];
-    let ((r, r_rest), (s, s_rest)) = (r.as_chunks::<4>(), s.as_chunks::<4>());
+    let (r, r_rest) = r.as_chunks::<4>();
+    let (s, s_rest) = s.as_chunks::<4>();
     for (r, s) in r.iter().zip(s) {
         for lane in 0..4 {
             lanes[lane] = lanes[lane].max(bits(r[lane], s[lane]));

@@ -133,7 +133,8 @@ impl LevelMatrix {
         let mut scale: Vec<f64> = huge_pages::with_capacity(n);
         let mut lower = 0;
         for row in 0..n {
-            let ((cols, values), index) = (rows.row(row), lower_count(rows.cols(row), row));
+            let (cols, values) = rows.row(row);
+            let index = lower_count(cols, row);
             let value = if cols.get(index) == Some(&(row as u32)) { values[index] } else { 0.0 };
             lower += index;
             let inverse_sqrt = 1.0 / value.sqrt();
@@ -152,7 +153,8 @@ impl LevelMatrix {
             Symmetry::Symmetric => MAX_DEFINITE_ENTRY,
             Symmetry::General => MAX_GENERAL_ENTRY,
         };
-        let (mut positive, mut negative) = (0.0, 0.0);
+        let mut positive = 0.0;
+        let mut negative = 0.0;
         for row in 0..n {
             let (cols, values) = rows.row(row);
             for (&col, &value) in cols.iter().zip(values) {
@@ -164,7 +166,8 @@ impl LevelMatrix {
                     continue;
                 }
                 if scaled.is_nan() || scaled.abs() > limit {
-                    let (col, ratio) = (col as usize, scaled.abs());
+                    let col = col as usize;
+                    let ratio = scaled.abs();
                     return Err(AmgError::LargeOffDiagonal { row, col, ratio, limit });
                 }
                 positive += scaled.max(0.0);

@@ -117,8 +117,8 @@ impl SparseRows {
         let entries = blocks.entries();
         budget.reserve(Self::bytes(n, entries))?;
         let mut pointers = Vec::with_capacity(n + 1);
-        let (mut cols, mut values) =
-            (huge_pages::with_capacity(entries), huge_pages::with_capacity(entries));
+        let mut cols = huge_pages::with_capacity(entries);
+        let mut values = huge_pages::with_capacity(entries);
         pointers.push(0);
         for block in blocks.iter() {
             let start = cols.len() as u32;
@@ -168,7 +168,8 @@ struct RowSmoothing {
 impl RowSmoothing {
     #[inline(always)]
     fn new(matrix: &LevelMatrix, row: usize, v: &[f64], threshold: f32) -> Self {
-        let (mut weak_sum, mut strong_weight) = (0.0, 0.0);
+        let mut weak_sum = 0.0;
+        let mut strong_weight = 0.0;
         matrix.off_diagonal(row).for_each(|(col, value)| {
             let weighted = f64::from(value) * v[col as usize];
             match is_strong(value, v[row], v[col as usize], threshold) {
