@@ -21,14 +21,15 @@ use crate::sparse::kernel;
 /// Returns the 1-norm of a row: the sum of the absolute values of its entries.
 #[inline]
 pub(crate) fn row_norm(rows: Rows, row: usize) -> f64 {
-    rows.row(row).1.iter().map(|value| value.abs()).sum()
+    let (_, values) = rows.row(row);
+    values.iter().map(|value| value.abs()).sum()
 }
 
 /// Returns the 1-norm of every row. One pass over `A`.
 pub(crate) fn row_norms(rows: Rows) -> Vec<f64> {
     let mut norms = vec![0.0; rows.count()];
     rows.for_each_row(0..rows.count(), |row, _, values| {
-        norms[row] = values.iter().map(|it| it.abs()).sum()
+        norms[row] = values.iter().map(|value| value.abs()).sum()
     });
     norms
 }
@@ -46,7 +47,8 @@ pub(crate) fn x_scales(roots: &[u32], b: &[f64], x: &[f64]) -> Vec<f64> {
         return vec![x_max; x.len()];
     }
 
-    let (mut largest, mut has_nonzero_b) = (vec![0.0_f64; x.len()], vec![false; x.len()]);
+    let mut largest = vec![0.0_f64; x.len()];
+    let mut has_nonzero_b = vec![false; x.len()];
     for (row, &root) in roots.iter().enumerate() {
         largest[root as usize] = largest[root as usize].max(x[row].abs());
         has_nonzero_b[root as usize] |= b[row] != 0.0;

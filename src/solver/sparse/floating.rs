@@ -35,10 +35,10 @@ pub(crate) fn components(rows: Rows, is_connected: bool) -> Vec<Vec<u32>> {
 
 /// Returns whether the entries of a row sum to 0, up to rounding. False for an empty row.
 pub(crate) fn has_zero_row_sum(rows: Rows, row: usize) -> bool {
-    let values = rows.row(row).1;
-    let (sum, magnitude) = values
-        .iter()
-        .fold((0.0, 0.0), |(sum, magnitude): (f64, f64), v| (sum + v, magnitude + v.abs()));
+    let (_, values) = rows.row(row);
+    let (sum, magnitude) = values.iter().fold((0.0, 0.0), |(sum, magnitude): (f64, f64), value| {
+        (sum + value, magnitude + value.abs())
+    });
     is_zero_sum(sum, magnitude, values.len())
 }
 
@@ -83,7 +83,8 @@ pub(crate) fn find_root(parents: &mut [u32], mut node: u32) -> u32 {
 /// Joins the trees of two nodes, and returns their root, which is their smallest node.
 #[inline]
 pub(crate) fn join(parents: &mut [u32], a: u32, b: u32) -> u32 {
-    let (a, b) = (find_root(parents, a), find_root(parents, b));
+    let a = find_root(parents, a);
+    let b = find_root(parents, b);
     parents[a.max(b) as usize] = a.min(b);
     a.min(b)
 }
@@ -101,8 +102,8 @@ pub(crate) fn most_probable_state(rows: Rows, start: u32) -> u32 {
         let current = log_probabilities[&row];
         for (col, forward) in rows.entries(row as usize) {
             let backward = rows.value_at(col as usize, row);
-            if let (Entry::Vacant(entry), true) =
-                (log_probabilities.entry(col), forward != 0.0 || backward != 0.0)
+            if let Entry::Vacant(entry) = log_probabilities.entry(col)
+                && (forward != 0.0 || backward != 0.0)
             {
                 // A stored zero makes a transition one-way, which outweighs any ratio of rates.
                 let log_rate = |rate: f64| rate.abs().max(f64::MIN_POSITIVE).ln();
@@ -118,7 +119,8 @@ pub(crate) fn most_probable_state(rows: Rows, start: u32) -> u32 {
 /// Guesses a probable state of any Markov chain: follows the fastest transitions from `start` until
 /// a state repeats.
 pub(crate) fn follow_fastest_transitions(rows: Rows, start: u32) -> u32 {
-    let (mut row, mut visited) = (start, BTreeSet::new());
+    let mut row = start;
+    let mut visited = BTreeSet::new();
     while visited.insert(row) {
         let transitions =
             rows.entries(row as usize).filter(|(col, rate)| *col != row && *rate != 0.0);
@@ -153,7 +155,8 @@ impl ClosedClassSearch {
         loop {
             let (node, next) =
                 path.last_mut().expect("the search returns before the path becomes empty");
-            let (row, (cols, values)) = (*node, rows.row(*node as usize));
+            let row = *node;
+            let (cols, values) = rows.row(row as usize);
             let edges = cols.iter().zip(values).skip(*next);
             let Some((skipped, (&to, _))) =
                 edges.enumerate().find(|(_, (_, value))| **value != 0.0)
@@ -184,7 +187,8 @@ impl ClosedClassSearch {
 
     fn visit(&mut self, row: u32) {
         self.count += 1;
-        (self.preorder[row as usize], self.lowlink[row as usize]) = (self.count, self.count);
+        self.preorder[row as usize] = self.count;
+        self.lowlink[row as usize] = self.count;
     }
 }
 
@@ -201,9 +205,9 @@ mod tests {
             entries.extend([(i, j, -value), (j, i, -value), (i, i, value), (j, j, value)]);
         }
         let arrays = MatrixArrays::Coordinates {
-            row_indices: entries.iter().map(|entry| entry.0).collect(),
-            col_indices: entries.iter().map(|entry| entry.1).collect(),
-            values: entries.iter().map(|entry| entry.2).collect(),
+            row_indices: entries.iter().map(|&(row, _, _)| row).collect(),
+            col_indices: entries.iter().map(|&(_, col, _)| col).collect(),
+            values: entries.iter().map(|&(_, _, value)| value).collect(),
         };
         let system = LinearSystem::assemble(n, n, arrays, vec![0.0; n]).unwrap();
         let analysis = Analysis::new(&system);
@@ -226,8 +230,8 @@ mod tests {
         // also leads into.
         let edges = [(0, 1), (1, 0), (1, 2), (2, 3), (3, 4), (4, 2), (5, 4)];
         let arrays = MatrixArrays::Coordinates {
-            row_indices: edges.iter().map(|edge| edge.0).collect(),
-            col_indices: edges.iter().map(|edge| edge.1).collect(),
+            row_indices: edges.iter().map(|&(from, _)| from).collect(),
+            col_indices: edges.iter().map(|&(_, to)| to).collect(),
             values: vec![1.0; edges.len()],
         };
         let system = LinearSystem::assemble(6, 6, arrays, vec![0.0; 6]).unwrap();

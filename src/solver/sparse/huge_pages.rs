@@ -47,6 +47,8 @@ fn advise<T>(values: &[T], advice: Advice) {
         fn madvise(start: *mut c_void, bytes: usize, advice: c_int) -> c_int;
     }
     const PAGE_SIZE: usize = 4_096;
+    const MADV_HUGEPAGE: c_int = 14;
+    const MADV_COLLAPSE: c_int = 25;
     let bytes = size_of_val(values);
     if bytes < MIN_BYTES {
         return;
@@ -55,8 +57,8 @@ fn advise<T>(values: &[T], advice: Advice) {
     let first = start.next_multiple_of(PAGE_SIZE);
     let end = (start + bytes) / PAGE_SIZE * PAGE_SIZE;
     let advice = match advice {
-        Advice::HugePage => 14,
-        Advice::Collapse => 25,
+        Advice::HugePage => MADV_HUGEPAGE,
+        Advice::Collapse => MADV_COLLAPSE,
     };
     // SAFETY: the range consists of whole pages inside one live allocation, and neither
     // MADV_HUGEPAGE nor MADV_COLLAPSE changes the contents of memory. Failure has no effect, so the

@@ -136,13 +136,15 @@ pub(crate) fn to_u32_indices<I: TryInto<u32> + Copy + Display>(
 
 impl<I: SpIndex, P: SpIndex> From<CsMatI<f64, I, P>> for Matrix {
     fn from(matrix: CsMatI<f64, I, P>) -> Self {
-        let (shape, is_csr) = (matrix.shape(), matrix.is_csr());
+        let shape = matrix.shape();
+        let (rows, _) = shape;
+        let is_csr = matrix.is_csr();
         let pointers = matrix.proper_indptr().into_owned().into_iter().map(P::index);
         let (_, indices, values) = matrix.into_raw_storage();
         let indices = indices.into_iter().map(I::index);
         let square = match is_csr {
-            true => Self::from_csr(shape.0, pointers, indices, values),
-            false => Self::from_csc(shape.0, pointers, indices, values),
+            true => Self::from_csr(rows, pointers, indices, values),
+            false => Self::from_csc(rows, pointers, indices, values),
         };
         Self { shape, ..square }
     }

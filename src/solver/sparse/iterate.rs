@@ -174,7 +174,9 @@ impl Iterate {
         let entries = 2 * p.len();
         kernel::fold_chunks_pair(&mut self.x, &mut self.r, entries, |start, x, r| {
             let range = start..start + x.len();
-            let (p, q, w) = (&p[range.clone()], &q[range.clone()], &w[range]);
+            let p = &p[range.clone()];
+            let q = &q[range.clone()];
+            let w = &w[range];
             for i in 0..x.len() {
                 x[i] += a * p[i];
                 r[i] -= a * q[i];

@@ -4,6 +4,10 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
+/// Cumulative probabilities that an R-MAT edge is in the upper left, upper right and lower left
+/// quadrant.
+const RMAT_CUMULATIVE: [f64; 3] = [0.57, 0.76, 0.95];
+
 /// Returns a uniform random multiple of 2⁻⁵³ in [0, 1).
 pub fn uniform(rng: &mut ChaCha8Rng) -> f64 {
     (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64
@@ -27,17 +31,13 @@ pub(crate) fn conductance(rng: &mut ChaCha8Rng) -> f64 {
 
 /// Returns a random edge of an R-MAT graph with 2^`scale` nodes.
 pub(crate) fn rmat_edge(rng: &mut ChaCha8Rng, scale: u32) -> (usize, usize) {
-    let (mut from, mut to) = (0, 0);
+    let mut from = 0;
+    let mut to = 0;
     for _ in 0..scale {
-        let quadrant = uniform(rng);
-        let (lower, right) = match quadrant {
-            q if q < 0.57 => (0, 0),
-            q if q < 0.76 => (0, 1),
-            q if q < 0.95 => (1, 0),
-            _ => (1, 1),
-        };
-        from = 2 * from + lower;
-        to = 2 * to + right;
+        let draw = uniform(rng);
+        let quadrant = RMAT_CUMULATIVE.iter().filter(|&&bound| draw >= bound).count();
+        from = 2 * from + quadrant / 2;
+        to = 2 * to + quadrant % 2;
     }
     (from, to)
 }

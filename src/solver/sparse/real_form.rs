@@ -17,13 +17,18 @@ impl ComplexMatrix {
         let mut indices = vec![];
         let mut values = vec![];
         for row in (1..rows.count()).step_by(2) {
-            let [(cols, first), (same_cols, second)] = [rows.row(row - 1), rows.row(row)];
-            let ((pairs, []), true) = (cols.as_chunks::<2>(), cols == same_cols) else {
+            let (cols, first) = rows.row(row - 1);
+            let (same_cols, second) = rows.row(row);
+            let (pairs, unpaired) = cols.as_chunks::<2>();
+            if !unpaired.is_empty() || cols != same_cols {
                 return None;
-            };
+            }
             let blocks = first.as_chunks::<2>().0.iter().zip(second.as_chunks::<2>().0);
             for (&[col, next], (&first, &[q, p])) in pairs.iter().zip(blocks) {
-                (next == col ^ 1 && first == [p, -q]).then(|| indices.push(col / 2))?;
+                if next != col ^ 1 || first != [p, -q] {
+                    return None;
+                }
+                indices.push(col / 2);
                 values.push([p, q]);
             }
             pointers.push(indices.len() as u32);

@@ -45,8 +45,8 @@ pub(crate) fn accurate_residual<const K: usize>(
         #[inline(always)]
         || {
             for (row, residual) in residual.iter_mut().enumerate() {
-                let (mut sum, mut error): ([f64; K], _) =
-                    (std::array::from_fn(|lane| b[lane][row]), [0.0; K]);
+                let mut sum: [f64; K] = std::array::from_fn(|lane| b[lane][row]);
+                let mut error = [0.0; K];
                 for (col, a) in rows.entries(row) {
                     let x = x[col as usize];
                     for lane in 0..K {
@@ -84,7 +84,8 @@ pub(crate) fn distance_to_singular(rows: Rows, z: &[f64]) -> f64 {
 /// namely `|wᵀ A z| / (|w|ᵀ |A| |z|)`, or 0 if the denominator is 0. `A z` is computed in twice the
 /// working precision.
 pub(crate) fn bilinear_backward_error(rows: Rows, w: &[f64], z: &[f64]) -> f64 {
-    let (mut sum, mut magnitude) = (0.0, 0.0);
+    let mut sum = 0.0;
+    let mut magnitude = 0.0;
     for (row, w) in w.iter().enumerate() {
         let terms = || rows.entries(row).map(|(col, value)| (value, z[col as usize]));
         sum += w * error_free::subtract_products(0.0, terms());

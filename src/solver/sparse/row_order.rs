@@ -4,6 +4,9 @@
 /// Number of consecutive rows that are sorted together. Their entries stay in the L1 cache.
 pub(crate) const BATCH_ROWS: usize = 256;
 
+/// Rows with at least this many entries are sorted as if they had the same length.
+const MAX_SORTED_LEN: u32 = 30;
+
 /// For each batch of rows, a permutation of their offsets in it. Unsafe code relies on that.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct RowOrder(Vec<u8>);
@@ -15,8 +18,8 @@ impl RowOrder {
         for (first, order) in (0..).step_by(BATCH_ROWS).zip(order.chunks_mut(BATCH_ROWS)) {
             let lengths = pointers[first..=first + order.len()]
                 .windows(2)
-                .map(|ends| (ends[1] - ends[0]).min(30) as usize);
-            let mut next = [0; 32];
+                .map(|ends| (ends[1] - ends[0]).min(MAX_SORTED_LEN) as usize);
+            let mut next = [0; MAX_SORTED_LEN as usize + 2];
             lengths.clone().for_each(|length| next[length + 1] += 1);
             (1..next.len()).for_each(|length| next[length] += next[length - 1]);
             for (offset, length) in lengths.enumerate() {

@@ -146,7 +146,13 @@ mod tests {
     fn expanded(stencils: &Stencils, rows: Range<usize>) -> Vec<(usize, Vec<u32>)> {
         let expanded = stencils.runs_in(rows).flat_map(|(run, offsets)| {
             run.map(move |row| {
-                (row, offsets.iter().map(|d| (row as isize + d) as u32).collect::<Vec<u32>>())
+                (
+                    row,
+                    offsets
+                        .iter()
+                        .map(|offset| (row as isize + offset) as u32)
+                        .collect::<Vec<u32>>(),
+                )
             })
         });
         expanded.collect()

@@ -136,7 +136,8 @@ fn start_offsets(major_dim: usize, major_indices: &[u32]) -> Vec<u32> {
     }
     let mut total = 0;
     for start in &mut starts {
-        total += std::mem::replace(start, total);
+        let count = std::mem::replace(start, total);
+        total += count;
     }
     starts
 }
@@ -160,7 +161,8 @@ fn sum_duplicates(mut rows: CompressedArrays) -> Result<CompressedArrays, Vec<Sy
         sort_row(&mut rows.indices[range.clone()], &mut rows.values[range.clone()], &mut scratch);
         let row_start = nnz;
         for entry in range {
-            let (col, value) = (rows.indices[entry], rows.values[entry]);
+            let col = rows.indices[entry];
+            let value = rows.values[entry];
             if nnz > row_start && rows.indices[nnz - 1] == col {
                 rows.values[nnz - 1] += value;
                 check_finite_sum(row, col, rows.values[nnz - 1])?;

@@ -177,5 +177,8 @@ fn find<T: Copy>(items: &[T], is_invalid: impl Fn(T) -> bool) -> Option<usize> {
         #[inline(always)]
         || items.iter().fold(false, |any, &item| any | is_invalid(item)),
     );
-    items.iter().take_while(|_| has_any).position(|&item| is_invalid(item))
+    if !has_any {
+        return None;
+    }
+    items.iter().position(|&item| is_invalid(item))
 }

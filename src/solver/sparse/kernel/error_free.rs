@@ -13,7 +13,8 @@ pub(crate) fn two_sum(a: f64, b: f64) -> (f64, f64) {
 /// Returns `start − Σ aᵢ xᵢ` as if computed in twice the working precision and rounded once.
 #[inline(always)]
 pub(crate) fn subtract_products(start: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
-    let (mut sum, mut error) = (start, 0.0);
+    let mut sum = start;
+    let mut error = 0.0;
     for (a, x) in terms {
         subtract_product(&mut sum, &mut error, a, x);
     }

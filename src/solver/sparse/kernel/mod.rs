@@ -131,6 +131,9 @@ const MIN_SCATTERED_ORDER: usize = 1 << 17;
 /// preceding rows.
 const FAR_COLUMN_DISTANCE: usize = 1 << 15;
 
+/// A matrix is scattered if more than one in this many sampled entries is far from the diagonal.
+const SAMPLES_PER_FAR_ENTRY: usize = 4;
+
 /// Prefetch distance for `x` in a scattered matrix, in entries. Measured speedup of a product with
 /// a random matrix of 10⁶ rows: 1.25, or 1.6 next to a busy process (distance 32: 1.15, 128: 0.95).
 /// A matrix with columns near the diagonal would be 15% slower.
@@ -253,14 +256,19 @@ impl Rows<'_> {
         if n < MIN_SCATTERED_ORDER {
             return AccessPattern::Streamed;
         }
-        let (mut far, mut total) = (0, 0);
+        let mut far = 0;
+        let mut total = 0;
         for row in (0..n).step_by(n / SAMPLE_SIZE) {
             let cols = self.cols(row);
             let is_far = |&&col: &&u32| (col as usize).abs_diff(row) > FAR_COLUMN_DISTANCE;
             far += cols.iter().take(SAMPLE_SIZE).filter(is_far).count();
             total += cols.len().min(SAMPLE_SIZE);
         }
-        if 4 * far > total { AccessPattern::Scattered } else { AccessPattern::Streamed }
+        if SAMPLES_PER_FAR_ENTRY * far > total {
+            AccessPattern::Scattered
+        } else {
+            AccessPattern::Streamed
+        }
     }
 
     /// Computes `y = A x`.
@@ -477,13 +485,13 @@ pub(crate) fn fold_chunks_pair<const K: usize>(
     assert!(y.len() == z.len());
     if y.len() <= CHUNK || !is_parallel(entries) {
         let parts = y.chunks_mut(CHUNK).zip(z.chunks_mut(CHUNK)).enumerate();
-        return sum_in_order(parts.map(|(index, (a, b))| chunk(index * CHUNK, a, b)));
+        return sum_in_order(parts.map(|(index, (y, z))| chunk(index * CHUNK, y, z)));
     }
     let sums: Vec<[f64; K]> = y
         .par_chunks_mut(CHUNK)
         .zip(z.par_chunks_mut(CHUNK))
         .enumerate()
-        .map(|(index, (a, b))| chunk(index * CHUNK, a, b))
+        .map(|(index, (y, z))| chunk(index * CHUNK, y, z))
         .collect();
     sum_in_order(sums.into_iter())
 }
@@ -544,7 +552,9 @@ mod tests {
 
     /// Returns a band matrix with `width` entries on each side of the diagonal and distinct values.
     fn band(n: usize, width: usize) -> LinearSystem {
-        let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
+        let mut row_indices = vec![];
+        let mut col_indices = vec![];
+        let mut values = vec![];
         for row in 0..n {
             for col in row.saturating_sub(width)..(row + width + 1).min(n) {
                 row_indices.push(row as u32);
@@ -570,7 +580,8 @@ mod tests {
             let without_stencils = Rows::from_matrix(system.matrix());
             let n = with_stencils.count();
             let x: Vec<f64> = (0..n).map(|i| (i as f64).sin()).collect();
-            let [mut y, mut expected] = [vec![f64::NAN; n], vec![f64::NAN; n]];
+            let mut y = vec![f64::NAN; n];
+            let mut expected = vec![f64::NAN; n];
             let sums = with_stencils.product_two_dots(&x, &x, &mut y);
             assert_eq!(sums, without_stencils.product_two_dots(&x, &x, &mut expected));
             assert_eq!(y, expected);

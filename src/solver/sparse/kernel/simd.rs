@@ -19,7 +19,7 @@ macro_rules! operation {
             match self {
                 Self::Portable => std::array::from_fn(|i| $scalar(a[i], b[i])),
                 #[cfg(target_arch = "x86_64")]
-                Self::Avx2(it) => pulp::cast!(it.$avx2(pulp::cast!(a), pulp::cast!(b))),
+                Self::Avx2(token) => pulp::cast!(token.$avx2(pulp::cast!(a), pulp::cast!(b))),
             }
         }
     };
@@ -60,7 +60,7 @@ impl Simd {
         match self {
             Self::Portable => a.map(f64::abs),
             #[cfg(target_arch = "x86_64")]
-            Self::Avx2(it) => pulp::cast!(it.abs_f64x4(pulp::cast!(a))),
+            Self::Avx2(token) => pulp::cast!(token.abs_f64x4(pulp::cast!(a))),
         }
     }
 

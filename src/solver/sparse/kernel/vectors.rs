@@ -4,6 +4,9 @@
 use crate::sparse::kernel::{CHUNK, fold_chunks, is_parallel, sum_in_order};
 use crate::sparse::parallel::prelude::*;
 
+/// Below this sum of squares, some of the squares may have been lost to underflow.
+const MIN_RELIABLE_SQUARE: f64 = 1e-280;
+
 /// Sums `term(offset)` over `0..len` in eight interleaved lanes, so that the compiler can vectorize
 /// the loop. The summation order depends only on `len`.
 #[inline(always)]
@@ -49,8 +52,7 @@ pub(crate) fn norm2(x: &[f64]) -> f64 {
 /// underflowed. The result is NaN if `x` contains a NaN, and otherwise infinite if it contains an
 /// infinity.
 pub(crate) fn norm_from_square(square: f64, x: &[f64]) -> f64 {
-    // Below 1e-280 some squares may have been lost to underflow.
-    if (1e-280..=f64::MAX).contains(&square) {
+    if (MIN_RELIABLE_SQUARE..=f64::MAX).contains(&square) {
         return square.sqrt();
     }
     let largest = max_abs(x);
@@ -162,16 +164,17 @@ pub(crate) fn subtract_combination(w: &mut [f64], vectors: &[Vec<f64>], factors:
     assert!(vectors.iter().all(|v| v.len() == w.len()) && factors.len() == vectors.len());
     let entries = vectors.len() * w.len();
     let [square] = fold_chunks(w, entries, |start, w| {
-        for (group, c) in vectors.chunks(4).zip(factors.chunks(4)) {
-            match (group, c) {
+        for (group, factors) in vectors.chunks(4).zip(factors.chunks(4)) {
+            match (group, factors) {
                 ([a, b, c, d], [e, f, g, h]) => {
                     subtract_group(w, start, [a, b, c, d], [e, f, g, h]);
                 }
                 ([a, b, c], [e, f, g]) => subtract_group(w, start, [a, b, c], [e, f, g]),
                 ([a, b], [e, f]) => subtract_group(w, start, [a, b], [e, f]),
-                (remainder, c) => {
-                    remainder.iter().zip(c).for_each(|(v, c)| subtract_group(w, start, [v], [c]))
-                }
+                (remainder, factors) => remainder
+                    .iter()
+                    .zip(factors)
+                    .for_each(|(v, factor)| subtract_group(w, start, [v], [factor])),
             }
         }
         let w = &*w;
@@ -217,7 +220,10 @@ mod tests {
             assert!(dots.iter().zip(&expected).all(|(a, b)| near(*a, *b)), "{len}, {count}");
             assert_eq!(square, dot(&w, &w));
             let mut sequential = w.clone();
-            vectors.iter().zip(&dots).for_each(|(v, c)| add_scaled(&mut sequential, -c, v));
+            vectors
+                .iter()
+                .zip(&dots)
+                .for_each(|(v, factor)| add_scaled(&mut sequential, -factor, v));
             let remaining_square = subtract_combination(&mut w, &vectors, &dots);
             assert_eq!(w, sequential, "{len}, {count}");
             assert_eq!(remaining_square, dot(&w, &w));
