@@ -13,6 +13,10 @@ use crate::accuracy::rounding::{add_up, div_up, sum_slack};
 use crate::sparse::csr::CsrMatrix;
 use crate::sparse::kernel::vectorized;
 
+/// The adjacency lists are rebuilt when they and their gaps exceed this many items per edge, plus
+/// one per node.
+const MAX_ITEMS_PER_EDGE: usize = 4;
+
 /// The parameters of an edge's flow.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct EdgeValues {
@@ -40,14 +44,26 @@ impl EdgeValues {
     }
 
     #[inline(always)]
-    fn terms(self) -> [f64; 3] {
-        [self.weight, self.active_offset(), self.offset_scale()]
+    fn terms(self) -> FlowTerms {
+        FlowTerms {
+            weight: self.weight,
+            offset: self.active_offset(),
+            offset_scale: self.offset_scale(),
+        }
     }
 
     #[inline(always)]
     pub fn flow(self, from: f64, to: f64) -> f64 {
         self.weight * (from - to) + self.active_offset()
     }
+}
+
+/// What a measurement reads of an edge.
+#[derive(Clone, Copy)]
+struct FlowTerms {
+    weight: f64,
+    offset: f64,
+    offset_scale: f64,
 }
 
 /// The ends and the shift of an edge as they were given.
@@ -97,16 +113,17 @@ impl Topology {
 
     /// Iterates over the edges that were given with `node` as an end. Some may repeat.
     pub(super) fn incident(&self, node: u32) -> impl Iterator<Item = u32> {
-        let edges = self.adjacent(self.end(node)).iter().map(|it| it.1);
+        let edges = self.adjacent(self.end(node)).iter().map(|&(_, edge)| edge);
         edges.filter(move |&edge| self.terminals[edge as usize].nodes.contains(&node))
     }
 
     /// Returns the edges that were given from one of `nodes` to the other.
     pub(super) fn between(&self, nodes: [u32; 2]) -> Vec<u32> {
-        let (list, to) = (self.adjacent(self.end(nodes[0])), self.end(nodes[1]));
-        let parallel =
-            list[list.partition_point(|it| it.0 < to)..].iter().take_while(|it| it.0 == to);
-        let mut edges = Vec::from_iter(parallel.map(|it| it.1));
+        let list = self.adjacent(self.end(nodes[0]));
+        let to = self.end(nodes[1]);
+        let first = list.partition_point(|&(neighbor, _)| neighbor < to);
+        let parallel = list[first..].iter().take_while(|&&(neighbor, _)| neighbor == to);
+        let mut edges = Vec::from_iter(parallel.map(|&(_, edge)| edge));
         edges.retain(|&edge| self.terminals[edge as usize].nodes == nodes);
         edges.dedup();
         edges
@@ -114,9 +131,11 @@ impl Topology {
 
     /// Builds the lists of all nodes, without gaps.
     pub(super) fn build_lists(&mut self) {
-        self.ends = self.terminals.iter().map(|it| it.nodes.map(|node| self.end(node))).collect();
-        let (mut degrees, mut end) = (vec![0; self.is_fixed.len()], 0);
+        let ends = |terminals: &Terminals| terminals.nodes.map(|node| self.end(node));
+        self.ends = self.terminals.iter().map(ends).collect();
+        let mut degrees = vec![0; self.is_fixed.len()];
         self.ends.iter().flatten().for_each(|&node| degrees[node as usize] += 1);
+        let mut end = 0;
         let empty_range = |degree: u32| {
             end += degree;
             end - degree..end - degree
@@ -146,12 +165,16 @@ impl Topology {
     /// Calls `edit` with the list of each end of `edges`, and the ascending items that they have in it.
     fn edit_lists(&mut self, edges: &[u32], edit: impl Fn(&mut Vec<(u32, u32)>, Vec<(u32, u32)>)) {
         let items = edges.iter().flat_map(|&edge| list_items(edge, self.ends[edge as usize]));
-        let (mut items, mut has_lost_max) = (Vec::from_iter(items), false);
+        let mut items = Vec::from_iter(items);
         items.sort_unstable();
-        for group in items.chunk_by(|a, b| a.0 == b.0) {
-            let (node, mut list) = (group[0].0 as usize, self.adjacent(group[0].0).to_vec());
-            edit(&mut list, group.iter().map(|it| it.1).collect());
-            let (mut start, degree) = (self.ranges[node].start as usize, self.ranges[node].len());
+        let mut has_lost_max = false;
+        for group in items.chunk_by(|(node, _), (next, _)| node == next) {
+            let (node, _) = group[0];
+            let mut list = self.adjacent(node).to_vec();
+            edit(&mut list, group.iter().map(|&(_, item)| item).collect());
+            let node = node as usize;
+            let mut start = self.ranges[node].start as usize;
+            let degree = self.ranges[node].len();
             if list.len() > degree {
                 start = self.adjacent.len();
                 self.adjacent.resize(start + list.len(), (0, 0));
@@ -175,14 +198,16 @@ impl Topology {
             // The stable sort merges the two runs in linear time.
             list.sort();
         });
-        if self.adjacent.len() > 4 * self.ends.len() + self.ranges.len() {
+        if self.adjacent.len() > MAX_ITEMS_PER_EDGE * self.ends.len() + self.ranges.len() {
             self.build_lists();
         }
     }
 
     /// Deletes `edges` from the lists of their ends.
     pub(super) fn unlink(&mut self, edges: &[u32]) {
-        self.edit_lists(edges, |list, items| list.retain(|it| items.binary_search(it).is_err()));
+        self.edit_lists(edges, |list, items| {
+            list.retain(|item| items.binary_search(item).is_err())
+        });
     }
 }
 
@@ -224,7 +249,7 @@ impl Edges {
     }
 
     pub fn negative_count(&self) -> usize {
-        self.values.iter().filter(|it| it.weight < 0.0).count()
+        self.values.iter().filter(|values| values.weight < 0.0).count()
     }
 
     /// Returns the resistance `Σ 1/|weight|` of the best path to ground from the most remote node.
@@ -261,8 +286,10 @@ impl Edges {
             row.push((node, 1.0));
             return self.topology.potential(node).unwrap_or(0.0);
         }
-        let (mut diagonal, mut b) = (0.0, self.injection_after(changes, node));
-        for &(neighbor, edge) in self.topology.adjacent(node).iter().filter(|it| it.0 != node) {
+        let mut diagonal = 0.0;
+        let mut b = self.injection_after(changes, node);
+        let adjacent = self.topology.adjacent(node).iter();
+        for &(neighbor, edge) in adjacent.filter(|&&(neighbor, _)| neighbor != node) {
             let values = self.values_after(changes, edge);
             let is_outgoing = self.topology.ends[edge as usize][0] == node;
             diagonal += values.weight;
@@ -279,14 +306,20 @@ impl Edges {
 
     /// Returns `A` and `b`. The entries of edges that are out of service are explicit zeros.
     pub fn system(&self) -> (CsrMatrix, Vec<f64>) {
-        let (n, unchanged, row) = (self.injection.len(), Changes::default(), &mut vec![]);
-        let (mut pointers, mut entries, mut b) = (vec![0], (vec![], vec![]), vec![]);
+        let n = self.injection.len();
+        let unchanged = Changes::default();
+        let row = &mut vec![];
+        let mut pointers = vec![0];
+        let mut entries = (vec![], vec![]);
+        let mut b = vec![];
         for node in 0..n as u32 {
             b.push(self.row(&unchanged, node, row));
             entries.extend(row.iter().copied());
-            pointers.push(entries.0.len() as u32);
+            let (indices, _) = &entries;
+            pointers.push(indices.len() as u32);
         }
-        (CsrMatrix::new((n, n), pointers, entries.0, entries.1), b)
+        let (indices, values) = entries;
+        (CsrMatrix::new((n, n), pointers, indices, values), b)
     }
 
     /// Computes the residuals `r` of `K` cases from their flows, which avoids the rounding errors
@@ -300,7 +333,8 @@ impl Edges {
         r: &mut [[f64; K]],
         mut visit: impl FnMut(usize, &[f64; K]),
     ) -> [Residual; K] {
-        let (n, count) = (self.injection.len(), self.values.len());
+        let n = self.injection.len();
+        let count = self.values.len();
         let changed = cases.iter().flat_map(|(changes, _)| &changes.edges);
         let mut changed = Vec::from_iter(changed.map(|&(edge, _)| edge as usize).chain([count]));
         changed.sort_unstable();
@@ -312,15 +346,17 @@ impl Edges {
                 for (lane, (changes, _)) in cases.iter().enumerate() {
                     changes.b.iter().for_each(|&(node, value)| r[node as usize][lane] = value);
                 }
-                let (ends, mut scale, mut start) = (&self.topology.ends, [0.0; K], 0);
+                let ends = &self.topology.ends;
+                let mut scale = [0.0; K];
+                let mut start = 0;
                 for &stop in &changed {
                     let unchanged = ends[start..stop].iter().zip(&self.values[start..stop]);
                     for (edge, (&ends, &values)) in (start..).zip(unchanged) {
                         visit(edge, &subtract_flows(ends, [values.terms(); K], x, r, &mut scale));
                     }
                     if let Some(&ends) = ends.get(stop) {
-                        let values =
-                            cases.map(|(it, _)| self.values_after(it, stop as u32).terms());
+                        let values = cases
+                            .map(|(changes, _)| self.values_after(changes, stop as u32).terms());
                         visit(stop, &subtract_flows(ends, values, x, r, &mut scale));
                     }
                     start = stop + 1;
@@ -336,7 +372,8 @@ impl Edges {
         let degree = self.topology.max_degree;
         from_fn(|lane| {
             // Each flow enters two sums of at most `degree` terms.
-            let (norm, scale) = (norm[lane], 2.0 * scale[lane]);
+            let norm = norm[lane];
+            let scale = 2.0 * scale[lane];
             let bound = norm + sum_slack(n + degree, norm) + sum_slack(degree + 4, scale);
             Residual { norm, scale, bound: if bound.is_nan() { f64::INFINITY } else { bound } }
         })
@@ -354,16 +391,18 @@ impl Edges {
 #[inline(always)]
 fn subtract_flows<const K: usize>(
     [from, to]: [u32; 2],
-    terms: [[f64; 3]; K],
+    terms: [FlowTerms; K],
     x: &[[f64; K]],
     r: &mut [[f64; K]],
     scale: &mut [f64; K],
 ) -> [f64; K] {
-    let (from, to) = (from as usize, to as usize);
-    let (x_from, x_to) = (x[from], x[to]);
+    let from = from as usize;
+    let to = to as usize;
+    let x_from = x[from];
+    let x_to = x[to];
     let mut flows = [0.0; K];
     for lane in 0..K {
-        let [weight, offset, offset_scale] = terms[lane];
+        let FlowTerms { weight, offset, offset_scale } = terms[lane];
         flows[lane] = weight * (x_from[lane] - x_to[lane]) + offset;
         scale[lane] += flows[lane].abs() + offset_scale;
     }
@@ -376,5 +415,7 @@ fn subtract_flows<const K: usize>(
 
 /// Returns the value of `key` in a list that is sorted by key.
 pub(crate) fn lookup<T: Copy>(sorted: &[(u32, T)], key: u32) -> Option<T> {
-    sorted.binary_search_by_key(&key, |it| it.0).ok().map(|index| sorted[index].1)
+    let index = sorted.binary_search_by_key(&key, |&(key, _)| key).ok()?;
+    let (_, value) = sorted[index];
+    Some(value)
 }

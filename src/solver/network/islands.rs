@@ -38,8 +38,10 @@ pub(crate) struct Islands {
 impl Islands {
     /// Finds the islands after `changes`. O(n + edges).
     pub fn find(edges: &Edges, changes: &Changes) -> Self {
-        let (ground, mut islands) = (edges.ground(), Self::default());
-        let (mut is_seen, mut queue) = (edges.topology.is_fixed.clone(), vec![]);
+        let ground = edges.ground();
+        let mut islands = Self::default();
+        let mut is_seen = edges.topology.is_fixed.clone();
+        let mut queue = vec![];
         for start in [ground].into_iter().chain(0..ground) {
             if std::mem::replace(&mut is_seen[start as usize], true) {
                 continue;
@@ -107,6 +109,12 @@ impl Islands {
         lookup(&self.members, node).map(|group| group as usize)
     }
 
+    /// Returns the island that contains `node`.
+    pub fn containing(&self, node: u32) -> Option<&Island<u32>> {
+        let (_, island) = &self.groups[self.of(node)?];
+        Some(island)
+    }
+
     pub fn pins(&self) -> impl Iterator<Item = u32> {
         self.groups.iter().map(|&(pin, _)| pin)
     }
@@ -120,7 +128,7 @@ impl Islands {
     /// Iterates over the islands that `base` does not have with the same unknowns and imbalance.
     pub fn new_since(&self, base: &Self) -> impl Iterator<Item = &Island<u32>> {
         let islands = self.groups.iter().map(|(_, island)| island);
-        islands.filter(|it| base.of(it.unknowns[0]).is_none_or(|old| base.groups[old].1 != **it))
+        islands.filter(|&island| base.containing(island.unknowns[0]) != Some(island))
     }
 }
 
@@ -129,7 +137,9 @@ const MAX_SEARCHES: usize = 16;
 
 fn neighbors(edges: &Edges, changes: &Changes, node: u32) -> impl Iterator<Item = u32> {
     let adjacent = edges.topology.adjacent(node).iter();
-    adjacent.filter(|it| edges.values_after(changes, it.1).is_in_service()).map(|it| it.0)
+    let in_service =
+        adjacent.filter(|&&(_, edge)| edges.values_after(changes, edge).is_in_service());
+    in_service.map(|&(neighbor, _)| neighbor)
 }
 
 /// The workspace of a bidirectional breadth-first search.

@@ -24,8 +24,12 @@ impl Labels {
             let names = Arc::make_mut(names);
             names.resize(current.len());
             // A label may have moved, and must not be in two places at once.
-            positions.iter().for_each(|&it| _ = names.replace(it, String::new()));
-            positions.iter().for_each(|&it| _ = names.replace(it, current[it as usize].clone()));
+            for &position in positions {
+                names.replace(position, String::new());
+            }
+            for &position in positions {
+                names.replace(position, current[position as usize].clone());
+            }
         }
     }
 
@@ -37,7 +41,9 @@ impl Labels {
     /// Returns the labels at those `positions` that are in range.
     pub fn select(&self, positions: &[u32]) -> Option<Vec<String>> {
         let list = &self.0.as_ref()?.list;
-        Some(positions.iter().filter_map(|&it| list.get(it as usize).cloned()).collect())
+        Some(
+            positions.iter().filter_map(|&position| list.get(position as usize).cloned()).collect(),
+        )
     }
 
     /// Returns the positions of `ids`. An index is returned as it is, even if it is out of range.

@@ -139,23 +139,27 @@ impl Network {
         for (index, &value) in injection.iter().enumerate() {
             check_value(value).map_err(|error| error.at(NetworkField::B, index))?;
         }
-        self.check_vacant_b(&injection).map_err(|it| in_field(it, NetworkField::B))?;
+        self.check_vacant_b(&injection).map_err(|error| in_field(error, NetworkField::B))?;
         let mut topology = Topology::default();
         topology.is_fixed = (0..=self.order).map(|node| self.is_vacant(node)).collect();
         self.edges = Some(Edges { topology: Arc::new(topology), values: vec![], injection });
         self.ground_nodes(ground, |_| true)?;
-        let (mut names, mut columns) = (vec![], (vec![], vec![]));
+        let mut names = vec![];
+        let mut terminals = vec![];
+        let mut values = vec![];
         for (index, edge) in edges.into_iter().enumerate() {
-            columns.extend([self
-                .check_edge(&edge)
-                .map_err(|it| it.at(NetworkField::Edges, index))?]);
+            let (edge_terminals, edge_values) =
+                self.check_edge(&edge).map_err(|error| error.at(NetworkField::Edges, index))?;
+            terminals.push(edge_terminals);
+            values.push(edge_values);
             self.limits.push(edge.limits);
             names.push(edge.name);
         }
         let edges = self.edges.as_mut().expect("they were just created");
         let topology = Arc::make_mut(&mut edges.topology);
         topology.names = Names::new(names).map_err(|error| in_field(error, NetworkField::Edges))?;
-        (topology.terminals, edges.values) = columns;
+        topology.terminals = terminals;
+        edges.values = values;
         topology.build_lists();
         Ok(())
     }
@@ -173,13 +177,15 @@ impl Network {
             }
             let edges = self.edges.as_mut().expect("they were required");
             let topology = Arc::make_mut(&mut edges.topology);
-            (topology.is_fixed[node], edges.injection[node]) = (true, 0.0);
+            topology.is_fixed[node] = true;
+            edges.injection[node] = 0.0;
             match topology.potentials.insert(node as u32, *potential) {
                 Some(other) if other != *potential => Err(names::repeated(&id.to_string(), 0)),
                 Some(_) | None => Ok(()),
             }
         };
-        let located = |(index, it)| fix(it).map_err(|error| error.at(NetworkField::Ground, index));
+        let located =
+            |(index, ground)| fix(ground).map_err(|error| error.at(NetworkField::Ground, index));
         ground.iter().enumerate().try_for_each(located)
     }
 
@@ -206,15 +212,18 @@ impl Network {
         outputs: &[Output],
         field: NetworkField,
     ) -> Result<PlainOutputs, NetworkError> {
-        let (mut forms, mut term_count) = (vec![], 0);
+        let mut forms = vec![];
+        let mut term_count = 0;
         for (index, output) in outputs.iter().enumerate() {
             term_count += output.terms.len();
             if index >= Self::MAX_OUTPUTS || term_count > Self::MAX_TERMS {
-                let (outputs, terms) = (Self::MAX_OUTPUTS, Self::MAX_TERMS);
+                let outputs = Self::MAX_OUTPUTS;
+                let terms = Self::MAX_TERMS;
                 let expected = format!("at most {outputs} outputs with {terms} terms in total");
                 return Err(NetworkError::new(expected, "more").at(field, index));
             }
-            forms.push((self.terms_of(output).map_err(|it| it.at(field, index))?, output.offset));
+            let terms = self.terms_of(output).map_err(|error| error.at(field, index))?;
+            forms.push((terms, output.offset));
         }
         let names = Names::new(outputs.iter().map(|output| output.name.clone()).collect());
         Ok(PlainOutputs {
@@ -238,9 +247,10 @@ impl Network {
     pub fn definition(&self) -> NetworkDefinition {
         let end = |node: u32| (node != u32::MAX).then_some(Id::Index(node as usize));
         let edge = |edges: &Edges, index: usize| {
-            let (EdgeValues { weight, offset, .. }, Terminals { nodes: [from, to], shift }) =
-                (edges.values[index], edges.topology.terminals[index]);
-            let (name, limits) = (self.output_name(index).to_owned(), self.limits[index]);
+            let EdgeValues { weight, offset, .. } = edges.values[index];
+            let Terminals { nodes: [from, to], shift } = edges.topology.terminals[index];
+            let name = self.output_name(index).to_owned();
+            let limits = self.limits[index];
             Edge { name, from: end(from), to: end(to), weight, shift, offset, limits }
         };
         let output = |(index, (terms, offset)): (usize, &LinearForm)| Output {
@@ -255,7 +265,10 @@ impl Network {
         NetworkDefinition {
             order: self.order,
             labels: self.labels().map(<[String]>::to_vec),
-            edges: self.edges.as_ref().map(|it| (0..count).map(|index| edge(it, index)).collect()),
+            edges: self
+                .edges
+                .as_ref()
+                .map(|edges| (0..count).map(|index| edge(edges, index)).collect()),
             ground: potentials.map(ground).collect(),
             b: self.b().unwrap_or_default().to_vec(),
             outputs: (count..).zip(&self.plain.forms).map(output).collect(),
@@ -323,8 +336,10 @@ impl Network {
             let index = label.parse().ok().filter(|_| self.labels.is_none());
             self.unknown(&index.map_or_else(|| label.as_str().into(), Id::Index))
         });
-        let (from, to) = (from? as u32, to? as u32);
-        let (found, reversed) = (topology.between([from, to]), topology.between([to, from]));
+        let from = from? as u32;
+        let to = to? as u32;
+        let found = topology.between([from, to]);
+        let reversed = topology.between([to, from]);
         let is_reversed = found.is_empty() && direction == Direction::Either;
         let found = if is_reversed { &reversed } else { &found };
         if let [edge] = found[..] {
@@ -393,18 +408,20 @@ impl Network {
 
     /// Replaces the indices in phrases such as `x[3]`, `b[3]` and `row 3` by labels.
     pub fn relabel(&self, text: &str) -> String {
-        let (labels, mut result, mut rest) =
-            (self.labels().unwrap_or_default(), String::new(), text);
+        let labels = self.labels().unwrap_or_default();
+        let mut result = String::new();
+        let mut rest = text;
         while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
             let (before, tail) = rest.split_at(start);
-            let digits;
-            (digits, rest) = tail.split_at(tail.bytes().take_while(u8::is_ascii_digit).count());
+            let (digits, after) =
+                tail.split_at(tail.bytes().take_while(u8::is_ascii_digit).count());
+            rest = after;
             let word = before.rsplit_terminator(' ').next().unwrap_or_default();
             let is_unknown = matches!(word.trim_start_matches(['(', '`']), "x[" | "b[" | "row");
             let label = digits.parse().ok().and_then(|index: usize| labels.get(index));
+            let label = label.filter(|label| is_unknown && !label.is_empty());
             result += before;
-            result +=
-                label.filter(|it| is_unknown && !it.is_empty()).map_or(digits, String::as_str);
+            result += label.map_or(digits, String::as_str);
         }
         result + rest
     }

@@ -10,6 +10,10 @@ use std::sync::Arc;
 /// costs the product of the two lengths.
 const SEARCH_BUDGET: usize = 1 << 19;
 
+/// The least that one comparison takes from [`SEARCH_BUDGET`].
+const MIN_COMPARISON_COST: usize = 32;
+
+/// A block of sorted positions is split when it exceeds this length.
 const MAX_BLOCK_LEN: usize = 512;
 
 #[derive(Debug, Clone, Default)]
@@ -40,11 +44,11 @@ impl Names {
     pub fn with_vacancies(list: Vec<String>) -> Result<Self, NetworkError> {
         let name = |position: u32| &list[position as usize];
         let mut sorted = Vec::from_iter(0..list.len() as u32);
-        let vacant = sorted.extract_if(.., |it| name(*it).is_empty()).collect();
-        for index in sorted.iter().map(|&it| it as usize) {
+        let vacant = sorted.extract_if(.., |position| name(*position).is_empty()).collect();
+        for index in sorted.iter().map(|&position| position as usize) {
             check_names(&[&list[index]]).map_err(|error| NetworkError { index, ..error })?;
         }
-        sorted.sort_by_key(|&it| name(it));
+        sorted.sort_by_key(|&position| name(position));
         if let Some(pair) = sorted.windows(2).find(|pair| name(pair[0]) == name(pair[1])) {
             return Err(repeated(name(pair[1]), pair[1] as usize));
         }
@@ -60,8 +64,14 @@ impl Names {
     /// Returns the block in which `name` is or belongs, and its place there.
     fn search(&self, name: &str) -> (usize, Result<usize, usize>) {
         let compare = |&position: &u32| self.list[position as usize].as_str().cmp(name);
-        let block = self.sorted.partition_point(|it| compare(&it[0]).is_le()).saturating_sub(1);
-        (block, self.sorted.get(block).map_or(Err(0), |it| it.binary_search_by(compare)))
+        let block = self
+            .sorted
+            .partition_point(|positions| compare(&positions[0]).is_le())
+            .saturating_sub(1);
+        (
+            block,
+            self.sorted.get(block).map_or(Err(0), |positions| positions.binary_search_by(compare)),
+        )
     }
 
     /// Checks that `name` is valid and not in use.
@@ -114,7 +124,7 @@ impl Names {
     fn candidates(&self, name: &str) -> impl Iterator<Item = &String> + use<'_> {
         let (block, Ok(place) | Err(place)) = self.search(name);
         let (earlier, later) = self.sorted.split_at(block);
-        let own = later.first().map_or(&[][..], |it| &it[..place]);
+        let own = later.first().map_or(&[][..], |positions| &positions[..place]);
         let mut before = earlier.iter().flatten().chain(own);
         let mut after = later.iter().flatten().skip(place);
         let pairs = (0..self.list.len()).flat_map(move |_| [after.next(), before.next_back()]);
@@ -129,8 +139,8 @@ impl Names {
 /// Fails at the first name that is empty or too long.
 pub(super) fn check_names(list: &[impl AsRef<str>]) -> Result<(), NetworkError> {
     let mut lengths = list.iter().map(|name| name.as_ref().len()).enumerate();
-    let Some((index, length)) = lengths.find(|it| !(1..=Network::MAX_NAME_BYTES).contains(&it.1))
-    else {
+    let valid = 1..=Network::MAX_NAME_BYTES;
+    let Some((index, length)) = lengths.find(|(_, length)| !valid.contains(length)) else {
         return Ok(());
     };
     let expected = format!("a name of 1 to {} bytes", Network::MAX_NAME_BYTES);
@@ -201,7 +211,7 @@ fn closest<'a>(name: &str, lists: &[&'a Names]) -> Option<String> {
     let affordable = |names: &&'a Names| {
         let mut cost = 0;
         names.candidates(name).take_while(move |known| {
-            cost += (known.len() * name.len()).max(32);
+            cost += (known.len() * name.len()).max(MIN_COMPARISON_COST);
             cost <= SEARCH_BUDGET
         })
     };

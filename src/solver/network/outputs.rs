@@ -102,11 +102,14 @@ pub(crate) struct Estimate {
 impl Estimate {
     pub fn state(self, limits: Limits) -> LimitState {
         let [min, max] = limits.range();
-        let (low, high) = (sub_down(self.value, self.bound), add_up(self.value, self.bound));
-        match () {
-            () if low > max || high < min => LimitState::Violated,
-            () if !limits.is_set() || (low >= min && high <= max) => LimitState::Within,
-            () => LimitState::Uncertain,
+        let low = sub_down(self.value, self.bound);
+        let high = add_up(self.value, self.bound);
+        if low > max || high < min {
+            LimitState::Violated
+        } else if !limits.is_set() || (low >= min && high <= max) {
+            LimitState::Within
+        } else {
+            LimitState::Uncertain
         }
     }
 }
@@ -137,7 +140,8 @@ pub(crate) struct Reading<'a> {
 impl Reading<'_> {
     /// Evaluates the output `index`, unless it is undetermined.
     pub fn output(&self, index: usize) -> Option<Estimate> {
-        let Some(edges) = self.network.edges.as_ref().filter(|it| index < it.values.len()) else {
+        let edges = self.network.edges.as_ref().filter(|edges| index < edges.values.len());
+        let Some(edges) = edges else {
             let (terms, offset) = self.network.plain_output(index);
             return self.combination(terms, offset);
         };
@@ -146,7 +150,7 @@ impl Reading<'_> {
             return Some(Estimate { value: 0.0, bound: 0.0, kind: BoundKind::Proven });
         }
         let [from, to] = edges.topology.ends[index];
-        if self.islands.of(from).is_some_and(|it| !self.islands.groups[it].1.is_balanced) {
+        if self.islands.containing(from).is_some_and(|island| !island.is_balanced) {
             return None;
         }
         let value = values.flow((self.x)(from), (self.x)(to));
@@ -163,19 +167,32 @@ impl Reading<'_> {
     /// Evaluates `Σ coefficient · x[unknown] + offset`. In a balanced island only differences are
     /// determined, so its coefficients must sum to 0.
     pub fn combination(&self, terms: &[(u32, f64)], offset: f64) -> Option<Estimate> {
-        let in_islands = terms.iter().filter(|it| it.1 != 0.0);
-        let mut in_islands =
-            Vec::from_iter(in_islands.filter_map(|&(node, it)| Some((self.islands.of(node)?, it))));
-        in_islands.sort_by_key(|it| it.0);
-        for terms in in_islands.chunk_by(|a, b| a.0 == b.0) {
-            let (sum, norm) = terms.iter().fold((0.0, 0.0), |s, it| (s.0 + it.1, s.1 + it.1.abs()));
-            let is_balanced = self.islands.groups[terms[0].0].1.is_balanced;
-            (is_balanced && sum.abs() <= sum_slack(terms.len(), norm)).then_some(())?;
+        let nonzero = terms.iter().filter(|&&(_, coefficient)| coefficient != 0.0);
+        let in_island =
+            |&(node, coefficient): &(u32, f64)| Some((self.islands.of(node)?, coefficient));
+        let mut in_islands = Vec::from_iter(nonzero.filter_map(in_island));
+        in_islands.sort_by_key(|&(group, _)| group);
+        for terms in in_islands.chunk_by(|(group, _), (next, _)| group == next) {
+            let mut sum = 0.0;
+            let mut norm = 0.0;
+            for &(_, coefficient) in terms {
+                sum += coefficient;
+                norm += coefficient.abs();
+            }
+            let (group, _) = terms[0];
+            let (_, island) = &self.islands.groups[group];
+            let is_determined = island.is_balanced && sum.abs() <= sum_slack(terms.len(), norm);
+            if !is_determined {
+                return None;
+            }
         }
-        let (mut value, mut magnitude, mut norm) = (offset, offset.abs(), 0.0);
+        let mut value = offset;
+        let mut magnitude = offset.abs();
+        let mut norm = 0.0;
         for &(node, coefficient) in terms {
             let term = coefficient * self.network.potential(node).unwrap_or_else(|| (self.x)(node));
-            (value, magnitude) = (value + term, magnitude + term.abs());
+            value += term;
+            magnitude += term.abs();
             norm = add_up(norm, coefficient.abs());
         }
         Some(self.propagate(value, norm, terms.len(), magnitude))
@@ -208,18 +225,19 @@ fn estimate(value: f64, bound: f64, kind: BoundKind) -> Estimate {
     }
 }
 
-fn describe(name: String, limits: Limits, it: Option<Estimate>) -> OutputValue {
-    let (Limits { min, max }, value) = (limits, it.map(|it| it.value + 0.0));
+fn describe(name: String, limits: Limits, estimate: Option<Estimate>) -> OutputValue {
+    let Limits { min, max } = limits;
+    let value = estimate.map(|estimate| estimate.value + 0.0);
     let loading = value.and_then(|value| Some(value / if value < 0.0 { min } else { max }?));
     OutputValue {
         name,
         value,
-        error_bound: it.map_or(f64::INFINITY, |it| it.bound),
-        error_bound_kind: it.map_or(BoundKind::None, |it| it.kind),
+        error_bound: estimate.map_or(f64::INFINITY, |estimate| estimate.bound),
+        error_bound_kind: estimate.map_or(BoundKind::None, |estimate| estimate.kind),
         min,
         max,
         loading: loading.filter(|loading| loading.is_finite() && *loading >= 0.0),
-        state: it.map_or(LimitState::Undetermined, |it| it.state(limits)),
+        state: estimate.map_or(LimitState::Undetermined, |estimate| estimate.state(limits)),
         base: None,
     }
 }
@@ -230,7 +248,9 @@ impl Network {
         let all = 0..self.output_count();
         match selection {
             OutputSelection::All => Ok(all.collect()),
-            OutputSelection::Limited => Ok(all.filter(|&it| self.limits[it].is_set()).collect()),
+            OutputSelection::Limited => {
+                Ok(all.filter(|&index| self.limits[index].is_set()).collect())
+            }
             OutputSelection::Listed(ids) => {
                 let indices = resolve_all(ids, |id| self.output(id))?;
                 // Only repeated names can exceed this, and they would make a short query expensive.
@@ -251,6 +271,7 @@ pub(crate) fn resolve_all(
     ids: &[Id],
     resolve: impl Fn(&Id) -> Result<usize, NetworkError>,
 ) -> Result<Vec<usize>, NetworkError> {
-    let located = |(index, id)| resolve(id).map_err(|it| it.at(NetworkField::Selection, index));
+    let located =
+        |(index, id)| resolve(id).map_err(|error| error.at(NetworkField::Selection, index));
     ids.iter().enumerate().map(located).collect()
 }

@@ -57,7 +57,7 @@ impl Network {
         let mut field = None;
         if let Some(edits) = update.network_edits() {
             let keeps_outputs =
-                !edits.outputs.iter().any(|it| matches!(it, OutputEdit::Replace(_)));
+                !edits.outputs.iter().any(|edit| matches!(edit, OutputEdit::Replace(_)));
             self.restructure(&edits.structure, keeps_outputs, journal)?;
             field = edits.structure.first_field();
         }
@@ -66,9 +66,11 @@ impl Network {
             Some(edges) => {
                 plan.changes = self.changes(update, |row| edges.injection[row], |_| 0.0)?;
                 let edits = translate(edges, &plan.changes, journal.pairs(&edges.topology));
-                Cow::Owned(
-                    edits.map_err(|it| NetworkError { field: field.unwrap_or(it.field), ..it })?,
-                )
+                let locate = |error: NetworkError| NetworkError {
+                    field: field.unwrap_or(error.field),
+                    ..error
+                };
+                Cow::Owned(edits.map_err(locate)?)
             }
             None if field.is_some() => {
                 Cow::Owned(self.reset_nodes(update, &journal.nodes(), target)?)
@@ -92,20 +94,24 @@ impl Network {
             false => target.entry(row, col).unwrap_or(0.0),
         };
         let b = |row| if is_new(row) { 0.0 } else { target.b()[row] };
-        let (changes, mut edits) = (self.changes(update, b, entry)?, Update::new());
+        let changes = self.changes(update, b, entry)?;
+        let mut edits = Update::new();
         let removed =
-            Vec::from_iter(nodes.iter().copied().filter(|&it| self.is_vacant(it as usize)));
+            Vec::from_iter(nodes.iter().copied().filter(|&node| self.is_vacant(node as usize)));
         let cleared = if removed.is_empty() { vec![] } else { target.incident_entries(&removed) };
         let diagonal = |&node: &u32| {
             let row = node as usize;
             (EntryIndex { row, col: row }, f64::from(self.is_vacant(row)))
         };
-        let entries = cleared.into_iter().map(|it| (it, 0.0)).chain(nodes.iter().map(diagonal));
+        let entries =
+            cleared.into_iter().map(|position| (position, 0.0)).chain(nodes.iter().map(diagonal));
         for (EntryIndex { row, col }, value) in entries.chain(changes.entries) {
             edits.edit_entry(row, col, Change::Set(value), None);
         }
         let b = removed.into_iter().map(|node| (node, 0.0)).chain(changes.b);
-        b.for_each(|(row, value)| _ = edits.set_b(row as usize, value));
+        for (row, value) in b {
+            edits.set_b(row as usize, value);
+        }
         Ok(edits)
     }
 
@@ -137,23 +143,32 @@ impl Network {
         if self.has_edges() && !update.entries().is_empty() {
             return Err(matrix_edit_error().into());
         }
-        let (edges, update) = (self.edge_changes(update)?, self.resolve_labels(update)?);
-        let (order, mut errors) = (self.order, vec![]);
+        let edges = self.edge_changes(update)?;
+        let update = self.resolve_labels(update)?;
+        let order = self.order;
+        let mut errors = vec![];
         let check_row =
-            |row| (row < order).then_some(()).ok_or(EditError::RowOutOfRange { row, order });
+            |row| if row < order { Ok(()) } else { Err(EditError::RowOutOfRange { row, order }) };
         let check_entry = |EntryIndex { row, col }| {
             check_row(row)?;
-            (col < order).then_some(()).ok_or(EditError::ColOutOfRange { col, order })
+            if col < order { Ok(()) } else { Err(EditError::ColOutOfRange { col, order }) }
         };
-        let (check, find) = (|it: BIndex| check_row(it.row), |it: BIndex| ((), b(it.row)));
-        let b = plan_edits(UpdateField::B, update.b(), check, find, &mut errors);
-        let (field, find) = (UpdateField::Entries, |position| ((), entry(position)));
-        let entries = plan_edits(field, update.entries(), check_entry, find, &mut errors);
+        let check_b = |BIndex { row }| check_row(row);
+        let find_b = |BIndex { row }| ((), b(row));
+        let b = plan_edits(UpdateField::B, update.b(), check_b, find_b, &mut errors);
+        let find_entry = |position| ((), entry(position));
+        let entries = plan_edits(
+            UpdateField::Entries,
+            update.entries(),
+            check_entry,
+            find_entry,
+            &mut errors,
+        );
         if !errors.is_empty() {
             return Err(Diagnosis::Update(errors).into());
         }
         let b = b.iter().map(|edit| (edit.position.row as u32, edit.value));
-        let b = b.filter(|it| self.potential(it.0).is_none()).collect();
+        let b = b.filter(|&(node, _)| self.potential(node).is_none()).collect();
         let entries = entries.iter().map(|edit| (edit.position, edit.value)).collect();
         Ok(Changes { edges, b, entries, limits: vec![] })
     }
@@ -170,16 +185,18 @@ impl Network {
 
     fn edge_changes(&self, update: &Update) -> Result<Vec<(u32, EdgeValues)>, NetworkError> {
         let mut changed = BTreeMap::new();
-        let mut edit = |(id, weight, offset): &(Id, Option<f64>, Option<f64>)| {
+        let mut apply = |(id, weight, offset): &(Id, Option<f64>, Option<f64>)| {
             let direction = offset.map_or(Direction::Either, |_| Direction::Given);
-            let (edges, edge) = (self.require_edges()?, self.edge(id, direction)?);
+            let edges = self.require_edges()?;
+            let edge = self.edge(id, direction)?;
             let values: &mut EdgeValues = changed.entry(edge as u32).or_insert(edges.values[edge]);
             values.weight = weight.map_or(Ok(values.weight), check_value)?;
             values.offset = offset.map_or(Ok(values.offset), check_value)?;
             Ok(())
         };
-        for (index, it) in update.network_edits().iter().flat_map(|it| &it.edges).enumerate() {
-            edit(it).map_err(|error: NetworkError| error.at(NetworkField::EdgeEdits, index))?;
+        let edits = update.network_edits().into_iter().flat_map(|edits| &edits.edges);
+        for (index, edit) in edits.enumerate() {
+            apply(edit).map_err(|error: NetworkError| error.at(NetworkField::EdgeEdits, index))?;
         }
         Ok(changed.into_iter().collect())
     }
@@ -191,11 +208,11 @@ impl Network {
     fn resolve_labels<'u>(&self, update: &'u Update) -> Result<Cow<'u, Update>, NetworkError> {
         if self.has_vacancies() {
             let edits = update.b().iter().enumerate();
-            let nonzero =
-                edits.filter(|it| !matches!(it.1.change, Change::Set(0.0) | Change::Add(0.0)));
+            let nonzero = edits
+                .filter(|(_, edit)| !matches!(edit.change, Change::Set(0.0) | Change::Add(0.0)));
             for (index, Edit { position, .. }) in nonzero {
                 self.check_occupied(position.row)
-                    .map_err(|it| it.at(NetworkField::BEdits, index))?;
+                    .map_err(|error| error.at(NetworkField::BEdits, index))?;
             }
             for (index, Edit { position, .. }) in update.entries().iter().enumerate() {
                 let checked =
@@ -219,38 +236,42 @@ impl Network {
         find: impl Fn(&str) -> Result<usize, NetworkError>,
     ) -> Result<Cow<'_, Update>, NetworkError> {
         let Some(edits) = update.network_edits() else { return Ok(Cow::Borrowed(update)) };
-        let (mut b, mut entries) = (update.b().to_vec(), update.entries().to_vec());
+        let mut b = update.b().to_vec();
+        let mut entries = update.entries().to_vec();
         for (coordinate, index, label) in &edits.labels {
             let entry = entries.get_mut(*index).map(|Edit { position, .. }| position);
             let (field, target) = match coordinate {
                 Coordinate::B => {
-                    (NetworkField::BEdits, b.get_mut(*index).map(|it| &mut it.position.row))
+                    (NetworkField::BEdits, b.get_mut(*index).map(|edit| &mut edit.position.row))
                 }
-                Coordinate::Row => (NetworkField::Entries, entry.map(|it| &mut it.row)),
-                Coordinate::Col => (NetworkField::Entries, entry.map(|it| &mut it.col)),
+                Coordinate::Row => (NetworkField::Entries, entry.map(|position| &mut position.row)),
+                Coordinate::Col => (NetworkField::Entries, entry.map(|position| &mut position.col)),
             };
             let locate = |error: NetworkError| error.at(field, *index);
-            *target.ok_or_else(|| locate(NetworkError::new("an edit", "only its label")))? =
-                find(label).map_err(locate)?;
+            let unknown = find(label).map_err(locate)?;
+            let missing = || locate(NetworkError::new("an edit", "only its label"));
+            *target.ok_or_else(missing)? = unknown;
         }
         Ok(Cow::Owned(Update::from_edits(b, entries)))
     }
 
     fn plan_outputs(&self, update: &Update) -> Result<Plan, NetworkError> {
-        let (mut plan, mut limit_edits) = (Plan::default(), 0);
+        let mut plan = Plan::default();
+        let mut limit_edits = 0;
         for edit in update.network_edits().iter().flat_map(|edits| &edits.outputs) {
             match edit {
                 OutputEdit::Replace(outputs) => {
                     let plain = self.index_outputs(outputs, NetworkField::NewOutputs)?;
                     let first = self.edge_count();
                     plan.limits.retain(|&(index, _)| index < first);
-                    plan.limits.extend((first..).zip(outputs.iter().map(|it| it.limits)));
+                    plan.limits.extend((first..).zip(outputs.iter().map(|output| output.limits)));
                     plan.outputs = Some(Arc::new(plain));
                 }
                 OutputEdit::Limits(id, limits) => {
                     let plain = plan.outputs.as_ref().unwrap_or(&self.plain);
                     let index = check_limits(*limits).and_then(|()| self.output_among(id, plain));
-                    let index = index.map_err(|it| it.at(NetworkField::LimitEdits, limit_edits))?;
+                    let index =
+                        index.map_err(|error| error.at(NetworkField::LimitEdits, limit_edits))?;
                     plan.limits.push((index, *limits));
                     limit_edits += 1;
                 }
@@ -273,29 +294,35 @@ fn translate(
     mut pairs: Vec<[u32; 2]>,
 ) -> Result<Update, NetworkError> {
     let is_structural = !pairs.is_empty();
-    let mut nodes = Vec::from_iter(changes.b.iter().map(|it| it.0).chain(pairs.concat()));
+    let mut nodes = Vec::from_iter(changes.b.iter().map(|&(node, _)| node).chain(pairs.concat()));
     for &(edge, values) in &changes.edges {
         let ends = edges.topology.ends[edge as usize];
         nodes.extend(ends);
-        pairs.extend((values.weight != edges.values[edge as usize].weight).then_some(ends));
+        if values.weight != edges.values[edge as usize].weight {
+            pairs.push(ends);
+        }
     }
     nodes.sort_unstable();
     nodes.dedup();
     let positions = pairs.iter().flat_map(|&[i, j]| [(i, i), (i, j), (j, i), (j, j)]);
-    let mut positions = Vec::from_iter(positions.filter(|it| it.0.max(it.1) != edges.ground()));
+    let mut positions = Vec::from_iter(positions.filter(|&(i, j)| i.max(j) != edges.ground()));
     positions.sort_unstable();
     positions.dedup();
     let mut positions = positions.into_iter().peekable();
     let field =
         if changes.edges.is_empty() { NetworkField::BEdits } else { NetworkField::EdgeEdits };
-    let assignment = |value| check_value(value).map(Change::Set).map_err(|it| it.at(field, 0));
-    let (mut update, row, unchanged) = (Update::new(), &mut vec![], Changes::default());
+    let assignment =
+        |value| check_value(value).map(Change::Set).map_err(|error| error.at(field, 0));
+    let mut update = Update::new();
+    let row = &mut vec![];
+    let unchanged = Changes::default();
     for node in nodes.into_iter().filter(|&node| node != edges.ground()) {
-        let (old, new) = (edges.row(&unchanged, node, row), edges.row(changes, node, row));
+        let old = edges.row(&unchanged, node, row);
+        let new = edges.row(changes, node, row);
         if new != old || is_structural || lookup(&changes.b, node).is_some() {
             update.edit_b(node as usize, assignment(new)?, None);
         }
-        while let Some((_, col)) = positions.next_if(|it| it.0 == node) {
+        while let Some((_, col)) = positions.next_if(|&(i, _)| i == node) {
             let value = lookup(row, col).unwrap_or(0.0);
             update.edit_entry(node as usize, col as usize, assignment(value)?, None);
         }
@@ -336,13 +363,14 @@ impl Network {
         update: &'u Update,
         target: &mut dyn Target,
     ) -> Result<Applied<'u>, Error> {
-        let (order, is_new) = (target.b().len(), network.is_none());
+        let order = target.b().len();
+        let is_new = network.is_none();
         if is_new && update.network_edits().is_none() {
             target.apply(update, order).map_err(Diagnosis::Update)?;
             return Ok(Applied { edits: Cow::Borrowed(update), nodes: vec![] });
         }
-        let (this, mut journal) =
-            (network.get_or_insert_with(|| Self::empty(order)), Journal::default());
+        let this = network.get_or_insert_with(|| Self::empty(order));
+        let mut journal = Journal::default();
         let result = this.plan(update, target, &mut journal).and_then(|(edits, plan)| {
             target.apply(&edits, this.order).map_err(Diagnosis::Update)?;
             this.commit(plan);

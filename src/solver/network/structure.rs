@@ -26,8 +26,21 @@ struct EdgeRecord {
     limits: Limits,
 }
 
-/// A position with its label, its entry of `b` and, if it is grounded, its potential.
-type NodeRecord = (u32, String, f64, Option<f64>);
+/// The state of a position.
+struct NodeRecord {
+    node: u32,
+    /// Empty if the position is vacant.
+    label: String,
+    injection: f64,
+    /// The value of `x`, if the node is grounded.
+    potential: Option<f64>,
+}
+
+impl NodeRecord {
+    fn new(node: u32, label: String) -> Self {
+        Self { node, label, injection: 0.0, potential: None }
+    }
+}
 
 /// Edges to take out and to put in, by ascending index. Together they leave no gap.
 #[derive(Default)]
@@ -50,7 +63,7 @@ pub(super) struct Journal {
 impl Journal {
     /// Returns the positions that have gained or lost their node, in ascending order.
     pub fn nodes(&self) -> Vec<u32> {
-        let mut nodes = Vec::from_iter(self.nodes.iter().map(|it| it.0));
+        let mut nodes = Vec::from_iter(self.nodes.iter().map(|record| record.node));
         nodes.sort_unstable();
         nodes
     }
@@ -58,9 +71,10 @@ impl Journal {
     /// Returns the pairs of nodes whose entries of `A` may have changed.
     pub fn pairs(&self, topology: &Topology) -> Vec<[u32; 2]> {
         let ground = topology.end(u32::MAX);
-        let old = self.edges.put.iter().map(|(_, it)| it.terminals.nodes.map(|it| it.min(ground)));
+        let old = self.edges.put.iter().map(|(_, record)| record.terminals.nodes);
+        let old = old.map(|nodes| nodes.map(|node| node.min(ground)));
         let new = self.edges.take.iter().map(|&edge| topology.ends[edge as usize]);
-        old.chain(new).chain(self.nodes.iter().map(|it| [it.0; 2])).collect()
+        old.chain(new).chain(self.nodes.iter().map(|record| [record.node; 2])).collect()
     }
 }
 
@@ -85,13 +99,13 @@ impl Network {
             positions = self.vacant_positions().take(count).collect();
         }
         for node in nodes {
-            edges.extend(self.edges.iter().flat_map(|it| it.topology.incident(node)));
-            journal.nodes.push(self.exchange_node((node, String::new(), 0.0, None)));
+            edges.extend(self.edges.iter().flat_map(|edges| edges.topology.incident(node)));
+            journal.nodes.push(self.exchange_node(NodeRecord::new(node, String::new())));
         }
         for (index, (label, &node)) in edits.add_nodes.iter().zip(&positions).enumerate() {
             let checked = self.require_labels()?.check_new(label);
             checked.map_err(|error| error.at(NetworkField::AddNodes, index))?;
-            journal.nodes.push(self.exchange_node((node, label.clone(), 0.0, None)));
+            journal.nodes.push(self.exchange_node(NodeRecord::new(node, label.clone())));
         }
         self.ground_nodes(&edits.ground, |node| positions.binary_search(&node).is_ok())?;
         let added = self.new_edges(&edits.add_edges, &edges)?;
@@ -103,7 +117,9 @@ impl Network {
         match original {
             Some(original) => *self = original,
             None => {
-                nodes.into_iter().rev().for_each(|node| _ = self.exchange_node(node));
+                for record in nodes.into_iter().rev() {
+                    self.exchange_node(record);
+                }
                 self.exchange_edges(edges);
             }
         }
@@ -123,7 +139,7 @@ impl Network {
             distinct(ids, field, |id| self.require_labels().and_then(|_| self.unknown(id)))?;
         let outputs = self.plain.names.list.iter().zip(&self.plain.forms);
         for (name, (terms, _)) in outputs.take_while(|_| keeps_outputs && !nodes.is_empty()) {
-            if let Some(&(node, _)) = terms.iter().find(|term| nodes.contains(&term.0)) {
+            if let Some(&(node, _)) = terms.iter().find(|(node, _)| nodes.contains(node)) {
                 let index = ids.iter().position(|id| self.unknown(id) == Ok(node as usize));
                 let found = format!("`{}`, which `{name}` uses", self.label(node as usize));
                 let error = NetworkError::new("a node that no output uses", found);
@@ -144,7 +160,7 @@ impl Network {
             let Edge { ref name, limits, .. } = *edge;
             let existing = self.require_edges()?.topology.names.find(name);
             self.plain.names.check_new(name)?;
-            if existing.is_some_and(|it| !removed.contains(&(it as u32)))
+            if existing.is_some_and(|index| !removed.contains(&(index as u32)))
                 || !seen.insert(name.clone())
             {
                 return Err(names::repeated(name, 0));
@@ -153,7 +169,7 @@ impl Network {
             Ok(EdgeRecord { name: name.clone(), terminals, values, limits })
         };
         let located =
-            |(index, edge)| record(edge).map_err(|it| it.at(NetworkField::AddEdges, index));
+            |(index, edge)| record(edge).map_err(|error| error.at(NetworkField::AddEdges, index));
         edges.iter().enumerate().map(located).collect()
     }
 
@@ -167,24 +183,29 @@ impl Network {
     }
 
     fn record(&self, edge: u32) -> EdgeRecord {
-        let (edges, edge) = (self.edges.as_ref().expect("the edge exists"), edge as usize);
-        let (name, terminals) = (self.output_name(edge).to_owned(), edges.topology.terminals[edge]);
+        let edges = self.edges.as_ref().expect("the edge exists");
+        let edge = edge as usize;
+        let name = self.output_name(edge).to_owned();
+        let terminals = edges.topology.terminals[edge];
         EdgeRecord { name, terminals, values: edges.values[edge], limits: self.limits[edge] }
     }
 
     /// Performs an exchange, and returns its inverse.
     fn exchange_edges(&mut self, EdgeExchange { take, put }: EdgeExchange) -> EdgeExchange {
         let inverse = EdgeExchange {
-            take: put.iter().map(|it| it.0).collect(),
+            take: put.iter().map(|&(edge, _)| edge).collect(),
             put: take.iter().map(|&edge| (edge, self.record(edge))).collect(),
         };
         let Some(edges) = self.edges.as_mut().filter(|_| take.len() + put.len() > 0) else {
             return inverse;
         };
-        let (topology, old) = (Arc::make_mut(&mut edges.topology), edges.values.len());
+        let topology = Arc::make_mut(&mut edges.topology);
+        let old = edges.values.len();
         let count = old + put.len() - take.len();
         topology.unlink(&take);
-        take.iter().for_each(|&edge| _ = topology.names.replace(edge, String::new()));
+        for &edge in &take {
+            topology.names.replace(edge, String::new());
+        }
         topology.names.resize(count);
         topology.ends.resize(count, [0; 2]);
         edges.values.resize(count, EdgeValues::default());
@@ -194,18 +215,17 @@ impl Network {
             topology.names.replace(edge, name);
             let edge = edge as usize;
             topology.ends[edge] = terminals.nodes.map(|node| topology.end(node));
-            (topology.terminals[edge], edges.values[edge], self.limits[edge]) =
-                (terminals, values, limits);
+            topology.terminals[edge] = terminals;
+            edges.values[edge] = values;
+            self.limits[edge] = limits;
         }
         topology.link(&inverse.take);
         inverse
     }
 
     /// Sets the state of a position, and returns the earlier one.
-    fn exchange_node(
-        &mut self,
-        (node, label, mut injection, mut potential): NodeRecord,
-    ) -> NodeRecord {
+    fn exchange_node(&mut self, record: NodeRecord) -> NodeRecord {
+        let NodeRecord { node, label, mut injection, mut potential } = record;
         if let Some(edges) = &mut self.edges {
             let topology = Arc::make_mut(&mut edges.topology);
             topology.is_fixed[node as usize] = label.is_empty() || potential.is_some();
@@ -216,12 +236,13 @@ impl Network {
             std::mem::swap(&mut edges.injection[node as usize], &mut injection);
         }
         let labels = Arc::make_mut(self.labels.as_mut().expect("nodes require labels"));
-        (node, labels.replace(node, label), injection, potential)
+        NodeRecord { node, label: labels.replace(node, label), injection, potential }
     }
 
     /// Returns the number of positions that are appended for `count` new nodes.
     pub fn growth(&self, count: usize) -> usize {
-        match count.saturating_sub(self.labels.as_ref().map_or(count, |it| it.vacant.len())) {
+        let vacancies = self.labels.as_ref().map_or(count, |labels| labels.vacant.len());
+        match count.saturating_sub(vacancies) {
             0 => 0,
             missing => missing.max(self.order / GROWTH_DIVISOR),
         }
@@ -229,9 +250,12 @@ impl Network {
 
     /// Appends `count` vacant positions. O(n + edges).
     fn grow(&mut self, count: usize) {
-        let (old, order) = (self.order, self.order + count);
+        let old = self.order;
+        let order = self.order + count;
         self.order = order;
-        self.labels.iter_mut().for_each(|labels| Arc::make_mut(labels).resize(order));
+        if let Some(labels) = &mut self.labels {
+            Arc::make_mut(labels).resize(order);
+        }
         if let Some(edges) = &mut self.edges {
             let topology = Arc::make_mut(&mut edges.topology);
             topology.is_fixed.splice(old..old, vec![true; count]);
@@ -259,7 +283,7 @@ impl Network {
 
     /// Checks that `b`, of length n, is 0 at the vacant positions.
     pub(crate) fn check_vacant_b(&self, b: &[f64]) -> Result<(), NetworkError> {
-        let row = self.vacant_positions().map(|it| it as usize).find(|&row| b[row] != 0.0);
+        let row = self.vacant_positions().map(|row| row as usize).find(|&row| b[row] != 0.0);
         let error =
             |row| NetworkError::new("0 at a vacant position", b[row]).at(NetworkField::BEdits, row);
         row.map(error).map_or(Ok(()), Err)
@@ -269,9 +293,11 @@ impl Network {
     pub(crate) fn check_vacant_entries(&self, a: &CsrMatrix) -> Result<(), NetworkError> {
         let coupled = a.iter().filter(|(value, (row, col))| **value != 0.0 && row != col);
         let scaled =
-            self.vacant_positions().filter(|&it| a.get(it as usize, it as usize) != Some(&1.0));
+            self.vacant_positions().filter(|&row| a.get(row as usize, row as usize) != Some(&1.0));
         let mut invalid = coupled.flat_map(|(_, (row, col))| [row, col]).chain(scaled);
-        let Some(position) = invalid.find(|&it| self.is_vacant(it as usize)) else { return Ok(()) };
+        let Some(position) = invalid.find(|&position| self.is_vacant(position as usize)) else {
+            return Ok(());
+        };
         let error = NetworkError::new("the identity at a vacant position", "other entries");
         Err(error.at(NetworkField::Entries, position as usize))
     }

@@ -59,7 +59,9 @@ impl Target for Storage {
         }
         let capacity = (self.nonzeros(), MAX_ENTRIES);
         let edits = Edits::plan(update, self.b(), |row, col| self.get(row, col), capacity)?;
-        edits.b.iter().for_each(|it| self.b_mut()[it.position.row] = it.value);
+        for edit in &edits.b {
+            self.b_mut()[edit.position.row] = edit.value;
+        }
         for edit in &edits.entries {
             self.set(edit.position.row, edit.position.col, edit.value);
         }
