@@ -25,6 +25,17 @@ pub(super) const TOLERANCE: f64 = 1e-13;
 pub(super) const MAX_REFINEMENTS: usize = 3;
 /// Allows for an underestimate of the largest entry of `A⁻¹`.
 const SAFETY_FACTOR: f64 = 3.0;
+/// The number of steps that estimate the largest entry of `A⁻¹`.
+const ESTIMATOR_STEPS: usize = 2;
+
+/// Estimates of the largest errors that a residual of norm 1 causes.
+#[derive(Clone, Copy)]
+pub(super) struct Gains {
+    /// In `x`: the largest entry of `A⁻¹`.
+    pub x: f64,
+    /// In a flow: the largest flow for a unit injection.
+    pub flow: f64,
+}
 
 /// The part of a [`Base`] that depends only on `A`.
 #[derive(Debug)]
@@ -52,20 +63,20 @@ impl Inverse {
         let pattern = Rows::from_matrix(&a).lists();
         let previous = previous.filter(|previous| previous.factorization.rows().lists() == pattern);
         if let Some(same) =
-            previous.as_ref().filter(|it| it.factorization.rows().values() == a.data())
+            previous.as_ref().filter(|previous| previous.factorization.rows().values() == a.data())
         {
             return Ok(Arc::clone(same));
         }
         let norms = convergence::row_norms(Rows::from_matrix(&a));
         let sizes =
             Vec::from_iter(norms.into_iter().map(|norm| if has_edges { 1.0 } else { norm }));
-        let earlier = previous.and_then(|it| it.factorization.factor().cloned());
+        let earlier = previous.and_then(|previous| previous.factorization.factor().cloned());
         let factorization = match shared(&a)? {
             Some(factor) => Factorization::from_factor(a, Some(factor), options.max_memory_bytes),
             None => Factorization::factorize(a, earlier, options.max_memory_bytes, cancel)?,
         };
         let mut failure = None;
-        let norm = InverseNorm::estimate(&sizes, 2, |x, orientation| {
+        let norm = InverseNorm::estimate(&sizes, ESTIMATOR_STEPS, |x, orientation| {
             match factorization.solve_with_bounds(x, orientation, cancel) {
                 Ok(solution) => x.copy_from_slice(&solution.x),
                 Err(error) => failure = Some(error),
@@ -74,7 +85,7 @@ impl Inverse {
         // The largest entry of the scaled inverse is the norm that goes with a 1-norm of the
         // residual.
         let gain =
-            norm.row.iter().zip(&sizes).map(|(it, size)| it.abs() * size).fold(0.0, f64::max);
+            norm.row.iter().zip(&sizes).map(|(entry, size)| entry.abs() * size).fold(0.0, f64::max);
         let row_weights = sizes.into_iter().map(|size| size.recip().min(f64::MAX)).collect();
         failure.map_or(Ok(Arc::new(Self { factorization, row_weights, gain })), Err)
     }
@@ -108,25 +119,29 @@ pub(super) struct Base {
 impl Base {
     /// Solves the system, which must be that of the edges if `network` has any.
     pub fn new(
-        (mut a, b): (CsrMatrix, Vec<f64>),
+        system: (CsrMatrix, Vec<f64>),
         network: Network,
         previous: Option<Arc<Inverse>>,
         shared: impl FnOnce(&CsrMatrix) -> Result<Option<Arc<Factor>>, Error>,
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let (mut islands, mut pin_weight, mut negative_count) = (Islands::default(), 1.0, 0);
+        let (mut a, b) = system;
+        let mut islands = Islands::default();
+        let mut pin_weight = 1.0;
+        let mut negative_count = 0;
         if let Some(edges) = &network.edges {
-            (islands, negative_count) =
-                (Islands::find(edges, &Changes::default()), edges.negative_count());
-            let total: f64 = edges.values.iter().map(|it| it.weight.abs()).sum();
+            islands = Islands::find(edges, &Changes::default());
+            negative_count = edges.negative_count();
+            let total: f64 = edges.values.iter().map(|values| values.weight.abs()).sum();
             pin_weight = if total > 0.0 { total / edges.values.len() as f64 } else { 1.0 };
             islands.pins().for_each(|pin| a[[pin as usize; 2]] += pin_weight);
         }
         let inverse = Inverse::new(a, network.has_edges(), previous, shared, options, cancel)?;
         let mut x = inverse.factorization.solve_with_bounds(&b, Orientation::Normal, cancel)?.x;
         x.push(0.0);
-        let (b, residual) = (network.b().map_or(b, <[f64]>::to_vec), Residual::default());
+        let b = network.b().map_or(b, <[f64]>::to_vec);
+        let residual = Residual::default();
         let negative = network.edges.as_ref().filter(|_| negative_count > 0);
         let flow_gain = negative.map(|edges| FlowGain::new(edges, &inverse.factorization, cancel));
         let flow_gain = flow_gain.transpose()?.unwrap_or_default();
@@ -147,9 +162,12 @@ impl Base {
 
     /// Refines `x` against the residual of the flows, as long as that improves it.
     fn refine(&mut self, cancel: &CancelToken) -> Result<(), Error> {
-        let (n, unchanged, mut r) = (self.b.len(), Changes::default(), self.x.clone());
+        let n = self.b.len();
+        let unchanged = Changes::default();
+        let mut r = self.x.clone();
         let measure = |base: &Self, x: &[f64], r: &mut [f64]| {
-            let (x, r) = (x.as_chunks().0, r.as_chunks_mut().0);
+            let x = x.as_chunks().0;
+            let r = r.as_chunks_mut().0;
             base.measure::<1>([(&unchanged, &base.islands)], x, r, |_, _| {})[0]
         };
         self.residual = measure(self, &self.x, &mut r);
@@ -167,7 +185,8 @@ impl Base {
             if residual.norm >= self.residual.norm {
                 break;
             }
-            (self.x, self.residual) = (x, residual);
+            self.x = x;
+            self.residual = residual;
         }
         Ok(())
     }
@@ -200,12 +219,13 @@ impl Base {
                 }
             },
         );
-        let (mut norm, mut scale) = ([0.0; K], [0.0; K]);
+        let mut norm = [0.0; K];
+        let mut scale = [0.0; K];
         for (lane, (changes, _)) in cases.iter().enumerate() {
             for row in changes.rows() {
                 let products = self.row_after(changes, row).map(|(col, a)| a * x[col][lane]);
-                let (sum, magnitude) =
-                    products.fold((0.0, 0.0), |s, it: f64| (s.0 + it, s.1 + it.abs()));
+                let add = |(sum, magnitude), term: f64| (sum + term, magnitude + term.abs());
+                let (sum, magnitude) = products.fold((0.0, 0.0), add);
                 r[row][lane] = self.b_after(changes, row) - sum;
                 // The weight of an edited row may no longer be its norm.
                 scale[lane] += self.inverse.row_weights[row] * magnitude;
@@ -216,7 +236,8 @@ impl Base {
             (0..K).for_each(|lane| scale[lane] += x[lane].abs());
         }
         std::array::from_fn(|lane| {
-            let (norm, scale) = (norm[lane], scale[lane]);
+            let norm = norm[lane];
+            let scale = scale[lane];
             Residual { norm, scale, bound: norm + 2.0 * f64::EPSILON * scale }
         })
     }
@@ -227,33 +248,39 @@ impl Base {
 
     /// Iterates over a row of a system without edges after `changes`, in no particular order.
     pub fn row_after(&self, changes: &Changes, row: usize) -> impl Iterator<Item = (usize, f64)> {
-        let edited = &changes.entries[changes.entries.partition_point(|it| it.0.row < row)..];
-        let edited = &edited[..edited.partition_point(|it| it.0.row == row)];
+        let first = changes.entries.partition_point(|(position, _)| position.row < row);
+        let edited = &changes.entries[first..];
+        let edited = &edited[..edited.partition_point(|(position, _)| position.row == row)];
         let stored = self.rows().entries(row).map(|(col, value)| (col as usize, value));
         stored
-            .filter(|(col, _)| edited.binary_search_by_key(col, |it| it.0.col).is_err())
+            .filter(|(col, _)| {
+                edited.binary_search_by_key(col, |(position, _)| position.col).is_err()
+            })
             .chain(edited.iter().map(|&(position, value)| (position.col, value)))
     }
 
     /// Returns the error bounds of a solution after `changes`, given the gains from its residual to `x`
     /// and to the flows.
-    pub fn errors(&self, changes: &Changes, residual: Residual, gains: [f64; 2]) -> Errors {
+    pub fn errors(&self, changes: &Changes, residual: Residual, gains: Gains) -> Errors {
         let sets_negative = changes.edges.iter().any(|(_, values)| values.weight < 0.0);
         let flow = self.network.edges.as_ref().and_then(|edges| {
-            let was_negative =
-                changes.edges.iter().filter(|it| edges.values[it.0 as usize].weight < 0.0);
+            let old = changes.edges.iter().map(|&(edge, _)| edges.values[edge as usize]);
+            let was_negative = old.filter(|values| values.weight < 0.0);
             let is_proven = was_negative.count() == self.negative_count && !sets_negative;
             is_proven.then_some(residual.bound)
         });
-        let [x, estimate] = gains.map(|gain| SAFETY_FACTOR * gain * residual.bound);
+        let x = SAFETY_FACTOR * gains.x * residual.bound;
+        let estimate = SAFETY_FACTOR * gains.flow * residual.bound;
         let estimated_flow = if sets_negative { f64::INFINITY } else { estimate };
         Errors { flow, estimated_flow, x, x_kind: BoundKind::Estimated }
     }
 
     /// Calls `read` with the solution of this system.
     pub fn read<T>(&self, read: impl FnOnce(&Reading) -> T) -> T {
-        let (changes, x) = (&Changes::default(), &|node| self.x[node as usize]);
-        let errors = self.errors(changes, self.residual, [self.inverse.gain, self.flow_gain.value]);
+        let changes = &Changes::default();
+        let x = &|node| self.x[node as usize];
+        let gains = Gains { x: self.inverse.gain, flow: self.flow_gain.value };
+        let errors = self.errors(changes, self.residual, gains);
         read(&Reading { network: &self.network, changes, islands: &self.islands, x, errors })
     }
 
@@ -266,7 +293,8 @@ impl Base {
     ) -> Result<Self, Error> {
         let a = self.inverse.factorization.to_matrix();
         let system = LinearSystem::new(a, self.b.clone()).map_err(Diagnosis::System)?;
-        let (mut network, mut storage) = (Some(self.network.clone()), Storage::new(system));
+        let mut network = Some(self.network.clone());
+        let mut storage = Storage::new(system);
         Network::apply(&mut network, case, &mut storage)?;
         let network = network.expect("an update does not remove the network");
         let system = network.system().unwrap_or_else(|| storage.into_system()).into_parts();
@@ -281,13 +309,15 @@ impl Base {
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let (n, mut network) = (self.b.len(), self.network.clone());
+        let n = self.b.len();
+        let mut network = self.network.clone();
         network.assign(changes);
         let system = network.edges.as_ref().map_or_else(
             || {
                 let mut a = sprs::TriMatI::new((n, n));
                 for row in 0..n {
-                    self.row_after(changes, row).for_each(|(col, it)| a.add_triplet(row, col, it));
+                    self.row_after(changes, row)
+                        .for_each(|(col, value)| a.add_triplet(row, col, value));
                 }
                 (a.to_csr(), (0..n).map(|row| self.b_after(changes, row)).collect())
             },
@@ -301,8 +331,9 @@ impl Base {
 impl Changes {
     /// Returns the rows in which `A` or `b` is edited, ascending.
     fn rows(&self) -> Vec<usize> {
-        let rows = self.b.iter().map(|it| it.0 as usize);
-        let mut rows = Vec::from_iter(rows.chain(self.entries.iter().map(|it| it.0.row)));
+        let b_rows = self.b.iter().map(|&(row, _)| row as usize);
+        let entry_rows = self.entries.iter().map(|(position, _)| position.row);
+        let mut rows = Vec::from_iter(b_rows.chain(entry_rows));
         rows.sort_unstable();
         rows.dedup();
         rows

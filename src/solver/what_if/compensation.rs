@@ -6,7 +6,7 @@
 //! Source: Alsac, Stott and Tinney, *Sparsity-oriented compensation methods for modified network
 //! solutions*, IEEE Trans. Power Apparatus and Systems 102 (1983).
 
-use super::base::Base;
+use super::base::{Base, Gains};
 use crate::network::Changes;
 use crate::network::islands::Islands;
 use crate::sparse::kernel::lanes::aligned_block;
@@ -16,6 +16,8 @@ use crate::types::orientation::Orientation;
 const MAX_RANK: usize = 32;
 /// So is a case that enlarges `A⁻¹` by more than this factor, because it may be singular.
 const MAX_GROWTH: f64 = 1e8;
+/// The edited rows of `b` join the unknowns of `Δ` if there are at most this many.
+const MAX_SOURCES: usize = MAX_RANK / 2;
 
 pub(super) struct Compensation {
     /// `R`, ascending.
@@ -26,7 +28,7 @@ pub(super) struct Compensation {
     /// The entries of `g`. Those of one unknown add up.
     pub source: Vec<(u32, f64)>,
     /// The estimates of the largest entry of the changed `A⁻¹`, and of its largest flow.
-    pub gains: [f64; 2],
+    pub gains: Gains,
 }
 
 impl Compensation {
@@ -40,18 +42,28 @@ impl Compensation {
         let (entries, mut source) = differences(base, changes, islands);
         let mut unknowns = Vec::from_iter(entries.iter().flat_map(|&(row, col, _)| [row, col]));
         // A source outside `R` is left to the refinement, which costs several times as much.
-        if !entries.is_empty() && changes.b.len() <= MAX_RANK / 2 {
-            unknowns.extend(changes.b.iter().map(|it| it.0));
+        if !entries.is_empty() && changes.b.len() <= MAX_SOURCES {
+            unknowns.extend(changes.b.iter().map(|&(node, _)| node));
         }
         unknowns.sort_unstable();
         unknowns.dedup();
-        let size = Some(unknowns.len()).filter(|size| *size <= MAX_RANK)?;
+        let size = unknowns.len();
+        if size > MAX_RANK {
+            return None;
+        }
         let position = |node| unknowns.binary_search(&node);
-        let (mut delta, mut residual) = (vec![0.0; size * size], vec![0.0; size]);
+        let mut delta = vec![0.0; size * size];
+        let mut residual = vec![0.0; size];
         for (row, col, value) in entries {
             delta[position(row).ok()? * size + position(col).ok()?] += value;
         }
-        source.retain(|&(node, value)| position(node).map(|it| residual[it] += value).is_err());
+        source.retain(|&(node, value)| match position(node) {
+            Ok(index) => {
+                residual[index] += value;
+                false
+            }
+            Err(_) => true,
+        });
         let z = base
             .inverse
             .factorization
@@ -66,15 +78,20 @@ impl Compensation {
         let changed = multiply(&z, &inverse, size).into_iter().zip(&z).zip(weights);
         let growth =
             changed.map(|((new, old), weight)| (new - old).abs() / weight).fold(0.0, f64::max);
-        let (old, mut gain) = (base.inverse.gain, base.inverse.gain + growth);
-        (gain <= MAX_GROWTH * old).then_some(())?;
+        let old = base.inverse.gain;
+        let mut gain = base.inverse.gain + growth;
+        let is_moderate = gain <= MAX_GROWTH * old;
+        if !is_moderate {
+            return None;
+        }
         if !base.network.has_edges() {
             // In general `A⁻¹` changes by `A⁻¹[:, R] (I + Δ Z)⁻¹ Δ A⁻¹[R, :]`.
             let core = multiply(&inverse, &delta, size).into_iter().enumerate();
             let weight = |index: usize| base.inverse.row_weights[unknowns[index / size] as usize];
-            gain = old + old * old * core.map(|(index, it)| weight(index) * it.abs()).sum::<f64>();
+            let norm: f64 = core.map(|(index, entry)| weight(index) * entry.abs()).sum();
+            gain = old + old * old * norm;
         }
-        let gains = [gain, base.flow_gain.after(&unknowns, &inverse)];
+        let gains = Gains { x: gain, flow: base.flow_gain.after(&unknowns, &inverse) };
         Some(Self { unknowns, delta, inverse, source, gains })
     }
 
@@ -86,7 +103,8 @@ impl Compensation {
             x.iter_mut().zip(&*r).for_each(|([x], [step])| *x += step);
         };
         add_solution(r);
-        let (size, nodes) = (self.unknowns.len(), self.unknowns.iter().map(|&node| node as usize));
+        let size = self.unknowns.len();
+        let nodes = self.unknowns.iter().map(|&node| node as usize);
         let step = Vec::from_iter(nodes.clone().map(|node| -r[node][0]));
         let source = multiply(&self.inverse, &multiply(&self.delta, &step, size), size);
         r.fill([0.0]);
@@ -103,23 +121,26 @@ fn differences(
     changes: &Changes,
     islands: &Islands,
 ) -> (Vec<Triplet>, Vec<(u32, f64)>) {
-    let (mut entries, x) = (vec![], |node: u32| base.x[node as usize]);
+    let mut entries = vec![];
+    let x = |node: u32| base.x[node as usize];
     let b = changes.b.iter().map(|&(node, value)| (node, value - base.b[node as usize]));
     let mut source = Vec::from_iter(b);
     for &(position, value) in &changes.entries {
-        let (row, col) = (position.row as u32, position.col as u32);
+        let row = position.row as u32;
+        let col = position.col as u32;
         let change = value - base.rows().value_at(position.row, col);
         entries.push((row, col, change));
         source.push((row, -change * x(col)));
     }
     if let Some(edges) = &base.network.edges {
         for &(edge, new) in &changes.edges {
-            let ([i, j], old) = (edges.topology.ends[edge as usize], edges.values[edge as usize]);
+            let [i, j] = edges.topology.ends[edge as usize];
+            let old = edges.values[edge as usize];
             if i == j {
                 continue;
             }
-            let (weight, flow) =
-                (new.weight - old.weight, new.flow(x(i), x(j)) - old.flow(x(i), x(j)));
+            let weight = new.weight - old.weight;
+            let flow = new.flow(x(i), x(j)) - old.flow(x(i), x(j));
             entries.extend([(i, i, weight), (i, j, -weight), (j, i, -weight), (j, j, weight)]);
             source.extend([(i, -flow), (j, flow)]);
         }
@@ -145,7 +166,8 @@ fn multiply(a: &[f64], b: &[f64], size: usize) -> Vec<f64> {
 
 /// Inverts a small matrix by Gauss-Jordan elimination with partial pivoting, unless it is singular.
 fn invert(mut a: Vec<f64>, size: usize) -> Option<Vec<f64>> {
-    let mut inverse = Vec::from_iter((0..size * size).map(|it| f64::from(it % (size + 1) == 0)));
+    let mut inverse =
+        Vec::from_iter((0..size * size).map(|index| f64::from(index % (size + 1) == 0)));
     for step in 0..size {
         let magnitude = |row: &usize| a[row * size + step].abs();
         let best = (step..size).max_by(|i, j| magnitude(i).total_cmp(&magnitude(j)))?;

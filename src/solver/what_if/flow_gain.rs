@@ -13,6 +13,8 @@ use crate::types::orientation::Orientation;
 
 /// The negative edges are combined into this many groups, which take one block solve.
 const GROUPS: usize = 8;
+/// The multiples of successive edges in a group differ by this step, modulo 1.
+const MULTIPLE_STEP: f64 = 0.618;
 
 #[derive(Debug, Default)]
 pub(super) struct FlowGain {
@@ -30,11 +32,12 @@ impl FlowGain {
     ) -> Result<Self, Error> {
         let n = edges.injection.len();
         let mut gradients = vec![0.0; n * edges.negative_count().min(GROUPS)];
-        let negative = edges.values.iter().zip(&edges.topology.ends).filter(|it| it.0.weight < 0.0);
+        let all = edges.values.iter().zip(&edges.topology.ends);
+        let negative = all.filter(|(values, _)| values.weight < 0.0);
         for (index, (values, ends)) in negative.enumerate() {
             // Unequal multiples keep the equal flows of edges in series from cancelling.
-            let weight = values.weight * (1.0 + (0.618 * (index / GROUPS) as f64).fract());
-            for (node, term) in ends.map(|it| it as usize).into_iter().zip([weight, -weight]) {
+            let weight = values.weight * (1.0 + (MULTIPLE_STEP * (index / GROUPS) as f64).fract());
+            for (node, term) in ends.map(|end| end as usize).into_iter().zip([weight, -weight]) {
                 if node < n {
                     gradients[index % GROUPS * n + node] += term;
                 }
@@ -42,7 +45,7 @@ impl FlowGain {
         }
         let solutions = inverse.solve_with_bounds(&gradients, Orientation::Normal, cancel)?.x;
         let responses = Vec::from_iter(solutions.chunks(n).map(<[f64]>::to_vec));
-        let total = |node: usize| responses.iter().map(|it| it[node].abs()).sum();
+        let total = |node: usize| responses.iter().map(|response| response[node].abs()).sum();
         Ok(Self { value: 1.0 + (0..n).map(total).fold(0.0, f64::max), responses })
     }
 
@@ -54,11 +57,11 @@ impl FlowGain {
             let new: f64 = rows.map(|(&node, row)| response[node as usize] * row[col]).sum();
             (new - response[unknowns[col] as usize]).abs()
         };
-        let total = |col| self.responses.iter().map(|it| change(it, col)).sum();
+        let total = |col| self.responses.iter().map(|response| change(response, col)).sum();
         self.value + (0..unknowns.len()).map(total).fold(0.0, f64::max)
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        self.responses.iter().map(|it| size_of_val(&it[..]) as u64).sum()
+        self.responses.iter().map(|response| size_of_val(&response[..]) as u64).sum()
     }
 }

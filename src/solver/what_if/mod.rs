@@ -22,7 +22,7 @@ use crate::sparse::kernel::vectorized;
 use crate::types::cancel::CancelToken;
 use crate::types::network::NetworkField;
 use crate::types::options::Options;
-use crate::types::update::Update;
+use crate::types::update::{EntryIndex, Update};
 
 pub(crate) use base::Inverse;
 use base::{Base, MAX_REFINEMENTS, TOLERANCE};
@@ -137,7 +137,8 @@ impl WhatIf {
         let system =
             network.edges.as_ref().map_or_else(|| system.into_parts(), |edges| edges.system());
         // The norms of residuals are weighted differently with edges.
-        let previous = previous.filter(|it| it.network().has_edges() == network.has_edges());
+        let previous =
+            previous.filter(|previous| previous.network().has_edges() == network.has_edges());
         Self::reusing(system, network, previous.map(Self::inverse), |_| Ok(None), options, cancel)
     }
 
@@ -176,7 +177,8 @@ impl WhatIf {
 
     /// Returns the size in bytes, including the workspace of one [`evaluate`](Self::evaluate) call.
     pub fn memory_bytes(&self) -> u64 {
-        let (n, outputs) = (self.network().order(), self.network().output_count());
+        let n = self.network().order();
+        let outputs = self.network().output_count();
         self.base.inverse.memory_bytes()
             + self.network().memory_bytes()
             + self.base.flow_gain.memory_bytes()
@@ -199,7 +201,9 @@ impl WhatIf {
     /// Fails if a listed output does not exist.
     pub fn base(&self, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
         let indices = self.network().select(selection)?;
-        Ok(self.base.read(|reading| indices.into_iter().map(|it| reading.value(it)).collect()))
+        Ok(self
+            .base
+            .read(|reading| indices.into_iter().map(|index| reading.value(index)).collect()))
     }
 
     /// Counts the outputs with limits that are in `state` without any change. No case reports an
@@ -271,7 +275,8 @@ impl WhatIf {
                     true => self.network().find_output(reading.network.output_name(index))?,
                     false => index,
                 };
-                let ([low, high], value) = (*ranges.get(edge)?, reading.output(index)?.value);
+                let [low, high] = *ranges.get(edge)?;
+                let value = reading.output(index)?.value;
                 let edges = reading.network.edges.as_ref()?;
                 let is_cut_off = reading.islands.of(edges.topology.ends[index][0]).is_some()
                     && edges.values_after(reading.changes, index as u32).is_in_service();
@@ -279,11 +284,12 @@ impl WhatIf {
             };
             let edges = report::candidates(suspects, reading)
                 .into_iter()
-                .filter(|&it| it < reading.network.edge_count());
+                .filter(|&index| index < reading.network.edge_count());
             let island_count = reading.islands.new_since(&self.base.islands).count();
             CaseFlows { flows: edges.filter_map(flow).collect(), island_count }
         };
-        self.solve_cases(cases, ranges, cancel, &mut |index, it| results[index] = it.map(select))?;
+        let visit: &mut Visitor = &mut |index, case| results[index] = case.map(select);
+        self.solve_cases(cases, ranges, cancel, visit)?;
         Ok(results)
     }
 
@@ -294,13 +300,17 @@ impl WhatIf {
         cancel: &CancelToken,
         visit: &mut Visitor,
     ) -> Result<(), Error> {
-        let (mut lanes, workspace) = (vec![], &mut Workspace::default());
+        let mut lanes = vec![];
+        let workspace = &mut Workspace::default();
         let is_structural = |index: usize| {
-            cases[index].network_edits().is_some_and(|it| it.structure.first_field().is_some())
+            cases[index]
+                .network_edits()
+                .is_some_and(|edits| edits.structure.first_field().is_some())
         };
         let visit_base = |index, changed: Result<Base, Error>, visit: &mut Visitor| match changed {
             Ok(changed) => changed.read(|reading| {
-                let (method, is_restructured) = (CaseMethod::FromScratch, is_structural(index));
+                let method = CaseMethod::FromScratch;
+                let is_restructured = is_structural(index);
                 visit(index, Ok(Solved { reading, suspects: None, method, is_restructured }));
             }),
             Err(error) => visit(index, Err(error)),
@@ -311,7 +321,7 @@ impl WhatIf {
             if is_structural(index) {
                 visit_base(index, self.base.restructured(case, &self.options, cancel), visit);
             } else {
-                match self.changes(case).map(|it| self.lane(index, it, workspace)) {
+                match self.changes(case).map(|changes| self.lane(index, changes, workspace)) {
                     Ok(Ok(lane)) => lanes.push(lane),
                     Ok(Err(changes)) => visit_base(index, from_scratch(&changes), visit),
                     Err(error) => visit(index, Err(error)),
@@ -331,8 +341,10 @@ impl WhatIf {
     }
 
     fn changes(&self, case: &Update) -> Result<Changes, Error> {
-        let (rows, b) = (self.base.rows(), |row| self.base.b[row]);
-        let changes = self.network().changes(case, b, |it| rows.value_at(it.row, it.col as u32))?;
+        let rows = self.base.rows();
+        let b = |row| self.base.b[row];
+        let entry = |EntryIndex { row, col }| rows.value_at(row, col as u32);
+        let changes = self.network().changes(case, b, entry)?;
         Ok(Changes { limits: self.network().limit_changes(case)?, ..changes })
     }
 
@@ -361,19 +373,19 @@ impl WhatIf {
         workspace: &mut Workspace,
         visit: &mut Visitor,
     ) -> Vec<&'a Lane<'a>> {
-        let (base, n) = (&self.base, self.network().order());
+        let base = &self.base;
+        let n = self.network().order();
         let x = aligned_block::<BLOCK_WIDTH>(&mut workspace.x, n + 1);
         let r = aligned_block::<BLOCK_WIDTH>(&mut workspace.r, n + 1);
         // Spare lanes repeat the last case.
-        let block: [_; BLOCK_WIDTH] = std::array::from_fn(|it| &lanes[it.min(lanes.len() - 1)]);
+        let block: [_; BLOCK_WIDTH] = std::array::from_fn(|slot| &lanes[slot.min(lanes.len() - 1)]);
         let sources = block.map(|lane| &lane.compensation.source[..]);
         x[..n].fill([0.0; BLOCK_WIDTH]);
         for (lane, entries) in sources.iter().enumerate() {
             entries.iter().for_each(|&(row, value)| x[row as usize][lane] += value);
         }
-        base.inverse
-            .factor()
-            .solve_sparse(sources.into_iter().flatten().map(|it| it.0), &mut x[..n]);
+        let source_rows = sources.into_iter().flatten().map(|&(row, _)| row);
+        base.inverse.factor().solve_sparse(source_rows, &mut x[..n]);
         vectorized(
             #[inline(always)]
             || {
@@ -389,20 +401,22 @@ impl WhatIf {
             r,
             #[inline(always)]
             |edge, flows| {
-                if sign_bits(flows, ranges[edge]).into_iter().fold(-1, |all, it| all & it) >= 0 {
+                let signs = sign_bits(flows, ranges[edge]);
+                if signs.into_iter().fold(-1, |all, sign| all & sign) >= 0 {
                     record(&mut suspects, edge, *flows, ranges[edge]);
                 }
             },
         );
         let mut unconverged = vec![];
-        for (it, lane) in lanes.iter().enumerate() {
-            let column = |block: &[[f64; BLOCK_WIDTH]]| block.iter().map(|row| [row[it]]).collect();
-            if self.has_converged(residuals[it]) {
+        for (slot, lane) in lanes.iter().enumerate() {
+            let column =
+                |block: &[[f64; BLOCK_WIDTH]]| block.iter().map(|row| [row[slot]]).collect();
+            if self.has_converged(residuals[slot]) {
                 self.visit_lane(
                     lane,
-                    &|node| x[node as usize][it],
-                    Some(&suspects[it]),
-                    residuals[it],
+                    &|node| x[node as usize][slot],
+                    Some(&suspects[slot]),
+                    residuals[slot],
                     visit,
                 );
             } else if let Some((x, residual)) = self.refine(lane, column(x), column(r)) {
@@ -426,7 +440,8 @@ impl WhatIf {
         mut x: Vec<[f64; 1]>,
         mut r: Vec<[f64; 1]>,
     ) -> Option<(Vec<[f64; 1]>, Residual)> {
-        let (n, case) = (self.network().order(), [(&lane.changes, &*lane.islands)]);
+        let n = self.network().order();
+        let case = [(&lane.changes, &*lane.islands)];
         let residual = (0..MAX_REFINEMENTS).find_map(|_| {
             lane.compensation.correct(&self.base, &mut r[..n], &mut x[..n]);
             let [residual] = self.base.measure(case, &x, &mut r, |_, _| {});
@@ -455,7 +470,9 @@ impl WhatIf {
 /// integers are combined in vector registers.
 #[inline(always)]
 fn sign_bits<const K: usize>(flows: &[f64; K], [low, high]: [f64; 2]) -> [i64; K] {
-    std::array::from_fn(|it| ((flows[it] - high).to_bits() & (low - flows[it]).to_bits()) as i64)
+    std::array::from_fn(|lane| {
+        ((flows[lane] - high).to_bits() & (low - flows[lane]).to_bits()) as i64
+    })
 }
 
 #[cold]

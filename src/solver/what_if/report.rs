@@ -123,12 +123,12 @@ impl Selected {
             Self::Limits => Report::Limits,
             Self::Outputs(indices, OutputSelection::Listed(_)) => {
                 Report::Outputs(OutputSelection::Listed(
-                    indices.iter().map(|&it| base.output_name(it).into()).collect(),
+                    indices.iter().map(|&index| base.output_name(index).into()).collect(),
                 ))
             }
             Self::Outputs(_, selection) => Report::Outputs(selection.clone()),
             Self::Entries(indices) => {
-                Report::Entries(indices.iter().map(|&it| base.label(it)).collect())
+                Report::Entries(indices.iter().map(|&index| base.label(index)).collect())
             }
             Self::LargestMoves(count) => Report::LargestMoves(*count),
         };
@@ -154,29 +154,32 @@ pub(super) struct Screen {
     /// The counts of a case that changes no value.
     counts: ViolationCounts,
     pub quiet_ranges: Vec<[f64; 2]>,
-    /// The errors of a flow and of `x` that the ranges allow for.
-    margins: [f64; 2],
+    /// The error of a flow that the ranges allow for.
+    flow_margin: f64,
+    /// The error of `x` that the ranges allow for.
+    x_margin: f64,
 }
 
 impl Screen {
     pub fn new(base: &Base) -> Self {
         let network = &base.network;
-        let (before, x_error): (Vec<_>, _) = base.read(|it| {
-            ((0..network.output_count()).map(|index| it.output(index)).collect(), it.errors.x)
-        });
-        let margins = [ERROR_MARGIN * base.residual.bound, ERROR_MARGIN * x_error];
+        let outputs = 0..network.output_count();
+        let before = base.read(|reading| outputs.map(|index| reading.output(index)).collect());
+        let flow_margin = ERROR_MARGIN * base.residual.bound;
+        let x_margin = ERROR_MARGIN * base.read(|reading| reading.errors.x);
         let values = network.edges.iter().flat_map(|edges| &edges.values);
-        let mut screen = Self { margins, ..Self::unchecked(before, network.limits.clone()) };
+        let mut screen =
+            Self { flow_margin, x_margin, ..Self::unchecked(before, network.limits.clone()) };
         let ranges = values.enumerate().map(|(index, values)| {
-            let ([min, max], [low, high]) =
-                (screen.limits[index].range(), screen.accepted_range(index, screen.limits[index]));
+            let [min, max] = screen.limits[index].range();
+            let [low, high] = screen.accepted_range(index, screen.limits[index]);
             // A violation must also be examined if it may be relieved.
             let [low, high] = match screen.violation(index) {
-                Some(it) if it.value > max => [max, high],
+                Some(violation) if violation.value > max => [max, high],
                 Some(_) => [low, min],
                 None => [low, high],
             };
-            let margin = 2.0 * (margins[0] + 2.0 * values.weight.abs() * margins[1]);
+            let margin = 2.0 * (flow_margin + 2.0 * values.weight.abs() * x_margin);
             [low + margin, high - margin]
         });
         screen.quiet_ranges = ranges.collect();
@@ -187,15 +190,17 @@ impl Screen {
     fn unchecked(before: Vec<Option<Estimate>>, limits: Vec<Limits>) -> Self {
         let mut screen = Self { before, limits, ..Self::default() };
         screen.counts.remaining =
-            (0..screen.before.len()).filter_map(|it| screen.violation(it)).count();
+            (0..screen.before.len()).filter_map(|index| screen.violation(index)).count();
         screen
     }
 
     /// Returns the screen for the outputs of `changed`, which are matched by name with those of `base`.
     pub fn reindexed(&self, base: &Network, changed: &Network) -> Self {
-        let old = (0..changed.output_count()).map(|it| base.find_output(changed.output_name(it)));
-        let old = old.map(|it| it.map(|it| (self.before[it], self.limits[it])).unwrap_or_default());
-        let (before, limits) = old.unzip();
+        let old_output = |index| {
+            let old = base.find_output(changed.output_name(index));
+            old.map(|old| (self.before[old], self.limits[old])).unwrap_or_default()
+        };
+        let (before, limits) = (0..changed.output_count()).map(old_output).unzip();
         let mut screen = Self::unchecked(before, limits);
         screen.counts.relieved = self.counts.remaining - screen.counts.remaining;
         screen
@@ -203,13 +208,14 @@ impl Screen {
 
     /// Returns the value of an output that violates its limits without any case.
     fn violation(&self, index: usize) -> Option<Estimate> {
-        self.before[index].filter(|it| it.state(self.limits[index]) == LimitState::Violated)
+        self.before[index].filter(|before| before.state(self.limits[index]) == LimitState::Violated)
     }
 
     /// Returns the `limits` of an output, widened to the loading of an existing violation and its
     /// tolerance.
     fn accepted_range(&self, index: usize, limits: Limits) -> [f64; 2] {
-        let ([min, max], [old_min, old_max]) = (limits.range(), self.limits[index].range());
+        let [min, max] = limits.range();
+        let [old_min, old_max] = self.limits[index].range();
         let Some(Estimate { value, bound, .. }) = self.violation(index) else { return [min, max] };
         let widen = |value: f64, old: f64, new: f64| {
             let scaled = if old * new > 0.0 { value * (new / old) } else { value + (new - old) };
@@ -223,8 +229,8 @@ impl Screen {
 
     fn covers(&self, errors: Errors) -> bool {
         errors.flow.map_or(
-            errors.x <= self.margins[1] || errors.estimated_flow <= self.margins[0],
-            |error| error <= self.margins[0],
+            errors.x <= self.x_margin || errors.estimated_flow <= self.flow_margin,
+            |error| error <= self.flow_margin,
         )
     }
 
@@ -232,23 +238,25 @@ impl Screen {
     fn severity(&self, case: &Reading, index: usize) -> Option<f64> {
         let limits = Some(case.limits(index)).filter(|limits| limits.is_set())?;
         let after = case.output(index)?;
-        let ([min, max], [low, high]) = (limits.range(), self.accepted_range(index, limits));
+        let [min, max] = limits.range();
+        let [low, high] = self.accepted_range(index, limits);
         let severity = |value: f64| {
-            let (above, below) = (value - max, min - value);
+            let above = value - max;
+            let below = min - value;
             let (excess, limit) = if above > below { (above, max) } else { (below, min) };
-            excess
-                / if limit == 0.0 {
-                    (after.bound / WORSENING).max(f64::MIN_POSITIVE)
-                } else {
-                    limit.abs()
-                }
+            let scale = if limit == 0.0 {
+                (after.bound / WORSENING).max(f64::MIN_POSITIVE)
+            } else {
+                limit.abs()
+            };
+            excess / scale
         };
         let is_new = match after.state(limits) {
             LimitState::Violated => after.value <= low || after.value >= high,
             LimitState::Uncertain => {
-                let is_as_before = |it: Estimate| {
-                    it.state(limits) == LimitState::Uncertain
-                        && severity(after.value) < severity(it.value) + WORSENING
+                let is_as_before = |before: Estimate| {
+                    before.state(limits) == LimitState::Uncertain
+                        && severity(after.value) < severity(before.value) + WORSENING
                 };
                 (after.value - after.bound <= low || after.value + after.bound >= high)
                     && !self.before[index].is_some_and(is_as_before)
@@ -264,10 +272,11 @@ impl Screen {
         case: &Reading,
         suspects: Option<&[usize]>,
     ) -> (Vec<(usize, f64)>, ViolationCounts) {
-        let (mut found, mut counts) = (vec![], self.counts);
+        let mut found = vec![];
+        let mut counts = self.counts;
         for index in candidates(suspects.filter(|_| self.covers(case.errors)), case) {
             let severity = self.severity(case, index);
-            let is_within = |it: Estimate| it.state(case.limits(index)) == LimitState::Within;
+            let is_within = |after: Estimate| after.state(case.limits(index)) == LimitState::Within;
             match (severity, self.violation(index)) {
                 (Some(_), None) => counts.new += 1,
                 (Some(_), Some(_)) => counts.worse += 1,
@@ -286,32 +295,39 @@ impl Screen {
     pub fn report(&self, base: &Base, solved: &Solved, selected: &Selected) -> CaseResult {
         let Solved { reading: case, suspects, method, is_restructured } = *solved;
         let output = |&index: &usize| OutputValue {
-            base: self.before[index].map(|it| it.value),
+            base: self.before[index].map(|before| before.value),
             ..case.value(index)
         };
         let entry_before = |index: usize| {
-            let label = |network: &'_ Network| network.labels().map(|it| it.get(index).cloned());
+            let label =
+                |network: &'_ Network| network.labels().map(|labels| labels.get(index).cloned());
             let is_same_node = !is_restructured || label(&base.network) == label(case.network);
             (is_same_node && base.islands.of(index as u32).is_none()).then(|| base.x[index])
         };
         let entry = |&index: &usize| OutputValue { base: entry_before(index), ..case.entry(index) };
-        let (network, mut violation_counts) = (case.network, ViolationCounts::default());
+        let network = case.network;
+        let mut violation_counts = ViolationCounts::default();
         let values = match selected {
             Selected::Outputs(indices, _) => indices.iter().map(output).collect(),
             Selected::Entries(indices) => indices.iter().map(entry).collect(),
             Selected::Limits => {
-                let found;
-                (found, violation_counts) = self.violations(case, suspects);
+                let (found, counts) = self.violations(case, suspects);
+                violation_counts = counts;
                 largest(found, MAX_LISTED).iter().map(output).collect()
             }
             Selected::LargestMoves(count) if network.output_count() == 0 => {
-                let moves = (0..network.order())
-                    .filter_map(|it| Some((it, ((case.x)(it as u32) - entry_before(it)?).abs())));
+                let moved = |index| {
+                    let change = (case.x)(index as u32) - entry_before(index)?;
+                    Some((index, change.abs()))
+                };
+                let moves = (0..network.order()).filter_map(moved);
                 largest(moves.collect(), *count).iter().map(entry).collect()
             }
             Selected::LargestMoves(count) => {
-                let moved =
-                    |it| Some((it, (case.output(it)?.value - self.before[it]?.value).abs()));
+                let moved = |index| {
+                    let change = case.output(index)?.value - self.before[index]?.value;
+                    Some((index, change.abs()))
+                };
                 let moves = (0..network.output_count()).filter_map(moved);
                 largest(moves.collect(), *count).iter().map(output).collect()
             }
@@ -319,11 +335,12 @@ impl Screen {
         let new_islands = || case.islands.new_since(&base.islands);
         let labeled = |island: &Island<u32>| {
             let Island { count, imbalance, is_balanced, .. } = *island;
-            let unknowns = island.unknowns.iter().map(|&it| network.label(it as usize)).collect();
+            let unknowns =
+                island.unknowns.iter().map(|&node| network.label(node as usize)).collect();
             Island { unknowns, count, imbalance, is_balanced }
         };
-        let (islands, island_count) =
-            (new_islands().take(MAX_LISTED).map(labeled).collect(), new_islands().count());
+        let islands = new_islands().take(MAX_LISTED).map(labeled).collect();
+        let island_count = new_islands().count();
         let violations = violation_counts.new + violation_counts.worse;
         CaseResult { values, violations, violation_counts, islands, island_count, method }
     }
@@ -335,8 +352,10 @@ pub(super) fn candidates(
     Reading { network, changes, .. }: &Reading,
 ) -> Vec<usize> {
     let Some(suspects) = suspects else { return Vec::from_iter(0..network.output_count()) };
-    let changed = changes.edges.iter().map(|it| it.0).chain(changes.limits.iter().map(|it| it.0));
-    let others = changed.map(|it| it as usize).chain(network.edge_count()..network.output_count());
+    let changed_edges = changes.edges.iter().map(|&(edge, _)| edge as usize);
+    let changed_limits = changes.limits.iter().map(|&(output, _)| output as usize);
+    let others =
+        changed_edges.chain(changed_limits).chain(network.edge_count()..network.output_count());
     let mut all = Vec::from_iter(suspects.iter().copied().chain(others));
     all.sort();
     all.dedup();
@@ -345,7 +364,9 @@ pub(super) fn candidates(
 
 /// Returns the keys of the `count` largest scores, in descending order of score.
 pub(super) fn largest<Key: Ord>(mut scores: Vec<(Key, f64)>, count: usize) -> Vec<Key> {
-    let order = |a: &(Key, f64), b: &(Key, f64)| b.1.total_cmp(&a.1).then_with(|| a.0.cmp(&b.0));
+    let order = |(key, score): &(Key, f64), (other_key, other_score): &(Key, f64)| {
+        other_score.total_cmp(score).then_with(|| key.cmp(other_key))
+    };
     if count < scores.len() {
         scores.select_nth_unstable_by(count, order);
         scores.truncate(count);

@@ -63,8 +63,10 @@ impl WhatIf {
         count: usize,
         cancel: &CancelToken,
     ) -> Result<Sensitivities, Error> {
-        let (base, network) = (&self.base, self.network());
-        let (n, index) = (network.order(), network.output(output)?);
+        let base = &self.base;
+        let network = self.network();
+        let n = network.order();
+        let index = network.output(output)?;
         let output = base.read(|reading| reading.value(index));
         let count = if output.value.is_some() { count } else { 0 };
         let mut z = base
@@ -94,7 +96,8 @@ impl WhatIf {
             let stored =
                 nodes().flat_map(|row| rows.cols(row).iter().map(move |&col| (row, col as usize)));
             for ((row, col), derivative) in top(stored, count, |(row, col)| -z[row] * base.x[col]) {
-                let (row, col) = (network.label(row), network.label(col));
+                let row = network.label(row);
+                let col = network.label(col);
                 result.entries.push(EntrySensitivity { row, col, derivative });
             }
         }
@@ -105,13 +108,17 @@ impl WhatIf {
     fn gradient(&self, index: usize) -> Vec<f64> {
         let network = self.network();
         let mut c = vec![0.0; network.order() + 1];
-        let is_free = |term: &&(u32, f64)| network.potential(term.0).is_none();
         let mut add = |terms: &[(u32, f64)]| {
-            terms.iter().filter(is_free).for_each(|it| c[it.0 as usize] += it.1)
+            for &(node, coefficient) in terms {
+                if network.potential(node).is_none() {
+                    c[node as usize] += coefficient;
+                }
+            }
         };
         match network.edges.as_ref().filter(|edges| index < edges.values.len()) {
             Some(edges) => {
-                let ([from, to], weight) = (edges.topology.ends[index], edges.values[index].weight);
+                let [from, to] = edges.topology.ends[index];
+                let weight = edges.values[index].weight;
                 add(&[(from, weight), (to, -weight)]);
             }
             None => add(network.plain_output(index).0),
