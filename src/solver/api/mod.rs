@@ -186,8 +186,9 @@ impl Solver {
     pub(crate) fn matrix_changed(&mut self) {
         self.factorization = None;
         let own = self.driver.last_factor();
-        self.inverse.take_if(|it| {
-            it.factorization.factor().zip(own).is_some_and(|(a, b)| Arc::ptr_eq(a, b))
+        self.inverse.take_if(|inverse| {
+            let factor = inverse.factorization.factor();
+            factor.zip(own).is_some_and(|(factor, own)| Arc::ptr_eq(factor, own))
         });
     }
 
@@ -249,28 +250,35 @@ impl Solver {
                 return Err(Diagnosis::System(errors).into());
             }
         }
-        if let Some(network) = self.network().filter(|it| it.has_vacancies()) {
-            b.iter().try_for_each(|b| network.check_vacant_b(b))?;
-            a.iter().try_for_each(|a| network.check_vacant_entries(a))?;
+        if let Some(network) = self.network().filter(|network| network.has_vacancies()) {
+            if let Some(b) = b {
+                network.check_vacant_b(b)?;
+            }
+            if let Some(a) = &a {
+                network.check_vacant_entries(a)?;
+            }
         }
         if let Some(network) = self.network()
             && let Some(injection) = network.b()
         {
-            let changed =
-                b.unwrap_or_default().iter().enumerate().filter(|it| *it.1 != injection[it.0]);
-            let changed = changed.filter(|it| network.potential(it.0 as u32).is_none());
             let mut update = Update::new();
-            changed.for_each(|(row, &value)| _ = update.set_b(row, value));
+            for (row, &value) in b.unwrap_or_default().iter().enumerate() {
+                if value != injection[row] && network.potential(row as u32).is_none() {
+                    update.set_b(row, value);
+                }
+            }
             return self.apply(&update).map(|_| update.len());
         }
         let mut count = a.as_ref().map_or(0, CsrMatrix::nnz) + order;
         if order == self.order() {
-            let replacement;
-            (replacement, count) = Replacement::new(self.live_driver()?, a.as_ref(), b);
+            let (replacement, changed) = Replacement::new(self.live_driver()?, a.as_ref(), b);
+            count = changed;
             match replacement {
                 Replacement::Edits(update) => return self.apply(&update).map(|_| count),
                 Replacement::Bulk(values) => {
-                    values.iter().for_each(|_| self.matrix_changed());
+                    if values.is_some() {
+                        self.matrix_changed();
+                    }
                     self.driver.overwrite(values.as_deref(), b);
                     return Ok(count);
                 }
@@ -300,9 +308,10 @@ impl Solver {
         b: &[f64],
         orientation: Orientation,
     ) -> Result<BlockSolution, Error> {
-        let (cancel, max_bytes) =
-            (self.driver.cancel_token().clone(), self.options().max_memory_bytes);
-        let factorization = match self.factorization.take().filter(|it| !it.is_iterative()) {
+        let cancel = self.driver.cancel_token().clone();
+        let max_bytes = self.options().max_memory_bytes;
+        let is_direct = |factorization: &Factorization| !factorization.is_iterative();
+        let factorization = match self.factorization.take().filter(is_direct) {
             Some(factorization) => factorization,
             None => {
                 let factor = self.driver.share_factor((b.len() / self.order()) as f64)?;
@@ -310,7 +319,7 @@ impl Solver {
             }
         };
         let solution = factorization.solve_for(&mut self.driver, b, orientation, &cancel);
-        self.factorization = Some(factorization).filter(|it| !it.is_iterative());
+        self.factorization = Some(factorization).filter(is_direct);
         solution
     }
 
@@ -359,7 +368,8 @@ impl Solver {
             if self.driver.cancel_token().is_cancelled() {
                 return Err(Diagnosis::Cancelled.into());
             }
-            spent += self.timed_step(false, &mut WorkTimer).0.work().nonzeros;
+            let (step, _) = self.timed_step(false, &mut WorkTimer);
+            spent += step.work().nonzeros;
             if spent >= budget {
                 break;
             }
@@ -379,7 +389,8 @@ impl Solver {
         may_detach: bool,
         timer: &mut dyn Timer,
     ) -> (Step, Duration) {
-        let (is_live, was_settled) = (self.driver.is_live(), self.is_settled());
+        let is_live = self.driver.is_live();
+        let was_settled = self.is_settled();
         let mut step = self.driver.step(may_detach);
         let mut work = step.work();
         if is_live
@@ -392,8 +403,8 @@ impl Solver {
         let elapsed = timer.lap(work);
         if is_live && !was_settled {
             let stats = &mut self.driver.activity.work;
-            (stats.elapsed, stats.touched_entries) =
-                (stats.elapsed + elapsed, stats.touched_entries + work.nonzeros);
+            stats.elapsed += elapsed;
+            stats.touched_entries += work.nonzeros;
         }
         (step.with_work(work), elapsed)
     }
@@ -461,8 +472,10 @@ impl Solver {
     /// Returns a copy of the current `x` with its residual and accuracy, whether or not it is
     /// settled. O(nnz) at most.
     pub fn solution(&mut self) -> Solution {
-        let (residual_norm, accuracy) = (self.residual_norm(), self.driver.accuracy());
-        let (method, iterations) = (self.selection().method, self.iterations());
+        let residual_norm = self.residual_norm();
+        let accuracy = self.driver.accuracy();
+        let method = self.selection().method;
+        let iterations = self.iterations();
         Solution { x: self.iterate(), residual_norm, accuracy, method, iterations }
     }
 
@@ -505,16 +518,20 @@ impl Solver {
     pub fn memory_bytes(&self) -> u64 {
         // A factor that is shared with the driver is counted there.
         let own = self.driver.last_factor();
-        let shared = |it: &Factorization| {
-            it.factor()
-                .zip(own)
-                .filter(|(a, b)| Arc::ptr_eq(a, b))
-                .map_or(0, |(it, _)| it.memory_bytes())
+        let shared = |factorization: &Factorization| {
+            let factor = factorization
+                .factor()
+                .filter(|factor| own.is_some_and(|own| Arc::ptr_eq(factor, own)));
+            factor.map_or(0, |factor| factor.memory_bytes())
         };
-        let block_solves =
-            self.factorization.as_ref().map_or(0, |it| it.memory_bytes() - shared(it));
-        let queries =
-            self.inverse.as_ref().map_or(0, |it| it.memory_bytes() - shared(&it.factorization));
+        let block_solves = self
+            .factorization
+            .as_ref()
+            .map_or(0, |factorization| factorization.memory_bytes() - shared(factorization));
+        let queries = self
+            .inverse
+            .as_ref()
+            .map_or(0, |inverse| inverse.memory_bytes() - shared(&inverse.factorization));
         self.driver.memory_bytes()
             + block_solves
             + queries

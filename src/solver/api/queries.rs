@@ -22,7 +22,8 @@ impl Solver {
     pub fn from_network(network: Network, options: Options) -> Result<Self, Error> {
         let missing = || NetworkError::new("edges", "none").at(NetworkField::Edges, 0);
         let (a, b) = network.edges.as_ref().ok_or_else(missing)?.system();
-        let mut solver = Self::new(a, b, options).map_err(|it| it.with_labels(Some(&network)))?;
+        let mut solver =
+            Self::new(a, b, options).map_err(|error| error.with_labels(Some(&network)))?;
         solver.network = Some(network);
         Ok(solver)
     }
@@ -44,7 +45,8 @@ impl Solver {
         if network.has_vacancies() {
             network.check_vacant_b(self.b()).and(network.check_vacant_entries(&self.matrix()))?;
         }
-        (self.network, self.inverse) = (Some(network), None);
+        self.network = Some(network);
+        self.inverse = None;
         Ok(())
     }
 
@@ -85,12 +87,13 @@ impl Solver {
         selection: &OutputSelection,
         max_bytes: u64,
     ) -> Result<Vec<OutputValue>, Error> {
-        let (empty, changes) = (Network::empty(self.order()), &Changes::default());
+        let empty = Network::empty(self.order());
+        let changes = &Changes::default();
         let indices = self.network().unwrap_or(&empty).select(selection)?;
         let edges = self.network().and_then(|network| network.edges.as_ref());
         let islands = &edges.map(|edges| Islands::find(edges, changes)).unwrap_or_default();
-        let (has_edges, is_provable) =
-            (edges.is_some(), edges.is_some_and(|it| it.negative_count() == 0));
+        let has_edges = edges.is_some();
+        let is_provable = edges.is_some_and(|edges| edges.negative_count() == 0);
         let bound = if is_provable { ErrorBound::NONE } else { self.error_bound() };
         let is_vague = !is_provable
             && self.is_settled()
@@ -107,13 +110,13 @@ impl Solver {
         let mut x = self.iterate();
         let is_reliable = self.is_settled() || bound.kind == BoundKind::Proven;
         let ErrorBound { kind, absolute, .. } = if is_reliable { bound } else { ErrorBound::NONE };
-        let (network, mut errors) = (
-            self.network().unwrap_or(&empty),
-            Errors { flow: None, estimated_flow: f64::INFINITY, x: absolute, x_kind: kind },
-        );
+        let network = self.network().unwrap_or(&empty);
+        let mut errors =
+            Errors { flow: None, estimated_flow: f64::INFINITY, x: absolute, x_kind: kind };
         x.push(0.0);
         if let Some(edges) = &network.edges {
-            let (x, r) = (x.as_chunks().0, &mut vec![[0.0]; x.len()]);
+            let x = x.as_chunks().0;
+            let r = &mut vec![[0.0]; x.len()];
             let residual = edges.measure([(changes, islands)], x, r, |_, _| {})[0].bound;
             // The solver's bound refers to `A`, whose sums of weights are rounded.
             let x_error = || mul_up(edges.max_resistance(), residual);
@@ -149,7 +152,8 @@ impl Solver {
         let network = self.network.clone().unwrap_or_else(|| Network::empty(self.order()));
         let own = || self.driver.to_system().into_parts();
         let system = network.edges.as_ref().map_or_else(own, |edges| edges.system());
-        let (mut options, cancel) = (self.options().clone(), self.driver.cancel_token().clone());
+        let mut options = self.options().clone();
+        let cancel = self.driver.cancel_token().clone();
         let may_share =
             max_bytes >= options.max_memory_bytes || self.driver.last_factor().is_some();
         options.max_memory_bytes = options.max_memory_bytes.min(max_bytes);

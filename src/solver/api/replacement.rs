@@ -30,14 +30,20 @@ impl<'a> Replacement<'a> {
     /// Compares the current system of `driver` with `a` and `b`. Also returns the number of entries
     /// that differ. O(nnz + n), or O(n) without `a`.
     pub fn new(driver: &mut Driver, a: Option<&'a CsrMatrix>, b: Option<&[f64]>) -> (Self, usize) {
-        let (b, mut update) = (b.unwrap_or_default(), Update::new());
-        let (rows, order) = (count_changes(driver.b(), b), driver.order());
-        a.iter().for_each(|_| _ = driver.merged());
+        let b = b.unwrap_or_default();
+        let mut update = Update::new();
+        let rows = count_changes(driver.b(), b);
+        let order = driver.order();
+        if a.is_some() {
+            driver.merged();
+        }
         let growth = a.and_then(|_| driver.factor_growth());
-        let (stored, nonzeros) = (driver.compressed_rows(), driver.nonzeros());
+        let stored = driver.compressed_rows();
+        let nonzeros = driver.nonzeros();
         let values =
             a.map(|a| onto_pattern(Rows::from_matrix(a), stored, &mut update)).unwrap_or_default();
-        let (new_entries, entries) = (update.len(), count_changes(stored.values(), &values));
+        let new_entries = update.len();
+        let entries = count_changes(stored.values(), &values);
         let count = new_entries + entries + rows;
         let max_new_fraction = match growth {
             None => MAX_NEW_FRACTION,
@@ -92,7 +98,9 @@ fn onto_pattern<'a>(a: Rows<'a>, stored: Rows, outside: &mut Update) -> Cow<'a, 
         for (col, value) in a.entries(row).filter(|(_, value)| *value != 0.0) {
             match stored.cols(row).binary_search(&col) {
                 Ok(index) => values[stored.pointers()[row] as usize + index] = value,
-                Err(_) => _ = outside.edit_entry(row, col as usize, Change::Set(value), None),
+                Err(_) => {
+                    outside.edit_entry(row, col as usize, Change::Set(value), None);
+                }
             }
         }
     }
