@@ -28,22 +28,25 @@ impl Edits {
         entry: impl Fn(usize, usize) -> Option<f64>,
         (nonzeros, max_entries): (usize, usize),
     ) -> Result<Self, Vec<UpdateError>> {
-        let (order, mut errors) = (b.len(), vec![]);
+        let order = b.len();
+        let mut errors = vec![];
         let check_row = |row| match row < order {
             true => Ok(()),
             false => Err(EditError::RowOutOfRange { row, order }),
         };
-        let (check, find) = (|it: BIndex| check_row(it.row), |it: BIndex| ((), b[it.row]));
+        let check = |BIndex { row }| check_row(row);
+        let find = |BIndex { row }| ((), b[row]);
         let b = plan_edits(UpdateField::B, update.b(), check, find, &mut errors);
         let check = |EntryIndex { row, col }| match check_row(row) {
             Ok(()) if col >= order => Err(EditError::ColOutOfRange { col, order }),
             checked => checked,
         };
-        let find = |EntryIndex { row, col }| entry(row, col).map_or((false, 0.0), |it| (true, it));
+        let find =
+            |EntryIndex { row, col }| entry(row, col).map_or((false, 0.0), |value| (true, value));
         let mut entries =
             plan_edits(UpdateField::Entries, update.entries(), check, find, &mut errors);
-        entries.retain(|it| it.slot || it.value != 0.0);
-        let mut new = entries.iter().filter(|it| !it.slot);
+        entries.retain(|edit| edit.slot || edit.value != 0.0);
+        let mut new = entries.iter().filter(|edit| !edit.slot);
         if let Some(excess) = new.nth(max_entries.saturating_sub(nonzeros)) {
             let index = update.entries().iter().position(|edit| edit.position == excess.position);
             let index = index.expect("every planned edit comes from the update");
@@ -55,8 +58,8 @@ impl Edits {
 
     /// Drops the edits that change no value.
     pub fn retain_changes(&mut self) {
-        self.b.retain(|it| it.value != it.current);
-        self.entries.retain(|it| it.value != it.current);
+        self.b.retain(|edit| edit.value != edit.current);
+        self.entries.retain(|edit| edit.value != edit.current);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -66,12 +69,13 @@ impl Edits {
     /// Returns the edited rows. A row can occur more than once.
     pub fn rows(&self) -> impl Iterator<Item = usize> {
         let entries = self.entries.chunk_by(|a, b| a.position.row == b.position.row);
-        self.b.iter().map(|it| it.position.row).chain(entries.map(|it| it[0].position.row))
+        let b_rows = self.b.iter().map(|edit| edit.position.row);
+        b_rows.chain(entries.map(|group| group[0].position.row))
     }
 
     /// Turns these edits into those that undo them.
     pub fn reverse(&mut self) {
-        self.b.iter_mut().for_each(|it| std::mem::swap(&mut it.current, &mut it.value));
-        self.entries.iter_mut().for_each(|it| std::mem::swap(&mut it.current, &mut it.value));
+        self.b.iter_mut().for_each(|edit| std::mem::swap(&mut edit.current, &mut edit.value));
+        self.entries.iter_mut().for_each(|edit| std::mem::swap(&mut edit.current, &mut edit.value));
     }
 }

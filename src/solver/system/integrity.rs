@@ -11,6 +11,9 @@ use crate::types::memory_fault::{FaultTarget, MemoryFault};
 use crate::types::outcome::StopReason;
 use crate::types::probe::{RowProbe, probe_row};
 
+/// A probe may differ from the measured residual by this multiple of its rounding bound.
+const PROBE_MARGIN: f64 = 4.0;
+
 impl System {
     /// Computes the checksums, which are maintained from now on. O(nnz).
     pub fn enable_verification(&mut self) {
@@ -38,7 +41,7 @@ impl System {
         let probe = probe_row(row, self.storage.b()[row], terms);
         // Both values have rounding errors. The comparison is false if either is NaN.
         let is_tracked = (self.r[row] - probe.residual).abs()
-            <= 4.0 * probe.rounding_bound() + f64::MIN_POSITIVE;
+            <= PROBE_MARGIN * probe.rounding_bound() + f64::MIN_POSITIVE;
         RowProbe { is_tracked, is_intact: self.is_intact(row), ..probe }
     }
 
@@ -80,6 +83,8 @@ impl System {
             FaultTarget::Matrix => self.storage.row_values_mut(row..row + 1),
             FaultTarget::B => &mut self.storage.b_mut()[row..],
         };
-        values.first_mut().into_iter().for_each(|value| *value += delta);
+        if let Some(value) = values.first_mut() {
+            *value += delta;
+        }
     }
 }

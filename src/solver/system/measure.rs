@@ -12,6 +12,12 @@ use crate::sparse::{convergence, residual};
 
 const LEAF_ROWS: usize = MeasurementTree::LEAF_ROWS;
 
+/// The local test of a row considers at most this many unknowns.
+const MAX_NEAREST: usize = 64;
+
+/// The maintained residual norm may differ from the measured one by this fraction, beyond rounding.
+const NORM_TOLERANCE: f64 = 1e-6;
+
 /// Which rows a change of `x` has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
@@ -86,31 +92,38 @@ impl Inputs<'_> {
 
     #[inline(always)]
     fn residuals<const BATCH: usize>(self, first: usize, r: &mut [f64], slacks: &mut [f64]) {
-        let (rows, b) = (self.storage.compressed().rows(), &self.storage.b()[first..][..r.len()]);
+        let rows = self.storage.compressed().rows();
+        let b = &self.storage.b()[first..][..r.len()];
         assert!(self.x.len() == rows.count());
         let pointers = &rows.pointers()[first..=first + r.len()];
         assert!(slacks.len() == r.len());
         match self.slices.filter(|_| r.len() == BATCH_ROWS) {
-            _ if self.is_x_zero => {
-                (0..r.len()).for_each(|i| (r[i], slacks[i]) = (b[i], b[i].abs()))
-            }
+            _ if self.is_x_zero => (0..r.len()).for_each(|i| {
+                r[i] = b[i];
+                slacks[i] = b[i].abs();
+            }),
             // SAFETY: `x` has length n.
             Some(slices) => unsafe { slices.residuals(first, b, self.x, r, slacks) },
             // SAFETY: each row is in this batch, and every column is less than n.
             None => rows.for_each_row(first..first + r.len(), |row, cols, values| unsafe {
-                let (i, mut sum) = (row - first, *b.get_unchecked(row - first));
+                let i = row - first;
+                let mut sum = *b.get_unchecked(row - first);
                 let mut magnitude = sum.abs();
                 for (&col, value) in cols.iter().zip(values) {
                     let term = value * self.x.get_unchecked(col as usize);
-                    (sum, magnitude) = (sum - term, magnitude + term.abs());
+                    sum -= term;
+                    magnitude += term.abs();
                 }
-                (*r.get_unchecked_mut(i), *slacks.get_unchecked_mut(i)) = (sum, magnitude);
+                *r.get_unchecked_mut(i) = sum;
+                *slacks.get_unchecked_mut(i) = magnitude;
             }),
         }
         let mut added = [0; BATCH];
         for entry in self.storage.overlay().rows(first..first + r.len()) {
-            let (i, term) = (entry.row as usize - first, entry.value * self.x[entry.col as usize]);
-            (r[i], slacks[i]) = (r[i] - term, slacks[i] + term.abs());
+            let i = entry.row as usize - first;
+            let term = entry.value * self.x[entry.col as usize];
+            r[i] -= term;
+            slacks[i] += term.abs();
             added[i] += 1;
         }
         for (((slack, start), end), added) in
@@ -180,12 +193,13 @@ impl System {
         match &stale {
             Stale::Leaves(leaves) if leaves.is_empty() => return self.measurement,
             Stale::Leaves(leaves) => {
-                leaves.iter().for_each(|&it| self.is_stale_leaf[it as usize] = false)
+                leaves.iter().for_each(|&leaf| self.is_stale_leaf[leaf as usize] = false)
             }
             Stale::Sums | Stale::Residual => self.is_stale_leaf.fill(false),
         }
         let is_local = matches!(stale, Stale::Leaves(_)) && self.tree.is_some();
-        let (r, x) = (&mut self.r, &self.x[..]);
+        let r = &mut self.r;
+        let x = &self.x[..];
         let inputs = Inputs {
             storage: &self.storage,
             // A verification reads `A` itself.
@@ -200,7 +214,8 @@ impl System {
             (Stale::Leaves(mut leaves), Some(tree)) => {
                 leaves.sort_unstable();
                 tree.update(leaves, |leaf| {
-                    let (start, mut sums) = (leaf * LEAF_ROWS, Sums::default());
+                    let start = leaf * LEAF_ROWS;
+                    let mut sums = Sums::default();
                     let r = &mut r[start..x.len().min(start + LEAF_ROWS)];
                     inputs.measure::<LEAF_ROWS, LEAF_ROWS>(start, r, |leaf| sums = leaf);
                     sums
@@ -217,7 +232,7 @@ impl System {
                 self.tree = None;
                 let chunk = |(index, r): (usize, &mut [f64])| {
                     let mut sums = Sums::default();
-                    let add = |it| sums = sums.merge(&it);
+                    let add = |batch| sums = sums.merge(&batch);
                     inputs.measure::<BATCH_ROWS, BATCH_ROWS>(index * CHUNK, r, add);
                     sums
                 };
@@ -245,18 +260,18 @@ impl System {
     /// Returns whether every row passes its test with one of the 64 nearest unknowns that it depends
     /// on. They are in its connected component, which then need not be known.
     fn passes_locally(&self, goal: &Goal) -> bool {
-        let (factor, mut nearest) = (goal.tolerance * COMPONENT_SPREAD, vec![]);
+        let factor = goal.tolerance * COMPONENT_SPREAD;
+        let mut nearest = vec![];
         let rows = self.r.iter().zip(&self.inverse_norms).zip(&self.x);
         rows.enumerate().all(|(row, ((r, inverse_norm), x))| {
             let passes = |x: f64| r.abs() * inverse_norm <= factor * x.abs();
             passes(*x) || {
                 nearest.splice(.., [row]);
-                (0..64).any(|index| {
-                    let (Some(&next), room) = (nearest.get(index), 64 - nearest.len()) else {
-                        return false;
-                    };
-                    let cols =
-                        self.storage.row(next).filter(|it| it.1 != 0.0).map(|it| it.0 as usize);
+                (0..MAX_NEAREST).any(|index| {
+                    let Some(&next) = nearest.get(index) else { return false };
+                    let room = MAX_NEAREST - nearest.len();
+                    let nonzero = self.storage.row(next).filter(|&(_, value)| value != 0.0);
+                    let cols = nonzero.map(|(col, _)| col as usize);
                     nearest.extend(cols.filter(|col| *col != next).take(room));
                     passes(self.x[next])
                 })
@@ -277,10 +292,11 @@ impl System {
             }
         }
         let before = kernel::norm2(&self.r);
-        (self.tree, self.stale) = (None, Stale::Leaves(vec![0]));
+        self.tree = None;
+        self.stale = Stale::Leaves(vec![0]);
         let after = self.measure();
         self.is_stale_leaf.fill(false);
-        let gap = (after.norm - before).abs() - 2.0 * after.rounding - 1e-6 * before;
+        let gap = (after.norm - before).abs() - 2.0 * after.rounding - NORM_TOLERANCE * before;
         if gap.is_nan() { f64::INFINITY } else { gap.max(0.0) }
     }
 
@@ -298,7 +314,7 @@ impl System {
         }
         if scope == Scope::Global
             && !m.is_backward_stable()
-            && self.components.as_ref().is_none_or(|it| !it.is_empty())
+            && self.components.as_ref().is_none_or(|parents| !parents.is_empty())
             && !self.passes_locally(goal)
         {
             let limits = self.row_limits(goal);
@@ -306,12 +322,15 @@ impl System {
                 return Verdict::Unsolved;
             }
         }
-        let (threshold, sqrt_order) = (goal.threshold(&m), (self.order() as f64).sqrt());
-        match () {
-            () if m.norm <= threshold => Verdict::Solved,
+        let threshold = goal.threshold(&m);
+        let sqrt_order = (self.order() as f64).sqrt();
+        if m.norm <= threshold {
+            Verdict::Solved
+        } else if m.excess <= threshold / sqrt_order && m.rounding <= m.b_norm {
             // If rounding can exceed `‖b‖₂`, `x` is no better than zero.
-            () if m.excess <= threshold / sqrt_order && m.rounding <= m.b_norm => Verdict::AtFloor,
-            () => Verdict::RowsSolved,
+            Verdict::AtFloor
+        } else {
+            Verdict::RowsSolved
         }
     }
 
@@ -329,7 +348,8 @@ impl System {
     pub fn accurate_residual(&mut self) -> Vec<f64> {
         let mut r = vec![0.0; self.order()];
         self.merged();
-        let (system, x) = (self.storage.compressed(), self.x.as_chunks::<1>().0);
+        let system = self.storage.compressed();
+        let x = self.x.as_chunks::<1>().0;
         residual::accurate_residual(system.rows(), [system.b()], x, r.as_chunks_mut().0);
         r
     }
@@ -337,7 +357,9 @@ impl System {
     /// Returns how much new `values` of `A` and a new `b` would each change the residual of every
     /// row, as the sum of their absolute values.
     pub fn residual_changes(&self, values: Option<&[f64]>, b: Option<&[f64]>) -> Vec<f64> {
-        let (rows, old, x) = (self.storage.compressed().rows(), self.storage.b(), &self.x[..]);
+        let rows = self.storage.compressed().rows();
+        let old = self.storage.b();
+        let x = &self.x[..];
         let mut changes =
             Vec::from_iter(b.unwrap_or(old).iter().zip(old).map(|(new, old)| (new - old).abs()));
         if let Some(values) = values {
@@ -356,18 +378,18 @@ impl System {
     /// Returns the sum of the `changes` of all residuals, and the [noise](Self::noise) and the number
     /// of those that are not 0.
     pub fn total_change(&self, changes: &[f64]) -> [f64; 3] {
-        let (add, inputs) =
-            (|sum, term| sum + term, [changes, &self.x, &self.inverse_norms, self.storage.b()]);
+        let add = |sum, term| sum + term;
+        let inputs = [changes, &self.x, &self.inverse_norms, self.storage.b()];
         let masked = |change: f64, value| if change == 0.0 { 0.0 } else { value };
         kernel::vectorized(
             #[inline(always)]
             || {
                 [
-                    reduce([changes], add, |[it]| it),
-                    reduce(inputs, add, |[it, x, inverse_norm, b]| {
-                        masked(it, noise(x, inverse_norm, b))
+                    reduce([changes], add, |[change]| change),
+                    reduce(inputs, add, |[change, x, inverse_norm, b]| {
+                        masked(change, noise(x, inverse_norm, b))
                     }),
-                    reduce([changes], add, |[it]| masked(it, 1.0)),
+                    reduce([changes], add, |[change]| masked(change, 1.0)),
                 ]
             },
         )

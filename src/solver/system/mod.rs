@@ -123,7 +123,8 @@ impl System {
 
     /// Returns `x` for a change anywhere. It must be finite afterward.
     pub fn x_mut(&mut self) -> &mut Vec<f64> {
-        (self.stale, self.moved_rows) = (Stale::Residual, None);
+        self.stale = Stale::Residual;
+        self.moved_rows = None;
         &mut self.x
     }
 
@@ -162,7 +163,8 @@ impl System {
 
     /// Drops the explicit zeros, and pads the system with the identity to `order` unknowns. O(nnz + n).
     pub fn rebuild(&mut self, order: usize) {
-        let (mut x, mut digests) = (std::mem::take(&mut self.x), std::mem::take(&mut self.digests));
+        let mut x = std::mem::take(&mut self.x);
+        let mut digests = std::mem::take(&mut self.digests);
         x.resize(order, 0.0);
         // New checksums would conceal an earlier corruption.
         if !digests.is_empty() {
@@ -193,9 +195,9 @@ impl System {
     /// Applies `edits`, and recomputes what depends on the edited rows, at the cost of their
     /// length. Returns the result of [`Storage::set`] for each entry.
     pub fn write(&mut self, edits: &Edits) -> Vec<usize> {
-        if let Some(parents) = self.components.as_mut().filter(|it| !it.is_empty()) {
-            for PlannedEdit { position, .. } in edits.entries.iter().filter(|it| it.current == 0.0)
-            {
+        if let Some(parents) = self.components.as_mut().filter(|parents| !parents.is_empty()) {
+            let new_entries = edits.entries.iter().filter(|edit| edit.current == 0.0);
+            for PlannedEdit { position, .. } in new_entries {
                 floating::join(parents, position.row as u32, position.col as u32);
             }
         }
@@ -216,10 +218,14 @@ impl System {
         let mut indices = Vec::with_capacity(edits.entries.len());
         for group in edits.entries.chunk_by(|a, b| a.position.row == b.position.row) {
             let row = group[0].position.row;
-            indices.extend(group.iter().map(|it| self.storage.set(row, it.position.col, it.value)));
+            indices.extend(
+                group.iter().map(|edit| self.storage.set(row, edit.position.col, edit.value)),
+            );
             self.inverse_norms[row] = profile::inverse_norm(self.refresh_residual(row));
             self.max_inverse_norm = self.max_inverse_norm.max(self.inverse_norms[row]);
-            self.scaling.iter_mut().for_each(|it| it.refresh_row(row, self.storage.row(row)));
+            if let Some(scaling) = &mut self.scaling {
+                scaling.refresh_row(row, self.storage.row(row));
+            }
         }
         self.refresh_column_margins(edits);
         indices
@@ -242,8 +248,8 @@ impl System {
         self.storage.build_columns();
         // NaN marks the columns that are listed.
         let take = |col: usize| (col, std::mem::replace(&mut self.column_margins[col], f64::NAN));
-        let cols = edits.entries.iter().map(|it| it.position.col).map(take);
-        for (col, old) in Vec::from_iter(cols.filter(|it| !it.1.is_nan())) {
+        let cols = edits.entries.iter().map(|edit| edit.position.col).map(take);
+        for (col, old) in Vec::from_iter(cols.filter(|(_, margin)| !margin.is_nan())) {
             let (rows, values): (Vec<_>, Vec<_>) = self.storage.column(col).unzip();
             let margin = profile::margin(&LineSum::new(col as u32, &rows, &values));
             self.column_margins[col] = margin;
@@ -287,8 +293,10 @@ impl System {
         let verify = |old: ScalingVector| ScalingVector::verify(rows, old.to_vec()).ok();
         self.scaling = scan.scaling.or_else(|| self.scaling.take().and_then(verify));
         self.max_inverse_norm = kernel::max_abs(&scan.inverse_norms);
-        (self.profile, self.inverse_norms) = (scan.profile, scan.inverse_norms);
-        (self.column_margins, self.violated_columns) = (scan.column_margins, 0);
+        self.profile = scan.profile;
+        self.inverse_norms = scan.inverse_norms;
+        self.column_margins = scan.column_margins;
+        self.violated_columns = 0;
         self.stale = Stale::Residual;
     }
 
@@ -305,7 +313,8 @@ impl System {
     /// Installs `v` as the scaling vector if it is one for the current `A`. O(nnz).
     pub fn set_scaling(&mut self, v: Vec<f64>) -> bool {
         let Ok(scaling) = ScalingVector::verify(self.rows(), v) else { return false };
-        (self.scaling, self.stale) = (Some(scaling), Stale::Residual);
+        self.scaling = Some(scaling);
+        self.stale = Stale::Residual;
         true
     }
 
@@ -334,7 +343,8 @@ impl System {
         if !self.has_proof() {
             return ErrorBound::NONE;
         }
-        let (measurement, mut error) = (self.measure(), f64::INFINITY);
+        let measurement = self.measure();
+        let mut error = f64::INFINITY;
         if let (Some(quotient), Some(scaling)) = (self.quotient(), self.scaling()) {
             error = mul_up(quotient, row.map_or(scaling.v_max(), |row| scaling.v()[row]));
         }

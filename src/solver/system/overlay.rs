@@ -12,7 +12,14 @@ pub(crate) struct Overlay {
     /// The values of the newly added entries of `A`, keyed by `(col, row)` for access by column.
     columns: BTreeMap<(u32, u32), f64>,
     /// One bit for each row, and for each column, that has an entry. They save most searches.
-    bits: Vec<[u64; 2]>,
+    bits: Vec<Occupancy>,
+}
+
+/// Which of 64 consecutive rows, and columns, have an entry.
+#[derive(Debug, Clone, Copy, Default)]
+struct Occupancy {
+    rows: u64,
+    columns: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -50,20 +57,21 @@ impl Overlay {
     pub fn set(&mut self, row: u32, col: u32, value: f64) {
         self.rows.insert((row, col), value);
         self.columns.insert((col, row), value);
-        self.bits.resize(self.bits.len().max(row.max(col) as usize / 64 + 1), [0; 2]);
-        self.bits[row as usize / 64][0] |= 1 << (row % 64);
-        self.bits[col as usize / 64][1] |= 1 << (col % 64);
+        let words = row.max(col) as usize / 64 + 1;
+        self.bits.resize(self.bits.len().max(words), Occupancy::default());
+        self.bits[row as usize / 64].rows |= 1 << (row % 64);
+        self.bits[col as usize / 64].columns |= 1 << (col % 64);
     }
 
     /// Returns whether [`column`](Self::column) has entries, without its search.
     pub fn has_column(&self, col: usize) -> bool {
-        self.bits.get(col / 64).is_some_and(|bits| bits[1] >> (col % 64) & 1 == 1)
+        self.bits.get(col / 64).is_some_and(|bits| bits.columns >> (col % 64) & 1 == 1)
     }
 
     /// Returns the `(column, value)` pairs of a row.
     #[inline]
     pub fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
-        let has_row = self.bits.get(row / 64).is_some_and(|bits| bits[0] >> (row % 64) & 1 == 1);
+        let has_row = self.bits.get(row / 64).is_some_and(|bits| bits.rows >> (row % 64) & 1 == 1);
         let range = has_row.then(|| self.rows.range((row as u32, 0)..=(row as u32, u32::MAX)));
         range.unwrap_or_default().map(|(&(_, col), &value)| (col, value))
     }

@@ -45,10 +45,12 @@ pub(super) enum Columns {
 
 pub(super) fn scan(rows: Rows, columns: Columns) -> Scan {
     let n = rows.count();
-    let (mut inverse_norms, mut diagonal) = (vec![0.0; n], vec![0.0; n]);
+    let mut inverse_norms = vec![0.0; n];
+    let mut diagonal = vec![0.0; n];
     rows.for_each_row(0..n, |row, cols, values| {
         let sum = LineSum::new(row as u32, cols, values);
-        (diagonal[row], inverse_norms[row]) = (sum.diagonal, sum.off_diagonal);
+        diagonal[row] = sum.diagonal;
+        inverse_norms[row] = sum.off_diagonal;
     });
     let (row_margins, mut gap) =
         margins((0..n).map(|row| {
@@ -57,16 +59,17 @@ pub(super) fn scan(rows: Rows, columns: Columns) -> Scan {
     inverse_norms
         .iter_mut()
         .zip(&diagonal)
-        .for_each(|(sum, it)| *sum = inverse_norm(it.abs() + *sum));
+        .for_each(|(sum, diagonal)| *sum = inverse_norm(diagonal.abs() + *sum));
     let mut column_margins = vec![];
     if columns == Columns::Scan && gap < STRONG_DOMINANCE_GAP && !diagonal.contains(&0.0) {
         let sums = columns::sums(rows).into_iter().zip(&diagonal);
         let (margins, column_gap) = margins(sums.map(|(sum, &diagonal)| sum.to_line_sum(diagonal)));
-        (column_margins, gap) = (margins, gap.max(column_gap));
+        column_margins = margins;
+        gap = gap.max(column_gap);
     }
-    let has_positive_diagonal = diagonal.iter().all(|it| *it > 0.0);
+    let has_positive_diagonal = diagonal.iter().all(|value| *value > 0.0);
     let is_z_matrix =
-        has_positive_diagonal && rows.values().iter().filter(|it| **it > 0.0).count() == n;
+        has_positive_diagonal && rows.values().iter().filter(|value| **value > 0.0).count() == n;
     diagonal.fill(1.0);
     Scan {
         profile: Profile { dominance_gap: gap, has_positive_diagonal, is_z_matrix },
@@ -88,7 +91,8 @@ pub(super) fn margin(sum: &LineSum) -> f64 {
 
 /// Returns the margins, or none unless all are positive, and the smallest relative one.
 fn margins(sums: impl ExactSizeIterator<Item = LineSum>) -> (Vec<f64>, f64) {
-    let (mut margins, mut gap) = (Vec::with_capacity(sums.len()), 1.0);
+    let mut margins = Vec::with_capacity(sums.len());
+    let mut gap = 1.0;
     for sum in sums {
         let margin = margin(&sum);
         // A margin that is not positive, or NaN, gives a gap of 0.

@@ -19,9 +19,25 @@ const TOLERANCE_SHARE: f64 = 0.8;
 /// it. That saves a third of its work on a web graph.
 const MAX_TOLERANCE_SHARE: f64 = 2.0;
 
+/// Up to that maximum, the share is this multiple of the headroom of the goal.
+const SHARE_PER_HEADROOM: f64 = 10.0;
+
 /// An update has not reached a row if its influence there is below this fraction of its limit. The
 /// residuals that this leaves add up to one limit in 10,000 updates.
 const NEGLIGIBLE_INFLUENCE: f64 = 1e-4;
+
+/// The column of the row this far ahead in the queue is prefetched.
+const PREFETCH_NEAR: usize = 4;
+/// The pointer, the diagonal and `x` of the row this far ahead in the queue are prefetched.
+const PREFETCH_FAR: usize = 8;
+
+/// Moved rows are listed until they exceed 1 / `MOVED_ROWS_DIVISOR` of all rows.
+const MOVED_ROWS_DIVISOR: usize = 4;
+
+/// Stale leaves are listed until they exceed 1 / `STALE_LEAVES_DIVISOR` of all leaves, plus a few.
+const STALE_LEAVES_DIVISOR: usize = 2;
+/// The number of stale leaves that may be listed beyond that share.
+const STALE_LEAVES_ALLOWANCE: usize = 64;
 
 /// The flags of a row.
 const QUEUED: u8 = 1;
@@ -72,7 +88,7 @@ impl Push {
         let step = |&row: &u32| system.r[row as usize].abs() * system.inverse_norms[row as usize];
         let x_max = queue.iter().map(step).fold(system.measurement.x_max, f64::max);
         let (by_norm, by_row) = system.relaxation_limits(goal, b_norm, x_max);
-        let share = (10.0 * goal.headroom).min(MAX_TOLERANCE_SHARE);
+        let share = (SHARE_PER_HEADROOM * goal.headroom).min(MAX_TOLERANCE_SHARE);
         let limit = by_norm.max(by_norm * share / TOLERANCE_SHARE).min(by_row);
         let System { storage, x, r, .. } = &mut *system;
         let is_strict = goal.update_limit < limit;
@@ -83,16 +99,23 @@ impl Push {
         }
 
         let columns = storage.columns().expect("the columns were just built");
-        let (entries, overlay) = (columns.entries(), storage.overlay());
-        let (x, r, flags) = (&mut x[..], &mut r[..], &mut flags[..]);
-        let (mut moved, mut work, mut head) = (vec![], 0, 0);
+        let entries = columns.entries();
+        let overlay = storage.overlay();
+        let x = &mut x[..];
+        let r = &mut r[..];
+        let flags = &mut flags[..];
+        let mut moved = vec![];
+        let mut work = 0;
+        let mut head = 0;
         while head < queue.len() && work < max_entries {
             let i = queue[head] as usize;
             head += 1;
             // The rows are scattered, so each would wait for its pointer, and then for its column.
-            let [near, far] =
-                [4, 8].map(|ahead| queue[(head + ahead).min(queue.len() - 1)] as usize);
-            [&*x, &columns.inverse_diagonal].iter().for_each(|it| kernel::prefetch(it, far));
+            let upcoming = |ahead: usize| queue[(head + ahead).min(queue.len() - 1)] as usize;
+            let near = upcoming(PREFETCH_NEAR);
+            let far = upcoming(PREFETCH_FAR);
+            kernel::prefetch(x, far);
+            kernel::prefetch(&columns.inverse_diagonal, far);
             kernel::prefetch(entries.pointers(), far);
             kernel::prefetch(entries.indices(), entries.pointers()[near] as usize);
             kernel::prefetch(entries.values(), entries.pointers()[near] as usize);
@@ -109,14 +132,15 @@ impl Push {
                     is_large |= size.min(*own / NEGLIGIBLE_INFLUENCE) > goal.update_limit;
                 }
                 // Whether a row joins is unpredictable, so there is no branch on it.
-                let (joins, len) = (u8::from(is_large) & !flags[row as usize], queue.len());
+                let joins = u8::from(is_large) & !flags[row as usize];
+                let len = queue.len();
                 flags[row as usize] |= joins;
                 queue.push(row);
                 queue.truncate(len + usize::from(joins));
             };
             entries.entries(i).for_each(|(row, value)| subtract(row, value));
             if overlay.has_column(i) {
-                overlay.column(i).for_each(|it| subtract(it.row, it.value));
+                overlay.column(i).for_each(|entry| subtract(entry.row, entry.value));
             }
             if is_strict {
                 influence[i] = 0.0;
@@ -154,11 +178,11 @@ impl System {
 
     /// Marks the rows that read the entries `moved` of `x` for the next measurement.
     fn record_moves(&mut self, moved: Vec<u32>) {
-        let limit = self.order() / 4;
+        let limit = self.order() / MOVED_ROWS_DIVISOR;
+        let max_leaves = self.is_stale_leaf.len() / STALE_LEAVES_DIVISOR + STALE_LEAVES_ALLOWANCE;
         for &col in &moved {
             // In its sorted order, a pass over all rows is faster than one over most of them.
-            if !matches!(&self.stale, Stale::Leaves(it) if it.len() <= self.is_stale_leaf.len() / 2 + 64)
-            {
+            if !matches!(&self.stale, Stale::Leaves(leaves) if leaves.len() <= max_leaves) {
                 self.stale = Stale::Sums;
                 break;
             }
@@ -166,6 +190,8 @@ impl System {
             rows.for_each(|(row, _)| self.stale.touch(&mut self.is_stale_leaf, row as usize));
         }
         self.moved_rows.take_if(|rows| rows.len() + moved.len() > limit);
-        self.moved_rows.iter_mut().for_each(|rows| rows.extend(&moved));
+        if let Some(rows) = &mut self.moved_rows {
+            rows.extend(&moved);
+        }
     }
 }

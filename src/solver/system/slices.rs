@@ -26,15 +26,16 @@ impl Slices {
     pub fn new(rows: Rows) -> Self {
         let order =
             RowOrder::by_length(&rows.pointers()[..=rows.count() / BATCH_ROWS * BATCH_ROWS]);
-        let (mut starts, mut entries) = (vec![0], Vec::with_capacity(rows.values().len() / 3));
+        let mut starts = vec![0];
+        let mut entries = Vec::with_capacity(rows.values().len() / 3);
         for (slice, offsets) in order.offsets().as_chunks::<4>().0.iter().enumerate() {
-            let own =
-                offsets.map(|it| rows.row(slice / BATCH_SLICES * BATCH_ROWS + usize::from(it)));
-            entries.extend((0..own.iter().fold(0, |len, it| it.0.len().max(len))).map(|k| {
-                (
-                    own.map(|it| *it.0.get(k).unwrap_or(&0)),
-                    own.map(|it| *it.1.get(k).unwrap_or(&0.0)),
-                )
+            let first = slice / BATCH_SLICES * BATCH_ROWS;
+            let own = offsets.map(|offset| rows.row(first + usize::from(offset)));
+            let longest = own.iter().fold(0, |len, (cols, _)| cols.len().max(len));
+            entries.extend((0..longest).map(|k| {
+                let cols = own.map(|(cols, _)| *cols.get(k).unwrap_or(&0));
+                let values = own.map(|(_, values)| *values.get(k).unwrap_or(&0.0));
+                (cols, values)
             }));
             starts.push(entries.len() as u32);
         }
@@ -45,10 +46,10 @@ impl Slices {
     /// Sets entry number `index` of `row`.
     pub fn set(&mut self, row: usize, index: usize, value: f64) {
         let first = row / BATCH_ROWS * BATCH_ROWS;
-        if let Some(at) =
-            self.order.offsets()[first..].iter().position(|&it| usize::from(it) == row - first)
-        {
-            self.entries[self.starts[(first + at) / 4] as usize + index].1[at % 4] = value;
+        let offsets = &self.order.offsets()[first..];
+        if let Some(at) = offsets.iter().position(|&offset| usize::from(offset) == row - first) {
+            let (_, values) = &mut self.entries[self.starts[(first + at) / 4] as usize + index];
+            values[at % 4] = value;
         }
     }
 
@@ -67,12 +68,11 @@ impl Slices {
         Simd::run(
             #[inline(always)]
             move |simd| {
-                let (b, r, magnitudes) =
-                    (&b[..BATCH_ROWS], &mut r[..BATCH_ROWS], &mut magnitudes[..BATCH_ROWS]);
-                let (slices, entries) = (
-                    self.order.offsets()[first..][..BATCH_ROWS].as_chunks::<4>().0,
-                    &self.entries[..],
-                );
+                let b = &b[..BATCH_ROWS];
+                let r = &mut r[..BATCH_ROWS];
+                let magnitudes = &mut magnitudes[..BATCH_ROWS];
+                let slices = self.order.offsets()[first..][..BATCH_ROWS].as_chunks::<4>().0;
+                let entries = &self.entries[..];
                 for (offsets, ends) in slices.iter().zip(self.starts[first / 4..].windows(2)) {
                     let rows = array!(i < 4 => usize::from(offsets[i]));
                     let mut sum = array!(i < 4 => b[rows[i]]);
@@ -84,10 +84,13 @@ impl Slices {
                             *values,
                             array!(i < 4 => unsafe { *x.get_unchecked(cols[i] as usize) }),
                         );
-                        (sum, magnitude) =
-                            (simd.sub(sum, term), simd.add(magnitude, simd.abs(term)));
+                        sum = simd.sub(sum, term);
+                        magnitude = simd.add(magnitude, simd.abs(term));
                     }
-                    (0..4).for_each(|i| (r[rows[i]], magnitudes[rows[i]]) = (sum[i], magnitude[i]));
+                    (0..4).for_each(|i| {
+                        r[rows[i]] = sum[i];
+                        magnitudes[rows[i]] = magnitude[i];
+                    });
                 }
             },
         );

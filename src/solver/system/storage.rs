@@ -13,6 +13,13 @@ use crate::types::update::EntryIndex;
 /// The overlay is merged when it exceeds 1 / `OVERLAY_DIVISOR` of the compressed entries, plus a
 /// few. A merge then costs about two dozen memory accesses per new entry.
 const OVERLAY_DIVISOR: usize = 16;
+/// The number of entries that the overlay may have beyond that share.
+const OVERLAY_ALLOWANCE: usize = 64;
+
+/// A lookup prefetches the entries that begin this many slots after the one it finds.
+const PREFETCH_AHEAD: usize = 256;
+/// The number of cache lines of values that a lookup prefetches.
+const PREFETCH_LINES: usize = 4;
 
 /// An n × n system whose values can be changed, and whose matrix can gain entries.
 ///
@@ -74,7 +81,11 @@ impl Storage {
     pub fn corrections(&self) -> Vec<EntryDifference> {
         let entries = self.overlay.entries();
         entries
-            .map(|it| EntryDifference { row: it.row, col: it.col, difference: it.value })
+            .map(|entry| EntryDifference {
+                row: entry.row,
+                col: entry.col,
+                difference: entry.value,
+            })
             .collect()
     }
 
@@ -82,7 +93,9 @@ impl Storage {
     pub fn get(&self, row: usize, col: usize) -> Option<f64> {
         let rows = self.compressed.rows();
         // The edits of a large update ascend, with gaps that defeat the processor's prefetcher.
-        let prefetch = |slot: &usize| (0..4).for_each(|line| self.prefetch(slot + 256 + 8 * line));
+        let prefetch = |slot: &usize| {
+            (0..PREFETCH_LINES).for_each(|line| self.prefetch(slot + PREFETCH_AHEAD + 8 * line))
+        };
         let stored = slot(rows, row, col).inspect(prefetch).map(|slot| rows.values()[slot]);
         stored.or_else(|| self.overlay.get(row as u32, col as u32))
     }
@@ -97,12 +110,14 @@ impl Storage {
     /// Sets an entry, and returns its index in the compressed row, or where it would be inserted.
     pub fn set(&mut self, row: usize, col: usize, value: f64) -> usize {
         let rows = self.compressed.rows();
-        let (first, found) =
-            (rows.pointers()[row] as usize, rows.cols(row).binary_search(&(col as u32)));
+        let first = rows.pointers()[row] as usize;
+        let found = rows.cols(row).binary_search(&(col as u32));
         let (Ok(index) | Err(index)) = found;
         if found.is_ok() {
             self.compressed.values_mut().0[first + index] = value;
-            self.slices.iter_mut().for_each(|it| it.set(row, index, value));
+            if let Some(slices) = &mut self.slices {
+                slices.set(row, index, value);
+            }
         } else {
             self.overlay.set(row as u32, col as u32, value);
         }
@@ -137,8 +152,9 @@ impl Storage {
 
     /// Iterates over the stored entries of row and column `index`. The columns must have been built.
     pub fn row_and_column(&self, index: usize) -> impl Iterator<Item = EntryIndex> {
-        let row = self.row(index).map(move |it| EntryIndex { row: index, col: it.0 as usize });
-        row.chain(self.column(index).map(move |it| EntryIndex { row: it.0 as usize, col: index }))
+        let in_row = move |(col, _)| EntryIndex { row: index, col: col as usize };
+        let in_column = move |(row, _)| EntryIndex { row: row as usize, col: index };
+        self.row(index).map(in_row).chain(self.column(index).map(in_column))
     }
 
     pub fn columns(&self) -> Option<&Columns> {
@@ -175,7 +191,7 @@ impl Storage {
     }
 
     pub fn should_merge(&self) -> bool {
-        self.overlay.len() > self.compressed.nonzeros() / OVERLAY_DIVISOR + 64
+        self.overlay.len() > self.compressed.nonzeros() / OVERLAY_DIVISOR + OVERLAY_ALLOWANCE
     }
 
     /// Merges the overlay into the compressed rows, and drops the columns if that changes anything.
@@ -197,7 +213,8 @@ impl Storage {
         if self.overlay.is_empty() {
             return self.compressed.clone();
         }
-        let (n, rows) = (self.order(), self.compressed.rows());
+        let n = self.order();
+        let rows = self.compressed.rows();
         let mut indices = huge_pages::with_capacity(self.nonzeros());
         let mut values = huge_pages::with_capacity(self.nonzeros());
         let mut added = self.overlay.entries().filter(|entry| entry.value != 0.0).peekable();
@@ -208,7 +225,8 @@ impl Storage {
                 let before = cols.partition_point(|&col| col < new.col);
                 indices.extend(cols[..before].iter().chain([&new.col]));
                 values.extend(stored[..before].iter().chain([&new.value]));
-                (cols, stored) = (&cols[before..], &stored[before..]);
+                cols = &cols[before..];
+                stored = &stored[before..];
             }
             indices.extend_from_slice(cols);
             values.extend_from_slice(stored);
@@ -222,17 +240,20 @@ impl Storage {
     /// unknowns. O(nnz + n).
     pub fn rebuilt(&mut self, order: usize) -> LinearSystem {
         self.merge();
-        let (mut pointers, mut entries) = (vec![0], (vec![], vec![]));
+        let mut pointers = vec![0];
+        let mut entries = (vec![], vec![]);
         for row in 0..order {
-            match row < self.order() {
-                true => {
-                    entries.extend(self.row(row).filter(|it| it.1 != 0.0 || it.0 == row as u32))
-                }
-                false => entries.extend([(row as u32, 1.0)]),
+            if row < self.order() {
+                let is_retained = |&(col, value): &(u32, f64)| value != 0.0 || col == row as u32;
+                entries.extend(self.row(row).filter(is_retained));
+            } else {
+                entries.extend([(row as u32, 1.0)]);
             }
-            pointers.push(entries.0.len() as u32);
+            let (indices, _) = &entries;
+            pointers.push(indices.len() as u32);
         }
-        let ((indices, values), mut b) = (entries, self.b().to_vec());
+        let (indices, values) = entries;
+        let mut b = self.b().to_vec();
         b.resize(order, 0.0);
         let matrix = CsrMatrix::new((order, order), pointers, indices, values);
         LinearSystem::new_unchecked(matrix, b)
