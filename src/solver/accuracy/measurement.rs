@@ -67,7 +67,8 @@ impl Sums {
         }
         if !column_margins.is_empty() {
             sums.r_sum = reduce([r, slacks], add, |[r, s]| r.abs() + s);
-            sums.inverse_margin = reduce([column_margins], larger, |[it]| 1.0 / larger(0.0, it));
+            sums.inverse_margin =
+                reduce([column_margins], larger, |[margin]| 1.0 / larger(0.0, margin));
         }
         sums
     }
@@ -97,7 +98,8 @@ pub(crate) fn reduce<const N: usize>(
     combine: impl Fn(f64, f64) -> f64,
     term: impl Fn([f64; N]) -> f64,
 ) -> f64 {
-    let (len, mut lanes) = (inputs[0].len(), [0.0; 8]);
+    let len = inputs[0].len();
+    let mut lanes = [0.0; 8];
     let chunks: [_; N] = std::array::from_fn(|k| &inputs[k].as_chunks::<8>().0[..len / 8]);
     #[expect(clippy::needless_range_loop, reason = "it indexes each of the inputs")]
     for chunk in 0..len / 8 {
@@ -125,8 +127,10 @@ pub(crate) struct Measurement {
 impl Measurement {
     /// Returns only the norms and the largest entries of `r`, `b` and `x`.
     pub fn of_vectors(r: &[f64], b: &[f64], x: &[f64]) -> Self {
-        let (r_square, b_square) = (kernel::dot(r, r), kernel::dot(b, b));
-        let (r_max, x_max) = (kernel::max_abs(r), kernel::max_abs(x));
+        let r_square = kernel::dot(r, r);
+        let b_square = kernel::dot(b, b);
+        let r_max = kernel::max_abs(r);
+        let x_max = kernel::max_abs(x);
         Self::new(Sums { r_square, b_square, r_max, x_max, ..Sums::default() }, r, b)
     }
 

@@ -11,6 +11,9 @@ use crate::types::update::{EditError, EntryIndex, Update};
 /// Memory used by a new entry that has not yet been merged into the CSR matrix.
 const BYTES_PER_ADDED_ENTRY: u64 = 48;
 
+/// New entries are merged into the CSR matrix once there are more than `(nnz + n) / MERGE_DIVISOR`.
+const MERGE_DIVISOR: usize = 16;
+
 /// A copy of `A` (n × n) and `b` for verifying solutions. Clones share their data and copy it on
 /// write.
 #[derive(Debug, Clone, PartialEq)]
@@ -79,7 +82,7 @@ impl Replica {
             let value = self.entry_mut(edit.position)?;
             *value = edit.apply_to(*value)?;
         }
-        if self.added.len() > (self.matrix.nnz() + order) / 16 {
+        if self.added.len() > (self.matrix.nnz() + order) / MERGE_DIVISOR {
             self.merge();
         }
         Ok(())
@@ -101,22 +104,29 @@ impl Replica {
 
     /// Merges the added entries into the CSR matrix and drops explicit zeros.
     fn merge(&mut self) {
-        let (order, rows) = (self.b.len(), Rows::from_matrix(&self.matrix));
+        let order = self.b.len();
+        let rows = Rows::from_matrix(&self.matrix);
         let entries = self.matrix.nnz() + self.added.len();
-        let mut merged: (Vec<u32>, Vec<f64>) =
-            (Vec::with_capacity(entries), Vec::with_capacity(entries));
+        let mut cols = Vec::with_capacity(entries);
+        let mut values = Vec::with_capacity(entries);
         let mut added = std::mem::take(&mut self.added).into_iter().peekable();
-        let (mut pointers, mut row_entries) = (vec![0], vec![]);
+        let mut pointers = vec![0];
+        let mut row_entries = vec![];
         for row in 0..order {
             row_entries.extend(rows.entries(row));
-            while let Some(((_, col), value)) = added.next_if(|(position, _)| position.0 == row) {
+            while let Some(((_, col), value)) =
+                added.next_if(|&((added_row, _), _)| added_row == row)
+            {
                 row_entries.push((col, value));
             }
             row_entries.sort_by_key(|(col, _)| *col);
-            merged.extend(row_entries.drain(..).filter(|(_, value)| *value != 0.0));
-            pointers.push(merged.0.len() as u32);
+            for (col, value) in row_entries.drain(..).filter(|(_, value)| *value != 0.0) {
+                cols.push(col);
+                values.push(value);
+            }
+            pointers.push(cols.len() as u32);
         }
-        self.matrix = Arc::new(CsrMatrix::new((order, order), pointers, merged.0, merged.1));
+        self.matrix = Arc::new(CsrMatrix::new((order, order), pointers, cols, values));
     }
 
     /// Returns rigorous bounds on the residual of `x`, which must have length n. Costs one product
@@ -135,7 +145,8 @@ impl Replica {
         if !residuals.iter().chain(x).all(|value| value.is_finite()) {
             return ResidualBounds { norm: f64::INFINITY, relative: f64::INFINITY };
         }
-        let ((_, norm), (b_norm, _)) = (norm_bounds(&residuals), norm_bounds(&b));
+        let (_, norm) = norm_bounds(&residuals);
+        let (b_norm, _) = norm_bounds(&b);
         let relative = if norm == 0.0 || b_norm == 0.0 { norm } else { (norm / b_norm).next_up() };
         ResidualBounds { norm, relative }
     }
@@ -143,7 +154,8 @@ impl Replica {
 
 /// Returns an upper bound on `|b − Σ a x|`.
 fn residual_bound(b: f64, terms: impl Iterator<Item = (f64, f64)>) -> f64 {
-    let (mut count, mut magnitude) = (0.0, b.abs());
+    let mut count = 0.0;
+    let mut magnitude = b.abs();
     let terms = terms.filter(|(a, x)| *a != 0.0 && *x != 0.0).inspect(|(a, x)| {
         count += 1.0;
         magnitude += (a * x).abs();

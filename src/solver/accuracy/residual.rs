@@ -12,7 +12,9 @@ pub struct Residual {
 impl Residual {
     /// Computes `b − Σ a x` from the `(a, x)` pairs of a row.
     pub fn from_terms(b: f64, products: impl Iterator<Item = (f64, f64)>) -> Self {
-        let (mut value, mut magnitude, mut terms) = (b, b.abs(), 0);
+        let mut value = b;
+        let mut magnitude = b.abs();
+        let mut terms = 0;
         for (entry, x) in products {
             let term = entry * x;
             value -= term;

@@ -186,11 +186,14 @@ fn row_bound(
     row: usize,
     v: &(impl Index<usize, Output = f64> + ?Sized),
 ) -> f64 {
-    let (mut sum, mut magnitude, mut count) = (0.0, 0.0, 0);
+    let mut sum = 0.0;
+    let mut magnitude = 0.0;
+    let mut count = 0;
     for (col, value) in entries {
         let term = value.abs() * v[col as usize];
         sum += if col as usize == row { term } else { -term };
-        (magnitude, count) = (magnitude + term.abs(), count + 1);
+        magnitude += term.abs();
+        count += 1;
     }
     let bound = sub_down(sum, sum_slack(count, magnitude));
     if bound.is_finite() { bound } else { f64::NEG_INFINITY }
@@ -199,8 +202,8 @@ fn row_bound(
 /// Returns the index and value of the smallest entry.
 fn argmin(values: &[f64]) -> (usize, f64) {
     let start = (0, f64::INFINITY);
-    let smaller = |best: (usize, f64), (index, &value)| {
-        if value < best.1 { (index, value) } else { best }
+    let smaller = |(min_index, min): (usize, f64), (index, &value)| {
+        if value < min { (index, value) } else { (min_index, min) }
     };
     values.iter().enumerate().fold(start, smaller)
 }
