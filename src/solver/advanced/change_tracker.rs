@@ -2,6 +2,10 @@
 
 use std::collections::BTreeSet;
 
+/// Number of candidates, beyond twice the requested count, at which the smallest changes are
+/// dropped.
+const SPARE_CANDIDATES: usize = 32;
+
 /// The maximum number of entries of `x` in a preview, which holds only the largest changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PartialXLimit {
@@ -63,7 +67,8 @@ impl ChangeTracker {
 
     /// Changes the length of `x`. The next complete result has every entry.
     pub fn resize(&mut self, order: usize) {
-        (self.order, self.is_in_sync) = (order, false);
+        self.order = order;
+        self.is_in_sync = false;
         if !self.previous.is_empty() {
             self.previous.resize(order, 0.0);
         }
@@ -75,14 +80,15 @@ impl ChangeTracker {
 
     /// Records that subscribers have received all of `x` by other means. O(n).
     pub fn mark_published(&mut self, x: &[f64]) {
-        (self.previous, self.is_in_sync) = (x.to_vec(), true);
+        self.previous = x.to_vec();
+        self.is_in_sync = true;
         self.relabeled.clear();
     }
 
     /// Returns the number of entries in a preview, or `None` if it has room for all.
     fn preview_size(&self) -> Option<usize> {
         match self.limit {
-            PartialXLimit::AtMost(count) => Some(count as usize).filter(|it| *it < self.order),
+            PartialXLimit::AtMost(count) => Some(count as usize).filter(|size| *size < self.order),
             PartialXLimit::All => None,
         }
     }
@@ -129,9 +135,11 @@ impl ChangeTracker {
 
     /// Compares entries of `x`, given in ascending order of index, with the previous state.
     fn compare(&mut self, entries: impl Iterator<Item = (usize, f64)>) -> ChangedEntries {
-        let (count, mut examined) = (self.preview_size(), 0);
+        let count = self.preview_size();
+        let mut examined = 0;
         let mut largest = LargestChanges::new(count.unwrap_or(0));
-        let (mut indices, mut values) = (Vec::new(), Vec::new());
+        let mut indices = Vec::new();
+        let mut values = Vec::new();
         let was_in_sync = std::mem::replace(&mut self.is_in_sync, true);
         self.previous.resize(self.order, 0.0);
         let mut relabeled = std::mem::take(&mut self.relabeled);
@@ -180,7 +188,7 @@ impl LargestChanges {
     fn offer(&mut self, index: u32, change: f64) {
         if change.abs() > self.threshold {
             self.candidates.push((change.abs(), index));
-            if self.candidates.len() >= 2 * self.count + 32 {
+            if self.candidates.len() >= 2 * self.count + SPARE_CANDIDATES {
                 self.drop_smallest();
             }
         }
@@ -188,8 +196,12 @@ impl LargestChanges {
 
     /// Retains the `count` largest candidates. Ties go to the lower index, for determinism.
     fn drop_smallest(&mut self) {
-        let by_size = |a: &(f64, u32), b: &(f64, u32)| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1));
-        self.threshold = self.candidates.select_nth_unstable_by(self.count - 1, by_size).1.0;
+        let by_size = |(size, index): &(f64, u32), (other_size, other_index): &(f64, u32)| {
+            other_size.total_cmp(size).then(index.cmp(other_index))
+        };
+        let (_, &mut (smallest_retained, _), _) =
+            self.candidates.select_nth_unstable_by(self.count - 1, by_size);
+        self.threshold = smallest_retained;
         self.candidates.truncate(self.count);
     }
 
@@ -214,7 +226,7 @@ mod tests {
     /// Returns the indices of the `count` largest changes, by sorting all of them.
     fn largest_by_sorting(before: &[f64], after: &[f64], count: usize) -> Vec<u32> {
         let change = |index: &u32| (after[*index as usize] - before[*index as usize]).abs();
-        let mut indices: Vec<u32> = (0..ORDER as u32).filter(|it| change(it) > 0.0).collect();
+        let mut indices: Vec<u32> = (0..ORDER as u32).filter(|index| change(index) > 0.0).collect();
         indices.sort_by(|a, b| change(b).total_cmp(&change(a)));
         indices.truncate(count);
         indices.sort_unstable();

@@ -231,7 +231,8 @@ impl SolverExt for Solver {
     }
 
     fn release_workspace(&mut self) {
-        (self.factorization, self.inverse) = (None, None);
+        self.factorization = None;
+        self.inverse = None;
         self.driver.release_workspace();
     }
 
@@ -240,7 +241,8 @@ impl SolverExt for Solver {
     }
 
     fn state(&self) -> SolverState {
-        let (driver, is_live) = (&self.driver, self.driver.is_live());
+        let driver = &self.driver;
+        let is_live = self.driver.is_live();
         SolverState {
             mode: driver.mode(),
             is_live,
@@ -262,7 +264,8 @@ impl SolverExt for Solver {
         if !self.driver.is_live() {
             return tracker.take_largest(self.driver.x().iter().copied());
         }
-        let (moved, x) = (self.driver.take_moved_rows(), self.driver.x());
+        let moved = self.driver.take_moved_rows();
+        let x = self.driver.x();
         match moved {
             Some(rows) => tracker.take_among(rows, |row| x[row]),
             None => tracker.take_all(x.iter().copied()),
@@ -307,8 +310,10 @@ impl SolverExt for Solver {
     }
 
     fn probe(&mut self) -> (Claim, Box<dyn Fn(usize) -> RowProbe + '_>) {
-        let (order, residual_threshold) = (self.order(), self.driver.residual_threshold());
-        let (tolerance, is_settled) = (self.options().tolerance, self.is_settled());
+        let order = self.order();
+        let residual_threshold = self.driver.residual_threshold();
+        let tolerance = self.options().tolerance;
+        let is_settled = self.is_settled();
         let (x_max, probe) = self.driver.probe();
         (Claim { order, residual_threshold, tolerance, x_max, is_settled }, Box::new(probe))
     }

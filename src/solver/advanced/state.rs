@@ -59,7 +59,8 @@ pub enum StepReport {
 
 impl StepReport {
     pub(super) fn new(step: Step, elapsed: Duration, solver: &Solver) -> Self {
-        let (work, is_live) = (step.work(), solver.driver.is_live());
+        let work = step.work();
+        let is_live = solver.driver.is_live();
         match step {
             Step::Idle => Self::Idle,
             Step::Prepared(preparation) => Self::Prepared { preparation, elapsed },
