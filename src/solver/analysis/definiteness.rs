@@ -5,6 +5,9 @@ use super::stats::MatrixStats;
 use super::{Entry, HMatrixProof, SYMMETRY_ROUNDING, Symmetry};
 use crate::sparse::csr::Rows;
 
+/// Relative amount by which `|a_ij|` must exceed `√|a_ii a_jj|` to refute definiteness.
+const MINOR_MARGIN: f64 = 4.0 * SYMMETRY_ROUNDING;
+
 /// What the analysis established about the definiteness of `A`.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -77,8 +80,7 @@ fn indefinite_minor(rows: Rows<'_>, diagonals: &[f64]) -> Option<Definiteness> {
         let (cols, values) = rows.row(row);
         for (&col, &value) in cols.iter().zip(values) {
             let col = col as usize;
-            if col != row && value.abs() > roots[row] * roots[col] * (1.0 + 4.0 * SYMMETRY_ROUNDING)
-            {
+            if col != row && value.abs() > roots[row] * roots[col] * (1.0 + MINOR_MARGIN) {
                 return Some(Definiteness::RefutedByMinor {
                     entry: Entry { row, col, value },
                     row_diagonal: diagonals[row],

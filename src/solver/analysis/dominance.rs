@@ -88,7 +88,8 @@ pub(crate) struct LineSum {
 impl LineSum {
     #[inline(always)]
     pub fn new(line: u32, indices: &[u32], values: &[f64]) -> Self {
-        let (mut diagonal, mut sum) = (0.0, 0.0);
+        let mut diagonal = 0.0;
+        let mut sum = 0.0;
         for (&index, &value) in indices.iter().zip(values) {
             diagonal = if index == line { value } else { diagonal };
             add_off_diagonal(&mut sum, index == line, value);
@@ -171,7 +172,8 @@ impl DominanceCounts {
         };
         self.lines += 1;
         if gap < self.min_gap {
-            (self.min_gap, self.min_gap_line) = (gap, line);
+            self.min_gap = gap;
+            self.min_gap_line = line;
         }
         let scale = sum.diagonal.abs().max(sum.off_diagonal);
         let relative = if scale > 0.0 { (gap / scale).clamp(-1.0, 1.0) } else { 0.0 };
@@ -192,7 +194,8 @@ impl DominanceCounts {
 
     pub fn merge(&mut self, later: Self) {
         if later.min_gap < self.min_gap {
-            (self.min_gap, self.min_gap_line) = (later.min_gap, later.min_gap_line);
+            self.min_gap = later.min_gap;
+            self.min_gap_line = later.min_gap_line;
         }
         self.min_relative_gap = self.min_relative_gap.min(later.min_relative_gap);
         self.lines += later.lines;

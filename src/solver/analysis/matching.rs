@@ -48,8 +48,8 @@ pub(crate) fn missing_entries(rows: Rows<'_>) -> Vec<(usize, usize)> {
     let mut matching = Matching::from_diagonal(rows, &diagonals);
     matching.maximize();
     let unmatched = |matches: &[u32]| (0..matches.len()).filter(|&i| matches[i] == NONE).collect();
-    let (mut rows, mut columns): (Vec<usize>, Vec<usize>) =
-        (unmatched(&matching.row_to_column), unmatched(&matching.column_to_row));
+    let mut rows: Vec<usize> = unmatched(&matching.row_to_column);
+    let mut columns: Vec<usize> = unmatched(&matching.column_to_row);
     let both: Vec<usize> =
         rows.iter().copied().filter(|row| columns.binary_search(row).is_ok()).collect();
     rows.retain(|row| both.binary_search(row).is_err());

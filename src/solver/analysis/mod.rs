@@ -227,8 +227,9 @@ impl Analysis {
 
     /// Analyzes a square matrix without a right-hand side. See [`new`](Self::new).
     pub(crate) fn from_rows(rows: Rows) -> Self {
-        let (order, nonzeros) = (rows.count(), rows.values().len());
-        let (symmetry, components, columns, mut stats) = scan_matrix(rows);
+        let order = rows.count();
+        let nonzeros = rows.values().len();
+        let MatrixScan { symmetry, components, columns, mut stats } = scan_matrix(rows);
         // The graph of a symmetric matrix is undirected, so connected implies strongly connected.
         let is_strongly_connected = symmetry.values && components.count == 1;
         // Explicit zeros are not edges, so symmetric values imply a symmetric graph.
@@ -299,9 +300,17 @@ impl Analysis {
     }
 }
 
+/// The results of [`scan_matrix`].
+struct MatrixScan<'a> {
+    symmetry: Symmetry,
+    components: Components,
+    columns: Columns<'a>,
+    stats: stats::MatrixStats,
+}
+
 /// Scans `A` for its symmetry, connected components, column sums and row statistics. The results do
 /// not depend on the order of the scans or on the number of threads.
-fn scan_matrix(rows: Rows<'_>) -> (Symmetry, Components, Columns<'_>, stats::MatrixStats) {
+fn scan_matrix(rows: Rows<'_>) -> MatrixScan<'_> {
     let likely_symmetric = symmetry::looks_symmetric(rows);
     let symmetric_columns = Columns::Symmetric;
     let ((symmetry, components), speculation) = match likely_symmetric {
@@ -317,14 +326,14 @@ fn scan_matrix(rows: Rows<'_>) -> (Symmetry, Components, Columns<'_>, stats::Mat
     let symmetric = symmetry.pattern && symmetry.values;
     let column_sums = match speculation {
         Speculation::Stats(stats) if symmetric => {
-            return (symmetry, components, symmetric_columns, *stats);
+            return MatrixScan { symmetry, components, columns: symmetric_columns, stats: *stats };
         }
         Speculation::Stats(_) => columns::sums(rows),
         Speculation::Sums(sums) => sums,
     };
     let columns = Columns::summed(rows, column_sums);
     let stats = stats::compute(rows, &columns);
-    (symmetry, components, columns, stats)
+    MatrixScan { symmetry, components, columns, stats }
 }
 
 /// What is computed in parallel with the test of `A` for symmetry: the full statistics if `A` looks
@@ -373,7 +382,11 @@ fn h_matrix_proof(
 /// Returns whether `A` is symmetric up to rounding. One pass over `A`, or O(1) for most matrices
 /// that are not.
 pub(crate) fn is_symmetric(rows: Rows) -> bool {
-    symmetry::looks_symmetric(rows) && symmetry::scan(rows).0.holds_up_to_rounding()
+    if !symmetry::looks_symmetric(rows) {
+        return false;
+    }
+    let (symmetry, _) = symmetry::scan(rows);
+    symmetry.holds_up_to_rounding()
 }
 
 #[cfg(test)]

@@ -97,19 +97,30 @@ impl EmptyLines {
     }
 }
 
+/// The diagonal entry and the diagonal dominance of the row and the column with one index.
+struct LineSummary {
+    diagonal: f64,
+    row_dominance: LineDominance,
+    column_dominance: LineDominance,
+}
+
 pub(crate) fn compute(rows: Rows<'_>, columns: &Columns<'_>) -> MatrixStats {
     let n = rows.count();
     let mut row_dominances = vec![LineDominance::Equal; n];
     let mut column_dominances = vec![LineDominance::Equal; n];
     let mut diagonals = vec![0.0; n];
     let scan_block = |block: usize,
-                      dominances: (&mut [LineDominance], &mut [LineDominance]),
+                      row_dominances: &mut [LineDominance],
+                      column_dominances: &mut [LineDominance],
                       diagonals: &mut [f64]| {
         let mut stats = MatrixStats::new();
-        let dominances = dominances.0.iter_mut().zip(dominances.1);
+        let dominances = row_dominances.iter_mut().zip(column_dominances);
         let lines = (block * BLOCK_ROWS..).zip(diagonals).zip(dominances);
         for ((row, diagonal), (row_dominance, column_dominance)) in lines {
-            (*diagonal, *row_dominance, *column_dominance) = stats.record_row(row, rows, columns);
+            let summary = stats.record_row(row, rows, columns);
+            *diagonal = summary.diagonal;
+            *row_dominance = summary.row_dominance;
+            *column_dominance = summary.column_dominance;
         }
         stats
     };
@@ -119,14 +130,18 @@ pub(crate) fn compute(rows: Rows<'_>, columns: &Columns<'_>) -> MatrixStats {
             .zip(column_dominances.par_chunks_mut(BLOCK_ROWS))
             .zip(diagonals.par_chunks_mut(BLOCK_ROWS))
             .enumerate()
-            .map(|(block, (dominances, diagonals))| scan_block(block, dominances, diagonals))
+            .map(|(block, ((by_row, by_column), diagonals))| {
+                scan_block(block, by_row, by_column, diagonals)
+            })
             .collect(),
         false => row_dominances
             .chunks_mut(BLOCK_ROWS)
             .zip(column_dominances.chunks_mut(BLOCK_ROWS))
             .zip(diagonals.chunks_mut(BLOCK_ROWS))
             .enumerate()
-            .map(|(block, (dominances, diagonals))| scan_block(block, dominances, diagonals))
+            .map(|(block, ((by_row, by_column), diagonals))| {
+                scan_block(block, by_row, by_column, diagonals)
+            })
             .collect(),
     };
     let mut stats = blocks.into_iter().fold(MatrixStats::new(), MatrixStats::merged);
@@ -163,18 +178,13 @@ impl MatrixStats {
         }
     }
 
-    /// Adds the row and the column with index `row` to the matrix statistics. Returns their
-    /// diagonal entry and the diagonal dominance of each.
-    fn record_row(
-        &mut self,
-        row: usize,
-        rows: Rows<'_>,
-        columns: &Columns<'_>,
-    ) -> (f64, LineDominance, LineDominance) {
+    /// Adds the row and the column with index `row` to the matrix statistics.
+    fn record_row(&mut self, row: usize, rows: Rows<'_>, columns: &Columns<'_>) -> LineSummary {
         let (indices, values) = rows.row(row);
         let row_sum = LineSum::new(row as u32, indices, values);
         let (column_sum, column_entries) = columns.column_sum(row, row_sum, indices.len());
-        let (row_dominance, column_dominance) = (row_sum.dominance(), column_sum.dominance());
+        let row_dominance = row_sum.dominance();
+        let column_dominance = column_sum.dominance();
         self.row_counts.record(row, &row_sum, row_dominance);
         self.column_counts.record(row, &column_sum, column_dominance);
         self.record_symmetric_part(&row_sum, &column_sum);
@@ -182,7 +192,7 @@ impl MatrixStats {
         self.record_signs(row, indices, values);
         self.record_bandwidth(row, indices, column_entries);
         self.record_empty_lines(row, &row_sum, &column_sum);
-        (row_sum.diagonal, row_dominance, column_dominance)
+        LineSummary { diagonal: row_sum.diagonal, row_dominance, column_dominance }
     }
 
     fn record_symmetric_part(&mut self, row_sum: &LineSum, column_sum: &LineSum) {

@@ -92,7 +92,8 @@ impl SymmetryScan<'_> {
             if PREFETCHED {
                 self.prefetch(k);
             }
-            let (col, value) = (indices[k], values[k]);
+            let col = indices[k];
+            let value = values[k];
             let mirrored = self.compare_transposed(row as u32, col, value);
             if (value != 0.0 || mirrored != 0.0) && self.states[col as usize].parent != root {
                 root = self.union(root, col);
@@ -174,7 +175,8 @@ impl SymmetryScan<'_> {
     /// Merges the trees of two nodes and returns their common root.
     #[inline(always)]
     fn union(&mut self, node: u32, other: u32) -> u32 {
-        let (root, other) = (self.find_root(node), self.find_root(other));
+        let root = self.find_root(node);
+        let other = self.find_root(other);
         // The smaller index becomes the root, so a parent never has a larger index than its child.
         self.states[root.max(other) as usize].parent = root.min(other);
         self.component_count -= usize::from(root != other);
