@@ -109,7 +109,8 @@ impl<'a> PinnedSystem<'a> {
         orientation: Orientation,
         entries: impl IntoIterator<Item = (usize, f64)>,
     ) -> Option<Vec<f64>> {
-        let (factor, mut b) = (self.factor?, vec![0.0; self.pinned.count()]);
+        let factor = self.factor?;
+        let mut b = vec![0.0; self.pinned.count()];
         entries.into_iter().for_each(|(index, value)| b[index] += value);
         let x = factor.solve_refined(self.pinned.into(), orientation, &b);
         kernel::max_abs(&x).is_finite().then_some(x)
@@ -123,7 +124,8 @@ impl<'a> PinnedSystem<'a> {
     /// capacitance matrix `C = I − S Qᵀ A'⁻¹ P` (Sylvester's determinant identity). The null space
     /// of `C` determines which rows and columns to pin.
     pub fn essential_pins(&self, pins: &Pins, max_bytes: u64) -> Option<Pins> {
-        let (guessed, rows) = (pins.tentative(), self.original.rows());
+        let guessed = pins.tentative();
+        let rows = self.original.rows();
         let fits = (16 * guessed.len() * rows.count()) as u64 <= max_bytes;
         if pins.is_final || !fits || !(1..=MAX_NUMERICAL_PINS).contains(&guessed.len()) {
             return None;
@@ -141,10 +143,9 @@ impl<'a> PinnedSystem<'a> {
         });
         let combine = |coefficients: &[f64], vectors: &[Vec<f64>]| {
             let mut sum = vec![0.0; rows.count()];
-            coefficients
-                .iter()
-                .zip(vectors)
-                .for_each(|(it, vector)| kernel::add_scaled(&mut sum, *it, vector));
+            for (coefficient, vector) in coefficients.iter().zip(vectors) {
+                kernel::add_scaled(&mut sum, *coefficient, vector);
+            }
             sum
         };
         let essential = null_space::find_dense_pins(
@@ -156,8 +157,9 @@ impl<'a> PinnedSystem<'a> {
         let pin =
             |&(row, col): &(usize, usize)| Pin { row: guessed[row].row, col: guessed[col].col };
         let certain = pins.list.iter().filter(|(_, kind)| !kind.is_tentative()).cloned();
-        let list =
-            certain.chain(essential.iter().map(|it| (pin(it), PinKind::Numerical))).collect();
+        let list = certain
+            .chain(essential.iter().map(|position| (pin(position), PinKind::Numerical)))
+            .collect();
         (essential.len() < guessed.len()).then_some(Pins { list, is_final: true, ..*pins })
     }
 
@@ -169,7 +171,9 @@ impl<'a> PinnedSystem<'a> {
         x: &mut [f64],
         is_negligible: impl Fn(usize, f64, f64) -> bool,
     ) -> Singularity {
-        let (rows, b, guessed) = (self.original.rows(), self.original.b(), pins.tentative());
+        let rows = self.original.rows();
+        let b = self.original.b();
+        let guessed = pins.tentative();
         let is_proven = self.proves_inconsistency(&guessed, x);
         let null_vector = |pin: &Pin| {
             let mut z = self.solve(Orientation::Normal, [(pin.row, 1.0)])?;
@@ -197,7 +201,7 @@ impl<'a> PinnedSystem<'a> {
             };
             let terms = rows.entries(pin.row).map(|(col, a)| (a, x[col as usize]));
             let residual = from_left
-                .filter(|it| it.is_finite())
+                .filter(|residual| residual.is_finite())
                 .unwrap_or_else(|| kernel::error_free::subtract_products(b[pin.row], terms));
             let excess =
                 if is_negligible(pin.row, residual, scales[pin.row]) { 0.0 } else { residual };
@@ -259,18 +263,20 @@ impl<'a> PinnedSystem<'a> {
     /// Returns whether the pins belong to exact null vectors. For those that factorizations have
     /// found, it tests one random combination of the left ones with one of the right ones.
     fn is_exactly_singular(&self, pins: &Pins) -> bool {
-        let found =
-            || pins.list.iter().filter(|(_, kind)| *kind == PinKind::Numerical).map(|it| it.0);
-        let (rows, count) = (self.original.rows(), found().count());
+        let found = || {
+            pins.list.iter().filter(|(_, kind)| *kind == PinKind::Numerical).map(|(pin, _)| *pin)
+        };
+        let rows = self.original.rows();
+        let count = found().count();
         // Scaling by the size of its row gives each pin the same influence.
         let weights = |seed| {
             let sizes = found().map(|pin| convergence::row_norm(self.pinned, pin.row));
             sizes.zip(uniform_vector(count, seed)).map(|(size, random)| size * (2.0 + random))
         };
         let test = || {
-            let z = self.solve(Orientation::Normal, found().map(|it| it.row).zip(weights(1)))?;
+            let z = self.solve(Orientation::Normal, found().map(|pin| pin.row).zip(weights(1)))?;
             let w =
-                self.solve(Orientation::Transposed, found().map(|it| it.col).zip(weights(2)))?;
+                self.solve(Orientation::Transposed, found().map(|pin| pin.col).zip(weights(2)))?;
             Some(residual::bilinear_backward_error(rows, &w, &z) <= EXACT_SINGULARITY)
         };
         let has_zero_sum = |&row: &u32| {
@@ -309,12 +315,15 @@ fn remove_null_space(pins: &Pins, null_vectors: &BTreeMap<usize, Vec<f64>>, x: &
 /// treated as errors.
 fn imbalance(w: &[f64], b: &[f64]) -> f64 {
     let noise = ROUNDING_TOLERANCE * kernel::max_abs(w);
-    let (mut sum, mut error) = (0.0, 0.0);
+    let mut sum = 0.0;
+    let mut error = 0.0;
     for (w, b) in w.iter().zip(b) {
         let term = w * b;
-        match w.abs() > noise {
-            true => (sum, error) = (sum + term, error + ROUNDING_TOLERANCE * term.abs()),
-            false => error += 2.0 * term.abs(),
+        if w.abs() > noise {
+            sum += term;
+            error += ROUNDING_TOLERANCE * term.abs();
+        } else {
+            error += 2.0 * term.abs();
         }
     }
     if sum.abs() <= error { 0.0 } else { sum }

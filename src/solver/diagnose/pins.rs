@@ -18,6 +18,12 @@ use crate::sparse::{convergence, kernel};
 /// solvable. A matrix that needs more is reported as singular.
 pub(super) const MAX_NUMERICAL_PINS: usize = 64;
 
+/// Maximum number of pinned unknowns that a progress report names.
+const MAX_NAMED_PINS: usize = 5;
+
+/// Predicted number of solves to check and release one tentative pin.
+const SOLVES_PER_PIN: u64 = 4;
+
 /// The entries that make a singular matrix nonsingular.
 #[derive(Debug, Clone)]
 pub(crate) struct Pins {
@@ -68,8 +74,9 @@ impl Pins {
     pub fn add_numerical(&mut self, found: Vec<Pin>) -> bool {
         let count = self.list.iter().filter(|(_, kind)| *kind == PinKind::Numerical).count();
         let is_possible = !found.is_empty() && count < MAX_NUMERICAL_PINS && !self.is_final;
-        self.list
-            .extend(found.into_iter().filter(|_| is_possible).map(|it| (it, PinKind::Numerical)));
+        if is_possible {
+            self.list.extend(found.into_iter().map(|pin| (pin, PinKind::Numerical)));
+        }
         is_possible
     }
 
@@ -80,13 +87,14 @@ impl Pins {
 
     /// Returns the number of solves that checking and releasing the pins takes.
     pub fn solve_count(&self) -> u64 {
-        4 * self.tentative().len().min(MAX_NUMERICAL_PINS) as u64
+        SOLVES_PER_PIN * self.tentative().len().min(MAX_NUMERICAL_PINS) as u64
     }
 
     /// Describes the pins, for a progress report.
     pub fn describe(&self) -> String {
-        let unknowns =
-            Vec::from_iter(self.list.iter().take(5).map(|(pin, _)| format!("x[{}]", pin.col)));
+        let unknowns = Vec::from_iter(
+            self.list.iter().take(MAX_NAMED_PINS).map(|(pin, _)| format!("x[{}]", pin.col)),
+        );
         match self.list.len() {
             0 => "the matrix is nearly singular but has no clear rank deficiency, so it is treated as \
                   nonsingular"
@@ -101,7 +109,8 @@ impl Pins {
     /// Returns the system with an entry added for each pin, as large as the norm of its row.
     /// O(nnz).
     pub fn apply(&self, system: &LinearSystem) -> LinearSystem {
-        let (n, rows) = (system.order(), system.rows());
+        let n = system.order();
+        let rows = system.rows();
         let largest = kernel::max_abs(rows.values());
         let mut added = sprs::TriMatI::<f64, u32>::new((n, n));
         for (Pin { row, col }, _) in &self.list {
@@ -157,7 +166,7 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
     };
     let empty = empty_columns(rows, !missing.is_empty());
     let missing = missing.into_iter().map(|(row, col)| {
-        let is_isolated = empty[col] && rows.row(row).1.iter().all(|value| *value == 0.0);
+        let is_isolated = empty[col] && rows.entries(row).all(|(_, value)| value == 0.0);
         let kind = if is_isolated { PinKind::Isolated } else { PinKind::Structural };
         (Pin { row, col }, kind)
     });

@@ -20,9 +20,9 @@ impl Scaling {
     /// Chooses the powers of two that bring the largest entries of `A` and of `b` close to 1, or
     /// returns `None` unless one of them is extreme. O(nnz).
     pub fn for_system(system: &LinearSystem) -> Option<Self> {
-        let exponents = [system.rows().values(), system.b()].map(exponent);
-        (exponents != [0; 2])
-            .then_some(Self { matrix_exponent: exponents[0], b_exponent: exponents[1] })
+        let matrix_exponent = exponent(system.rows().values());
+        let b_exponent = exponent(system.b());
+        (matrix_exponent != 0 || b_exponent != 0).then_some(Self { matrix_exponent, b_exponent })
     }
 
     /// Returns the scaled copy of `system`.
