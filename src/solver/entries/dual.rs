@@ -24,7 +24,9 @@ pub(crate) fn correct_entry<S: EntrySource>(
     dual_residual: impl Fn(usize) -> Residual,
     error_bound: impl Fn(usize) -> f64,
 ) -> Option<CorrectedEntry> {
-    let (mut correction, mut magnitude, mut error) = (0.0, 0.0, 0.0);
+    let mut correction = 0.0;
+    let mut magnitude = 0.0;
+    let mut error = 0.0;
     for (row, z_k) in z.iter().enumerate() {
         let residual = source.b(row);
         let term = z_k * residual.value;

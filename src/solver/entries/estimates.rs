@@ -24,10 +24,13 @@ pub(crate) fn estimate(
 ) -> Option<Estimates> {
     let accuracy = AccuracyTarget::Relative(driver.options().tolerance);
     let (system, b, quotient, measured_entries) = driver.current_with_b()?;
-    let (source, scaling) = (LiveSource { system, b }, system.scaling()?);
-    let (max_entries, deadline) = (max_entries / rows.len().max(1) as u64, Deadline::NEVER);
+    let source = LiveSource { system, b };
+    let scaling = system.scaling()?;
+    let max_entries = max_entries / rows.len().max(1) as u64;
+    let deadline = Deadline::NEVER;
     let estimate = |&row: &u32| {
-        let (entry, relaxation) = (row as usize, 1.0);
+        let entry = row as usize;
+        let relaxation = 1.0;
         let query = EntryQuery {
             source,
             scaling,

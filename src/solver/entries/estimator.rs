@@ -31,6 +31,18 @@ const WALK_COST_RATIO: f64 = 0.125;
 /// Used to predict how early the walks can stop.
 const TYPICAL_SPREAD: f64 = 0.3;
 
+/// Pushing is done once the remainder is at most this fraction of the allowed error.
+const REMAINDER_SHARE: f64 = 0.999;
+
+/// Safety factor on the half-width of the confidence interval of the walks.
+const WIDTH_SAFETY_FACTOR: f64 = 1.0 + 1e-9;
+
+/// The walks for a relative target are planned for this fraction of the allowed error.
+const RELATIVE_TARGET_MARGIN: f64 = 0.1;
+
+/// Largest fraction of the failure probability that rounded transition probabilities may use up.
+const MAX_BIAS_SHARE: f64 = 0.25;
+
 pub(super) fn push_only<S: EntrySource>(
     query: &EntryQuery<S>,
     workspace: &mut PushWorkspace,
@@ -51,7 +63,7 @@ pub(super) fn push_only<S: EntrySource>(
 /// accuracy target, ignoring rounding errors.
 fn is_done<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>) -> bool {
     let (value, remainder) = push.current_estimate();
-    remainder <= 0.999 * query.accuracy.max_error(value, remainder)
+    remainder <= REMAINDER_SHARE * query.accuracy.max_error(value, remainder)
 }
 
 fn is_reached<S: EntrySource>(query: &EntryQuery<S>, estimate: &EntryEstimate) -> bool {
@@ -149,7 +161,8 @@ fn finish_with_walks<S: EntrySource>(
     let PushBounds { estimate, remainder, slack } = push.bounds();
     let starts = StartDistribution::new(query, push);
     let plan = WalkPlan::new(query, push, &starts, failure_probability);
-    let (mut stats, mut remaining) = (WalkStats::default(), plan.entries);
+    let mut stats = WalkStats::default();
+    let mut remaining = plan.entries;
     let mut best = pushed;
     for check in 0..plan.checks {
         let walks = MIN_WALKS << check;
@@ -166,20 +179,21 @@ fn finish_with_walks<S: EntrySource>(
         let mean = starts.total * stats.mean();
         let value = query.source.base(query.entry) + (estimate + mean);
         let rounding = 4.0 * f64::EPSILON * (estimate.abs() + mean.abs()) + final_rounding(value);
-        let bound = add_up(add_up(width * (1.0 + 1e-9), slack), rounding);
+        let bound = add_up(add_up(width * WIDTH_SAFETY_FACTOR, slack), rounding);
         if bound < best.bound {
             let standard_error = starts.total * stats.standard_error();
             best = EntryEstimate { value, bound, failure_probability, standard_error, ..best };
         }
     }
     let touched_entries = push.touched_entries + (plan.entries - remaining);
-    let outcome = match () {
-        () if is_reached(query, &best) => EntryOutcome::Reached,
-        () if plan.checks == 0 || slack > query.accuracy.max_error(best.value, 0.0) => {
-            EntryOutcome::PrecisionLimit
-        }
-        () if !query.deadline.has_time_left() => EntryOutcome::OutOfTime,
-        () => EntryOutcome::OverBudget,
+    let outcome = if is_reached(query, &best) {
+        EntryOutcome::Reached
+    } else if plan.checks == 0 || slack > query.accuracy.max_error(best.value, 0.0) {
+        EntryOutcome::PrecisionLimit
+    } else if !query.deadline.has_time_left() {
+        EntryOutcome::OutOfTime
+    } else {
+        EntryOutcome::OverBudget
     };
     EntryEstimate { touched_entries, walks: stats.walks, outcome, ..best }
 }
@@ -207,7 +221,11 @@ impl WalkPlan {
         let (value, _) = push.current_estimate();
         // The entry may be smaller than its current estimate, so a relative target gets more
         // checks.
-        let margin = if let AccuracyTarget::Relative(_) = query.accuracy { 0.1 } else { 1.0 };
+        let margin = if let AccuracyTarget::Relative(_) = query.accuracy {
+            RELATIVE_TARGET_MARGIN
+        } else {
+            1.0
+        };
         let accuracy = margin * query.accuracy.max_error_at(value);
         let ratio = starts.total * query.quotient / accuracy;
         let walks = 2.0 * ratio * ratio * (4.0 * f64::from(MAX_CHECKS) / failure_probability).ln();
@@ -216,7 +234,7 @@ impl WalkPlan {
         // Transitions use rounded probabilities. `bias` bounds the probability that any draw would
         // differ under exact probabilities, and is deducted from the failure probability.
         let bias_per_entry = 8.0 * f64::EPSILON;
-        let max_entries = (0.25 * failure_probability / bias_per_entry) as u64;
+        let max_entries = (MAX_BIAS_SHARE * failure_probability / bias_per_entry) as u64;
         let entries = (query.max_entries - push.touched_entries).min(max_entries);
         let max_walks = ((MIN_WALKS << (checks - 1)) as f64).min(entries as f64);
         let start_bias = 2.0 * f64::EPSILON * max_walks * (starts.rows.len() + 8) as f64;
@@ -241,7 +259,10 @@ struct StartDistribution {
 impl StartDistribution {
     fn new<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>) -> Self {
         let v = query.scaling.v();
-        let (mut rows, mut signs, mut cumulative, mut total) = (vec![], vec![], vec![], 0.0);
+        let mut rows = vec![];
+        let mut signs = vec![];
+        let mut cumulative = vec![];
+        let mut total = 0.0;
         for (row, s) in push.residuals().filter(|(_, s)| *s != 0.0) {
             total += s.abs() * v[row as usize];
             rows.push(row);

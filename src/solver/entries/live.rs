@@ -23,6 +23,9 @@ pub const MAX_PUSH_ENTRIES: u64 = 1 << 21;
 /// with the factor would.
 const PUSH_BUDGET_DIVISOR: u64 = 2;
 
+/// The pushes of one query are predicted to read at most this many times the entries of `A`.
+const PREDICTED_PUSH_PASSES: u64 = 8;
+
 /// Computes individual entries of the solution for one version of a live system.
 #[derive(Debug)]
 pub struct LiveEntrySolver<'a> {
@@ -46,7 +49,8 @@ impl<'a> LiveEntrySolver<'a> {
         options: EntryOptions,
         deadline: Deadline<'a>,
     ) -> Self {
-        let (quotient, push_budget) = (driver.current().quotient(), MAX_PUSH_ENTRIES);
+        let quotient = driver.current().quotient();
+        let push_budget = MAX_PUSH_ENTRIES;
         Self {
             driver,
             options,
@@ -60,7 +64,7 @@ impl<'a> LiveEntrySolver<'a> {
 
     /// Predicts the maximum work of a query for one entry of `x`.
     pub(crate) fn predicted_work(driver: &Driver) -> Work {
-        let pushes = MAX_PUSH_ENTRIES.min(8 * driver.nonzeros() as u64);
+        let pushes = MAX_PUSH_ENTRIES.min(PREDICTED_PUSH_PASSES * driver.nonzeros() as u64);
         Work::from_entries(solve_entries(driver).unwrap_or(0) + pushes)
     }
 }
@@ -84,19 +88,24 @@ impl LiveEntrySolver<'_> {
         let mut end = EntryOutcome::Unknown;
         if let Some(found) = self.push(entry, entries_left) {
             solve.touched_entries += found.touched_entries;
-            (solve.pushes, solve.walks) = (found.pushes, found.walks);
+            solve.pushes = found.pushes;
+            solve.walks = found.walks;
             end = found.outcome;
             keep_tighter(&mut solve, &found);
         }
         if !self.is_accurate_enough(&solve) {
             end = self.correct(&mut solve).unwrap_or(end);
         }
-        solve.outcome = match () {
-            () if self.is_accurate_enough(&solve) => EntryOutcome::Reached,
-            () if solve.kind == BoundKind::None => EntryOutcome::Unknown,
-            () if !self.deadline.has_time_left() => EntryOutcome::OutOfTime,
-            () if end == EntryOutcome::Unknown => EntryOutcome::PrecisionLimit,
-            () => end,
+        solve.outcome = if self.is_accurate_enough(&solve) {
+            EntryOutcome::Reached
+        } else if solve.kind == BoundKind::None {
+            EntryOutcome::Unknown
+        } else if !self.deadline.has_time_left() {
+            EntryOutcome::OutOfTime
+        } else if end == EntryOutcome::Unknown {
+            EntryOutcome::PrecisionLimit
+        } else {
+            end
         };
         Some(solve)
     }
@@ -119,7 +128,10 @@ impl LiveEntrySolver<'_> {
 
     /// Reads the entry from the current `x`, with its error bound.
     fn read(&mut self, entry: usize) -> Option<EntryResult> {
-        let (value, bound) = (entry < self.driver.order()).then(|| self.driver.read(entry))?;
+        if entry >= self.driver.order() {
+            return None;
+        }
+        let (value, bound) = self.driver.read(entry);
         let kind = BoundKind::from(bound.kind);
         let reason = match kind {
             BoundKind::None => "the current x has no error bound".to_owned(),
@@ -210,9 +222,11 @@ impl LiveEntrySolver<'_> {
             error_bound,
         )?;
         if found.bound < result.bound {
-            (result.value, result.bound) = (Some(found.value), found.bound);
+            result.value = Some(found.value);
+            result.bound = found.bound;
             result.kind = if quotient.is_some() { BoundKind::Proven } else { BoundKind::Estimated };
-            (result.failure_probability, result.method) = (0.0, EntryMethod::FactorUpdate);
+            result.failure_probability = 0.0;
+            result.method = EntryMethod::FactorUpdate;
             result.reasons.push(
                 "corrected for the residual by a solve with the existing factorization".to_owned(),
             );
@@ -234,11 +248,15 @@ fn keep_tighter(result: &mut EntryResult, found: &EntryEstimate) {
     if found.bound >= result.bound {
         return;
     }
-    (result.value, result.bound, result.failure_probability) =
-        (Some(found.value), found.bound, found.failure_probability);
-    (result.kind, result.method) = match found.failure_probability > 0.0 {
-        true => (BoundKind::Probabilistic, EntryMethod::Bidirectional),
-        false => (BoundKind::Proven, EntryMethod::BackwardPush),
-    };
+    result.value = Some(found.value);
+    result.bound = found.bound;
+    result.failure_probability = found.failure_probability;
+    if found.failure_probability > 0.0 {
+        result.kind = BoundKind::Probabilistic;
+        result.method = EntryMethod::Bidirectional;
+    } else {
+        result.kind = BoundKind::Proven;
+        result.method = EntryMethod::BackwardPush;
+    }
     result.reasons.push(format!("pushes on the current residual: {}", found.pushes));
 }

@@ -175,7 +175,8 @@ fn check_query<S: EntrySource>(query: &EntryQuery<S>) -> Result<(), EntryQueryEr
         true => Ok(()),
         false => Err(EntryQueryError::Option { field, expected, found }),
     };
-    let (quotient, weight) = (query.quotient, query.relaxation);
+    let quotient = query.quotient;
+    let weight = query.relaxation;
     check_option(
         "quotient",
         "finite and at least 0",

@@ -119,7 +119,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
     /// exceeds half of the mean.
     pub fn run(&mut self, should_stop: impl Fn(&Self) -> bool) -> PushStop {
         loop {
-            self.potential = self.remainder().0;
+            self.potential = self.weighted_residual();
             if should_stop(self) {
                 return PushStop::Satisfied;
             }
@@ -127,7 +127,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
                 THRESHOLD_FRACTION * self.potential / self.workspace.touched.len() as f64;
             let pushes_before = self.pushes;
             if let Some(stop) = self.round(threshold, &should_stop) {
-                self.potential = self.remainder().0;
+                self.potential = self.weighted_residual();
                 if stop != PushStop::Satisfied || should_stop(self) {
                     return stop;
                 }
@@ -140,7 +140,8 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
 
     fn round(&mut self, threshold: f64, should_stop: &impl Fn(&Self) -> bool) -> Option<PushStop> {
         self.fill_queue(threshold);
-        let (mut next, mut next_check) = (0, self.touched_entries);
+        let mut next = 0;
+        let mut next_check = self.touched_entries;
         while let Some(&row) = self.workspace.queue.get(next) {
             let entries = self.query.source.row_len(row as usize) as u64;
             if self.touched_entries + entries > self.query.max_entries {
@@ -176,7 +177,8 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
 
     fn push(&mut self, row: usize, threshold: f64) {
         let PushWorkspace { nodes, touched, queue } = &mut *self.workspace;
-        let (source, v) = (self.query.source, self.query.scaling.v());
+        let source = self.query.source;
+        let v = self.query.scaling.v();
         nodes[row].is_queued = false;
         let Some(diagonal) = source.diagonal(row) else { return };
         let step = self.query.relaxation * nodes[row].s / diagonal;
@@ -193,9 +195,11 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         let mut entries = 0;
         for (col, value) in source.row(row) {
             entries += 1;
-            let (node, v) = (&mut nodes[col as usize], v[col as usize]);
+            let node = &mut nodes[col as usize];
+            let v = v[col as usize];
             let delta = value * step;
-            let (old, new) = (node.s.abs(), node.s - delta);
+            let old = node.s.abs();
+            let new = node.s - delta;
             node.s = new;
             let magnitude = new.abs();
             self.potential += v * (magnitude - old);
@@ -213,13 +217,17 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         self.touched_entries += entries;
     }
 
-    /// Returns the computed value of `Σ |s_k| v_k` (the push residual weighted by the scaling
-    /// vector) and an upper bound on its exact value.
-    fn remainder(&self) -> (f64, f64) {
+    /// Computes `Σ |s_k| v_k`, the push residual weighted by the scaling vector.
+    fn weighted_residual(&self) -> f64 {
         let v = self.query.scaling.v();
         let weight = |&row: &u32| self.workspace.nodes[row as usize].s.abs() * v[row as usize];
-        let sum: f64 = self.workspace.touched.iter().map(weight).sum();
-        (sum, add_up(sum, sum_slack(self.workspace.touched.len(), sum)))
+        self.workspace.touched.iter().map(weight).sum()
+    }
+
+    /// Returns an upper bound on the exact value of `Σ |s_k| v_k`.
+    fn weighted_residual_bound(&self) -> f64 {
+        let sum = self.weighted_residual();
+        add_up(sum, sum_slack(self.workspace.touched.len(), sum))
     }
 
     /// Returns the current estimate of the entry and the size of the remainder, without accounting
@@ -243,7 +251,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         let b_slack = add_up(self.b_slack, sum_slack(terms, self.b_slack));
         PushBounds {
             estimate: self.estimate,
-            remainder: mul_up(quotient, self.remainder().1),
+            remainder: mul_up(quotient, self.weighted_residual_bound()),
             slack: add_up(mul_up(quotient, s_slack), add_up(sum, b_slack)),
         }
     }

@@ -217,7 +217,8 @@ impl<'a> EntrySolver<'a> {
         deadline: Deadline<'a>,
     ) -> Result<Self, EntryQueryError> {
         check_options(&options)?;
-        let (order, touched_entries) = (system.order(), 2 * system.nonzeros() as u64);
+        let order = system.order();
+        let touched_entries = 2 * system.nonzeros() as u64;
         let push_context = PushContext::new(&system);
         let description = match &push_context {
             Some(PushContext { relative_gap, quotient, .. }) => format!(
@@ -345,8 +346,8 @@ impl PushContext {
         if relative_gap < MIN_RELATIVE_GAP || !quotient.is_finite() {
             return None;
         }
-        let (workspace, push_budget) =
-            (PushWorkspace::new(system.order()), system.nonzeros() as u64);
+        let workspace = PushWorkspace::new(system.order());
+        let push_budget = system.nonzeros() as u64;
         Some(Self { scaling, relative_gap, quotient, workspace, push_budget })
     }
 }
@@ -393,10 +394,12 @@ fn result_from_estimate(
 }
 
 fn bound_kind(estimate: &EntryEstimate) -> BoundKind {
-    match estimate.failure_probability > 0.0 {
-        _ if !estimate.bound.is_finite() => BoundKind::None,
-        true => BoundKind::Probabilistic,
-        false => BoundKind::Proven,
+    if !estimate.bound.is_finite() {
+        BoundKind::None
+    } else if estimate.failure_probability > 0.0 {
+        BoundKind::Probabilistic
+    } else {
+        BoundKind::Proven
     }
 }
 

@@ -28,14 +28,16 @@ pub(super) fn walk<S: EntrySource>(
     rng: &mut ChaCha8Rng,
     remaining: &mut u64,
 ) -> Option<WalkSample> {
-    let (source, v) = (query.source, query.scaling.v());
+    let source = query.source;
+    let v = query.scaling.v();
     let mut sign = 1.0;
     loop {
         *remaining = remaining.checked_sub(source.row_len(row) as u64)?;
         let diagonal = source.diagonal(row)?;
         let total = diagonal.abs() * v[row];
         let draw = uniform(rng) * total;
-        let (mut off_diagonal, mut next) = (0.0, None);
+        let mut off_diagonal = 0.0;
+        let mut next = None;
         for (col, value) in source.row(row) {
             let is_off_diagonal = col as usize != row;
             off_diagonal += if is_off_diagonal { value.abs() * v[col as usize] } else { 0.0 };
