@@ -226,7 +226,8 @@ impl Error {
     }
 
     pub(crate) fn reworded(mut self, message: String, hint: Option<String>) -> Self {
-        (self.0.labeled, self.0.hint) = (Some(message), hint);
+        self.0.labeled = Some(message);
+        self.0.hint = hint;
         self
     }
 }
