@@ -24,9 +24,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     report("base case", &mut solver);
 
     // Each update moves 1 MW of load (0.01 per unit) from one bus to another.
-    let (buses, start) = (solver.order(), Instant::now());
+    let buses = solver.order();
+    let start = Instant::now();
     for update in 0..UPDATES as usize {
-        let (from, to) = (update * 7_919 % buses, update * 104_729 % buses);
+        let from = update * 7_919 % buses;
+        let to = update * 104_729 % buses;
         solver.apply(Update::new().add_b(from, 0.01).add_b(to, -0.01))?;
         solver.settle()?;
     }

@@ -12,7 +12,8 @@ const SIDE: usize = 100;
 const TAU: f64 = 5.0;
 
 fn main() -> Result<(), Error> {
-    let (n, center) = (SIDE * SIDE, SIDE * SIDE / 2 + SIDE / 2);
+    let n = SIDE * SIDE;
+    let center = SIDE * SIDE / 2 + SIDE / 2;
     let mut triplets: Vec<_> = (0..n).map(|cell| (cell, cell, 1.0)).collect();
     let horizontal = (0..n).filter(|cell| (cell + 1) % SIDE != 0).map(|cell| (cell, cell + 1));
     let vertical = (0..n - SIDE).map(|cell| (cell, cell + SIDE));
