@@ -22,6 +22,12 @@ use validation::{check_integer_range, check_range, grid_cells};
 /// Maximum number of entries in a generated matrix (about 2.4 GB).
 pub const MAX_ENTRIES: usize = 200_000_000;
 
+/// Largest accepted time step or Péclet number.
+const MAX_COEFFICIENT: f64 = 1e9;
+
+/// Largest accepted base-2 logarithm of the number of pages in [`page_rank`].
+const MAX_PAGE_RANK_SCALE: usize = 27;
+
 /// Generates the 2D Poisson problem: `−Δu` on a `side` × `side` grid with zero boundary values,
 /// using the unscaled 5-point stencil (4, −1).
 ///
@@ -33,7 +39,8 @@ pub const MAX_ENTRIES: usize = 200_000_000;
 pub fn poisson_2d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
     let cells = grid_cells("poisson_2d", side, 2)?;
     let rows = (0..cells).map(|cell| {
-        let (x, y) = (cell % side, cell / side);
+        let x = cell % side;
+        let y = cell / side;
         [
             (y > 0).then(|| (cell - side, -1.0)),
             (x > 0).then(|| (cell - 1, -1.0)),
@@ -56,7 +63,9 @@ pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
     let cells = grid_cells("poisson_3d", side, 3)?;
     let layer = side * side;
     let rows = (0..cells).map(|cell| {
-        let (x, y, z) = (cell % side, cell / side % side, cell / layer);
+        let x = cell % side;
+        let y = cell / side % side;
+        let z = cell / layer;
         [
             (z > 0).then(|| (cell - layer, -1.0)),
             (y > 0).then(|| (cell - side, -1.0)),
@@ -81,7 +90,7 @@ pub fn poisson_3d(side: usize, seed: u64) -> Result<LinearSystem, GalleryError> 
 /// # Errors
 /// Fails like [`poisson_2d`], or if `t` is negative, greater than 1e9 or NaN.
 pub fn heat_step(side: usize, t: f64, seed: u64) -> Result<LinearSystem, GalleryError> {
-    check_range("heat_step", "time", t, 0.0, 1e9)?;
+    check_range("heat_step", "time", t, 0.0, MAX_COEFFICIENT)?;
     let (mut matrix, b) = poisson_2d(side, seed)?.into_parts();
     for (row, mut entries) in matrix.outer_iterator_mut().enumerate() {
         entries.iter_mut().for_each(|(col, value)| *value = f64::from(col == row) + t * *value);
@@ -105,13 +114,15 @@ pub fn convection_diffusion(
 ) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "convection_diffusion";
     let cells = grid_cells(KIND, side, 2)?;
-    check_range(KIND, "peclet", peclet, 0.0, 1e9)?;
+    check_range(KIND, "peclet", peclet, 0.0, MAX_COEFFICIENT)?;
     // Multiples of 2⁻²⁰ keep the row sums exact, so rounding cannot destroy diagonal dominance.
     let exact = |value: f64| (value * 1_048_576.0).round() / 1_048_576.0;
     let spacing = 1.0 / (side + 1) as f64;
-    let (west, south) = (exact(peclet * spacing), exact(0.5 * peclet * spacing));
+    let west = exact(peclet * spacing);
+    let south = exact(0.5 * peclet * spacing);
     let rows = (0..cells).map(|cell| {
-        let (x, y) = (cell % side, cell / side);
+        let x = cell % side;
+        let y = cell / side;
         [
             (y > 0).then(|| (cell - side, -1.0 - south)),
             (x > 0).then(|| (cell - 1, -1.0 - west)),
@@ -145,7 +156,8 @@ pub fn diagonally_dominant(
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut builder = CooBuilder::with_diagonal(order, entries, 0.0);
     for _ in order..entries {
-        let (row, col) = (uniform_index(&mut rng, order), uniform_index(&mut rng, order));
+        let row = uniform_index(&mut rng, order);
+        let col = uniform_index(&mut rng, order);
         let value = uniform_signed(&mut rng);
         if row != col {
             builder.push(row, col, value);
@@ -154,8 +166,8 @@ pub fn diagonally_dominant(
     let mut matrix = builder.build(order);
     let diagonals: Vec<f64> = (0..order)
         .map(|row| {
-            let off_diagonal_sum: f64 =
-                Rows::from_matrix(&matrix).row(row).1.iter().map(|value| value.abs()).sum();
+            let (_, values) = Rows::from_matrix(&matrix).row(row);
+            let off_diagonal_sum: f64 = values.iter().map(|value| value.abs()).sum();
             let gap = 0.05 + 0.95 * uniform(&mut rng);
             if off_diagonal_sum > 0.0 { off_diagonal_sum * (1.0 + gap) } else { 1.0 }
         })
@@ -177,7 +189,7 @@ pub fn diagonally_dominant(
 pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, GalleryError> {
     const KIND: &str = "page_rank";
     const ALPHA: f64 = 0.85;
-    check_integer_range(KIND, "scale", scale as usize, 1, 27)?;
+    check_integer_range(KIND, "scale", scale as usize, 1, MAX_PAGE_RANK_SCALE)?;
     let pages = 1usize << scale;
     check_integer_range(KIND, "links", links, 0, MAX_ENTRIES - pages)?;
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -274,7 +286,8 @@ pub fn with_known_solution(system: LinearSystem, seed: u64) -> (LinearSystem, Ve
             cols.iter().zip(values).map(|(&col, value)| value * solution[col as usize]).sum()
         })
         .collect();
-    (build_system(system.into_parts().0, b), solution)
+    let (matrix, _) = system.into_parts();
+    (build_system(matrix, b), solution)
 }
 
 /// Generates a cyclic shift: `x[(i + 1) mod n] = b[i]`, with `b = e₀`.
@@ -406,7 +419,8 @@ mod tests {
         // series.
         let system = resistor_grid(2, 3).unwrap();
         let conductance_at = |row, col| -system.matrix().get(row, col).copied().unwrap_or(0.0);
-        let (right, down) = (conductance_at(0, 2), conductance_at(1, 2));
+        let right = conductance_at(0, 2);
+        let down = conductance_at(1, 2);
         let from_ground = [-conductance_at(0, 0) - right, -conductance_at(1, 1) - down];
         let path = |near: f64, far: f64| 1.0 / (1.0 / near + 1.0 / far);
         let conductance = path(from_ground[0], right) + path(from_ground[1], down);
