@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// Number of significant digits if the format has no precision.
+const DEFAULT_DIGITS: usize = 7;
+
 /// Displays a number in human-readable form: `2.4`, `1.066667`, `2e-9`.
 ///
 /// The number is rounded to seven significant digits, or to the precision of the format (`{:.3}`).
@@ -11,7 +14,7 @@ pub struct Decimal(pub f64);
 
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let decimals = f.precision().unwrap_or(7).saturating_sub(1);
+        let decimals = f.precision().unwrap_or(DEFAULT_DIGITS).saturating_sub(1);
         let rounded: f64 = format!("{:.decimals$e}", self.0).parse().unwrap_or(self.0);
         // Rounding up can overflow.
         let rounded = if rounded.is_finite() { rounded } else { self.0 };

@@ -126,10 +126,12 @@ impl ErrorBound {
     /// size of the computed value.
     pub(crate) fn new(kind: BoundKind, absolute: f64, magnitude: f64) -> Self {
         let min_magnitude = (magnitude.abs() - absolute).next_down();
-        let relative = match () {
-            () if absolute == 0.0 => Some(0.0),
-            () if min_magnitude > 0.0 => Some((absolute / min_magnitude).next_up()),
-            () => None,
+        let relative = if absolute == 0.0 {
+            Some(0.0)
+        } else if min_magnitude > 0.0 {
+            Some((absolute / min_magnitude).next_up())
+        } else {
+            None
         };
         Self { kind, absolute, relative }
     }

@@ -2,6 +2,15 @@
 
 use std::fmt;
 
+/// Estimated memory of an edge with its entries of `A`, without its name.
+const BYTES_PER_EDGE: usize = 164;
+
+/// Estimated memory of an output, without its name and its terms.
+const BYTES_PER_OUTPUT: usize = 112;
+
+/// Estimated memory of one term of an output.
+const BYTES_PER_TERM: usize = 16;
+
 /// Identifies an unknown, an edge or an output, by its zero-based index or by its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(untagged, inline))]
@@ -154,7 +163,9 @@ impl Edge {
 
     /// Creates an edge from an unknown to ground, without an offset or limits.
     pub fn to_ground(name: &str, from: impl Into<Id>, weight: f64) -> Self {
-        let (name, from, limits) = (name.to_owned(), Some(from.into()), Limits::default());
+        let name = name.to_owned();
+        let from = Some(from.into());
+        let limits = Limits::default();
         Self { name, from, to: None, weight, shift: 0.0, offset: 0.0, limits }
     }
 
@@ -248,7 +259,7 @@ impl StructureEdits {
 
     /// Returns the first list that is not empty.
     pub fn first_field(&self) -> Option<NetworkField> {
-        self.counts().into_iter().find(|it| it.1 > 0).map(|it| it.0)
+        self.counts().into_iter().find(|&(_, count)| count > 0).map(|(field, _)| field)
     }
 
     pub fn append(&mut self, later: Self) {
@@ -273,12 +284,14 @@ impl NetworkEdits {
     /// Estimates the memory for the new labels, outputs and edges, with the entries of the edges.
     pub fn added_bytes(&self) -> u64 {
         let labels = self.added_nodes().iter().map(String::len);
-        let edges = self.structure.add_edges.iter().map(|edge| 164 + edge.name.len());
+        let edges = self.structure.add_edges.iter().map(|edge| BYTES_PER_EDGE + edge.name.len());
         let outputs = self.outputs.iter().flat_map(|edit| match edit {
             OutputEdit::Replace(outputs) => &outputs[..],
             OutputEdit::Limits(..) => &[],
         });
-        let outputs = outputs.map(|output| 112 + output.name.len() + 16 * output.terms.len());
+        let outputs = outputs.map(|output| {
+            BYTES_PER_OUTPUT + output.name.len() + BYTES_PER_TERM * output.terms.len()
+        });
         labels.chain(edges).chain(outputs).sum::<usize>() as u64
     }
 }
@@ -321,8 +334,9 @@ pub struct NetworkError {
 impl NetworkError {
     /// Creates an error for the first item of a selection.
     pub fn new(expected: impl ToString, found: impl ToString) -> Self {
-        let (field, expected, found) =
-            (NetworkField::Selection, expected.to_string(), found.to_string());
+        let field = NetworkField::Selection;
+        let expected = expected.to_string();
+        let found = found.to_string();
         Self { field, index: 0, expected, found, is_unknown_name: false, closest: None }
     }
 

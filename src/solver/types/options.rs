@@ -3,6 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+/// Largest accepted value of [`Options::restart`].
+const MAX_RESTART: usize = 1_000;
+
 /// An iterative or direct method, or `hybrid`, which chooses one from an analysis of the matrix.
 ///
 /// `jacobi` and `gauss_seidel` need a diagonally dominant matrix, and `cg` a symmetric positive
@@ -210,48 +213,42 @@ pub struct OptionError {
 impl Options {
     /// Returns an error for each option that is out of range, in the order of the fields.
     pub fn errors(&self) -> Vec<OptionError> {
-        let checks: [(bool, &'static str, &'static str, String); 6] = [
-            (
-                self.tolerance > 0.0 && self.tolerance < 1.0,
-                "tolerance",
-                "greater than 0 and less than 1",
-                self.tolerance.to_string(),
-            ),
-            (
-                (0.0..1.0).contains(&self.update_tolerance),
-                "update_tolerance",
-                "at least 0 and less than 1",
-                self.update_tolerance.to_string(),
-            ),
-            (
-                self.max_iterations >= 1,
-                "max_iterations",
-                "at least 1",
-                self.max_iterations.to_string(),
-            ),
-            (
-                self.damping > 0.0 && self.damping < 2.0,
-                "damping",
-                "greater than 0 and less than 2",
-                self.damping.to_string(),
-            ),
-            (
-                (1..=1_000).contains(&self.restart),
-                "restart",
-                "from 1 to 1000",
-                self.restart.to_string(),
-            ),
-            (
-                self.max_memory_bytes > 0,
-                "max_memory_bytes",
-                "at least 1",
-                self.max_memory_bytes.to_string(),
-            ),
-        ];
-        checks
-            .into_iter()
-            .filter(|(is_valid, ..)| !is_valid)
-            .map(|(_, field, expected, found)| OptionError { field, expected, found })
-            .collect()
+        let mut errors = vec![];
+        let mut check = |field, expected, found: &dyn fmt::Display, is_valid: bool| {
+            if !is_valid {
+                errors.push(OptionError { field, expected, found: found.to_string() });
+            }
+        };
+        let Self {
+            tolerance,
+            update_tolerance,
+            max_iterations,
+            damping,
+            restart,
+            max_memory_bytes,
+            ..
+        } = *self;
+        check(
+            "tolerance",
+            "greater than 0 and less than 1",
+            &tolerance,
+            tolerance > 0.0 && tolerance < 1.0,
+        );
+        check(
+            "update_tolerance",
+            "at least 0 and less than 1",
+            &update_tolerance,
+            (0.0..1.0).contains(&update_tolerance),
+        );
+        check("max_iterations", "at least 1", &max_iterations, max_iterations >= 1);
+        check(
+            "damping",
+            "greater than 0 and less than 2",
+            &damping,
+            damping > 0.0 && damping < 2.0,
+        );
+        check("restart", "from 1 to 1000", &restart, (1..=MAX_RESTART).contains(&restart));
+        check("max_memory_bytes", "at least 1", &max_memory_bytes, max_memory_bytes > 0);
+        errors
     }
 }

@@ -37,7 +37,10 @@ pub(crate) fn probe_row(
     b: f64,
     products: impl Iterator<Item = (f64, f64)>,
 ) -> RowProbe {
-    let (mut residual, mut magnitude, mut norm, mut entries) = (b, b.abs(), 0.0, 0);
+    let mut residual = b;
+    let mut magnitude = b.abs();
+    let mut norm = 0.0;
+    let mut entries = 0;
     for (value, x) in products {
         let product = value * x;
         residual -= product;

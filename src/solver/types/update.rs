@@ -374,9 +374,11 @@ impl Update {
 
     /// Returns the number of edits.
     pub fn len(&self) -> usize {
-        let network = self.network_edits().map_or(0, |it| it.edges.len() + it.outputs.len());
-        let structure = self.network.iter().flat_map(|it| it.structure.counts()).map(|it| it.1);
-        self.b.len() + self.entries.len() + network + structure.sum::<usize>()
+        let network = self.network_edits().map_or(0, |edits| {
+            let structure: usize = edits.structure.counts().iter().map(|(_, count)| count).sum();
+            edits.edges.len() + edits.outputs.len() + structure
+        });
+        self.b.len() + self.entries.len() + network
     }
 
     /// Returns whether this update has no edits.
@@ -502,15 +504,13 @@ fn merge_edits<Position: Ord + Copy>(field: UpdateField, edits: &mut Vec<Edit<Po
     let mut len = 0_usize;
     for i in 0..edits.len() {
         let edit = edits[i];
-        match len
-            .checked_sub(1)
-            .and_then(|last| Some((last, edits[last].merged_with(field, &edit)?)))
+        if let Some(last) = len.checked_sub(1)
+            && let Some(merged) = edits[last].merged_with(field, &edit)
         {
-            Some((last, merged)) => edits[last] = merged,
-            None => {
-                edits[len] = edit;
-                len += 1;
-            }
+            edits[last] = merged;
+        } else {
+            edits[len] = edit;
+            len += 1;
         }
     }
     edits.truncate(len);
@@ -590,7 +590,8 @@ mod tests {
             update
         };
         let merged = Update::merged(edits.iter().map(to_update));
-        let expected: Vec<_> = expected.iter().map(|(c, o)| edit(*c, *o)).collect();
+        let expected: Vec<_> =
+            expected.iter().map(|(change, old_value)| edit(*change, *old_value)).collect();
         assert_eq!(merged.b(), expected);
     }
 
@@ -646,7 +647,8 @@ mod tests {
 
     /// Returns the value of `A[0, 0]` after `update`, on which planning and replay must agree.
     fn entry_after(update: &Update, current: f64) -> f64 {
-        let (edits, find) = (update.entries(), |_| ((), current));
+        let edits = update.entries();
+        let find = |_| ((), current);
         let planned = plan_edits(UpdateField::Entries, edits, |_| Ok(()), find, &mut vec![]);
         let replayed = edits.iter().fold(current, |value, edit| edit.apply_to(value).unwrap());
         assert_eq!(planned[0].value.to_bits(), replayed.to_bits());
@@ -705,7 +707,8 @@ mod tests {
             (added, removed) in proptest::collection::vec(1.0..100.0, 1..8)
                 .prop_flat_map(|weights| (Just(weights.clone()), Just(weights).prop_shuffle())),
         ) {
-            let update = additions(added.into_iter().chain(removed.iter().map(|it: &f64| -it)));
+            let removals = removed.iter().map(|weight: &f64| -weight);
+            let update = additions(added.into_iter().chain(removals));
             prop_assert_eq!(entry_after(&update, 0.0), 0.0);
         }
 
