@@ -35,9 +35,18 @@ const SUFFICIENT_GAP: f64 = 1.0 / 64.0;
 /// falls back to a cold solve.
 const MAX_SWEEPS: u32 = 64;
 
+/// Number of sweeps before `v` is first checked. The number doubles with each check.
+const FIRST_CHECK_SWEEPS: u32 = 4;
+
 /// Largest amount by which an entry of `⟨A⟩ v` may fall short of 1 in an approximate solution of
 /// `⟨A⟩ v = 1`.
 const MAX_SHORTFALL: f64 = 0.5;
+
+/// Loosest relative tolerance of the cold solve of `⟨A⟩ v = 1`.
+const MAX_SOLVE_TOLERANCE: f64 = 0.25;
+
+/// Iteration limit of the cold solve of `⟨A⟩ v = 1`.
+const MAX_SOLVE_ITERATIONS: u64 = 100_000;
 
 /// If any diagonal entry is outside `1/MAX_UNSCALED_DIAGONAL..=MAX_UNSCALED_DIAGONAL`, each row is
 /// scaled so that its diagonal is about 1.
@@ -86,7 +95,8 @@ pub(super) fn search(
 
 /// Returns the bound on `‖A⁻¹‖∞` that a scaling vector proves.
 fn inverse_norm_bound(scaling: &ScalingVector) -> f64 {
-    scaling.v_max() / scaling.w_min().1
+    let (_, w_min) = scaling.w_min();
+    scaling.v_max() / w_min
 }
 
 /// The row-scaled comparison matrix of the system `S ⟨A⟩ v = 1`. `S` is the identity, or a diagonal
@@ -111,7 +121,8 @@ impl ComparisonMatrix {
                 if col as usize == row { magnitude } else { -magnitude }
             }));
         }
-        let (pointers, indices) = (rows.pointers().to_vec(), rows.indices().to_vec());
+        let pointers = rows.pointers().to_vec();
+        let indices = rows.indices().to_vec();
         Self { matrix: CsrMatrix::new((n, n), pointers, indices, values) }
     }
 
@@ -124,7 +135,7 @@ impl ComparisonMatrix {
         touched_entries: &mut u64,
     ) -> Result<ScalingVector, ScalingVectorError> {
         let entries = rows.values().len().max(1) as u64;
-        let max_sweeps = MAX_SWEEPS.min((limits.max_entries / entries).min(64) as u32);
+        let max_sweeps = (limits.max_entries / entries).min(u64::from(MAX_SWEEPS)) as u32;
         let SweepOutcome { result: swept, converged, passes } = self.sweep(rows, start, max_sweeps);
         *touched_entries += (1 + passes) * entries;
         if converged {
@@ -147,7 +158,8 @@ impl ComparisonMatrix {
     fn sweep(&self, rows: Rows, mut v: Vec<f64>, max_sweeps: u32) -> SweepOutcome {
         let scaled = Rows::from_matrix(&self.matrix);
 
-        let (mut next_check, mut passes) = (4, 0);
+        let mut next_check = FIRST_CHECK_SWEEPS;
+        let mut passes = 0;
         let mut previous_shortfall = 1.0;
         let mut result =
             Err(ScalingVectorError::NotFound { row: 0, w: f64::NEG_INFINITY, v_min: 0.0 });
@@ -173,10 +185,13 @@ impl ComparisonMatrix {
             // sweeps ago.
             let rate = (shortfall / previous_shortfall).powf(2.0 / f64::from(next_check));
             let needed = (MAX_SHORTFALL / shortfall).ln() / rate.ln();
-            if !(0.0..=f64::from(max_sweeps - sweep)).contains(&needed) && next_check > 4 {
+            if !(0.0..=f64::from(max_sweeps - sweep)).contains(&needed)
+                && next_check > FIRST_CHECK_SWEEPS
+            {
                 break;
             }
-            (previous_shortfall, next_check) = (shortfall, 2 * next_check);
+            previous_shortfall = shortfall;
+            next_check *= 2;
         }
         SweepOutcome { result, converged: false, passes }
     }
@@ -197,8 +212,8 @@ impl ComparisonMatrix {
 
         let options = Options {
             // ‖r‖₂ ≤ ½ implies that every |r_i| ≤ ½, and ‖1‖₂ = √n.
-            tolerance: (MAX_SHORTFALL / (n as f64).sqrt()).min(0.25),
-            max_iterations: 100_000,
+            tolerance: (MAX_SHORTFALL / (n as f64).sqrt()).min(MAX_SOLVE_TOLERANCE),
+            max_iterations: MAX_SOLVE_ITERATIONS,
             max_memory_bytes: limits.max_memory_bytes,
             ..Options::default()
         };
@@ -225,7 +240,8 @@ struct SweepOutcome {
 /// Runs one forward Gauss-Seidel sweep: `v_i ← (1 + Σ_{j≠i} |a_ij| v_j) / |a_ii|`.
 fn sweep_once(scaled: Rows, v: &mut [f64]) {
     for row in 0..v.len() {
-        let (mut sum, mut diagonal) = (1.0, 0.0);
+        let mut sum = 1.0;
+        let mut diagonal = 0.0;
         for (col, value) in scaled.entries(row) {
             let is_diagonal = col as usize == row;
             diagonal = if is_diagonal { value } else { diagonal };
@@ -252,7 +268,8 @@ mod tests {
 
     fn assert_found(system: LinearSystem) -> ScalingVector {
         let scaling = find(system.rows(), SearchLimits::default()).unwrap();
-        assert!(scaling.is_valid() && scaling.w_min().1 > 0.0);
+        let (_, w_min) = scaling.w_min();
+        assert!(scaling.is_valid() && w_min > 0.0);
         scaling
     }
 
