@@ -97,7 +97,8 @@ fn assert_converges(name: &str, system: &LinearSystem, symmetry: Symmetry, max_i
 fn grid(side: usize, weight: impl Fn(usize, usize, bool) -> f64) -> LinearSystem {
     let mut triplets = Triplets::new(side * side);
     for node in 0..side * side {
-        let (x, y) = (node % side, node / side);
+        let x = node % side;
+        let y = node / side;
         for is_down in [false, true] {
             let (index, step) = if is_down { (y, side) } else { (x, 1) };
             if index + 1 < side {
@@ -119,8 +120,8 @@ fn checkerboard(side: usize, jump: f64) -> LinearSystem {
     let conductivity =
         |x: usize, y: usize| if (x / 7 + y / 7).is_multiple_of(2) { 1.0 } else { jump };
     grid(side, |x, y, is_down| {
-        let (here, there) =
-            (conductivity(x, y), conductivity(x + usize::from(!is_down), y + usize::from(is_down)));
+        let here = conductivity(x, y);
+        let there = conductivity(x + usize::from(!is_down), y + usize::from(is_down));
         2.0 * here * there / (here + there)
     })
 }
@@ -240,10 +241,12 @@ fn cycle_is_spd_for_spd_matrix() {
     for system in systems {
         let mut hierarchy = build(&system, Symmetry::Symmetric).unwrap();
         for seed in 0..4 {
-            let (r, s) =
-                (random_vector(system.order(), seed), random_vector(system.order(), seed + 10));
-            let (mr, ms) = (apply(&mut hierarchy, &r), apply(&mut hierarchy, &s));
-            let (left, right) = (dot(&s, &mr), dot(&r, &ms));
+            let r = random_vector(system.order(), seed);
+            let s = random_vector(system.order(), seed + 10);
+            let mr = apply(&mut hierarchy, &r);
+            let ms = apply(&mut hierarchy, &s);
+            let left = dot(&s, &mr);
+            let right = dot(&r, &ms);
             let size = (dot(&r, &mr) * dot(&s, &ms)).sqrt();
             assert!(size > 0.0 && (left - right).abs() <= 1e-5 * size, "{left} {right} {size}");
         }
@@ -257,8 +260,10 @@ fn cycle_is_linear_at_every_scale() {
         (gallery::convection_diffusion(40, 80.0, 1).unwrap(), Symmetry::General),
     ] {
         let mut hierarchy = build(&system, symmetry).unwrap();
-        let (r, s) = (random_vector(system.order(), 1), random_vector(system.order(), 2));
-        let (mr, ms) = (apply(&mut hierarchy, &r), apply(&mut hierarchy, &s));
+        let r = random_vector(system.order(), 1);
+        let s = random_vector(system.order(), 2);
+        let mr = apply(&mut hierarchy, &r);
+        let ms = apply(&mut hierarchy, &s);
         let sum: Vec<f64> = r.iter().zip(&s).map(|(r, s)| 3.0 * r - 0.5 * s).collect();
         let msum = apply(&mut hierarchy, &sum);
         let largest = msum.iter().fold(0.0_f64, |largest, z| largest.max(z.abs()));
@@ -466,7 +471,8 @@ fn m_matrix() -> impl Strategy<Value = (Vec<Vec<f64>>, Symmetry)> {
         |(n, edges, is_symmetric, every)| {
             let mut dense = vec![vec![0.0; n]; n];
             for (one, other, forward, backward) in edges {
-                let (one, other) = (one % n, other % n);
+                let one = one % n;
+                let other = other % n;
                 if one == other {
                     continue;
                 }

@@ -18,7 +18,8 @@ fn amg_options(method: MethodName) -> Options {
 /// Returns the residual norm that rounding alone can cause: `(k + 2) ε ‖|A| |x|‖₂` for rows of at
 /// most `k` entries.
 fn rounding_floor(system: &LinearSystem, x: &[f64]) -> f64 {
-    let (mut squares, mut longest) = (0.0, 0);
+    let mut squares = 0.0;
+    let mut longest = 0;
     for row in 0..system.order() {
         let (cols, values) = system.rows().row(row);
         let products = cols.iter().zip(values).map(|(col, a)| (a * x[*col as usize]).abs());
@@ -52,17 +53,16 @@ fn noise(n: usize) -> Vec<f64> {
 #[test]
 fn iteration_count_stays_low_at_any_size() {
     for side in [40, 120, 240] {
-        let (plain, convection) =
-            (gallery::poisson_2d(side, 1).unwrap(), gallery::convection_diffusion(side, 50.0, 1));
-        let convection = convection.unwrap();
+        let plain = gallery::poisson_2d(side, 1).unwrap();
+        let convection = gallery::convection_diffusion(side, 50.0, 1).unwrap();
         let cases = [(&plain, Cg, 14), (&plain, Bicgstab, 9), (&plain, Gmres, 16)];
         for (system, method, max_iterations) in
             cases.into_iter().chain([(&convection, Bicgstab, 11), (&convection, Gmres, 20)])
         {
             let result = checked_solve(system, amg_options(method)).unwrap();
-            let found = (outcome_code(&result.outcome), result.iterations);
-            assert_eq!(found.0, "converged", "{method}, {side}");
-            assert!(found.1 <= max_iterations, "{method}, {side}: {} iterations", found.1);
+            let iterations = result.iterations;
+            assert_eq!(outcome_code(&result.outcome), "converged", "{method}, {side}");
+            assert!(iterations <= max_iterations, "{method}, {side}: {iterations} iterations");
         }
     }
 }
@@ -180,10 +180,14 @@ fn shifted_grid(side: usize, shift: f64) -> LinearSystem {
     let n = side * side;
     let are_neighbors =
         |i: usize, j: usize| i.abs_diff(j) == side || (i / side == j / side && i.abs_diff(j) == 1);
-    let entry = |i: usize, j: usize| match () {
-        () if i == j => 4.0 - shift,
-        () if are_neighbors(i, j) => -1.0,
-        () => 0.0,
+    let entry = |i: usize, j: usize| {
+        if i == j {
+            4.0 - shift
+        } else if are_neighbors(i, j) {
+            -1.0
+        } else {
+            0.0
+        }
     };
     let dense: Dense = (0..n).map(|i| (0..n).map(|j| entry(i, j)).collect()).collect();
     system_from_dense(&dense, noise(n))
@@ -206,7 +210,9 @@ fn hybrid_avoids_amg_on_expander_graph() {
     // A barely grounded expander graph: weakly dominant, with a large bandwidth, and nearly dense
     // when coarsened.
     let n = 20_000_usize;
-    let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
+    let mut rows = vec![];
+    let mut cols = vec![];
+    let mut values = vec![];
     let mut push = |row: usize, col: usize, value: f64| {
         rows.push(row as u32);
         cols.push(col as u32);

@@ -269,7 +269,9 @@ fn sparse_matrix() -> impl Strategy<Value = (usize, Vec<(u32, u32, f64)>)> {
 }
 
 fn analyze_triplets(n: usize, stored: impl Iterator<Item = (u32, u32, f64)>) -> Analysis {
-    let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
+    let mut row_indices = vec![];
+    let mut col_indices = vec![];
+    let mut values = vec![];
     for (row, col, value) in stored {
         row_indices.push(row);
         col_indices.push(col);
@@ -286,15 +288,18 @@ proptest! {
     fn symmetry_matches_pairwise_comparison((n, stored) in sparse_matrix()) {
         let found = analyze_triplets(n, stored.iter().copied()).symmetry;
         let at = |row: u32, col: u32| {
-            stored.iter().find(|entry| (entry.0, entry.1) == (row, col)).map(|entry| entry.2)
+            stored.iter().find(|&&(i, j, _)| (i, j) == (row, col)).map(|&(.., value)| value)
         };
-        let (mut pattern, mut largest, mut first) = (true, 0.0_f64, None);
+        let mut pattern = true;
+        let mut largest = 0.0_f64;
+        let mut first = None;
         let diagonal = |row: u32| at(row, row).unwrap_or(0.0).abs().sqrt();
         let mut is_rounding = true;
         for row in 0..n as u32 {
             for col in 0..n as u32 {
                 pattern &= at(row, col).is_some() == at(col, row).is_some();
-                let (value, mirrored) = (at(row, col).unwrap_or(0.0), at(col, row).unwrap_or(0.0));
+                let value = at(row, col).unwrap_or(0.0);
+                let mirrored = at(col, row).unwrap_or(0.0);
                 if value != mirrored {
                     let scale = value.abs().max(mirrored.abs());
                     let difference = (value / scale - mirrored / scale).abs();
@@ -309,7 +314,9 @@ proptest! {
         prop_assert_eq!(found.holds_up_to_rounding(), is_rounding);
         let reported = found.max_relative_difference;
         prop_assert!(reported == largest || (is_rounding && reported < largest), "expected {largest:e}, found {reported:e}");
-        let reported_first = found.first_asymmetry.map(|it| (it.row, it.col, it.value, it.mirrored));
+        let reported_first = found
+            .first_asymmetry
+            .map(|entry| (entry.row, entry.col, entry.value, entry.mirrored));
         prop_assert_eq!(reported_first, first);
     }
 

@@ -15,7 +15,7 @@ use super::support::{current_system, has_work, step_with, take_work};
 
 fn triplets(a: &Dense) -> Matrix {
     let entries = (0..a.len()).flat_map(|i| (0..a.len()).map(move |j| (i, j, a[i][j])));
-    Matrix::from_triplets(a.len(), entries.filter(|entry| entry.2 != 0.0))
+    Matrix::from_triplets(a.len(), entries.filter(|&(.., value)| value != 0.0))
 }
 
 fn poisson(side: usize, method: MethodName) -> Solver {
@@ -25,8 +25,9 @@ fn poisson(side: usize, method: MethodName) -> Solver {
 
 /// Checks `x` and every kind of bound against Gaussian elimination.
 fn assert_within_bound(solver: &mut Solver, a: &Dense, b: &[f64]) {
-    let (expected, x, bound) =
-        (dense_solution(a, b).unwrap(), solver.iterate(), solver.error_bound());
+    let expected = dense_solution(a, b).unwrap();
+    let x = solver.iterate();
+    let bound = solver.error_bound();
     for (i, expected) in expected.iter().enumerate() {
         let (value, entry_bound) = solver.entry(i).unwrap();
         let error = (x[i] - expected).abs() - 1e-13 * expected.abs().max(1.0);
@@ -162,7 +163,8 @@ fn failed_method_gives_hint() {
 #[test]
 fn stepping_across_threads_is_bit_identical_to_settle() {
     for method in [MethodName::Hybrid, MethodName::Cg] {
-        let (mut unsliced, mut sliced) = (poisson(120, method), poisson(120, method));
+        let mut unsliced = poisson(120, method);
+        let mut sliced = poisson(120, method);
         let mut calls = 0;
         for row in [7, 5_000, 9] {
             unsliced.settle().unwrap();
@@ -198,7 +200,8 @@ impl Timer for CancellingTimer {
 #[test]
 fn solve_resumes_after_cancellation_at_any_point() {
     for laps in 0..24 {
-        let (mut solver, token) = (poisson(110, MethodName::Hybrid), CancelToken::new());
+        let mut solver = poisson(110, MethodName::Hybrid);
+        let token = CancelToken::new();
         solver.set_cancel_token(token.clone());
         let mut timer = CancellingTimer { token: token.clone(), laps_left: laps };
         for row in 0..24 {
@@ -223,7 +226,8 @@ fn solve_resumes_after_cancellation_at_any_point() {
 
 #[test]
 fn cancelled_solver_does_no_work() {
-    let (mut solver, token) = (poisson(30, MethodName::Cg), CancelToken::new());
+    let mut solver = poisson(30, MethodName::Cg);
+    let token = CancelToken::new();
     solver.set_cancel_token(token.clone());
     token.cancel();
     assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::Cancelled);
@@ -233,7 +237,8 @@ fn cancelled_solver_does_no_work() {
 
 #[test]
 fn cancelled_solver_accepts_reads_updates_and_new_token() {
-    let (mut solver, token) = (poisson(17, MethodName::Cg), CancelToken::new());
+    let mut solver = poisson(17, MethodName::Cg);
+    let token = CancelToken::new();
     solver.set_cancel_token(token.clone());
     solver.settle().unwrap();
     token.cancel();
@@ -263,7 +268,8 @@ fn bound_holds_for_indefinite_matrix_with_tiny_diagonal() {
         let off_diagonal =
             [(0, 1, -2.0), (0, 3, -2.0), (1, 2, -3.0), (2, 3, 0.3), (3, 4, -0.3), (4, 5, -1.0)];
         for (i, j, value) in diagonal.into_iter().chain(off_diagonal) {
-            (large[i][j], large[j][i]) = (value, value);
+            large[i][j] = value;
+            large[j][i] = value;
         }
         for (a, b) in [(small, vec![-7e7, -7e-13]), (large, vec![0.0, 3e11, 0.0, 0.0, 0.0, 0.0])] {
             let solution = solve(triplets(&a), b.clone(), Options::default()).unwrap();
@@ -328,16 +334,20 @@ proptest! {
     /// Updates arrive at any stage, even before the first solution.
     #[test]
     fn bound_holds_throughout_random_updates(seed: u64, is_large: bool) {
-        let (mut rng, n) = (TestRng::seeded(seed), if is_large { 210 } else { 12 });
+        let mut rng = TestRng::seeded(seed);
+        let n = if is_large { 210 } else { 12 };
         let system = gallery::diagonally_dominant(n, 5 * n, seed).unwrap();
-        let (mut a, mut b) = (to_dense(&system), system.b().to_vec());
+        let mut a = to_dense(&system);
+        let mut b = system.b().to_vec();
         let mut solver = Solver::new(system.matrix(), b.clone(), Options::default()).unwrap();
         for version in 1..=5 {
             for _ in 0..rng.below(4) {
                 solver.step(0).unwrap();
             }
             assert_within_bound(&mut solver, &a, &b);
-            let (row, col, value) = (rng.below(n), rng.below(n), rng.number());
+            let row = rng.below(n);
+            let col = rng.below(n);
+            let value = rng.number();
             let diagonal = 2.0 * a[row][row].signum();
             b[row] += value;
             a[row][row] += diagonal;
@@ -372,7 +382,8 @@ fn small_update_next_to_a_large_row_is_resolved_without_a_correction_solve() {
         solver.apply(Update::new().set_b(row, b[row])).unwrap();
         solver.settle().unwrap();
         assert!(take_work(&mut solver).strategy.is_some(), "row {row}");
-        let (x, mut residual) = (solver.iterate(), b.clone());
+        let x = solver.iterate();
+        let mut residual = b.clone();
         entries.iter().for_each(|&(row, col, a)| residual[row] -= a * x[col]);
         assert!(residual.iter().all(|r| r.abs() <= 1e-11), "row {row}");
     }

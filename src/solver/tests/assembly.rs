@@ -12,15 +12,31 @@ struct Entries {
     entries: Vec<(u32, u32, f64)>,
 }
 
-impl Entries {
-    fn arrays(&self, triplets: &[(u32, u32, f64)]) -> (Vec<u32>, Vec<u32>, Vec<f64>) {
-        (
-            triplets.iter().map(|entry| entry.0).collect(),
-            triplets.iter().map(|entry| entry.1).collect(),
-            triplets.iter().map(|entry| entry.2).collect(),
-        )
-    }
+/// The three arrays of the coordinate format.
+struct Coordinates {
+    row_indices: Vec<u32>,
+    col_indices: Vec<u32>,
+    values: Vec<f64>,
+}
 
+impl Coordinates {
+    fn new(triplets: &[(u32, u32, f64)]) -> Self {
+        Self {
+            row_indices: triplets.iter().map(|&(row, ..)| row).collect(),
+            col_indices: triplets.iter().map(|&(_, col, _)| col).collect(),
+            values: triplets.iter().map(|&(.., value)| value).collect(),
+        }
+    }
+}
+
+/// The three arrays of the CSR or CSC format.
+struct Compressed {
+    pointers: Vec<u32>,
+    indices: Vec<u32>,
+    values: Vec<f64>,
+}
+
+impl Entries {
     fn pointers(&self, lines: impl Iterator<Item = u32>) -> Vec<u32> {
         let mut pointers = vec![0; self.n + 1];
         lines.for_each(|line| pointers[line as usize + 1] += 1);
@@ -29,16 +45,16 @@ impl Entries {
     }
 
     fn to_csr(&self) -> MatrixArrays {
-        let (rows, col_indices, values) = self.arrays(&self.entries);
-        let row_pointers = self.pointers(rows.into_iter());
+        let Coordinates { row_indices, col_indices, values } = Coordinates::new(&self.entries);
+        let row_pointers = self.pointers(row_indices.into_iter());
         MatrixArrays::CompressedRows { row_pointers, col_indices, values }
     }
 
     fn to_csc(&self) -> MatrixArrays {
         let mut sorted = self.entries.clone();
-        sorted.sort_by_key(|entry| (entry.1, entry.0));
-        let (row_indices, cols, values) = self.arrays(&sorted);
-        let col_pointers = self.pointers(cols.into_iter());
+        sorted.sort_by_key(|&(row, col, _)| (col, row));
+        let Coordinates { row_indices, col_indices, values } = Coordinates::new(&sorted);
+        let col_pointers = self.pointers(col_indices.into_iter());
         MatrixArrays::CompressedColumns { col_pointers, row_indices, values }
     }
 
@@ -56,7 +72,7 @@ impl Entries {
         for index in 0..count {
             triplets.swap(index, (index * 7 + seed) % count);
         }
-        let (row_indices, col_indices, values) = self.arrays(&triplets);
+        let Coordinates { row_indices, col_indices, values } = Coordinates::new(&triplets);
         MatrixArrays::Coordinates { row_indices, col_indices, values }
     }
 
@@ -64,7 +80,9 @@ impl Entries {
     /// given by `halved`, is split into two exact halves.
     fn unsorted(&self, arrays: MatrixArrays, seed: usize, halved: usize) -> MatrixArrays {
         let mix = |pointers: Vec<u32>, indices: Vec<u32>, values: Vec<f64>| {
-            let (mut new_pointers, mut new_indices, mut new_values) = (vec![0], vec![], vec![]);
+            let mut new_pointers = vec![0];
+            let mut new_indices = vec![];
+            let mut new_values = vec![];
             for pair in pointers.windows(2) {
                 let mut line = vec![];
                 for index in pair[0] as usize..pair[1] as usize {
@@ -77,19 +95,21 @@ impl Entries {
                 for index in 0..count {
                     line.swap(index, (index * 5 + seed) % count);
                 }
-                new_indices.extend(line.iter().map(|entry| entry.0));
-                new_values.extend(line.iter().map(|entry| entry.1));
+                new_indices.extend(line.iter().map(|&(index, _)| index));
+                new_values.extend(line.iter().map(|&(_, value)| value));
                 new_pointers.push(new_indices.len() as u32);
             }
-            (new_pointers, new_indices, new_values)
+            Compressed { pointers: new_pointers, indices: new_indices, values: new_values }
         };
         match arrays {
             MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
-                let (row_pointers, col_indices, values) = mix(row_pointers, col_indices, values);
+                let Compressed { pointers: row_pointers, indices: col_indices, values } =
+                    mix(row_pointers, col_indices, values);
                 MatrixArrays::CompressedRows { row_pointers, col_indices, values }
             }
             MatrixArrays::CompressedColumns { col_pointers, row_indices, values } => {
-                let (col_pointers, row_indices, values) = mix(col_pointers, row_indices, values);
+                let Compressed { pointers: col_pointers, indices: row_indices, values } =
+                    mix(col_pointers, row_indices, values);
                 MatrixArrays::CompressedColumns { col_pointers, row_indices, values }
             }
             other => other,
@@ -152,7 +172,7 @@ proptest! {
         let MatrixArrays::CompressedRows { mut row_pointers, mut col_indices, mut values } = matrix.to_csr() else {
             unreachable!("`to_csr` returns compressed rows")
         };
-        let expected = match kind {
+        let expected @ (expected_field, _) = match kind {
             0 => { values[index] = f64::NAN; (M::Values, Some(index)) }
             1 => { values[index] = f64::NEG_INFINITY; (M::Values, Some(index)) }
             2 => { col_indices[index] = n as u32; (M::ColIndices, Some(index)) }
@@ -161,6 +181,6 @@ proptest! {
         };
         let errors = assembly_errors(n, MatrixArrays::CompressedRows { row_pointers, col_indices, values });
         prop_assert!(errors.iter().any(|error| (error.field, error.index) == expected), "{errors:?}");
-        prop_assert!(errors.iter().all(|error| error.field == expected.0), "{errors:?}");
+        prop_assert!(errors.iter().all(|error| error.field == expected_field), "{errors:?}");
     }
 }

@@ -63,7 +63,8 @@ fn large_arrow_matrix_fits_default_memory_limit() {
 /// and column make the system nonsingular.
 #[test]
 fn solves_singular_block_with_dense_border() {
-    let (side, n) = (40, 1_601);
+    let side = 40;
+    let n = 1_601;
     let mut triplets = Triplets::default();
     let mut add_edge = |i: usize, j: usize, weight: f64| {
         triplets.push(i, i, weight);
@@ -91,7 +92,7 @@ fn solves_singular_block_with_dense_border() {
 /// Returns a strictly dominant, tree-structured system with `rows` dense rows and `cols` dense
 /// columns, and its solution. The rows are permuted. All values are small dyadic fractions, so
 /// products and sums are exact.
-fn bordered(n: usize, (rows, cols): (usize, usize), samples: &[u32]) -> (LinearSystem, Vec<f64>) {
+fn bordered(n: usize, rows: usize, cols: usize, samples: &[u32]) -> (LinearSystem, Vec<f64>) {
     let sample = |i: usize, salt: usize| samples[(i * 31 + salt * 17) % samples.len()] as usize;
     let small = |i: usize, salt: usize| (sample(i, salt) % 17) as f64 - 8.0;
     // A stride that is coprime to n visits every row once.
@@ -134,10 +135,10 @@ proptest! {
     #[test]
     fn few_dense_borders_cost_little_memory_and_no_accuracy(
         n in 1_000..1_500_usize,
-        borders in (0..6_usize, 0..6_usize),
+        (rows, cols) in (0..6_usize, 0..6_usize),
         samples in proptest::collection::vec(0..1_000_000_u32, 64..128),
     ) {
-        let (system, x) = bordered(n, borders, &samples);
+        let (system, x) = bordered(n, rows, cols, &samples);
         let max_memory_bytes = 48 * 9 * system.nonzeros() as u64;
         prop_assert!(max_memory_bytes < 24 * (n * n) as u64);
         let method = MethodName::Direct;

@@ -22,7 +22,9 @@ fn assert_exactly_within(system: &LinearSystem, x: &[f64], bound: ErrorBound, co
 }
 
 fn assert_proven_bound_holds(solver: &mut Solver, context: &str) {
-    let (system, x, bound) = (current_system(solver), solver.iterate(), solver.error_bound());
+    let system = current_system(solver);
+    let x = solver.iterate();
+    let bound = solver.error_bound();
     assert_eq!(bound.kind, BoundKind::Proven, "{context}");
     assert!(bound.absolute < 1e-4 * max_abs(&x), "{context}: {bound}");
     if system.order() <= 32 {
@@ -35,7 +37,8 @@ fn assert_proven_bound_holds(solver: &mut Solver, context: &str) {
 #[test]
 fn column_dominance_proves_a_bound_from_the_first_solve() {
     for scale in [5, 9] {
-        let (n, mut rng) = (1 << scale, TestRng::seeded(1));
+        let n = 1 << scale;
+        let mut rng = TestRng::seeded(1);
         let system = gallery::page_rank(scale, 8 * n, 1).unwrap();
         let is_dominant = |row: &Vec<f64>| row.iter().map(|a| a.abs()).sum::<f64>() < 2.0;
         assert!(!to_dense(&system).iter().all(is_dominant), "the rows must not be dominant");
@@ -49,8 +52,10 @@ fn column_dominance_proves_a_bound_from_the_first_solve() {
             // Replace the links of one page.
             let page = rng.below(n);
             let others = (0..n).filter(|row| *row != page);
-            let mut update =
-                others.fold(&mut Update::new(), |it, row| it.set_entry(row, page, 0.0)).clone();
+            let mut update = Update::new();
+            for row in others {
+                update.set_entry(row, page, 0.0);
+            }
             for _ in 0..4 {
                 update.add_entry((page + 1 + rng.below(n - 1)) % n, page, -0.85 / 4.0);
             }
@@ -61,7 +66,8 @@ fn column_dominance_proves_a_bound_from_the_first_solve() {
 
 #[test]
 fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
-    let (system, options) = (gallery::poisson_3d(20, 1).unwrap(), options_for(MethodName::Direct));
+    let system = gallery::poisson_3d(20, 1).unwrap();
+    let options = options_for(MethodName::Direct);
     let factor = Factorization::new(system.matrix()).unwrap();
     let mut solver = unsolved(&system, options);
     let mut reports = run(&mut solver);
@@ -82,7 +88,8 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
             solver.driver.last_factor().unwrap()
         ));
     }
-    let (growth, factor_bytes) = (solver.memory_bytes() - before, factor.memory_bytes());
+    let growth = solver.memory_bytes() - before;
+    let factor_bytes = factor.memory_bytes();
     assert!(growth < factor_bytes, "{growth} more bytes; a factor takes {factor_bytes}");
     assert_eq!(count_factorizations(&reports), 1, "{:?}", Vec::from_iter(setups(&reports)));
 }
@@ -91,14 +98,17 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
 fn factor_notices_that_symmetry_was_lost_after_the_ordering() {
     // A sparse factor, and one with dense blocks.
     for system in [gallery::poisson_2d(12, 1).unwrap(), gallery::poisson_3d(14, 1).unwrap()] {
-        let (max_memory_bytes, max_flops, cancel) = (u64::MAX, f64::INFINITY, CancelToken::new());
+        let max_memory_bytes = u64::MAX;
+        let max_flops = f64::INFINITY;
+        let cancel = CancelToken::new();
         let options = FactorOptions {
             max_memory_bytes,
             max_flops,
             expects_updates: false,
             ..Default::default()
         };
-        let (mut factor, rows) = (Factor::new(options), system.rows());
+        let mut factor = Factor::new(options);
+        let rows = system.rows();
         factor.prepare(rows, &cancel).unwrap();
         // Small enough to pass the test solve of a symmetric factor.
         let mut values = rows.values().to_vec();
@@ -115,13 +125,16 @@ fn factor_notices_that_symmetry_was_lost_after_the_ordering() {
 
 #[test]
 fn cheap_lu_is_not_rejected_for_the_fill_of_the_symmetrized_pattern() {
-    let (n, mut rng) = (3_000, TestRng::seeded(1));
+    let n = 3_000;
+    let mut rng = TestRng::seeded(1);
     let mut order = Vec::from_iter(0..n);
     (0..n).for_each(|row| order.swap(row, rng.below(row + 1)));
     // The shuffled rows of a tridiagonal matrix.
     let mut a = vec![vec![0.0; n]; n];
     for (row, col) in a.iter_mut().zip(order) {
-        (row[col], row[col.abs_diff(1)], row[(col + 1) % n]) = (4.0, -1.0, -1.0);
+        row[col] = 4.0;
+        row[col.abs_diff(1)] = -1.0;
+        row[(col + 1) % n] = -1.0;
     }
     let system = system_from_dense(&a, vec![1.0; n]);
     let options = FactorOptions { max_memory_bytes: 1 << 30, max_flops: 1e7, ..Default::default() };
@@ -162,7 +175,8 @@ fn stored_zero_that_becomes_nonzero_joins_its_components() {
 
 #[test]
 fn small_link_changes_in_a_large_graph_are_solved_by_sweeps() {
-    let (n, mut rng) = (1 << 14, TestRng::seeded(2));
+    let n = 1 << 14;
+    let mut rng = TestRng::seeded(2);
     let system = gallery::page_rank(14, 16 * n, 1).unwrap();
     let mut solver = live_solver(&system, Options::default());
     for step in 0..8 {
@@ -178,7 +192,8 @@ fn small_link_changes_in_a_large_graph_are_solved_by_sweeps() {
 
 #[test]
 fn block_solve_iterates_where_the_factor_would_be_large() {
-    let (n, mut rng) = (10_000, TestRng::seeded(2));
+    let n = 10_000;
+    let mut rng = TestRng::seeded(2);
     let mut entries = Vec::from_iter((0..n).map(|page| (page, page, 1.0)));
     entries.extend((0..8 * n).map(|link| (rng.below(n), link / 8, -0.85 / 8.0)));
     let expected = Vec::from_iter((0..5 * n).map(|_| rng.number()));
@@ -194,8 +209,8 @@ fn block_solve_iterates_where_the_factor_would_be_large() {
     for (column, (x, b)) in block.x.chunks(n).zip(b.chunks(n)).enumerate() {
         let system = LinearSystem::new(solver.matrix(), b.to_vec()).unwrap();
         assert!(residual_norm(&system, x) <= 1e-8 * residual_norm(&system, &vec![0.0; n]));
-        let (error, bound) =
-            (max_difference(x, &expected[column * n..]), block.error_bounds[column]);
+        let error = max_difference(x, &expected[column * n..]);
+        let bound = block.error_bounds[column];
         // The second term allows for the rounding of `b`.
         assert!(error < 1e-6 && error <= bound.absolute + 1e-13, "{error:e}, {bound}");
     }
@@ -208,18 +223,21 @@ fn local_updates_of_any_size_do_local_work() {
 }
 
 fn assert_updates_stay_local(system: &LinearSystem) {
-    let (n, mut rng) = (system.order(), TestRng::seeded(3));
+    let n = system.order();
+    let mut rng = TestRng::seeded(3);
     let mut solver = unsolved(system, Options::default());
     solver.settle().unwrap();
     for step in 0..=2_000 {
-        let (row, size) = (rng.below(n), 10f64.powf(3.0 * rng.number() - 3.0));
+        let row = rng.below(n);
+        let size = 10f64.powf(3.0 * rng.number() - 3.0);
         let update = match rng.below(2) {
             0 => Update::new().add_b(row, size.copysign(rng.number())).clone(),
             _ => Update::new().add_entry(row, row, size).clone(),
         };
         solver.apply(&update).unwrap();
         settle(&mut solver).unwrap();
-        assert_eq!(solver.entry(row).unwrap().1.kind, BoundKind::Proven, "step {step}");
+        let (_, bound) = solver.entry(row).unwrap();
+        assert_eq!(bound.kind, BoundKind::Proven, "step {step}");
         let touched = take_work(&mut solver).touched_entries;
         assert!(
             step == 0 || touched < n as u64 / 10,
@@ -228,14 +246,16 @@ fn assert_updates_stay_local(system: &LinearSystem) {
     }
     let options = Options { tolerance: 1e-13, ..Options::default() };
     let fresh = crate::solve(solver.matrix(), solver.b(), options).unwrap();
-    let (error, bound) = (max_difference(&solver.iterate(), &fresh.x), solver.error_bound());
+    let error = max_difference(&solver.iterate(), &fresh.x);
+    let bound = solver.error_bound();
     assert!(error <= bound.absolute + fresh.error_bound().absolute, "{error:e} > {bound}");
     assert!(error <= 1e-6 * max_abs(&fresh.x), "{error:e}");
 }
 
 #[test]
 fn pushes_use_most_of_the_tolerance_and_stay_local_after_covering_the_system() {
-    let (system, mut rng) = (gallery::heat_step(100, 0.05, 1).unwrap(), TestRng::seeded(3));
+    let system = gallery::heat_step(100, 0.05, 1).unwrap();
+    let mut rng = TestRng::seeded(3);
     let mut solver = unsolved(&system, Options::default());
     solver.settle().unwrap();
     for step in 0..=10_000 {
@@ -258,7 +278,8 @@ fn estimate_covers_the_displacement_of_a_weakly_coupled_group() {
     for exponent in 2..=12 {
         let mut a = to_dense(&grid);
         for (&value, (row, col)) in grid.matrix() {
-            let (row, col) = (row as usize, col as usize);
+            let row = row as usize;
+            let col = col as usize;
             if is_inside(row) != is_inside(col) {
                 a[row][col] = value * 0.1_f64.powi(exponent);
                 a[row][row] += value - a[row][col];
@@ -268,7 +289,8 @@ fn estimate_covers_the_displacement_of_a_weakly_coupled_group() {
         let exact = dense_solution(&a, &b).unwrap();
         let mut solver = cold_solver(&system_from_dense(&a, b), options_for(MethodName::Cg));
         finish(&mut solver);
-        let (error, bound) = (max_difference(&solver.iterate(), &exact), solver.error_bound());
+        let error = max_difference(&solver.iterate(), &exact);
+        let bound = solver.error_bound();
         // The oracle loses as many digits as the coupling is weak.
         let noise = f64::EPSILON * 10_f64.powi(exponent + 1);
         assert!(error <= bound.absolute + noise, "1e-{exponent}: {error:e} > {bound}");
@@ -300,7 +322,8 @@ fn numerically_singular_matrix_gets_no_false_bound() {
         }
     };
     for (name, a) in numerically_singular_matrices() {
-        let (n, b) = (a.len(), Vec::from_iter(a.iter().map(|row| row.iter().sum::<f64>())));
+        let n = a.len();
+        let b = Vec::from_iter(a.iter().map(|row| row.iter().sum::<f64>()));
         let system = system_from_dense(&a, b.clone());
         let mut shifted = a.clone();
         (0..n).for_each(|row| shifted[row][row] += 30.0);
@@ -311,11 +334,14 @@ fn numerically_singular_matrix_gets_no_false_bound() {
             );
             let mut solver =
                 live_solver(&system_from_dense(&shifted, b.clone()), options_for(method));
-            let restore =
-                |update: &mut Update, row: usize| _ = update.set_entry(row, row, a[row][row]);
+            let restore = |update: &mut Update, row: usize| {
+                update.set_entry(row, row, a[row][row]);
+            };
             solver.apply(&update_for(0..n, restore)).unwrap();
             check(&mut solver, format!("{name}, {method}, new A"));
-            let add_column = |update: &mut Update, row: usize| _ = update.add_b(row, a[row][1]);
+            let add_column = |update: &mut Update, row: usize| {
+                update.add_b(row, a[row][1]);
+            };
             solver.apply(&update_for(0..n, add_column)).unwrap();
             check(&mut solver, format!("{name}, {method}, new b"));
         }
@@ -325,7 +351,8 @@ fn numerically_singular_matrix_gets_no_false_bound() {
 /// Returns an Euler-Bernoulli steel beam without supports, under its own weight. Each node has a
 /// deflection and a rotation.
 fn free_beam(elements: usize) -> LinearSystem {
-    let (n, h) = (2 * elements + 2, 7.3 / elements as f64);
+    let n = 2 * elements + 2;
+    let h = 7.3 / elements as f64;
     let stiffness = [
         [12.0, 6.0 * h, -12.0, 6.0 * h],
         [6.0 * h, 4.0 * h * h, -6.0 * h, 2.0 * h * h],
@@ -333,7 +360,8 @@ fn free_beam(elements: usize) -> LinearSystem {
         [6.0 * h, 2.0 * h * h, -6.0 * h, 4.0 * h * h],
     ];
     let load = [0.5, h / 12.0, 0.5, -h / 12.0];
-    let (mut a, mut b) = (vec![vec![0.0; n]; n], vec![0.0; n]);
+    let mut a = vec![vec![0.0; n]; n];
+    let mut b = vec![0.0; n];
     for (first, i) in (0..elements).flat_map(|element| (0..4).map(move |i| (2 * element, i))) {
         b[first + i] -= 9.81 * 78.5 * h * load[i];
         (0..4)
@@ -351,7 +379,7 @@ fn free_truss(nodes: usize) -> LinearSystem {
     for (p, q) in (0..nodes).flat_map(|p| (p + 1..nodes.min(p + 3)).map(move |q| (p, q))) {
         let [dx, dy] = [0, 1].map(|axis| places[q][axis] - places[p][axis]);
         let terms = [(2 * p, -dx), (2 * p + 1, -dy), (2 * q, dx), (2 * q + 1, dy)];
-        for ((i, u), (j, v)) in terms.iter().flat_map(|it| terms.map(|other| (*it, other))) {
+        for ((i, u), (j, v)) in terms.iter().flat_map(|term| terms.map(|other| (*term, other))) {
             a[i][j] += 2.1e11 * 3.1e-4 / dx.hypot(dy).powi(3) * (u * v);
         }
     }
@@ -361,7 +389,9 @@ fn free_truss(nodes: usize) -> LinearSystem {
 /// Returns a steel beam in plane stress without supports, under its own weight. The mesh has
 /// `length` × `height` nodes and linear triangles.
 fn free_solid_beam(length: usize, height: usize) -> LinearSystem {
-    let (dx, dy, poisson_ratio) = (0.23, 0.11, 0.3);
+    let dx = 0.23;
+    let dy = 0.11;
+    let poisson_ratio = 0.3;
     let modulus = 2.1e11 / (1.0 - poisson_ratio * poisson_ratio);
     let gradients = [[-1.0 / dx, -1.0 / dy], [1.0 / dx, 0.0], [0.0, 1.0 / dy]];
     let mut entries = vec![];
@@ -369,7 +399,10 @@ fn free_solid_beam(length: usize, height: usize) -> LinearSystem {
         let far = cell + height + 1;
         for nodes in [[cell, cell + height, cell + 1], [far, far - height, far - 1]] {
             for (p, q) in (0..6).flat_map(|p| (0..6).map(move |q| (p, q))) {
-                let (g, h, i, j) = (gradients[p / 2], gradients[q / 2], p % 2, q % 2);
+                let g = gradients[p / 2];
+                let h = gradients[q / 2];
+                let i = p % 2;
+                let j = q % 2;
                 let normal = g[i] * (modulus * if i == j { 1.0 } else { poisson_ratio }) * h[j];
                 let shear = g[1 - i] * (modulus * (1.0 - poisson_ratio) / 2.0) * h[1 - j];
                 // As in a finite element code, rounding leaves `A` slightly asymmetric.
@@ -406,7 +439,8 @@ fn ordinary_newton_step_gets_no_accuracy_warning() {
         // The reaction term of the Bratu problem, and the derivative of a nonlinear coefficient.
         let u = |row: usize| (0.37 * row as f64).sin();
         let jacobian = laplacian.matrix().iter().map(|(a, (row, col))| {
-            let (row, col) = (row as usize, col as usize);
+            let row = row as usize;
+            let col = col as usize;
             let term =
                 if row == col { -0.005 * u(row).exp() } else { asymmetry * (u(row) - u(col)) };
             (row, col, a + term)
@@ -450,8 +484,10 @@ fn relaxation_and_refinement_count_as_iterations() {
 fn live_system_accepts_a_huge_penalty() {
     let system = gallery::poisson_2d(16, 1).unwrap();
     // The penalty pins `x[100]` to 2.5.
-    let (mut a, mut b) = (to_dense(&system), system.b().to_vec());
-    (a[100], b[100]) = ((0..256).map(|col| f64::from(col == 100)).collect(), 2.5);
+    let mut a = to_dense(&system);
+    let mut b = system.b().to_vec();
+    a[100] = (0..256).map(|col| f64::from(col == 100)).collect();
+    b[100] = 2.5;
     let mut updated = live_solver(&system, Options::default());
     updated.apply(Update::new().add_entry(100, 100, 1e40).set_b(100, 2.5e40)).unwrap();
     let created = Solver::new(updated.matrix(), updated.b(), Options::default()).unwrap();

@@ -30,15 +30,32 @@ enum Kind {
 
 const KINDS: [Kind; 4] = [Kind::Symmetric, Kind::Nonsymmetric, Kind::Reducible, Kind::Permuted];
 
-/// The number of nodes, their links and their unknowns: for networks, pairs, fronts and large fronts.
-const SHAPES: [[usize; 3]; 7] =
-    [[1, 1, 1], [9, 2, 1], [70, 1, 1], [50, 1, 2], [120, 5, 1], [50, 3, 3], [100, 12, 5]];
+/// The number of nodes of a matrix, and the number of links and of unknowns of each node.
+#[derive(Debug, Clone, Copy)]
+struct Shape {
+    nodes: usize,
+    links: usize,
+    size: usize,
+}
+
+/// Shapes for networks, pairs, fronts and large fronts.
+const SHAPES: [Shape; 7] = [
+    Shape { nodes: 1, links: 1, size: 1 },
+    Shape { nodes: 9, links: 2, size: 1 },
+    Shape { nodes: 70, links: 1, size: 1 },
+    Shape { nodes: 50, links: 1, size: 2 },
+    Shape { nodes: 120, links: 5, size: 1 },
+    Shape { nodes: 50, links: 3, size: 3 },
+    Shape { nodes: 100, links: 12, size: 5 },
+];
 
 impl Case {
     /// Returns a random indefinite matrix with dominant rows, up to their order.
-    fn random(rng: &mut TestRng, [nodes, links, size]: [usize; 3], kind: Kind) -> Self {
+    fn random(rng: &mut TestRng, shape: Shape, kind: Kind) -> Self {
+        let Shape { nodes, links, size } = shape;
         // The last node may lack unknowns.
-        let (n, mut entries) = (nodes * size - rng.below(size), BTreeMap::new());
+        let n = nodes * size - rng.below(size);
+        let mut entries = BTreeMap::new();
         for (a, link) in (0..nodes).flat_map(|a| (0..=links).map(move |link| (a, link))) {
             let b = if link == 0 { a } else { rng.below(nodes) };
             let block =
@@ -94,14 +111,15 @@ impl Case {
     fn check(&self, factor: &Factor, rng: &mut TestRng) {
         assert!(factor.is_ready() && !factor.is_pivoted());
         for orientation in [Orientation::Normal, Orientation::Transposed] {
-            let (x, mut b) =
-                (Vec::from_iter((0..self.n).map(|_| rng.integer(9))), vec![0.0; self.n]);
+            let x = Vec::from_iter((0..self.n).map(|_| rng.integer(9)));
+            let mut b = vec![0.0; self.n];
             for (&(i, j), a) in &self.entries {
                 let (i, j) = if orientation == Orientation::Normal { (i, j) } else { (j, i) };
                 b[i] += a * x[j];
             }
-            let spread =
-                |it: &f64| [1.0, -1.0, 2.0, -2.0, 4.0, -4.0, 8.0, -8.0].map(|scale| scale * it);
+            let spread = |value: &f64| {
+                [1.0, -1.0, 2.0, -2.0, 4.0, -4.0, 8.0, -8.0].map(|scale| scale * value)
+            };
             let mut block = Vec::from_iter(b.iter().map(spread));
             factor.solve::<1>(b.as_chunks_mut().0, orientation);
             factor.solve(&mut block, orientation);
@@ -112,22 +130,21 @@ impl Case {
             );
             assert!(b.iter().map(spread).eq(block), "a column depends on its neighbors");
         }
-        let (col, mut b) = (rng.below(self.n), vec![[0.0; 2]; self.n]);
-        let column = self.entries.iter().filter(|it| it.0.1 == col);
+        let col = rng.below(self.n);
+        let mut b = vec![[0.0; 2]; self.n];
+        let column = self.entries.iter().filter(|&(&(_, j), _)| j == col);
         column.clone().for_each(|(&(i, _), &a)| b[i] = [a; 2]);
-        factor.solve_sparse(column.map(|it| it.0.0 as u32), &mut b);
+        factor.solve_sparse(column.map(|(&(i, _), _)| i as u32), &mut b);
         assert!(b.iter().enumerate().all(|(i, x)| (x[1] - f64::from(i == col)).abs() < 1e-12));
     }
 
     /// Adds small amounts to `count` entries, and to their mirror images for a symmetric `kind`.
     fn edit(&mut self, rng: &mut TestRng, count: usize, kind: Kind) -> Vec<EntryChange> {
-        let (positions, mut changes) =
-            (Vec::from_iter(self.entries.keys().copied()), BTreeMap::new());
+        let positions = Vec::from_iter(self.entries.keys().copied());
+        let mut changes = BTreeMap::new();
         for _ in 0..count {
-            let ((i, j), amount) = (
-                positions[rng.below(positions.len())],
-                (rng.eighths() / 4.0).copysign(rng.number()),
-            );
+            let (i, j) = positions[rng.below(positions.len())];
+            let amount = (rng.eighths() / 4.0).copysign(rng.number());
             changes.insert((i, j), amount);
             changes.extend((kind == Kind::Symmetric).then_some(((j, i), amount)));
         }
@@ -165,13 +182,14 @@ fn factorize(a: &CsrMatrix) -> Factor {
     factor
 }
 
-fn check_kernels(seed: u64, shapes: &[[usize; 3]]) {
+fn check_kernels(seed: u64, shapes: &[Shape]) {
     let rng = &mut TestRng::seeded(seed);
     for (shape, kind) in shapes.iter().flat_map(|&shape| KINDS.map(|kind| (shape, kind))) {
         println!("seed {seed}, {shape:?}, {kind:?}");
         let mut case = Case::random(rng, shape, kind);
-        let (mut factor, complex) = (new_factor(), case.real_form());
-        if kind == Kind::Permuted && shape[0] < 10 {
+        let mut factor = new_factor();
+        let complex = case.real_form();
+        if kind == Kind::Permuted && shape.nodes < 10 {
             // Such a matrix may do without a matching, at the expense of a few digits.
             continue;
         }
@@ -179,7 +197,8 @@ fn check_kernels(seed: u64, shapes: &[[usize; 3]]) {
         refactorize(&mut factor, &case.matrix());
         for (count, edit) in [(1, kind), (40, kind), (3, Kind::Nonsymmetric)] {
             case.check(&factor, rng);
-            let (changes, a) = (case.edit(rng, count, edit), case.matrix());
+            let changes = case.edit(rng, count, edit);
+            let a = case.matrix();
             factor.update(&changes, Rows::from_matrix(&a));
             // An entry outside the diagonal blocks takes a refactorization.
             if factor.is_ready() || matches!(kind, Kind::Symmetric | Kind::Nonsymmetric) {
@@ -211,14 +230,20 @@ fn refactorizations_updates_and_downdates_give_the_exact_solution() {
 #[test]
 fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
     for seed in 0..48 {
-        let (rng, kind) = (&mut TestRng::seeded(seed), KINDS[seed as usize % 4]);
-        let mut case = Case::random(rng, if seed < 8 { [32, 40, 1] } else { [12, 2, 1] }, kind);
+        let rng = &mut TestRng::seeded(seed);
+        let kind = KINDS[seed as usize % 4];
+        let shape = if seed < 8 {
+            Shape { nodes: 32, links: 40, size: 1 }
+        } else {
+            Shape { nodes: 12, links: 2, size: 1 }
+        };
+        let mut case = Case::random(rng, shape, kind);
         let n = case.n;
         let scales = Vec::from_iter((0..n).map(|_| rng.integer(20).exp2()));
         match seed / 4 % 2 {
             0 => case.entries.iter_mut().for_each(|(&(i, j), a)| *a *= scales[i] * scales[j]),
             _ => (0..n).for_each(|i| {
-                let sum: f64 = case.entries.range((i, 0)..(i, n)).map(|it| it.1).sum();
+                let sum: f64 = case.entries.range((i, 0)..(i, n)).map(|(_, a)| a).sum();
                 *case.entries.entry((i, i)).or_default() -= sum - 2f64.powi(-16);
             }),
         }
@@ -231,8 +256,8 @@ fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
             *a *= scale;
             solver.apply(Update::new().set_entry(i, j, *a)).unwrap();
             solver.settle().unwrap();
-            let (dense, block) =
-                (case.dense(), solver.solve_block(&b, Orientation::Transposed).unwrap());
+            let dense = case.dense();
+            let block = solver.solve_block(&b, Orientation::Transposed).unwrap();
             let transposed = Vec::from_iter((0..n * n).map(|k| dense[k % n * n + k / n]));
             for (a, x, bound) in [
                 (dense, solver.iterate(), solver.error_bound()),
@@ -251,7 +276,8 @@ fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
 fn pivot_that_becomes_zero_leads_to_a_new_matching() {
     let rng = &mut TestRng::seeded(1);
     for shape in [SHAPES[2], SHAPES[4]] {
-        let (base, mut factor) = (Case::random(rng, shape, Kind::Nonsymmetric), new_factor());
+        let base = Case::random(rng, shape, Kind::Nonsymmetric);
+        let mut factor = new_factor();
         let n = base.n;
         for shift in [0, 1, 2, 0] {
             // On one pattern, the only nonzero of the first three diagonals moves.
@@ -271,7 +297,8 @@ fn cancelled_pivot_is_replaced_and_refined_away() {
     // Both orders of elimination meet the pivot 1 − 1, and every entry is as good a match as another.
     let chain =
         (0..4).flat_map(|i: usize| (i.saturating_sub(1)..4.min(i + 2)).map(move |j| (i, j, 1.0)));
-    let (a, cancel) = (Matrix::from_triplets(4, chain), CancelToken::new());
+    let a = Matrix::from_triplets(4, chain);
+    let cancel = CancelToken::new();
     let lu = Factorization::new(a).unwrap();
     assert!(!lu.factor().unwrap().is_pivoted());
     let x = lu.solve_with_bounds(&[3.0, 6.0, 9.0, 7.0], Orientation::Normal, &cancel).unwrap().x;
@@ -282,12 +309,15 @@ fn cancelled_pivot_is_replaced_and_refined_away() {
 
 #[test]
 fn triangular_matrix_and_dense_row_cause_no_fill() {
-    let (n, rng) = (2_000, &mut TestRng::seeded(1));
+    let n = 2_000;
+    let rng = &mut TestRng::seeded(1);
     let triangular = Vec::from_iter((5..5 * n).map(|k| (k / 5, rng.below(k / 5))));
     let arrow = Vec::from_iter((1..n).flat_map(|i| [(0, i), (i, 0)]));
     for positions in [triangular, arrow] {
-        let entries =
-            positions.into_iter().map(|it| (it, 1.0)).chain((0..n).map(|i| ((i, i), 4096.0)));
+        let entries = positions
+            .into_iter()
+            .map(|position| (position, 1.0))
+            .chain((0..n).map(|i| ((i, i), 4096.0)));
         let case = Case { n, entries: entries.collect() };
         let factor = factorize(&case.matrix());
         assert!(factor.solve_work().unwrap().nonzeros <= 2 * case.entries.len() as u64);
@@ -317,7 +347,9 @@ fn thread_count_changes_no_bit_and_a_cancelled_factorization_resumes() {
     nonsymmetric.data_mut()[1] = -0.5;
     for a in [symmetric, nonsymmetric] {
         let solve = || {
-            let (mut factor, mut x, cancel) = (new_factor(), b.clone(), CancelToken::new());
+            let mut factor = new_factor();
+            let mut x = b.clone();
+            let cancel = CancelToken::new();
             factor.prepare(Rows::from_matrix(&a), &cancel).unwrap();
             cancel.cancel();
             assert_eq!(factor.prepare(Rows::from_matrix(&a), &cancel), Err(FactorError::Cancelled));
@@ -350,11 +382,13 @@ fn dense_log_determinant(n: usize, mut a: Vec<Complex64>) -> Complex64 {
 
 #[test]
 fn determinants_match_dense_elimination() {
-    let (rng, options, cancel) =
-        (&mut TestRng::seeded(3), &Options::default(), &CancelToken::new());
+    let rng = &mut TestRng::seeded(3);
+    let options = &Options::default();
+    let cancel = &CancelToken::new();
     for (shape, kind) in SHAPES[..6].iter().flat_map(|&shape| KINDS.map(|kind| (shape, kind))) {
         let real = Case::random(rng, shape, kind);
-        let (n, imaginary) = (real.n, real.imaginary_part());
+        let n = real.n;
+        let imaginary = real.imaginary_part();
         let check = |sign: Complex64, log_abs: f64, expected: Complex64| {
             assert!((sign * (log_abs - expected).exp() - 1.0).norm() < 1e-10, "{shape:?} {kind:?}");
         };
@@ -388,13 +422,14 @@ fn determinants_match_dense_elimination() {
 #[test]
 fn hundred_thousand_outages_and_restorations_do_not_drift() {
     let (a, b) = power_grid("ieee118").into_parts();
-    let (n, rng) = (b.len() as u32, &mut TestRng::seeded(1));
+    let n = b.len() as u32;
+    let rng = &mut TestRng::seeded(1);
     let get = |i: u32, j: u32| *a.get(i as usize, j as usize).unwrap_or(&0.0);
     // The outage of a line in a triangle leaves no island.
     let is_meshed = |&(i, j): &(u32, u32)| {
         i < j && (0..n).filter(|&k| get(i, k) * get(j, k) != 0.0).count() > 2
     };
-    let lines = Vec::from_iter(a.iter().map(|it| it.1).filter(is_meshed));
+    let lines = Vec::from_iter(a.iter().map(|(_, position)| position).filter(is_meshed));
     let options = Options { method: MethodName::Direct, ..Options::default() };
     let mut solver = Solver::new(&a, b, options).unwrap();
     solver.settle().unwrap();
@@ -404,7 +439,7 @@ fn hundred_thousand_outages_and_restorations_do_not_drift() {
         for change in [get(i, j), 0.0] {
             let edits = [(i, i, change), (j, j, change), (i, j, -change), (j, i, -change)];
             let set = |update: &mut Update, (i, j, change): (u32, u32, f64)| {
-                _ = update.set_entry(i as usize, j as usize, get(i, j) + change)
+                update.set_entry(i as usize, j as usize, get(i, j) + change);
             };
             solver.apply(&update_for(edits, set)).unwrap();
             solver.settle().unwrap();
@@ -415,8 +450,9 @@ fn hundred_thousand_outages_and_restorations_do_not_drift() {
 
 #[test]
 fn scaled_columns_hide_neither_a_singularity_nor_an_unstable_pivot() {
-    let (rng, options, cancel) =
-        (&mut TestRng::seeded(1), &Options::default(), &CancelToken::new());
+    let rng = &mut TestRng::seeded(1);
+    let options = &Options::default();
+    let cancel = &CancelToken::new();
     let factorize = |a: &[f64], scales: &[f64]| {
         let n = scales.len();
         let entries = (0..n * n).map(|k| (k / n, k % n, a[k] * scales[k % n]));
@@ -440,7 +476,9 @@ fn scaled_columns_hide_neither_a_singularity_nor_an_unstable_pivot() {
 
 #[test]
 fn determinant_with_partial_pivoting_does_not_depend_on_the_scaling() {
-    let (rng, n, cancel) = (&mut TestRng::seeded(1), 100, &CancelToken::new());
+    let rng = &mut TestRng::seeded(1);
+    let n = 100;
+    let cancel = &CancelToken::new();
     for _ in 0..20 {
         let band = (0..7 * n)
             .map(|k| ((k / 7, (k / 7 + k % 7) % n), rng.number() * rng.integer(12).exp2()));
@@ -448,9 +486,10 @@ fn determinant_with_partial_pivoting_does_not_depend_on_the_scaling() {
         let scales = Vec::from_iter((0..n).map(|_| rng.integer(12).exp2()));
         let expected = dense_log_determinant(n, case.dense().into_iter().map(Into::into).collect())
             .re
-            + scales.iter().map(|it| it.ln()).sum::<f64>();
+            + scales.iter().map(|scale| scale.ln()).sum::<f64>();
         case.entries.iter_mut().for_each(|(&(_, j), a)| *a *= scales[j]);
-        let (a, mut factor) = (case.matrix(), new_factor());
+        let a = case.matrix();
+        let mut factor = new_factor();
         factor.require_pivoting();
         refactorize(&mut factor, &a);
         let found = factor.determinant(Rows::from_matrix(&a).into(), cancel).unwrap();

@@ -211,7 +211,8 @@ fn jacobi_reports_divergence_without_dominance() {
 #[test]
 fn stationary_methods_reject_indefinite_matrix_unless_dominant() {
     let mut minor = chain(6, 1.0);
-    (minor[2][3], minor[3][2]) = (-4.0, -4.0);
+    minor[2][3] = -4.0;
+    minor[3][2] = -4.0;
     let mut signs = minor.clone();
     signs[0][0] = -3.0;
     let mut dominant = chain(6, 1.0);
@@ -597,8 +598,9 @@ fn singular_matrix_is_factorized_once_without_fallback() {
     let Outcome::Stopped(StopReason::Inconsistent { .. }) = result.outcome else {
         panic!("{:?}", result.outcome)
     };
-    let factors = setups(&result.steps).filter(|it| {
-        !it.starts_with("ordering") && (it.contains("factorization") || it.contains(" entries"))
+    let factors = setups(&result.steps).filter(|setup| {
+        !setup.starts_with("ordering")
+            && (setup.contains("factorization") || setup.contains(" entries"))
     });
     assert_eq!(factors.count(), 1, "{:?}", result.steps);
     assert!(!result.has_switched());
@@ -750,7 +752,8 @@ fn hybrid_factorizes_large_branching_graph() {
     // A resistor network of 600 grids of 10 × 10 nodes around one hub. The contrast in conductance
     // is too high for an incomplete factorization, and a negative resistor makes the matrix
     // indefinite.
-    let (count, side) = (600_usize, 10_usize);
+    let count = 600_usize;
+    let side = 10_usize;
     let n = 1 + count * side * side;
     let index = |grid: usize, i: usize, j: usize| 1 + (grid * side + i) * side + j;
     let mut pairs = vec![];
@@ -843,10 +846,16 @@ fn reference_system(shift: f64, bands: &[(isize, f64)]) -> (Dense, Vec<f64>) {
 /// for M in [A, A + sp.diags([0.9, -0.7], [7, -3], (n, n)) + 0.5 * I, A - 3 * I]:
 ///     x = sla.spsolve(M.tocsc(), b); print(x[[0, 199, 399]], np.linalg.norm(x))
 /// ```
-fn assert_matches_scipy(system: &(Dense, Vec<f64>), methods: &[MethodName], expected: [f64; 4]) {
+fn assert_matches_scipy(
+    dense: &Dense,
+    b: &[f64],
+    methods: &[MethodName],
+    entries: [f64; 3],
+    x_norm: f64,
+) {
     for &method in methods {
         let options = Options { tolerance: 1e-12, ..options_for(method) };
-        let system = system_from_dense(&system.0, system.1.clone());
+        let system = system_from_dense(dense, b.to_vec());
         let result = solve(system, None, options).unwrap();
         assert!(
             matches!(result.outcome, Outcome::Converged { .. }),
@@ -855,7 +864,7 @@ fn assert_matches_scipy(system: &(Dense, Vec<f64>), methods: &[MethodName], expe
         );
         let norm = result.x.iter().map(|x| x * x).sum::<f64>().sqrt();
         let found = [result.x[0], result.x[199], result.x[399], norm];
-        for (found, expected) in found.iter().zip(expected) {
+        for (found, expected) in found.iter().zip(entries.into_iter().chain([x_norm])) {
             assert!(
                 (found - expected).abs() <= 1e-7 * norm,
                 "{method}: expected {expected}, found {found}"
@@ -867,36 +876,42 @@ fn assert_matches_scipy(system: &(Dense, Vec<f64>), methods: &[MethodName], expe
 #[test]
 fn grounded_grid_matches_scipy() {
     let methods = [Cg, Bicgstab, Gmres, Direct, Hybrid];
+    let (dense, b) = reference_system(0.0, &[]);
     assert_matches_scipy(
-        &reference_system(0.0, &[]),
+        &dense,
+        &b,
         &methods,
-        [-15.071247306838693, -6.836625289265339, -10.232655627564643, 184.02199316945735],
+        [-15.071247306838693, -6.836625289265339, -10.232655627564643],
+        184.02199316945735,
     );
 }
 
 #[test]
 fn asymmetric_system_matches_scipy() {
-    let system = reference_system(0.5, &[(7, 0.9), (-3, -0.7)]);
+    let (dense, b) = reference_system(0.5, &[(7, 0.9), (-3, -0.7)]);
     assert_matches_scipy(
-        &system,
+        &dense,
+        &b,
         &[Bicgstab, Gmres, Direct, Hybrid],
-        [-3.4779133900793324, 1.5973319314678855, -0.9587505398870196, 20.559520620672252],
+        [-3.4779133900793324, 1.5973319314678855, -0.9587505398870196],
+        20.559520620672252,
     );
 }
 
 #[test]
 fn indefinite_grid_matches_scipy() {
-    let system = reference_system(-3.0, &[]);
+    let (dense, b) = reference_system(-3.0, &[]);
     assert_matches_scipy(
-        &system,
+        &dense,
+        &b,
         &[Direct, Hybrid],
-        [-0.25384624524059474, -1.4331533528873295, 6.504640653182524, 74.98281495293173],
+        [-0.25384624524059474, -1.4331533528873295, 6.504640653182524],
+        74.98281495293173,
     );
-    let result =
-        solve(system_from_dense(&system.0, system.1.clone()), None, options_for(Direct)).unwrap();
-    let reports_inertia = setups(&result.steps).any(|it| it.contains("100 negative"));
+    let result = solve(system_from_dense(&dense, b.clone()), None, options_for(Direct)).unwrap();
+    let reports_inertia = setups(&result.steps).any(|setup| setup.contains("100 negative"));
     assert!(reports_inertia, "{:?}", result.steps);
-    let error = checked_outcome(&system.0, &system.1, options_for(Cg)).unwrap_err();
+    let error = checked_outcome(&dense, &b, options_for(Cg)).unwrap_err();
     assert!(matches!(error, MethodError::NotPositiveDefinite { .. }), "{error:?}");
 }
 
@@ -937,9 +952,13 @@ fn dominant(mut dense: Dense) -> Dense {
 fn without_second_pivot(dense: Dense) -> Dense {
     let mut dense = dominant(dense);
     let pivot = dense[0][0];
-    (dense[0][1], dense[0][2]) = (pivot, pivot);
-    (dense[1][0], dense[1][1], dense[1][2]) = (pivot, pivot, 0.0);
-    (dense[2][0], dense[2][1]) = (pivot, 0.0);
+    dense[0][1] = pivot;
+    dense[0][2] = pivot;
+    dense[1][0] = pivot;
+    dense[1][1] = pivot;
+    dense[1][2] = 0.0;
+    dense[2][0] = pivot;
+    dense[2][1] = 0.0;
     dense
 }
 
@@ -988,13 +1007,20 @@ fn options() -> impl Strategy<Value = Options> {
     )
 }
 
-/// Generates scale factors for the matrix, the right-hand side and the initial guess. A factor of 0
-/// means a zero right-hand side, or no guess.
-fn scales() -> impl Strategy<Value = [f64; 3]> {
+/// Scale factors for the matrix, the right-hand side and the initial guess. A factor of 0 means a
+/// zero right-hand side, or no guess.
+#[derive(Debug)]
+struct Scales {
+    matrix: f64,
+    b: f64,
+    guess: f64,
+}
+
+fn scales() -> impl Strategy<Value = Scales> {
     let matrix = proptest::sample::select(vec![1.0, 1e-160, 1e160, 1e-290]);
     let b = proptest::sample::select(vec![1.0, 0.0, 1e-160, 1e200]);
     let guess = proptest::sample::select(vec![0.0, 1.0, 1e-300, 1e150, 1e300]);
-    (matrix, b, guess).prop_map(|(matrix, b, guess)| [matrix, b, guess])
+    (matrix, b, guess).prop_map(|(matrix, b, guess)| Scales { matrix, b, guess })
 }
 
 /// Column 5 is empty, so `x[5]` can overflow without affecting the residual.
@@ -1034,7 +1060,7 @@ proptest! {
         (dense, b) in with_b(1..20, |dense| dense),
         make_dominant: bool,
         option_sets in proptest::collection::vec(options(), 4),
-        [matrix_scale, b_scale, guess_scale] in scales(),
+        Scales { matrix: matrix_scale, b: b_scale, guess: guess_scale } in scales(),
     ) {
         let dense = if make_dominant { dominant(dense) } else { dense };
         let dense: Dense =

@@ -40,7 +40,9 @@ pub type Dense = Vec<Vec<f64>>;
 /// Builds a sparse system from the nonzero entries of a dense matrix.
 pub fn system_from_dense(dense: &Dense, b: Vec<f64>) -> LinearSystem {
     let n = dense.len();
-    let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
+    let mut row_indices = vec![];
+    let mut col_indices = vec![];
+    let mut values = vec![];
     for (row, entries) in dense.iter().enumerate() {
         for (col, &value) in entries.iter().enumerate() {
             if value != 0.0 {

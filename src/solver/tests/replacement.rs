@@ -11,7 +11,8 @@ fn matrix(dense: &Dense) -> Matrix {
 
 /// Changes `a` in one of several ways. It stays diagonally dominant by rows, or by columns.
 fn change_matrix(a: &mut Dense, rng: &mut TestRng, is_symmetric: bool) {
-    let (kind, by_rows) = (rng.below(6), rng.below(2) == 0);
+    let kind = rng.below(6);
+    let by_rows = rng.below(2) == 0;
     if kind == 0 {
         let n = a.len() + 1;
         a.resize(n, vec![]);
@@ -41,7 +42,8 @@ fn random_replacements_are_solved_within_their_bounds() {
     for seed in 0..12 {
         let mut rng = TestRng::seeded(seed);
         let system = gallery::heat_step([4, 15][seed as usize % 2], 1.0, seed).unwrap();
-        let (mut a, mut b) = (to_dense(&system), system.b().to_vec());
+        let mut a = to_dense(&system);
+        let mut b = system.b().to_vec();
         let method = [MethodName::Hybrid, MethodName::Direct, MethodName::Gmres][seed as usize % 3];
         let options = Options { method, ..Options::default() };
         let mut solver = Solver::new(matrix(&a), b.clone(), options).unwrap();
@@ -51,7 +53,8 @@ fn random_replacements_are_solved_within_their_bounds() {
             if has_matrix {
                 change_matrix(&mut a, &mut rng, seed >= 6 && version < 15);
             }
-            let (n, scale) = (a.len(), [1e-3, 1.0, 1e3][rng.below(3)]);
+            let n = a.len();
+            let scale = [1e-3, 1.0, 1e3][rng.below(3)];
             b.resize(n, 1.0);
             (0..[0, 1, 3 * n][rng.below(3)]).for_each(|_| b[rng.below(n)] = scale * rng.number());
             assert_eq!(solver.replace(has_matrix.then(|| matrix(&a)), Some(&b)), Ok(version));
@@ -60,7 +63,8 @@ fn random_replacements_are_solved_within_their_bounds() {
                 continue;
             }
             solver.settle().unwrap();
-            let (exact, bound) = (dense_solution(&a, &b).unwrap(), solver.error_bound());
+            let exact = dense_solution(&a, &b).unwrap();
+            let bound = solver.error_bound();
             let size = exact.iter().fold(0.0, |max: f64, x| max.max(x.abs()));
             let allowed =
                 if bound.kind == BoundKind::Proven { bound.absolute } else { 1e-5 * size };
@@ -80,7 +84,8 @@ fn random_replacements_are_solved_within_their_bounds() {
 #[test]
 fn rejected_replacement_changes_nothing() {
     let system = gallery::heat_step(15, 1.0, 1).unwrap();
-    let (dense, n) = (to_dense(&system), system.order());
+    let dense = to_dense(&system);
+    let n = system.order();
     let scaled = |factor: f64| {
         let scale = |row: &Vec<f64>| row.iter().map(|value| value * factor).collect();
         Some(matrix(&dense.iter().map(scale).collect()))
@@ -114,12 +119,19 @@ fn bulk_change_that_ungrounds_a_network_is_diagnosed() {
     assert_eq!(solver.settle().unwrap_err().kind(), ErrorKind::Inconsistent);
 }
 
-/// Runs until `x` is settled. Returns the reports, and the strategy and its work.
-fn settle(solver: &mut Solver) -> (Vec<StepReport>, Option<Strategy>, u64) {
+/// The steps and the work that it took to settle `x`.
+struct Settled {
+    reports: Vec<StepReport>,
+    strategy: Option<Strategy>,
+    touched_entries: u64,
+}
+
+/// Runs until `x` is settled.
+fn settle(solver: &mut Solver) -> Settled {
     let reports = run_until(solver, |solver| solver.is_settled());
     assert!(solver.is_settled());
     let work = take_work(solver);
-    (reports, work.strategy, work.touched_entries)
+    Settled { reports, strategy: work.strategy, touched_entries: work.touched_entries }
 }
 
 #[test]
@@ -139,7 +151,7 @@ fn newton_step_refactorizes_once_with_the_same_symbolic_analysis() {
                 true => solver.apply(&update).unwrap(),
                 false => solver.replace(Some(system.matrix().into()), Some(system.b())).unwrap(),
             };
-            let (reports, strategy, _) = settle(&mut solver);
+            let Settled { reports, strategy, .. } = settle(&mut solver);
             assert_eq!(strategy, Some(Strategy::FactorUpdate), "step {step}");
             if step > 1 {
                 let counts = (setups(&reports).count(), count_factorizations(&reports));
@@ -158,7 +170,7 @@ fn time_steps_of_a_dominant_system_end_up_on_a_factorization() {
     let time_step = |_| {
         let x = solver.iterate();
         solver.replace(None, Some(&x)).unwrap();
-        settle(&mut solver).1
+        settle(&mut solver).strategy
     };
     assert_eq!(Vec::from_iter((0..12).map(time_step)).pop(), Some(Some(Strategy::FactorUpdate)));
 }
@@ -187,9 +199,10 @@ fn local_changes_and_reads_of_a_large_system_make_no_pass_over_it() {
     for step in 0..200 {
         let row = step * 7_919 % solver.order();
         solver.apply(Update::new().add_b(row, [0.005, 0.5][step % 2])).unwrap();
-        let (.., touched) = settle(&mut solver);
+        let touched = settle(&mut solver).touched_entries;
         assert!(step < 4 || touched < 5_000, "step {step}: {touched}");
-        assert_eq!(solver.entry(row).unwrap().1.kind, BoundKind::Proven);
+        let (_, bound) = solver.entry(row).unwrap();
+        assert_eq!(bound.kind, BoundKind::Proven);
     }
 }
 

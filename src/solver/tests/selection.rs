@@ -42,12 +42,15 @@ fn slow_iteration_switches_to_multigrid() {
     let (mesh, b) = gallery::poisson_2d(70, 1).unwrap().into_parts();
     let mut rng = TestRng::seeded(1);
     let edges = mesh.iter().filter(|(_, (i, j))| i < j).flat_map(|(_, (i, j))| {
-        let (i, j, weight) = (i as usize, j as usize, f64::from(1 << rng.below(10)));
+        let i = i as usize;
+        let j = j as usize;
+        let weight = f64::from(1 << rng.below(10));
         [(i, i, weight), (j, j, weight), (i, j, -weight), (j, i, -weight)]
     });
     let a = crate::Matrix::from_triplets(b.len(), edges.chain([(0, 0, 1.0)]));
     let system = LinearSystem::new(a.into_csr().unwrap(), b).unwrap();
-    assert_eq!(first_candidate(&system).1, PreconditionerName::Ssor);
+    let (_, preconditioner) = first_candidate(&system);
+    assert_eq!(preconditioner, PreconditionerName::Ssor);
     // An iteration with SSOR costs a third of one with Jacobi.
     assert_solved_by_multigrid(&system, 120);
 }

@@ -38,7 +38,11 @@ impl Case {
             let weight = 1.0 + ((i ^ j) % 7) as f64;
             [(i, i, weight), (j, j, weight), (i, j, -weight), (j, i, -weight)]
         });
-        Self::new(rng, n, terms.chain((0..).zip(grounds).map(|(k, it)| (k, k, *it))).collect())
+        Self::new(
+            rng,
+            n,
+            terms.chain((0..).zip(grounds).map(|(k, ground)| (k, k, *ground))).collect(),
+        )
     }
 
     fn system(&self) -> LinearSystem {
@@ -50,7 +54,7 @@ impl Case {
 
     /// Changes the system of `solver` from this one to `next`. Returns the number of setups.
     fn change_to(&mut self, next: Self, solver: &mut Solver) -> usize {
-        let removed = self.entries.keys().map(|at| (at, &0.0));
+        let removed = self.entries.keys().map(|position| (position, &0.0));
         let entries = removed.chain(&next.entries);
         let mut update = entries
             .fold(&mut Update::new(), |update, (&(i, j), &a)| update.set_entry(i, j, a))
@@ -58,12 +62,13 @@ impl Case {
         let b = (0..).zip(next.system().b().to_vec());
         solver.apply(&b.fold(&mut update, |update, (i, b)| update.set_b(i, b)).clone()).unwrap();
         *self = next;
-        setups(&run(solver)).filter(|it| it.contains("sorted copy")).count()
+        setups(&run(solver)).filter(|setup| setup.contains("sorted copy")).count()
     }
 
     fn check(&self, solver: &mut Solver, max_error: f64) -> BoundKind {
         solver.settle().unwrap();
-        let (error, bound) = (max_difference(&solver.iterate(), &self.x), solver.error_bound());
+        let error = max_difference(&solver.iterate(), &self.x);
+        let bound = solver.error_bound();
         assert!(error <= bound.absolute.min(max_error), "{error:e}, {bound:?}");
         bound.kind
     }
@@ -95,7 +100,8 @@ fn rings(rng: &mut TestRng, n: usize, parts: usize) -> Vec<[usize; 2]> {
 /// Inserts and removes links and edges. The copy must follow exactly, or iterations would be lost.
 pub(super) fn check_edits(n: usize, steps: usize) {
     let rng = &mut TestRng::seeded(1);
-    let (mut links, mut edges) = (web(rng, n), rings(rng, n, 1));
+    let mut links = web(rng, n);
+    let mut edges = rings(rng, n, 1);
     // A factor does not fit, so every version iterates.
     let options = Options { max_memory_bytes: 1_000 * n as u64, ..Options::default() };
     for expected in [SWEEPS, SSOR] {
@@ -108,7 +114,8 @@ pub(super) fn check_edits(n: usize, steps: usize) {
                 _ => Case::laplacian(rng, n, &edges, &[1.0]),
             }
         };
-        let (mut case, mut setups) = (next(), 0);
+        let mut case = next();
+        let mut setups = 0;
         let mut solver = live_solver(&case.system(), options.clone());
         for _ in 0..steps {
             let before = solver.iterations();
@@ -131,7 +138,8 @@ fn copy_follows_inserted_and_removed_entries_without_a_new_setup() {
 #[test]
 fn proven_bounds_hold_on_web_graphs_with_any_damping_and_row_scale() {
     for (seed, damping) in (0..12).zip([0.5, 0.85, 0.97, 0.999].repeat(3)) {
-        let (rng, n) = (&mut TestRng::seeded(seed), 1_000);
+        let rng = &mut TestRng::seeded(seed);
+        let n = 1_000;
         let mut links = web(rng, n);
         let exponent = [0, 10, 60][seed as usize / 4];
         let scales =
@@ -168,7 +176,8 @@ fn anderson_acceleration_removes_the_slow_mode_of_page_rank() {
 
 #[test]
 fn weak_grounds_of_several_components_cost_no_iterations() {
-    let (rng, n) = (&mut TestRng::seeded(2), 8_000);
+    let rng = &mut TestRng::seeded(2);
+    let n = 8_000;
     let edges = rings(rng, n, 8);
     let case = Case::laplacian(rng, n, &edges, &Vec::from_iter((0..8).map(|k| 2f64.powi(3 - k))));
     let [with, without] = [None, Some(PreconditionerName::Ssor)].map(|preconditioner| {
@@ -183,16 +192,18 @@ fn weak_grounds_of_several_components_cost_no_iterations() {
 
 #[test]
 fn double_precision_takes_over_where_single_precision_cannot_serve() {
-    let (rng, n) = (&mut TestRng::seeded(3), 4_000);
-    let (links, edges) = (web(rng, n), rings(rng, n, 1));
+    let rng = &mut TestRng::seeded(3);
+    let n = 4_000;
+    let links = web(rng, n);
+    let edges = rings(rng, n, 1);
     let mut case = Case::page_rank(rng, &links, 0.85);
     let mut solver =
         cold_solver(&case.system(), Options { tolerance: 1e-14, ..Options::default() });
     case.check(&mut solver, 1e-9);
     assert_ne!(method(&solver), SWEEPS);
 
-    let (mut solver, mut next) =
-        (live_solver(&case.system(), Options::default()), Case::page_rank(rng, &links, 0.85));
+    let mut solver = live_solver(&case.system(), Options::default());
+    let mut next = Case::page_rank(rng, &links, 0.85);
     next.entries.range_mut((10, 0)..(11, 0)).for_each(|(_, a)| *a *= 2f64.powi(140));
     case.change_to(next, &mut solver);
     case.check(&mut solver, 1e-3);
@@ -221,10 +232,13 @@ fn thread_count_changes_no_bit() {
 #[test]
 fn multigrid_solves_a_mesh_with_some_positive_entries_unless_it_is_shifted() {
     // The Laplacian of fourth order.
-    let (side, stencil) = (150_usize, [1.0, -16.0, 30.0, -16.0, 1.0]);
+    let side = 150_usize;
+    let stencil = [1.0, -16.0, 30.0, -16.0, 1.0];
     for (shift, expected) in [(0.0, PreconditionerName::Amg), (-0.5, PreconditionerName::None)] {
         let mut terms = Vec::from_iter((0..side * side).map(|i| (i, i, shift)));
-        for (i, j, k) in (0..5 * side * side).map(|it| (it / 5 / side, it / 5 % side, it % 5)) {
+        for (i, j, k) in
+            (0..5 * side * side).map(|index| (index / 5 / side, index / 5 % side, index % 5))
+        {
             if let Some(l) = (j + k).checked_sub(2).filter(|l| *l < side) {
                 terms.extend([
                     (i * side + j, i * side + l, stencil[k]),
@@ -234,8 +248,8 @@ fn multigrid_solves_a_mesh_with_some_positive_entries_unless_it_is_shifted() {
         }
         let case = Case::new(&mut TestRng::seeded(4), side * side, terms);
         let mut solver = cold_solver(&case.system(), Options::default());
-        assert_eq!(method(&solver).1, expected);
+        assert_eq!(solver.selection().preconditioner, expected);
         case.check(&mut solver, 1e-3);
-        assert!(method(&solver).1 == expected && solver.iterations() < 20);
+        assert!(solver.selection().preconditioner == expected && solver.iterations() < 20);
     }
 }

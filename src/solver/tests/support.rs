@@ -124,7 +124,9 @@ pub fn setups(reports: &[StepReport]) -> impl Iterator<Item = &str> {
 
 /// Counts the numeric factorizations in `reports`.
 pub fn count_factorizations(reports: &[StepReport]) -> usize {
-    setups(reports).filter(|it| it.contains("factorization") && !it.starts_with("ordering")).count()
+    setups(reports)
+        .filter(|setup| setup.contains("factorization") && !setup.starts_with("ordering"))
+        .count()
 }
 
 /// Returns a solver for a single solve, before its first step.

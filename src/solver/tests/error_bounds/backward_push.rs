@@ -57,7 +57,8 @@ impl Fixture {
     ) -> EntryEstimate {
         let &EntryQuery { scaling, entry, accuracy, max_entries, relaxation, deadline, .. } = query;
         let system = System::new(self.system.clone(), x.to_vec());
-        let (source, quotient) = (LiveSource::new(&system), quotient(&self.system, scaling, x));
+        let source = LiveSource::new(&system);
+        let quotient = quotient(&self.system, scaling, x);
         let query = EntryQuery {
             source,
             scaling,
@@ -185,7 +186,9 @@ fn check_coverage(
     failure_probability: f64,
 ) {
     let mut workspace = PushWorkspace::default();
-    let (mut failed, mut squares, mut expected_squares) = (0, 0.0, 0.0);
+    let mut failed = 0;
+    let mut squares = 0.0;
+    let mut expected_squares = 0.0;
     for seed in 0..seeds {
         let estimate = estimate(seed, &mut workspace);
         let error = exact::error(exact, estimate.value).to_f64();

@@ -133,7 +133,8 @@ fn entry_queries_never_cost_much_more_than_full_solve() {
             assert!(error <= result.bound + 1e-9, "kind {kind}, {error:e}: {result:?}");
             tightest = tightest.min(result.bound);
         }
-        let (touched, full_cost) = (solver.touched_entries(), full_solve_cost(&system, tightest));
+        let touched = solver.touched_entries();
+        let full_cost = full_solve_cost(&system, tightest);
         let is_cheap = touched as f64 <= 1.2 * full_cost as f64 + 1_000.0;
         assert!(
             is_cheap,
@@ -169,7 +170,8 @@ fn random_walks_meet_requested_confidence() {
     let system = LinearSystem::new(matrix, b).unwrap();
     let reference =
         solve_entries(&system, &[77], options(AccuracyTarget::Relative(1e-9)))[0].value.unwrap();
-    let (mut failed, mut sampled) = (0, 0);
+    let mut failed = 0;
+    let mut sampled = 0;
     for seed in 0..100 {
         let options = EntryOptions {
             failure_probability: 0.1,
@@ -257,7 +259,9 @@ fn weakly_dominant_grids_are_solved_once() {
 
 /// Returns a star graph. Every row is adjacent to the hub, so a push reaches all rows in two steps.
 fn hub(n: usize) -> LinearSystem {
-    let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
+    let mut rows = vec![];
+    let mut cols = vec![];
+    let mut values = vec![];
     let mut push = |row: usize, col: usize, value: f64| {
         rows.push(row as u32);
         cols.push(col as u32);

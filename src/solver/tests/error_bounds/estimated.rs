@@ -17,7 +17,9 @@ fn random_matrix(rng: &mut ChaCha8Rng, is_symmetric: bool) -> Dense {
     let n = 12 + uniform_index(rng, 40);
     let mut a = vec![vec![0.0; n]; n];
     for k in 0..2 * n {
-        let (i, j, value) = (k / 2, uniform_index(rng, n), uniform_signed(rng));
+        let i = k / 2;
+        let j = uniform_index(rng, n);
+        let value = uniform_signed(rng);
         a[i][j] = value;
         a[j][i] = if is_symmetric { value } else { uniform_signed(rng) };
     }
@@ -41,7 +43,8 @@ fn with_estimate(system: &LinearSystem, method: MethodName) -> Option<Solver> {
 /// estimate.
 fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
     let mut rng = ChaCha8Rng::seed_from_u64(3);
-    let (mut states, mut underestimates) = (0, 0);
+    let mut states = 0;
+    let mut underestimates = 0;
     for _ in 0..systems {
         let mut a = random_matrix(&mut rng, is_symmetric);
         let n = a.len();
@@ -54,11 +57,13 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
             // The update is not settled, so the error stems from the residuals of one to four rows.
             let mut update = Update::default();
             for _ in 0..1 + uniform_index(&mut rng, 4) {
-                let (row, added) = (uniform_index(&mut rng, n), uniform_signed(&mut rng));
+                let row = uniform_index(&mut rng, n);
+                let added = uniform_signed(&mut rng);
                 b[row] += added;
                 update.edit_b(row, Change::Set(b[row]), None);
             }
-            let (row, scale) = (uniform_index(&mut rng, n), 1.0 + 0.01 * uniform_signed(&mut rng));
+            let row = uniform_index(&mut rng, n);
+            let scale = 1.0 + 0.01 * uniform_signed(&mut rng);
             a[row][row] *= scale;
             update.edit_entry(row, row, Change::Set(a[row][row]), None);
             live.apply(&update).unwrap();

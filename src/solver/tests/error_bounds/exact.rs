@@ -15,7 +15,8 @@ impl Dyadic {
     fn from_f64(value: f64) -> Self {
         assert!(value.is_finite(), "{value} is not finite");
         let bits = value.to_bits();
-        let (biased_exponent, fraction) = ((bits >> 52 & 0x7ff) as i64, bits & ((1 << 52) - 1));
+        let biased_exponent = (bits >> 52 & 0x7ff) as i64;
+        let fraction = bits & ((1 << 52) - 1);
         // Subnormal numbers have no implicit leading 1, and share the exponent of the smallest
         // normal number.
         let (mantissa, biased_exponent) = if biased_exponent == 0 {

@@ -64,10 +64,13 @@ fn random_update(rng: &mut ChaCha8Rng, n: usize) -> Update {
     let mut update = Update::default();
     for _ in 0..1 + uniform_index(rng, 3) {
         match uniform_index(rng, 3) {
-            0 => _ = update.edit_b(uniform_index(rng, n), Change::Add(uniform_signed(rng)), None),
+            0 => {
+                update.edit_b(uniform_index(rng, n), Change::Add(uniform_signed(rng)), None);
+            }
             // This often adds a new entry, and sometimes destroys diagonal dominance.
             1 => {
-                let (row, col) = (uniform_index(rng, n), uniform_index(rng, n));
+                let row = uniform_index(rng, n);
+                let col = uniform_index(rng, n);
                 if row != col {
                     update.edit_entry(row, col, Change::Set(0.4 * uniform_signed(rng)), None);
                 }
@@ -84,7 +87,8 @@ fn random_update(rng: &mut ChaCha8Rng, n: usize) -> Update {
 #[test]
 fn entry_bound_holds_with_unsettled_updates() {
     let mut rng = ChaCha8Rng::seed_from_u64(5);
-    let (mut proven, mut pushed) = (0, 0);
+    let mut proven = 0;
+    let mut pushed = 0;
     for _ in 0..150 {
         let system = random_system(&mut rng);
         let n = system.order();
@@ -155,7 +159,7 @@ fn entry_from_factor_is_exact_up_to_rounding() {
             .unwrap()
             .iter()
             .map(|(col, a)| (col, *a))
-            .find(|it| it.0 != 7)
+            .find(|&(col, _)| col != 7)
             .unwrap();
         update.edit_entry(7, col, Change::Set(0.99 * a), None);
         update.edit_entry(col, 7, Change::Set(0.99 * a), None);

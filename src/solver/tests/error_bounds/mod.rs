@@ -26,6 +26,7 @@ fn grids_without_series_capacitors_have_scaling_vector() {
     for name in ["ieee118", "case1354pegase"] {
         let system = power_grid(name);
         let scaling = find(system.rows(), SearchLimits::default()).expect(name);
-        assert!(scaling.w_min().1 > 0.0, "{name}");
+        let (_, w_min) = scaling.w_min();
+        assert!(w_min > 0.0, "{name}");
     }
 }

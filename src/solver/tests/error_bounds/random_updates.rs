@@ -36,7 +36,8 @@ impl Model {
         let n = 1 + uniform_index(rng, 7);
         let v: Vec<f64> = (0..n).map(|_| 0.1 + uniform(rng)).collect();
         let mut matrix = vec![0.0; n * n];
-        let (row_scale, b_scale) = (random_scale(rng, exponents), random_scale(rng, exponents));
+        let row_scale = random_scale(rng, exponents);
+        let b_scale = random_scale(rng, exponents);
         for i in 0..n {
             let row_scale =
                 if uniform(rng) < 0.1 { random_scale(rng, exponents) } else { row_scale };
@@ -83,7 +84,8 @@ impl Model {
 
     /// Applies one random edit to `A` or `b`, and returns it.
     fn update(&mut self, rng: &mut ChaCha8Rng) -> Update {
-        let (n, row) = (self.n, uniform_index(rng, self.n));
+        let n = self.n;
+        let row = uniform_index(rng, self.n);
         if uniform(rng) < 0.3 {
             self.b[row] *= 1.0 + uniform_signed(rng);
             return Update::new().set_b(row, self.b[row]).clone();
@@ -118,7 +120,8 @@ impl Coverage {
         let exact = exact::solution(&model.matrix, &model.b);
         let exact = exact.expect("a matrix with a proven bound is nonsingular");
         let context = (&model.matrix, &model.b, &model.x);
-        let (mut worst, mut norm) = (Exact::from_f64(0.0), Exact::from_f64(0.0));
+        let mut worst = Exact::from_f64(0.0);
+        let mut norm = Exact::from_f64(0.0);
         for (index, (exact, x)) in exact.into_iter().zip(&model.x).enumerate() {
             let error = exact::error(&exact, *x);
             exact::assert_within(&error, entry_bounds[index], (index, context));
@@ -143,7 +146,8 @@ impl Coverage {
 
 #[test]
 fn componentwise_bounds_hold_at_extreme_scales() {
-    let (mut rng, mut coverage) = (ChaCha8Rng::seed_from_u64(1), Coverage::default());
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut coverage = Coverage::default();
     while coverage.updates < 50_000 {
         let mut model = Model::random(&mut rng, &EXPONENTS);
         for _ in 0..40 {
@@ -169,7 +173,11 @@ fn componentwise_bounds_hold_at_extreme_scales() {
 fn check_solver(solver: &mut Solver, model: &mut Model, coverage: &mut Coverage) -> bool {
     let bound = solver.error_bound();
     if bound.kind == BoundKind::Proven {
-        let entries = Vec::from_iter((0..model.n).map(|row| solver.entry(row).unwrap().1.absolute));
+        let entry_bound = |row| {
+            let (_, bound) = solver.entry(row).unwrap();
+            bound.absolute
+        };
+        let entries = Vec::from_iter((0..model.n).map(entry_bound));
         model.x = solver.iterate();
         coverage.check(model, bound.absolute, bound.relative, &entries);
     }
@@ -178,7 +186,8 @@ fn check_solver(solver: &mut Solver, model: &mut Model, coverage: &mut Coverage)
 
 #[test]
 fn proven_bounds_hold_under_random_updates() {
-    let (mut rng, mut coverage) = (ChaCha8Rng::seed_from_u64(1), Coverage::default());
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut coverage = Coverage::default();
     while coverage.updates < 50_000 {
         let mut model = Model::random(&mut rng, &LIVE_EXPONENTS);
         let mut solver = unsolved(&model.system(), Options::default());

@@ -17,7 +17,8 @@ fn sum_of_squares(values: impl IntoIterator<Item = Exact>) -> Exact {
 fn residual_bounds_hold_even_at_rounding_level() {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     for case in 0..2_000 {
-        let (order, exponents) = (1 + case % 7, [0..1, -12..12, -165..-150][case % 3].clone());
+        let order = 1 + case % 7;
+        let exponents = [0..1, -12..12, -165..-150][case % 3].clone();
         let mut sample =
             |_| rng.random_range(-1.0..1.0) * 10f64.powi(rng.random_range(exponents.clone()));
         let [values, x]: [Vec<f64>; 2] =

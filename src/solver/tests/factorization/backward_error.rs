@@ -83,7 +83,7 @@ fn scaled_columns_do_not_hide_an_unstable_pivot() {
         [3e-9, 3.0, 2.0, 0.0, 0.0, 1e-12, 1.0, 1.0, 2.0, 2.0, 3e-9, 1.0, 1.0, 0.0, -1.0, 1e-12];
     let scales = [1.0, 1e20, 1e20, 1e-20];
     let triplets = (0..16).map(|entry| (entry / 4, entry % 4, entries[entry] * scales[entry % 4]));
-    let a = Matrix::from_triplets(4, triplets.filter(|triplet| triplet.2 != 0.0));
+    let a = Matrix::from_triplets(4, triplets.filter(|&(.., value)| value != 0.0));
     let mut x = [1.0, 0.0, 0.0, 0.0];
     Factorization::new(a).unwrap().solve_in_place(&mut x).unwrap();
     for ((found, scale), expected) in x.iter().zip(scales).zip([2.0, -1.0, 2.0, -2.0]) {
@@ -165,7 +165,7 @@ fn probabilities_that_decay_by_hundreds_of_digits_need_no_new_pivots() {
         let moves = (1..n).flat_map(|state| [(state - 1, state, load), (state, state - 1, 1.0)]);
         let balances = moves.flat_map(|(from, to, rate)| [(to, from, rate), (from, from, -rate)]);
         let sum = (0..n).map(|state| (replaced, state, 1.0));
-        let a = Matrix::from_triplets(n, balances.filter(|entry| entry.0 != replaced).chain(sum));
+        let a = Matrix::from_triplets(n, balances.filter(|&(row, ..)| row != replaced).chain(sum));
         let lu = Factorization::new(a).unwrap();
         let one_factor = lu.memory_bytes();
         let mut x = vec![0.0; n];

@@ -94,7 +94,10 @@ fn call_factorizations<T: Number>(rng: &mut TestRng, cache: &FactorizationCache)
     let _ = lu.refactorize(&new.values);
     let _ = lu.solve_with(&b, &mut x, SolveOptions { orientation, refine }, cancel);
     let _ = lu.solve_with_bounds(&b, orientation, cancel);
-    let _ = (lu.slogdet(), lu.condition_number(), lu.is_nearly_singular(), lu.to_matrix());
+    let _ = lu.slogdet();
+    let _ = lu.condition_number();
+    let _ = lu.is_nearly_singular();
+    let _ = lu.to_matrix();
     lu.solve_in_place(&mut b).is_ok() && !b.is_empty()
 }
 
@@ -113,7 +116,9 @@ fn call_solver(rng: &mut TestRng) -> bool {
         Options { method: methods[rng.below(4)], max_iterations: 20, ..Options::default() };
     let Ok(mut solver) = Solver::new(a, arrays.vector(rng), options) else { return false };
     let _ = solver.settle();
-    let [row, col] = [(); 2].map(|()| [0, arrays.n - 1, arrays.n, usize::MAX][rng.below(4)]);
+    let indices = [0, arrays.n - 1, arrays.n, usize::MAX];
+    let row = indices[rng.below(4)];
+    let col = indices[rng.below(4)];
     let _ = solver.apply(Update::new().set_entry(row, col, 3.0).add_b(col, 1.0));
     let _ = solver.solve_block(&arrays.vector(rng), Orientation::Transposed);
     solver.settle().is_ok()

@@ -32,7 +32,9 @@ fn transpose(dense: &Dense) -> Dense {
 /// Checks `columns` solves with known integer solutions in both orientations. The entries of
 /// `dense` must be exact in few bits.
 fn check_solves(dense: &Dense, factorization: &Factorization, columns: usize, accuracy: f64) {
-    let (n, mut rng, cancel) = (dense.len(), TestRng::seeded(1), CancelToken::new());
+    let n = dense.len();
+    let mut rng = TestRng::seeded(1);
+    let cancel = CancelToken::new();
     for (orientation, a) in
         [(Orientation::Normal, dense.clone()), (Orientation::Transposed, transpose(dense))]
     {
@@ -58,7 +60,8 @@ fn random_matrices_with_any_diagonal_are_solved_within_their_bounds() {
     for seed in 0..300 {
         let mut rng = TestRng::seeded(seed);
         let n = 1 + rng.below(40);
-        let (mut dense, shift) = (vec![vec![0.0; n]; n], rng.below(3));
+        let mut dense = vec![vec![0.0; n]; n];
+        let shift = rng.below(3);
         for (row, entries) in dense.iter_mut().enumerate() {
             (0..3).for_each(|_| entries[rng.below(n)] = rng.integer(4));
             // A tiny or zero diagonal needs pivoting.
@@ -74,7 +77,8 @@ fn random_matrices_with_any_diagonal_are_solved_within_their_bounds() {
 fn extra_refinement_solves_ill_conditioned_systems_to_full_precision() {
     // A chain with one weak leak. The entries have so few bits that `b = A x` is exact.
     for (leak, shift) in [(-12, 0), (-20, 0), (-30, 0), (-30, 1)] {
-        let (n, mut rng) = (60, TestRng::seeded(2));
+        let n = 60;
+        let mut rng = TestRng::seeded(2);
         let mut dense = vec![vec![0.0; n]; n];
         dense[0][0] = 2f64.powi(leak);
         for row in 1..n {
@@ -133,7 +137,8 @@ fn singular_matrices_are_rejected() {
 
 #[test]
 fn empty_extreme_and_invalid_input_is_handled() {
-    let (cancel, normal) = (CancelToken::new(), Orientation::Normal);
+    let cancel = CancelToken::new();
+    let normal = Orientation::Normal;
     let empty = factorize(Matrix::from_triplets::<u32>(0, []), u64::MAX).unwrap();
     assert!(empty.solve_with_bounds(&[], normal, &cancel).unwrap().x.is_empty());
     let penalty = factorize(sparse(&vec![vec![1e200, -1.0], vec![-1.0, 2.0]]), u64::MAX).unwrap();
@@ -159,7 +164,8 @@ fn empty_extreme_and_invalid_input_is_handled() {
 #[test]
 fn solver_solves_blocks_with_its_current_matrix() {
     let system = gallery::convection_diffusion(8, 0.5, 1).unwrap();
-    let (mut dense, (a, b)) = (to_dense(&system), system.into_parts());
+    let mut dense = to_dense(&system);
+    let (a, b) = system.into_parts();
     let mut solver = Solver::new(a, b.clone(), Options::default()).unwrap();
     for (row, col) in [(0, 0), (1, 0), (3, 60)] {
         let expected = dense_solution(&transpose(&dense), &b).unwrap();

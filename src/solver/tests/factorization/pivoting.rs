@@ -157,7 +157,7 @@ fn check_queue_with_normalization<T: Number>(weight: f64) {
     let balances = moves.flat_map(|(from, to, rate)| [(to, from, rate), (from, from, -rate)]);
     let sum = (0..n).map(|state| (n - 1, state, weight));
     let mut problem = Problem { n, rows: vec![], cols: vec![], values: vec![] };
-    for (row, col, value) in balances.filter(|entry| entry.0 != n - 1).chain(sum) {
+    for (row, col, value) in balances.filter(|&(row, ..)| row != n - 1).chain(sum) {
         problem.rows.push(row);
         problem.cols.push(col);
         problem.values.push(phase * value);

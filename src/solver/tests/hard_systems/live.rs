@@ -21,11 +21,12 @@ impl Grid {
         let n = 3 + rng.below(6);
         let mut lines: Vec<_> = (1..n).map(|bus| ((bus, rng.below(bus)), rng.eighths())).collect();
         for _ in 0..rng.below(3) {
-            let ends = (rng.below(n), rng.below(n));
+            let from = rng.below(n);
+            let to = rng.below(n);
             let is_new =
-                |line: &((usize, usize), f64)| line.0 != ends && line.0 != (ends.1, ends.0);
-            if ends.0 != ends.1 && lines.iter().all(is_new) {
-                lines.push((ends, rng.eighths()));
+                |&(ends, _): &((usize, usize), f64)| ends != (from, to) && ends != (to, from);
+            if from != to && lines.iter().all(is_new) {
+                lines.push(((from, to), rng.eighths()));
             }
         }
         let mut grounds = vec![0.0; n];
@@ -49,7 +50,8 @@ impl Grid {
 
     /// Applies a random event to the grid, and returns the corresponding update.
     fn random_update(&mut self, rng: &mut TestRng) -> Update {
-        let before = (self.a.clone(), self.b.clone());
+        let old_a = self.a.clone();
+        let old_b = self.b.clone();
         let bus = rng.below(self.b.len());
         match rng.below(6) {
             0 | 1 => {
@@ -76,11 +78,11 @@ impl Grid {
         self.a = self.matrix();
         let mut update = Update::default();
         for row in 0..self.b.len() {
-            if self.b[row] != before.1[row] {
+            if self.b[row] != old_b[row] {
                 update.edit_b(row, Change::Set(self.b[row]), None);
             }
-            for col in 0..self.b.len() {
-                if self.a[row][col] != before.0[row][col] {
+            for (col, &old) in old_a[row].iter().enumerate() {
+                if self.a[row][col] != old {
                     update.edit_entry(row, col, Change::Set(self.a[row][col]), None);
                 }
             }
@@ -145,7 +147,8 @@ fn new_singularity_is_detected_even_if_x_still_solves() {
         let mut live = live_solve(&a, &b, Options::default());
         for round in 0..6 {
             let mut update = Update::default();
-            let (row, other) = (rng.below(n), rng.below(n));
+            let row = rng.below(n);
+            let other = rng.below(n);
             match rng.below(3) {
                 0 => {
                     b[row] = rng.integer(3);
@@ -167,7 +170,8 @@ fn new_singularity_is_detected_even_if_x_still_solves() {
             live.apply(&update).unwrap();
             drop(settle(&mut live));
             let context = format!("seed {seed}, round {round}, A = {a:?}, b = {b:?}");
-            singular += usize::from(!compare_with_cold(&mut live, &a, &b, &context).1);
+            let (_, is_determined) = compare_with_cold(&mut live, &a, &b, &context);
+            singular += usize::from(!is_determined);
         }
     }
     assert!(singular > 400, "only {singular} of 2,400 systems were singular");

@@ -12,7 +12,8 @@ fn stiffness_matrix(rng: &mut TestRng, n: usize) -> Dense {
     let mut a = vec![vec![0.0; n]; n];
     for i in 1..n {
         connect(&mut a, (i, rng.below(i)), rng.eighths());
-        let (j, value) = (rng.below(i), rng.eighths());
+        let j = rng.below(i);
+        let value = rng.eighths();
         for (row, col) in [(i, i), (j, j), (i, j), (j, i)] {
             a[row][col] += value;
         }
@@ -35,7 +36,8 @@ fn circuit_matrix(rng: &mut TestRng, n: usize) -> Dense {
 /// Changes one entry of `b` or `A`, preserving symmetry if `is_symmetric`, and returns the
 /// corresponding update.
 fn random_update(rng: &mut TestRng, a: &mut Dense, b: &mut [f64], is_symmetric: bool) -> Update {
-    let (i, j) = (rng.below(b.len()), rng.below(b.len()));
+    let i = rng.below(b.len());
+    let j = rng.below(b.len());
     let mut update = Update::default();
     if rng.below(2) == 0 {
         b[i] += rng.integer(8) / 8.0;
@@ -57,7 +59,8 @@ fn check(
     method: MethodName,
     is_symmetric: bool,
     seed: u64,
-    (states, violations): (&mut u32, &mut u32),
+    states: &mut u32,
+    violations: &mut u32,
 ) {
     let mut rng = TestRng::seeded(30_000 + seed);
     let n = if seed < 4 { 202 } else { 5 + rng.below(25) };
@@ -93,11 +96,12 @@ fn check(
 #[test]
 fn live_solve_has_bound_whenever_cold_solve_does() {
     let methods = [MethodName::Hybrid, MethodName::Direct, MethodName::Gmres, MethodName::Bicgstab];
-    let (mut states, mut violations) = (0, 0);
+    let mut states = 0;
+    let mut violations = 0;
     for seed in 0..160 {
         for is_symmetric in [true, false] {
             let method = methods[seed as usize % methods.len()];
-            check(method, is_symmetric, seed, (&mut states, &mut violations));
+            check(method, is_symmetric, seed, &mut states, &mut violations);
         }
     }
     println!("{violations} of {states} errors exceed their bound");

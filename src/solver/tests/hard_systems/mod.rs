@@ -26,7 +26,8 @@ pub struct SolveResult {
 pub fn solve(system: LinearSystem, options: Options) -> SolveResult {
     let mut solver = cold_solver(&system, options);
     let outcome = finish(&mut solver);
-    let (error_bound, undetermined) = (solver.error_bound().absolute, undetermined(&mut solver));
+    let error_bound = solver.error_bound().absolute;
+    let undetermined = undetermined(&mut solver);
     SolveResult { outcome, x: solver.iterate(), error_bound, undetermined }
 }
 
@@ -200,7 +201,8 @@ fn tree_potentials(lines: &[(usize, f64)], ground: f64, b: &[f64]) -> Vec<f64> {
 /// bound must cover that error.
 #[test]
 fn iterative_bounds_hold_with_huge_conductances() {
-    let (mut solved, mut tight) = (0, 0);
+    let mut solved = 0;
+    let mut tight = 0;
     for seed in 0..150 {
         let mut rng = TestRng::seeded(8_000 + seed);
         let n = 201 + rng.below(40);
@@ -209,8 +211,9 @@ fn iterative_bounds_hold_with_huge_conductances() {
         let mut lines = vec![];
         for bus in 1..n {
             let value = if rng.below(3) == 0 { switch_conductance } else { rng.eighths() };
-            lines.push((rng.below(bus), value));
-            connect(&mut a, (bus, lines[bus - 1].0), value);
+            let parent = rng.below(bus);
+            lines.push((parent, value));
+            connect(&mut a, (bus, parent), value);
         }
         // A source that pins its bus has the same conductance as a switch.
         let is_pinned = rng.below(3) > 0;
@@ -244,7 +247,8 @@ fn iterative_bounds_hold_with_huge_conductances() {
 fn kkt_systems_are_solved_to_full_precision() {
     for seed in 0..100 {
         let mut rng = TestRng::seeded(1_000 + seed);
-        let (variables, constraints) = (4 + rng.below(12), 1 + rng.below(4));
+        let variables = 4 + rng.below(12);
+        let constraints = 1 + rng.below(4);
         let n = variables + constraints;
         let mut a = vec![vec![0.0; n]; n];
         for (i, row) in a.iter_mut().enumerate().take(variables) {
@@ -287,7 +291,8 @@ fn islands_are_reported_and_rest_is_solved() {
         let mut b: Vec<f64> = vec![];
         let mut expected = vec![];
         for _ in 0..1 + rng.below(4) {
-            let (first, size) = (b.len(), 2 + rng.below(6));
+            let first = b.len();
+            let size = 2 + rng.below(6);
             a.iter_mut().for_each(|row| row.resize(first + size, 0.0));
             a.resize(first + size, vec![0.0; first + size]);
             for bus in 1..size {
@@ -337,8 +342,12 @@ fn islands_are_reported_and_rest_is_solved() {
             other => panic!("{context}: {other:?}"),
         }
         // Every row must be solved, except for one in each unbalanced island.
-        let unbalanced_rows: Vec<u32> =
-            result.undetermined.iter().filter(|p| !p.is_balanced()).map(|p| p.row).collect();
+        let unbalanced_rows: Vec<u32> = result
+            .undetermined
+            .iter()
+            .filter(|part| !part.is_balanced())
+            .map(|part| part.row)
+            .collect();
         for (row, b) in
             b.iter().enumerate().filter(|(row, _)| !unbalanced_rows.contains(&(*row as u32)))
         {
@@ -357,7 +366,8 @@ fn rank_deficient_systems_get_minimum_norm_solution() {
         // With integer factors, the product is exactly singular.
         let mut factor =
             || -> Dense { (0..n).map(|_| (0..rank).map(|_| rng.integer(3)).collect()).collect() };
-        let (mut left, right) = (factor(), factor());
+        let mut left = factor();
+        let right = factor();
         // The last row is the sum of the others.
         left[n - 1] = (0..rank).map(|k| left[..n - 1].iter().map(|row| row[k]).sum()).collect();
         let dot = |x: &[f64], y: &[f64]| x.iter().zip(y).map(|(x, y)| x * y).sum::<f64>();
@@ -487,7 +497,10 @@ fn every_method_distinguishes_consistent_from_inconsistent() {
 #[test]
 fn solves_large_singular_directed_laplacian() {
     let n = 4_000;
-    let (mut rows, mut cols, mut values, mut b) = (vec![], vec![], vec![], vec![0.0; n]);
+    let mut rows = vec![];
+    let mut cols = vec![];
+    let mut values = vec![];
+    let mut b = vec![0.0; n];
     let y = |k: usize| (k % 7) as f64 - 3.0;
     for (k, b) in b.iter_mut().enumerate() {
         for to in [(k + 1) % n, (7 * k + 1) % n, (k * k + 3) % n] {
@@ -510,7 +523,8 @@ fn solves_large_singular_directed_laplacian() {
 fn markov_chain_is_solvable_iff_recurrent_class_balances() {
     for seed in 0..200 {
         let mut rng = TestRng::seeded(4_000 + seed);
-        let (transient, recurrent) = (rng.below(5), 2 + rng.below(6));
+        let transient = rng.below(5);
+        let recurrent = 2 + rng.below(6);
         let n = transient + recurrent;
         let mut a = vec![vec![0.0; n]; n];
         for (state, row) in a.iter_mut().enumerate() {

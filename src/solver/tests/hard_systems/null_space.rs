@@ -4,7 +4,7 @@
 use super::{connect, solve, undetermined};
 use crate::advanced::{Outcome, StepReport};
 use crate::tests::support::{Dense, TestRng, cold_solver, step, system_from_dense};
-use crate::{CancelToken, Matrix, Options, gallery};
+use crate::{CancelToken, Matrix, Options, Undetermined, gallery};
 
 /// Returns the nullity of a matrix of moderately sized values, by Gaussian elimination.
 fn nullity(mut rows: Dense) -> usize {
@@ -44,10 +44,11 @@ fn random_block(rng: &mut TestRng) -> Dense {
             let mut factor = || -> Dense {
                 (0..n).map(|_| (0..rank).map(|_| rng.integer(3)).collect()).collect()
             };
-            let (left, right) = (factor(), factor());
+            let left = factor();
+            let right = factor();
             for (row, left) in a.iter_mut().zip(&left) {
                 for (a, right) in row.iter_mut().zip(&right) {
-                    *a = left.iter().zip(right).map(|(l, r)| l * r).sum();
+                    *a = left.iter().zip(right).map(|(left, right)| left * right).sum();
                 }
             }
         }
@@ -65,11 +66,13 @@ fn random_block(rng: &mut TestRng) -> Dense {
 
 /// Returns a random block diagonal matrix with more than `min_size` rows, and its nullity.
 fn random_block_diagonal(rng: &mut TestRng, min_size: usize) -> (Dense, usize) {
-    let (mut a, mut total_nullity): (Dense, usize) = (vec![], 0);
+    let mut a: Dense = vec![];
+    let mut total_nullity = 0;
     while a.len() <= min_size {
         let block = random_block(rng);
         total_nullity += nullity(block.clone());
-        let (first, n) = (a.len(), a.len() + block.len());
+        let first = a.len();
+        let n = a.len() + block.len();
         a.iter_mut().for_each(|row| row.resize(n, 0.0));
         a.extend(block.into_iter().map(|row| [vec![0.0; first], row].concat()));
     }
@@ -80,12 +83,14 @@ fn random_block_diagonal(rng: &mut TestRng, min_size: usize) -> (Dense, usize) {
 /// nullity.
 fn couple_blocks(rng: &mut TestRng, a: &mut Dense) {
     for _ in 0..a.len() / 2 {
-        let (from, to) = (rng.below(a.len()), rng.below(a.len()));
+        let from = rng.below(a.len());
+        let to = rng.below(a.len());
         let row = a[from].clone();
         if from != to {
             a[to].iter_mut().zip(&row).for_each(|(a, from)| *a += from);
         }
-        let (from, to) = (rng.below(a.len()), rng.below(a.len()));
+        let from = rng.below(a.len());
+        let to = rng.below(a.len());
         if from != to {
             a.iter_mut().for_each(|row| row[to] += row[from]);
         }
@@ -116,6 +121,14 @@ fn full_nullity_is_reported() {
     }
 }
 
+/// The result of a solve, with the number of steps before the one that finished it.
+struct FinishedSolve {
+    steps: usize,
+    outcome: Outcome,
+    undetermined: Vec<Undetermined>,
+    x: Vec<f64>,
+}
+
 #[test]
 fn cancelled_singular_solve_resumes_to_same_result() {
     let mut singular = 0;
@@ -136,21 +149,27 @@ fn cancelled_singular_solve_resumes_to_same_result() {
                     cancel.reset()
                 }
                 if let StepReport::Finished { outcome, .. } = step(&mut cold) {
-                    return (index, outcome, undetermined(&mut cold), cold.iterate());
+                    let undetermined = undetermined(&mut cold);
+                    return FinishedSolve {
+                        steps: index,
+                        outcome,
+                        undetermined,
+                        x: cold.iterate(),
+                    };
                 }
             }
             panic!("the solve did not terminate");
         };
-        let (steps, outcome, undetermined, x) = solve(usize::MAX);
+        let FinishedSolve { steps, outcome, undetermined, x } = solve(usize::MAX);
         if undetermined.is_empty() {
             continue;
         }
         let mut interrupted = 0;
         for at in 0..=steps {
-            let (resumed_steps, resumed_outcome, resumed_undetermined, y) = solve(at);
-            interrupted += usize::from(resumed_steps > steps);
+            let resumed = solve(at);
+            interrupted += usize::from(resumed.steps > steps);
             assert_eq!(
-                (&resumed_outcome, &resumed_undetermined, &y),
+                (&resumed.outcome, &resumed.undetermined, &resumed.x),
                 (&outcome, &undetermined, &x),
                 "seed {seed}, step {at}"
             );
@@ -164,7 +183,8 @@ fn cancelled_singular_solve_resumes_to_same_result() {
 fn large_kkt_system_is_not_reported_singular() {
     for seed in 0..40 {
         let mut rng = TestRng::seeded(900 + seed);
-        let (variables, constraints) = (180 + rng.below(60), 21 + rng.below(40));
+        let variables = 180 + rng.below(60);
+        let constraints = 21 + rng.below(40);
         let n = variables + constraints;
         let mut a = vec![vec![0.0; n]; n];
         let decades = 6 + rng.below(9);

@@ -48,7 +48,8 @@ fn lose_setup(solver: &mut Solver) {
 /// dominance.
 fn update_values(solver: &mut Solver, model: &mut Model, rng: &mut TestRng, count: usize) {
     for _ in 0..count {
-        let (row, added) = (rng.below(model.order()), rng.number());
+        let row = rng.below(model.order());
+        let added = rng.number();
         let grown = model.entry(row, row) * (1.0 + 0.2 * added.abs());
         model.update(solver, Update::new().add_b(row, added).set_entry(row, row, grown));
     }
@@ -84,8 +85,11 @@ fn background_setup_gives_same_result_as_inline() {
 #[test]
 fn setup_for_older_matrix_solves_current_one() {
     for (system, options) in cases() {
-        let (method, n, mut rng) = (options.method, system.order(), TestRng::seeded(33));
-        let (mut solver, mut model) = (unsolved(&system, options), Model::new(&system));
+        let method = options.method;
+        let n = system.order();
+        let mut rng = TestRng::seeded(33);
+        let mut solver = unsolved(&system, options);
+        let mut model = Model::new(&system);
         for round in 0..3 {
             let Some(job) = next_job(&mut solver) else {
                 assert!(round > 0, "{method} must detach its first setup");
@@ -93,7 +97,8 @@ fn setup_for_older_matrix_solves_current_one() {
             };
             update_values(&mut solver, &mut model, &mut rng, 10);
             // Add entries to the sparsity pattern.
-            let (row, col) = (rng.below(n / 2), n / 2 + rng.below(n / 2));
+            let row = rng.below(n / 2);
+            let col = n / 2 + rng.below(n / 2);
             let mut link =
                 Update::new().add_entry(row, col, -0.1).add_entry(col, row, -0.1).clone();
             model.update(&mut solver, link.add_entry(row, row, 0.1).add_entry(col, col, 0.1));
@@ -110,9 +115,13 @@ fn setup_is_outdated_by_an_update_of_every_row() {
     let (mut solver, mut model) = start(&system, options);
     for _ in 0..4 {
         let job = next_job(&mut solver);
-        let grow = |update: &mut Update, row| _ = update.add_entry(row, row, 0.5);
+        let grow = |update: &mut Update, row| {
+            update.add_entry(row, row, 0.5);
+        };
         model.update(&mut solver, update_for(0..system.order(), grow));
-        job.into_iter().for_each(|job| install(&mut solver, *job, &mut ModeledTimer::default()));
+        if let Some(job) = job {
+            install(&mut solver, *job, &mut ModeledTimer::default());
+        }
     }
     check_residual(&mut solver, &model, "after the burst of updates");
 }
@@ -157,7 +166,8 @@ fn setup_for_replaced_method_does_no_harm() {
 #[test]
 fn cancelled_setup_is_redone_after_reset() {
     for (system, options) in cases().into_iter().take(3) {
-        let (mut solver, cancel) = (unsolved(&system, options), CancelToken::new());
+        let mut solver = unsolved(&system, options);
+        let cancel = CancelToken::new();
         solver.set_cancel_token(cancel.clone());
         let job = next_job(&mut solver).expect("the setup is long");
         cancel.cancel();
@@ -210,7 +220,8 @@ impl Session {
 
 #[test]
 fn random_updates_are_solved_with_delayed_setups() {
-    let (mut settled, mut stopped) = (0, 0);
+    let mut settled = 0;
+    let mut stopped = 0;
     for seed in 20..26 {
         let mut rng = TestRng::seeded(seed);
         let system = dominant(20 + 2 * (seed - 20) as usize, &mut rng);

@@ -34,8 +34,8 @@ impl History {
         assert!(version >= self.version, "version {version} is settled after {}", self.version);
         self.updates[self.version..version].iter().for_each(|update| self.model.apply(update));
         self.version = version;
-        let (found, b_norm) =
-            (self.model.residual_norm(&self.solver.iterate()), norm(&self.model.b));
+        let found = self.model.residual_norm(&self.solver.iterate());
+        let b_norm = norm(&self.model.b);
         let context = format!("‖r‖ = {found:e}, ‖b‖ = {b_norm:e}, {settlement:?}");
         assert!(found <= 1e-8 * b_norm, "{context}");
         // The second term is the rounding error of the model's residual.
@@ -93,14 +93,13 @@ fn started_version_is_solved_despite_b_updates() {
         (convection(9, 4), Gmres, PLAIN),
         (gallery::resistor_grid(9, 5).unwrap(), Direct, PLAIN),
     ] {
-        let (n, mut rng) = (system.order(), TestRng::seeded(7));
+        let n = system.order();
+        let mut rng = TestRng::seeded(7);
         let mut history = History::new(&system, preconditioned(method, preconditioner));
         let solved =
             history.run(400, |_| Update::new().add_b(rng.below(n), 0.1 * rng.number()).clone());
-        assert!(
-            solved.len() >= 8 && solved[solved.len() - 1].0 + 80 >= 400,
-            "{method}: {solved:?}"
-        );
+        let is_recent = |&(version, _): &(usize, usize)| version + 80 >= 400;
+        assert!(solved.len() >= 8 && solved.last().is_some_and(is_recent), "{method}: {solved:?}");
     }
 }
 
@@ -114,10 +113,8 @@ fn started_version_is_solved_despite_matrix_updates() {
         let mut rng = TestRng::seeded(3);
         let mut history = History::new(&system, preconditioned(method, preconditioner));
         let solved = history.run(500, |round| mixed_update(&mut rng, 81, method, round));
-        assert!(
-            solved.len() >= 8 && solved[solved.len() - 1].0 + 120 >= 500,
-            "{method}: {solved:?}"
-        );
+        let is_recent = |&(version, _): &(usize, usize)| version + 120 >= 500;
+        assert!(solved.len() >= 8 && solved.last().is_some_and(is_recent), "{method}: {solved:?}");
     }
 }
 
@@ -138,17 +135,16 @@ fn earlier_version_is_reported_as_settled() {
 #[test]
 fn entries_inserted_during_a_solve_belong_to_later_version() {
     for (side, rounds, entries, min_solved) in [(9, 90, 25, 3), (9, 50, 400, 0), (40, 300, 5, 2)] {
-        let (n, mut rng) = (side * side, TestRng::seeded(5));
+        let n = side * side;
+        let mut rng = TestRng::seeded(5);
         let mut history = History::new(&convection(side, 4), preconditioned(Bicgstab, PLAIN));
         let solved = history.run(rounds, |_| {
             let positions = Vec::from_iter((0..entries).map(|_| (rng.below(n), rng.below(n))));
-            positions
-                .into_iter()
-                .filter(|(row, col)| row != col)
-                .fold(&mut Update::new(), |it, (row, col)| {
-                    it.set_entry(row, col, 1e-4 * (2.0 + rng.number()))
-                })
-                .clone()
+            let mut update = Update::new();
+            for (row, col) in positions.into_iter().filter(|(row, col)| row != col) {
+                update.set_entry(row, col, 1e-4 * (2.0 + rng.number()));
+            }
+            update
         });
         assert!(solved.len() >= min_solved, "side {side}: {solved:?}");
     }

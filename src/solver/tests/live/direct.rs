@@ -66,7 +66,8 @@ fn shaped_matrix(shape: Shape, n: usize, symmetric: bool, indefinite: bool, seed
     (1..n).for_each(|i| permutation.swap(i, rng.below(i + 1)));
     let mut dense = vec![vec![0.0; n]; n];
     for (a, b) in edges(shape, n, &mut rng) {
-        let (a, b) = (permutation[a], permutation[b]);
+        let a = permutation[a];
+        let b = permutation[b];
         if a == b {
             continue;
         }
@@ -114,7 +115,9 @@ proptest! {
         check_close(&mut solver, &model.solution(), 1e-11);
         let mut rng = TestRng::seeded(seed ^ 0xc4a);
         for _ in 0..40 {
-            let (row, col, delta) = (rng.below(n), rng.below(n), 0.05 * rng.number());
+            let row = rng.below(n);
+            let col = rng.below(n);
+            let delta = 0.05 * rng.number();
             if rng.below(2) == 0 {
                 model.update(&mut solver, Update::new().add_b(row, delta));
             } else if model.entry(row, col) != 0.0 {
@@ -191,7 +194,9 @@ fn matrices_that_need_pivoting_are_solved() {
         let mut shifted = a.clone();
         (0..a.len()).for_each(|row| shifted[row][row] = 10.0);
         let (mut solver, mut model) = start_direct(&with_random_b(&shifted, 11));
-        let restore = |update: &mut Update, row: usize| _ = update.set_entry(row, row, a[row][row]);
+        let restore = |update: &mut Update, row: usize| {
+            update.set_entry(row, row, a[row][row]);
+        };
         for update in [
             Update::new().add_b(0, 1.0).clone(),
             update_for(0..a.len(), restore),
@@ -206,7 +211,9 @@ fn matrices_that_need_pivoting_are_solved() {
 #[test]
 fn update_that_cancels_a_pivot_can_be_reverted() {
     let (mut solver, mut model) = start_direct(&gallery::resistor_grid(15, 5).unwrap());
-    let (a, n, expected) = (model.to_dense(), model.order(), model.solution());
+    let a = model.to_dense();
+    let n = model.order();
+    let expected = model.solution();
     for row in [0, 7, n / 2, n - 1] {
         // Adding `−1 / (A⁻¹)ᵢᵢ` to `aᵢᵢ` makes `A` singular, up to rounding.
         let unit = Vec::from_iter((0..n).map(|index| f64::from(index == row)));

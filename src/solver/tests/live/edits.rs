@@ -12,7 +12,8 @@ use crate::advanced::{Diagnosis, EditError, MAX_VALUE, UpdateError, UpdateField}
 /// condition on the old value.
 fn random_change(rng: &mut TestRng, current: f64) -> (Change, Option<f64>) {
     let values = [rng.number(), -current, 0.0];
-    let change = values.get(rng.below(4)).map_or(Change::Add(values[0]), |it| Change::Set(*it));
+    let change =
+        values.get(rng.below(4)).map_or(Change::Add(values[0]), |value| Change::Set(*value));
     (change, (rng.below(2) == 0).then_some(current))
 }
 
@@ -23,13 +24,16 @@ fn random_edits(
     model: &mut Model,
     touched: &mut BTreeSet<(usize, usize)>,
 ) -> Update {
-    let (n, mut update) = (model.order(), Update::new());
+    let n = model.order();
+    let mut update = Update::new();
     for _ in 0..1 + rng.below(6) {
-        let (row, col) = (rng.below(n), if rng.below(3) == 0 { n } else { rng.below(n) });
+        let row = rng.below(n);
+        let col = if rng.below(3) == 0 { n } else { rng.below(n) };
         let (change, old) =
             random_change(rng, if col == n { model.b[row] } else { model.entry(row, col) });
         let is_first = touched.insert((row, col));
-        let (old, mut edit) = (old.filter(|_| is_first), Update::new());
+        let old = old.filter(|_| is_first);
+        let mut edit = Update::new();
         match col == n {
             true => edit.edit_b(row, change, old),
             false => edit.edit_entry(row, col, change, old),
@@ -50,11 +54,13 @@ fn assert_same_system(solver: &Solver, model: &Model) {
 
 /// Asserts that the reported residual norm is `‖b − A x‖₂`, up to the rounding of its terms.
 fn assert_true_residual(solver: &mut Solver, model: &Model) {
-    let (reported, x) = (solver.residual_norm(), solver.iterate());
+    let reported = solver.residual_norm();
+    let x = solver.iterate();
     let terms = model.rows.iter().zip(&model.b);
     let sizes =
         terms.map(|(row, b)| row.iter().fold(b.abs(), |sum, (col, a)| sum + (a * x[*col]).abs()));
-    let (measured, size) = (model.residual_norm(&x), norm(&Vec::from_iter(sizes)));
+    let measured = model.residual_norm(&x);
+    let size = norm(&Vec::from_iter(sizes));
     assert!((reported - measured).abs() <= 1e-12 * size, "{reported:e}, measured {measured:e}");
 }
 
@@ -84,7 +90,8 @@ fn residual_and_matrix_match_model_after_random_updates() {
 
 #[test]
 fn memory_grows_in_proportion_to_inserted_entries() {
-    let (n, mut rng) = (2_000, TestRng::seeded(8));
+    let n = 2_000;
+    let mut rng = TestRng::seeded(8);
     let system = gallery::diagonally_dominant(n, 10_000, 5).unwrap();
     let (mut solver, mut model) = start(&system, Options::default());
     let before = solver.memory_bytes();
@@ -112,7 +119,8 @@ fn invalid_update_changes_nothing() {
         update.edit_entry(row, col, Change::Set(1.0), Some(old));
         update
     };
-    let (value, col) = (f64::INFINITY, usize::MAX);
+    let value = f64::INFINITY;
+    let col = usize::MAX;
     for (invalid, field, index, error) in [
         (valid().set_b(50, 0.0), B, 1, EditError::RowOutOfRange { row: 50, order: 50 }),
         (valid().set_entry(0, col, 0.0), Entries, 2, EditError::ColOutOfRange { col, order: 50 }),
@@ -144,7 +152,7 @@ fn matrix_grows_exactly_to_its_entry_limit() {
     let max_entries = 9_500;
     let options = Options { max_memory_bytes: 84 * max_entries as u64, ..Options::default() };
     let mut solver = live_solver(&system, options);
-    let (position, errors) = (0..100 * 100)
+    let ((row, col), errors) = (0..100 * 100)
         .map(|index| (index / 100, index % 100))
         .find_map(|(row, col)| {
             Some(((row, col), rejection(&mut solver, Update::new().add_entry(row, col, 1e-6))?))
@@ -152,7 +160,7 @@ fn matrix_grows_exactly_to_its_entry_limit() {
         .expect("a dense matrix exceeds the limit");
     assert_eq!(errors[0].error, EditError::TooManyEntries { max_entries });
     // Setting a missing entry to zero does not insert it.
-    solver.apply(Update::new().set_entry(position.0, position.1, 0.0)).unwrap();
+    solver.apply(Update::new().set_entry(row, col, 0.0)).unwrap();
     assert_eq!(solver.matrix().nnz(), max_entries);
 }
 
@@ -185,7 +193,8 @@ proptest! {
         scale in -90..90i32,
         seed: u64,
     ) {
-        let (scale, mut rng) = (2f64.powi(scale), TestRng::seeded(seed));
+        let scale = 2f64.powi(scale);
+        let mut rng = TestRng::seeded(seed);
         let mut a = vec![vec![0.0; n]; n];
         for (row, col, value) in entries {
             a[row as usize % n][col as usize % n] = f64::from(value) * scale;
@@ -193,7 +202,8 @@ proptest! {
         let system = system_from_dense(&a, (0..n).map(|_| (2.0 + rng.number()) * scale).collect());
         let (mut solver, mut model) = start(&system, Options::default());
         for _ in 0..40 {
-            let (count, touched) = (1 + rng.below(3), &mut BTreeSet::new());
+            let count = 1 + rng.below(3);
+            let touched = &mut BTreeSet::new();
             let updates = (0..count).map(|_| random_edits(&mut rng, &mut model, touched));
             solver.apply(&Update::merged(updates)).unwrap();
             // Merged additions round differently from sequential ones, so the model reads the

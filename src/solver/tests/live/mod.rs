@@ -24,7 +24,8 @@ struct Model {
 
 impl Model {
     fn new(system: &LinearSystem) -> Self {
-        let (rows, b) = (system.matrix().outer_iterator(), system.b().to_vec());
+        let rows = system.matrix().outer_iterator();
+        let b = system.b().to_vec();
         Self { rows: rows.map(|row| row.iter().map(|(col, a)| (col, *a)).collect()).collect(), b }
     }
 
@@ -53,13 +54,16 @@ impl Model {
     }
 
     fn apply(&mut self, update: &Update) {
-        let edit = |value: &mut f64, change| match change {
+        let apply_change = |value: &mut f64, change| match change {
             Change::Set(new) => *value = new,
             Change::Add(delta) => *value += delta,
         };
-        update.b().iter().for_each(|it| edit(&mut self.b[it.position.row], it.change));
-        for it in update.entries() {
-            edit(self.rows[it.position.row].entry(it.position.col).or_default(), it.change);
+        for edit in update.b() {
+            apply_change(&mut self.b[edit.position.row], edit.change);
+        }
+        for edit in update.entries() {
+            let value = self.rows[edit.position.row].entry(edit.position.col).or_default();
+            apply_change(value, edit.change);
         }
     }
 
@@ -91,7 +95,8 @@ impl Model {
 
     /// Returns the condition number `‖A‖∞ ‖A⁻¹‖∞`, or infinity if elimination finds a zero pivot.
     fn condition(&self) -> f64 {
-        let (a, n) = (self.to_dense(), self.order());
+        let a = self.to_dense();
+        let n = self.order();
         let mut inverse_sums = vec![0.0; n];
         for col in 0..n {
             let unit = Vec::from_iter((0..n).map(|row| f64::from(row == col)));
@@ -119,7 +124,8 @@ fn start(system: &LinearSystem, options: Options) -> (Solver, Model) {
 /// Settles the solver, and asserts that `x` solves the model's system to the default tolerance.
 fn check_residual(solver: &mut Solver, model: &Model, context: &str) {
     assert_eq!(settle(solver), Ok(()), "{context}");
-    let (found, allowed) = (model.residual_norm(&solver.iterate()), 1e-8 * norm(&model.b));
+    let found = model.residual_norm(&solver.iterate());
+    let allowed = 1e-8 * norm(&model.b);
     assert!(found <= allowed * (1.0 + 1e-9), "{context}: {found:e} > {allowed:e}");
 }
 
@@ -136,9 +142,11 @@ fn check_bound(solver: &mut Solver, model: &Model, context: &str) {
         // Estimated bounds are tested statistically in `error_bounds::estimated`.
         return;
     }
-    let (x, exact) = (solver.iterate(), model.solution());
+    let x = solver.iterate();
+    let exact = model.solution();
     // Allow for the rounding error of the dense solver.
-    let (error, slack) = (max_difference(&x, &exact), 1e-12 * max_abs(&exact));
+    let error = max_difference(&x, &exact);
+    let slack = 1e-12 * max_abs(&exact);
     assert!(error <= bound.absolute + slack, "{context}: error {error:e}, bound {bound}");
     for row in [0, x.len() / 2] {
         let (value, bound) = solver.entry(row).expect("the row is in range");
@@ -165,7 +173,8 @@ fn random_update(rng: &mut TestRng, model: &mut Model) -> Update {
     let n = model.order();
     let mut update = Update::new();
     for _ in 0..1 + rng.below(3) {
-        let (row, col) = (rng.below(n), rng.below(n));
+        let row = rng.below(n);
+        let col = rng.below(n);
         match rng.below(9) {
             0..=3 => model.set_b(&mut update, row, 4.0 * rng.number()),
             4 => model.set_entry(&mut update, row, col, 0.3 * rng.number()),

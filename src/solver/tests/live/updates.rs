@@ -9,7 +9,9 @@ use crate::advanced::Strategy;
 
 #[test]
 fn random_updates_are_solved_or_give_typed_errors() {
-    let (mut settled, mut proven, mut stopped) = (0, 0, 0);
+    let mut settled = 0;
+    let mut proven = 0;
+    let mut stopped = 0;
     for seed in 0..6 {
         let mut rng = TestRng::seeded(seed);
         let system = dominant(20 + 4 * seed as usize, &mut rng);
@@ -46,7 +48,9 @@ fn dominant_systems_match_dense_elimination_with_every_method() {
             for step in 0..40 {
                 let mut update = Update::new();
                 for _ in 0..rng.below(5) {
-                    let (row, col, weight) = (rng.below(n), rng.below(n), rng.number());
+                    let row = rng.below(n);
+                    let col = rng.below(n);
+                    let weight = rng.number();
                     update.add_b(row, rng.number());
                     if row != col {
                         // The row stays dominant.
@@ -79,8 +83,8 @@ fn reported_residual_matches_x_at_every_step_of_wide_updates() {
             model.update(&mut solver, update);
             assert!(!solver.is_settled(), "round {round}");
             run_until(&mut solver, |solver| {
-                let (reported, found) =
-                    (solver.residual_norm(), model.residual_norm(&solver.iterate()));
+                let reported = solver.residual_norm();
+                let found = model.residual_norm(&solver.iterate());
                 let slack = 1e-12 * norm(&model.b);
                 assert!(
                     (reported - found).abs() <= slack,
@@ -229,7 +233,8 @@ fn updates_of_a_hub_cost_no_more_than_an_iterative_solve() {
         touched.push(take_work(&mut solver).touched_entries);
     }
     // The first updates may be spent on finding the cheapest strategy.
-    let (late, nonzeros) = (touched[20..].iter().sum::<u64>(), system.nonzeros() as u64);
+    let late = touched[20..].iter().sum::<u64>();
+    let nonzeros = system.nonzeros() as u64;
     assert!(late < 40 * 40 * nonzeros, "{late} entries touched, {nonzeros} nonzeros");
 }
 
@@ -240,7 +245,9 @@ fn singular_update_fails_and_later_fix_recovers() {
         let (mut solver, mut model) = start(&dominant(n, &mut rng), Options::default());
         let a = model.to_dense();
         let set_row = |row: &[f64]| {
-            (0..n).fold(&mut Update::new(), |it, col| it.set_entry(4, col, row[col])).clone()
+            (0..n)
+                .fold(&mut Update::new(), |update, col| update.set_entry(4, col, row[col]))
+                .clone()
         };
         // Two equal rows with different right-hand sides, then a row of zeros.
         for row in [&a[3], &vec![0.0; n]] {
@@ -275,14 +282,16 @@ fn stale_factors_and_preconditioners_do_not_affect_accuracy() {
         preconditioned(Gmres, PreconditionerName::Jacobi),
         options_for(GaussSeidel),
     ] {
-        let (method, mut rng) = (options.method, TestRng::seeded(10));
+        let method = options.method;
+        let mut rng = TestRng::seeded(10);
         let (mut solver, mut model) = start(&dominant(150, &mut rng), options);
         for step in 0..120 {
             let mut update = Update::new();
             for _ in 0..8 {
                 // Grow the rows, preserving dominance, until `A` no longer resembles the matrix
                 // that was factorized.
-                let (row, col) = (rng.below(150), rng.below(150));
+                let row = rng.below(150);
+                let col = rng.below(150);
                 let value = model.entry(row, col) + if row == col { 0.0 } else { rng.number() };
                 let grown = model.entry(row, row) + value.abs() + 0.1;
                 model.set_entry(&mut update, row, col, value);
@@ -300,9 +309,11 @@ fn preconditioner_is_rebuilt_at_once_after_edits_of_many_entries() {
     for preconditioner in [PreconditionerName::Amg, PreconditionerName::Ilu] {
         let (mut solver, mut model) = start(&system, preconditioned(Cg, preconditioner));
         settle(&mut solver).unwrap();
-        let (first, mut rng) = (solver.iterations(), TestRng::seeded(1));
-        let grow =
-            |update: &mut Update, row| _ = update.add_entry(row, row, 1e3 * rng.number().abs());
+        let first = solver.iterations();
+        let mut rng = TestRng::seeded(1);
+        let grow = |update: &mut Update, row| {
+            update.add_entry(row, row, 1e3 * rng.number().abs());
+        };
         model.update(&mut solver, update_for((0..system.order()).step_by(2), grow));
         check_solves(&mut solver, &model, &format!("{preconditioner}"));
         // The larger diagonal makes the system easier, unless the preconditioner is that of the old one.

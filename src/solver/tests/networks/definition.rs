@@ -8,7 +8,8 @@ fn two_lines() -> Table {
 }
 
 fn spread() -> Output {
-    let (terms, limits) = (vec![("n0".into(), 1.0), ("n1".into(), -1.0)], Limits::default());
+    let terms = vec![("n0".into(), 1.0), ("n1".into(), -1.0)];
+    let limits = Limits::default();
     Output { name: "spread".into(), terms, offset: 0.0, limits }
 }
 
@@ -18,17 +19,18 @@ fn outputs_follow_random_updates_within_their_bounds() {
         let random = &mut TestRng::seeded(seed);
         let mut table = Table::random(random, 3.0);
         let mut solver = table.solver();
-        let (mut network, mut log) = (solver.network().cloned(), vec![]);
+        let mut network = solver.network().cloned();
+        let mut log = vec![];
         for _ in 0..6 {
             log.push(table.edit(random, 3.0));
             solver.apply(log.last().unwrap()).unwrap();
             table.check(&solver.outputs(&OutputSelection::All).unwrap());
-            let is_solvable = table.islands().iter().all(|it| it.1 == 0.0);
+            let is_solvable = table.islands().iter().all(|&(_, imbalance)| imbalance == 0.0);
             assert_eq!(solver.settle().is_ok(), is_solvable, "{table:?}");
             let values = solver.outputs(&OutputSelection::All).unwrap();
             table.check(&values);
             assert!(
-                values.iter().all(|it| it.value.is_none() || it.error_bound < 1e-4),
+                values.iter().all(|output| output.value.is_none() || output.error_bound < 1e-4),
                 "{values:?}"
             );
         }
@@ -45,7 +47,10 @@ fn outputs_follow_random_updates_within_their_bounds() {
             (solver.matrix().to_dense(), solver.b())
         );
         assert_eq!((network.as_ref(), solver.network()), (rebuilt.network(), rebuilt.network()));
-        assert_eq!(network.clone().map(|it| Network::new(it.definition()).unwrap()), network);
+        assert_eq!(
+            network.clone().map(|network| Network::new(network.definition()).unwrap()),
+            network
+        );
     }
 }
 
@@ -75,16 +80,24 @@ fn invalid_definitions_name_their_element() {
         &mut definition.edges.as_mut().unwrap()[1]
     }
     let damages: [(Damage, NetworkField, usize); 10] = [
-        (|it| it.labels.as_mut().unwrap()[1] = "n0".into(), NetworkField::Labels, 1),
-        (|it| it.labels.as_mut().unwrap().truncate(1), NetworkField::Labels, 1),
-        (|it| it.b[1] = f64::NAN, NetworkField::B, 1),
-        (|it| it.b.clear(), NetworkField::B, 0),
-        (|it| edge(it).name.clear(), NetworkField::Edges, 1),
-        (|it| it.labels.as_mut().unwrap()[1].clear(), NetworkField::Labels, 1),
-        (|it| edge(it).to = Some(2.into()), NetworkField::Edges, 1),
-        (|it| edge(it).weight = 10.0 * MAX_VALUE, NetworkField::Edges, 1),
-        (|it| edge(it).limits = Limits::symmetric(-1.0), NetworkField::Edges, 1),
-        (|it| it.outputs.push(Output { name: "e0".into(), ..spread() }), NetworkField::Outputs, 0),
+        (
+            |definition| definition.labels.as_mut().unwrap()[1] = "n0".into(),
+            NetworkField::Labels,
+            1,
+        ),
+        (|definition| definition.labels.as_mut().unwrap().truncate(1), NetworkField::Labels, 1),
+        (|definition| definition.b[1] = f64::NAN, NetworkField::B, 1),
+        (|definition| definition.b.clear(), NetworkField::B, 0),
+        (|definition| edge(definition).name.clear(), NetworkField::Edges, 1),
+        (|definition| definition.labels.as_mut().unwrap()[1].clear(), NetworkField::Labels, 1),
+        (|definition| edge(definition).to = Some(2.into()), NetworkField::Edges, 1),
+        (|definition| edge(definition).weight = 10.0 * MAX_VALUE, NetworkField::Edges, 1),
+        (|definition| edge(definition).limits = Limits::symmetric(-1.0), NetworkField::Edges, 1),
+        (
+            |definition| definition.outputs.push(Output { name: "e0".into(), ..spread() }),
+            NetworkField::Outputs,
+            0,
+        ),
     ];
     for (damage, field, index) in damages {
         let mut definition = two_lines().definition();
@@ -96,7 +109,8 @@ fn invalid_definitions_name_their_element() {
 
 #[test]
 fn rejected_update_changes_nothing_and_suggests_the_closest_name() {
-    let (mut solver, valid) = (two_lines().solver(), Update::new().set_edge("e0", 0.0).clone());
+    let mut solver = two_lines().solver();
+    let valid = Update::new().set_edge("e0", 0.0).clone();
     let error = network_error(solver.apply(valid.clone().set_edge("E1", 1.0)));
     assert_eq!((error.index, error.is_unknown_name, error.closest), (1, true, Some("e1".into())));
     let mut stale = valid.clone();
@@ -127,7 +141,8 @@ fn matrix_system_takes_labels_outputs_and_limits() {
             Network::new(NetworkDefinition { order: 2, labels, ..Default::default() }).unwrap(),
         )
         .unwrap();
-    let (mut update, mut later) = (Update::new().set_b(1, 4.0).clone(), Update::new());
+    let mut update = Update::new().set_b(1, 4.0).clone();
+    let mut later = Update::new();
     later.edit_b("n0", Change::Add(4.0), None);
     later.edit_entry("n1", "n1", Change::Set(2.0), None);
     later.replace_outputs(vec![spread()]);

@@ -24,49 +24,56 @@ fn snapshot(a: &Vec<Vec<f64>>, b: &[f64], outputs: Vec<Output>) -> WhatIf {
 #[test]
 fn case_equals_the_exact_solution_of_the_changed_system() {
     for seed in 0..200 {
-        let (random, n) = (&mut TestRng::seeded(seed), 6);
+        let random = &mut TestRng::seeded(seed);
+        let n = 6;
         let mut a = random_matrix(random, n, seed as usize % 2);
         let mut b = Vec::from_iter(a.iter().map(|row| row.iter().sum::<f64>() * random.number()));
-        let (what_if, mut case) = (snapshot(&a, &b, vec![]), Update::new());
+        let what_if = snapshot(&a, &b, vec![]);
+        let mut case = Update::new();
         let before = exact::solution(&a.concat(), &b).unwrap();
         for _ in 0..=random.below(5) {
-            let (row, col) = (random.below(n), random.below(n));
+            let row = random.below(n);
+            let col = random.below(n);
             let change = b[row] * random.number();
-            (a[row][col], b[col]) = (a[row][col] + change, 2.0 * b[col]);
+            a[row][col] += change;
+            b[col] *= 2.0;
             case.add_entry(row, col, change).set_b(col, b[col]);
         }
         let result = evaluate(&what_if, &[case], &Report::LargestMoves(n)).remove(0);
         let x = exact::solution(&a.concat(), &b).unwrap();
         assert!(result.method != CaseMethod::FromScratch && result.values.len() == n);
-        for it in &result.values {
+        for output in &result.values {
             exact::assert_within(
-                &exact::error(&x[number(&it.name)], it.value.unwrap()),
-                it.error_bound,
+                &exact::error(&x[number(&output.name)], output.value.unwrap()),
+                output.error_bound,
                 seed,
             );
             assert!(
-                it.error_bound < 1e-6
-                    && (it.base.unwrap() - before[number(&it.name)].to_f64()).abs() < 1e-12
+                output.error_bound < 1e-6
+                    && (output.base.unwrap() - before[number(&output.name)].to_f64()).abs() < 1e-12
             );
         }
-        assert!(result.values.is_sorted_by_key(|it| -(it.value.unwrap() - it.base.unwrap()).abs()));
+        assert!(
+            result
+                .values
+                .is_sorted_by_key(|output| -(output.value.unwrap() - output.base.unwrap()).abs())
+        );
     }
 }
 
 #[test]
 fn bound_covers_a_case_that_changes_an_entry_by_orders_of_magnitude() {
-    let (mut a, b) = (vec![vec![1.0, 1.0], vec![0.3, 0.0]], [1000.0, 0.001]);
+    let mut a = vec![vec![1.0, 1.0], vec![0.3, 0.0]];
+    let b = [1000.0, 0.001];
     let what_if = snapshot(&a, &b, vec![]);
     for value in [1e-6, 1e3, 1e6, 1e9] {
         a[0][0] = value;
-        let (case, x) = (
-            Update::new().set_entry(0, 0, value).clone(),
-            exact::solution(&a.concat(), &b).unwrap(),
-        );
-        for it in evaluate(&what_if, &[case], &Report::LargestMoves(2)).remove(0).values {
+        let case = Update::new().set_entry(0, 0, value).clone();
+        let x = exact::solution(&a.concat(), &b).unwrap();
+        for output in evaluate(&what_if, &[case], &Report::LargestMoves(2)).remove(0).values {
             exact::assert_within(
-                &exact::error(&x[number(&it.name)], it.value.unwrap()),
-                it.error_bound,
+                &exact::error(&x[number(&output.name)], output.value.unwrap()),
+                output.error_bound,
                 value,
             );
         }
@@ -75,7 +82,8 @@ fn bound_covers_a_case_that_changes_an_entry_by_orders_of_magnitude() {
 
 #[test]
 fn repeating_a_large_output_is_rejected() {
-    let (terms, limits) = (vec![(0.into(), 1.0); 1 << 10], Limits::default());
+    let terms = vec![(0.into(), 1.0); 1 << 10];
+    let limits = Limits::default();
     let what_if = snapshot(
         &vec![vec![1.0]],
         &[1.0],
@@ -94,8 +102,9 @@ fn case_that_makes_the_matrix_singular_is_an_error_in_its_place() {
         Update::new().set_entry(2, 0, 1.0).clone(),
     ];
     let results = what_if.evaluate(&cases, &Report::Limits, &CancelToken::new()).unwrap();
-    let codes =
-        Vec::from_iter(results.iter().map(|it| it.as_ref().err().map(|it| it.kind().code())));
+    let codes = Vec::from_iter(
+        results.iter().map(|result| result.as_ref().err().map(|error| error.kind().code())),
+    );
     assert_eq!(codes, [Some("singular"), None, Some("invalid_update")]);
 }
 
@@ -103,22 +112,24 @@ fn case_that_makes_the_matrix_singular_is_an_error_in_its_place() {
 fn cases_are_iterated_if_no_factor_fits_in_memory() {
     let (a, b) = gallery::poisson_3d(14, 1).unwrap().into_parts();
     let options = Options { max_memory_bytes: 1_500_000, ..Options::default() };
-    let (case, report) =
-        ([Update::new().add_entry(7, 7, 3.0).clone()], Report::Entries(vec![7.into()]));
-    let [iterated, factorized] = [options, Options::default()].map(|options| {
+    let case = [Update::new().add_entry(7, 7, 3.0).clone()];
+    let report = Report::Entries(vec![7.into()]);
+    let evaluate_with = |options: Options| {
         let what_if =
             WhatIf::new(a.clone(), b.clone(), None, &options, &CancelToken::new()).unwrap();
         (what_if.is_iterative(), evaluate(&what_if, &case, &report).remove(0).values.remove(0))
-    });
-    assert!(iterated.0 && !factorized.0 && iterated.1.error_bound < 1e-6);
-    let difference = iterated.1.value.unwrap() - factorized.1.value.unwrap();
-    assert!(difference.abs() <= iterated.1.error_bound + factorized.1.error_bound);
+    };
+    let (is_iterative, iterated) = evaluate_with(options);
+    let (is_default_iterative, factorized) = evaluate_with(Options::default());
+    assert!(is_iterative && !is_default_iterative && iterated.error_bound < 1e-6);
+    let difference = iterated.value.unwrap() - factorized.value.unwrap();
+    assert!(difference.abs() <= iterated.error_bound + factorized.error_bound);
 }
 
 #[test]
 fn sensitivities_to_entries_match_finite_differences() {
-    let (a, b) =
-        (vec![vec![4.0, 1.0, 0.0], vec![-2.0, 5.0, 1.0], vec![0.5, 0.0, 3.0]], [1.0, 2.0, 3.0]);
+    let a = vec![vec![4.0, 1.0, 0.0], vec![-2.0, 5.0, 1.0], vec![0.5, 0.0, 3.0]];
+    let b = [1.0, 2.0, 3.0];
     let terms = vec![(0.into(), 2.0), (2.into(), -1.0)];
     let output = Output { name: "y".into(), terms, offset: 1.0, limits: Limits::default() };
     let found =

@@ -26,7 +26,8 @@ fn divider() -> Solver {
 fn assert_potentials(solver: &mut Solver, expected: [f64; 3]) {
     solver.settle().unwrap();
     for (label, expected) in ["top", "tap", "bottom"].into_iter().zip(expected) {
-        assert!((solver.entry(label).unwrap().0 - expected).abs() < 1e-9, "{label}");
+        let (potential, _) = solver.entry(label).unwrap();
+        assert!((potential - expected).abs() < 1e-9, "{label}");
     }
     let network = solver.network().unwrap();
     assert_eq!(&Network::restore(network.definition()).unwrap(), network);
@@ -39,7 +40,8 @@ fn potentials_and_shifts_survive_updates() {
     solver.apply(Update::new().set_edge("upper", 4.0).add_b("bottom", 9.0)).unwrap();
     assert_potentials(solver, [6.0, 4.0, 0.0]);
     for potential in [10.0, 20.0, 30.0] {
-        let (mut update, before) = (Update::new(), solver.network().cloned());
+        let mut update = Update::new();
+        let before = solver.network().cloned();
         update.remove_node("top").add_node("top").ground(Ground { node: "top".into(), potential });
         update.add_edge(Edge::new("upper", "top", "tap", 1.0));
         assert_eq!(

@@ -23,8 +23,8 @@ struct Table {
 impl Table {
     fn new(injection: &[f64], edges: &[(usize, usize, f64)]) -> Self {
         Self {
-            ends: edges.iter().map(|it| [it.0, it.1]).collect(),
-            weights: edges.iter().map(|it| it.2).collect(),
+            ends: edges.iter().map(|&(from, to, _)| [from, to]).collect(),
+            weights: edges.iter().map(|&(.., weight)| weight).collect(),
             offsets: vec![0.0; edges.len()],
             limits: vec![Limits::default(); edges.len()],
             injection: injection.to_vec(),
@@ -69,7 +69,8 @@ impl Table {
         let order = self.injection.len();
         let edge = |index: usize| {
             let [from, to] = self.ends[index].map(|node| (node < order).then_some(node.into()));
-            let (weight, offset) = (self.weights[index], self.offsets[index]);
+            let weight = self.weights[index];
+            let offset = self.offsets[index];
             Edge {
                 name: format!("e{index}"),
                 from,
@@ -103,7 +104,7 @@ impl Table {
             }
             node
         };
-        for (ends, _) in self.ends.iter().zip(&self.weights).filter(|it| *it.1 != 0.0) {
+        for (ends, _) in self.ends.iter().zip(&self.weights).filter(|&(_, &weight)| weight != 0.0) {
             let [a, b] = ends.map(|node| root(&mut parents, node));
             parents[a.min(b)] = a.max(b);
         }
@@ -112,7 +113,8 @@ impl Table {
 
     /// Returns the nodes of each island, with its imbalance.
     fn islands(&self) -> Vec<(Vec<usize>, f64)> {
-        let (components, n) = (self.components(), self.injection.len());
+        let components = self.components();
+        let n = self.injection.len();
         let island = |root| {
             let nodes = Vec::from_iter((0..n).filter(|&node| components[node] == root));
             let imbalance = nodes.iter().map(|&node| self.injection[node]).sum();
@@ -124,9 +126,14 @@ impl Table {
     /// Returns for each edge whether it is in service in an unbalanced island.
     fn undetermined(&self) -> Vec<bool> {
         let mut is_lost = vec![false; self.injection.len() + 1];
-        let unbalanced = self.islands().into_iter().filter(|it| it.1.abs() > 1e-13);
-        unbalanced.flat_map(|it| it.0).for_each(|node| is_lost[node] = true);
-        self.ends.iter().zip(&self.weights).map(|(ends, w)| *w != 0.0 && is_lost[ends[0]]).collect()
+        let unbalanced =
+            self.islands().into_iter().filter(|(_, imbalance)| imbalance.abs() > 1e-13);
+        unbalanced.flat_map(|(nodes, _)| nodes).for_each(|node| is_lost[node] = true);
+        self.ends
+            .iter()
+            .zip(&self.weights)
+            .map(|(ends, weight)| *weight != 0.0 && is_lost[ends[0]])
+            .collect()
     }
 
     fn exact_flows(&self) -> Option<Vec<Exact>> {
@@ -135,32 +142,37 @@ impl Table {
 
     /// Solves for `x` and the flows together, so that no sum of weights is rounded.
     fn exact_solution(&self) -> Option<Vec<Exact>> {
-        let (n, components) = (self.injection.len(), self.components());
+        let n = self.injection.len();
+        let components = self.components();
         let size = n + self.ends.len();
-        let (mut a, mut b) = (vec![0.0; size * size], self.injection.clone());
+        let mut a = vec![0.0; size * size];
+        let mut b = self.injection.clone();
         for (edge, (ends, &weight)) in self.ends.iter().zip(&self.weights).enumerate() {
             a[(n + edge) * (size + 1)] = 1.0;
             b.push(if weight == 0.0 { 0.0 } else { self.offsets[edge] });
-            for (node, sign) in [(ends[0], 1.0), (ends[1], -1.0)].into_iter().filter(|it| it.0 < n)
-            {
+            let signed_ends = [(ends[0], 1.0), (ends[1], -1.0)];
+            for (node, sign) in signed_ends.into_iter().filter(|&(node, _)| node < n) {
                 a[node * size + n + edge] = sign;
                 a[(n + edge) * size + node] = -sign * weight;
             }
         }
-        (0..n).filter(|&it| components[it] == it).for_each(|it| a[it * (size + 1)] = 1.0);
+        for root in (0..n).filter(|&node| components[node] == node) {
+            a[root * (size + 1)] = 1.0;
+        }
         exact::solution(&a, &b)
     }
 
     /// Asserts that `values`, the flows of all edges, are within their bounds of the exact flows.
     #[track_caller]
     fn check(&self, values: &[OutputValue]) {
-        let (flows, undetermined) = (self.exact_flows().unwrap(), self.undetermined());
+        let flows = self.exact_flows().unwrap();
+        let undetermined = self.undetermined();
         assert_eq!(values.len(), flows.len());
         for ((output, flow), is_undetermined) in values.iter().zip(flows).zip(undetermined) {
             assert_eq!(output.value.is_none(), is_undetermined, "{output:?} of {self:?}");
             let Some(value) = output.value else { continue };
             exact::assert_within(&exact::error(&flow, value), output.error_bound, (output, self));
-            let is_provable = self.weights.iter().all(|it| *it >= 0.0)
+            let is_provable = self.weights.iter().all(|weight| *weight >= 0.0)
                 || self.weights[number(&output.name)] == 0.0;
             assert_eq!(output.error_bound_kind == BoundKind::Proven, is_provable, "{self:?}");
         }

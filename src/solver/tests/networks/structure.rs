@@ -18,7 +18,8 @@ impl Graph {
     fn new(has_edges: bool, method: MethodName) -> (Self, Solver) {
         let mut definition = Table::new(&[1.0], &[(0, 1, 1.0)]).definition();
         if !has_edges {
-            (definition.edges, definition.b) = (None, vec![]);
+            definition.edges = None;
+            definition.b = vec![];
         }
         let a = Matrix::from_triplets(1, [(0, 0, 1.0)]);
         let mut solver = Solver::new(a, [1.0], support::options_for(method)).unwrap();
@@ -42,9 +43,10 @@ impl Graph {
             let node = self.node(random);
             self.injections.remove(&node);
             for (_, (u, v, weight)) in
-                self.edges.extract_if(.., |_, it| it.0 == node || it.1 == node)
+                self.edges.extract_if(.., |_, (u, v, _)| *u == node || *v == node)
             {
-                if let Some(other) = [u, v].into_iter().find(|it| *it != node && !self.has_edges) {
+                if let Some(other) = [u, v].into_iter().find(|end| *end != node && !self.has_edges)
+                {
                     update.add_entry(&*other, &*other, -weight);
                 }
             }
@@ -60,15 +62,17 @@ impl Graph {
             .add_node(node);
         }
         for name in (0..random.below(4)).map(|index| format!("{step}.{index}")) {
-            let (u, v, weight) =
-                (self.node(random), self.node(random), 1.0 + random.below(4) as f64);
+            let u = self.node(random);
+            let v = self.node(random);
+            let weight = 1.0 + random.below(4) as f64;
             match self.has_edges {
                 true => update.add_edge(Edge::new(&name, &*u, &*v, weight)),
                 false => couple(&mut update, &u, &v, weight),
             };
             self.edges.insert(name, (u, v, weight));
         }
-        let (node, value) = (self.node(random), random.eighths());
+        let node = self.node(random);
+        let value = random.eighths();
         *self.injections.get_mut(&node).unwrap() += value;
         update.add_b(node, value);
         update
@@ -79,8 +83,8 @@ impl Graph {
     }
 
     fn check(&self, solver: &mut Solver) {
-        let (n, index) =
-            (self.injections.len(), BTreeMap::from_iter(self.injections.keys().zip(0_usize..)));
+        let n = self.injections.len();
+        let index = BTreeMap::from_iter(self.injections.keys().zip(0_usize..));
         let mut a =
             Vec::from_iter((0..n).map(|i| Vec::from_iter((0..n).map(|j| f64::from(i == j)))));
         for (u, v, weight) in self.edges.values() {
@@ -99,7 +103,7 @@ impl Graph {
         let flows = solver.outputs(&OutputSelection::All).unwrap();
         assert_eq!(flows.len(), if self.has_edges { n + self.edges.len() } else { 0 });
         for (flow, (u, v, weight)) in
-            flows.iter().filter_map(|it| Some((it, self.edges.get(&it.name)?)))
+            flows.iter().filter_map(|flow| Some((flow, self.edges.get(&flow.name)?)))
         {
             let error = flow.value.unwrap() - weight * (x[index[u]] - x[index[v]]);
             assert!(error.abs() <= flow.error_bound.min(1e-5) + 1e-13, "{flow:?}");
@@ -115,9 +119,10 @@ fn couple<'a>(update: &'a mut Update, u: &str, v: &str, weight: f64) -> &'a mut 
 #[test]
 fn ten_thousand_structural_updates_match_a_solve_from_scratch_and_a_replay() {
     for has_edges in [true, false] {
-        let ((mut graph, mut solver), mut log) =
-            (Graph::new(has_edges, MethodName::Hybrid), vec![]);
-        let (system, mut network) = (support::current_system(&solver), solver.network().cloned());
+        let (mut graph, mut solver) = Graph::new(has_edges, MethodName::Hybrid);
+        let mut log = vec![];
+        let system = support::current_system(&solver);
+        let mut network = solver.network().cloned();
         let random = &mut TestRng::seeded(1);
         for step in 0..10_000 {
             log.push(graph.change(random, step, 30));
@@ -137,11 +142,13 @@ fn structure_can_change_during_any_step_of_any_method() {
     use MethodName::*;
     for (seed, method) in (0..40).zip([Hybrid, Direct, Cg, Gmres, GaussSeidel].into_iter().cycle())
     {
-        let ((mut graph, mut solver), random) =
-            (Graph::new(seed % 2 == 0, method), &mut TestRng::seeded(seed));
+        let (mut graph, mut solver) = Graph::new(seed % 2 == 0, method);
+        let random = &mut TestRng::seeded(seed);
         for step in 0..300 {
             solver.apply(&graph.change(random, step, 60)).unwrap();
-            (0..random.below(4)).for_each(|_| _ = solver.step(1).unwrap());
+            for _ in 0..random.below(4) {
+                solver.step(1).unwrap();
+            }
             match random.below(16) {
                 0 => graph.check(&mut solver),
                 1..4 => assert!(solver.residual_norm().is_finite()),
@@ -154,8 +161,8 @@ fn structure_can_change_during_any_step_of_any_method() {
 #[test]
 fn memory_does_not_grow_under_constant_churn() {
     for has_edges in [true, false] {
-        let ((mut graph, mut solver), random) =
-            (Graph::new(has_edges, MethodName::Cg), &mut TestRng::seeded(2));
+        let (mut graph, mut solver) = Graph::new(has_edges, MethodName::Cg);
+        let random = &mut TestRng::seeded(2);
         let mut peaks = [0; 4];
         for step in 0..20_000 {
             solver.apply(&graph.change(random, step, 300)).unwrap();
@@ -166,25 +173,42 @@ fn memory_does_not_grow_under_constant_churn() {
     }
 }
 
+/// What a rejected update must leave unchanged.
+#[derive(PartialEq)]
+struct State {
+    version: u64,
+    network: Option<Network>,
+    matrix: CsrMatrix,
+    b: Vec<f64>,
+}
+
+fn state(solver: &Solver) -> State {
+    State {
+        version: solver.version(),
+        network: solver.network().cloned(),
+        matrix: solver.matrix(),
+        b: solver.b().to_vec(),
+    }
+}
+
 #[test]
 fn rejected_structural_update_names_its_cause_and_changes_nothing() {
     type Damage = fn(&mut Update) -> &mut Update;
     let damages: [(Damage, NetworkField); 7] = [
-        (|it| it.remove_edge("?"), NetworkField::RemoveEdges),
-        (|it| it.remove_node("?"), NetworkField::RemoveNodes),
-        (|it| it.add_node("z").add_node("z"), NetworkField::AddNodes),
-        (|it| it.add_node(""), NetworkField::AddNodes),
-        (|it| it.add_edge(Edge::to_ground("z", "?", 1.0)), NetworkField::AddEdges),
-        (|it| it.set_edge("?", 1.0), NetworkField::EdgeEdits),
-        (|it| it.set_b("?", 1.0), NetworkField::BEdits),
+        (|update| update.remove_edge("?"), NetworkField::RemoveEdges),
+        (|update| update.remove_node("?"), NetworkField::RemoveNodes),
+        (|update| update.add_node("z").add_node("z"), NetworkField::AddNodes),
+        (|update| update.add_node(""), NetworkField::AddNodes),
+        (|update| update.add_edge(Edge::to_ground("z", "?", 1.0)), NetworkField::AddEdges),
+        (|update| update.set_edge("?", 1.0), NetworkField::EdgeEdits),
+        (|update| update.set_b("?", 1.0), NetworkField::BEdits),
     ];
     for has_edges in [true, false] {
-        let ((mut graph, mut solver), random) =
-            (Graph::new(has_edges, MethodName::Hybrid), &mut TestRng::seeded(3));
-        let state =
-            |it: &Solver| (it.version(), it.network().cloned(), it.matrix(), it.b().to_vec());
+        let (mut graph, mut solver) = Graph::new(has_edges, MethodName::Hybrid);
+        let random = &mut TestRng::seeded(3);
         for step in 0..300 {
-            let (update, before) = (graph.change(random, step, 20), state(&solver));
+            let update = graph.change(random, step, 20);
+            let before = state(&solver);
             for (damage, field) in damages {
                 assert_eq!(network_error(solver.apply(damage(&mut update.clone()))).field, field);
                 assert!(state(&solver) == before, "{field:?}");
@@ -224,25 +248,27 @@ fn node_that_loses_its_neighbor_is_an_island() {
     );
     solver.apply(Update::new().add_edge(Edge::new("e1", "n0", "n2", 1.0))).unwrap();
     solver.settle().unwrap();
-    assert!((solver.entry("n2").unwrap().0 - 2.0).abs() < 1e-8);
+    let (potential, _) = solver.entry("n2").unwrap();
+    assert!((potential - 2.0).abs() < 1e-8);
 }
 
 #[test]
 fn suggestion_never_has_another_number() {
     let mut solver = Table::new(&[0.0], &[(0, 1, 1.0)]).solver();
-    let closest =
-        ["n9", "N00"].map(|it| network_error(solver.apply(Update::new().remove_node(it))).closest);
+    let closest = ["n9", "N00"]
+        .map(|label| network_error(solver.apply(Update::new().remove_node(label))).closest);
     assert_eq!(closest, [None, Some("n0".into())]);
 }
 
 #[test]
 fn parts_without_an_injection_stay_solvable_as_they_are_cut_up() {
     for seed in 0..2_000 {
-        let (random, n) = (&mut TestRng::seeded(seed), 8 + seed as usize % 13);
+        let random = &mut TestRng::seeded(seed);
+        let n = 8 + seed as usize % 13;
         let mut edges = Vec::from_iter((1..n).map(|node| (node, random.below(node), 1.0)));
         edges.extend((0..n).map(|node| (node, n, 1.0)));
         let mut solver =
-            Table::new(&Vec::from_iter((0..n).map(|it| f64::from(it == 0))), &edges).solver();
+            Table::new(&Vec::from_iter((0..n).map(|node| f64::from(node == 0))), &edges).solver();
         let mut nodes = Vec::from_iter(1..n);
         while !nodes.is_empty() {
             assert_eq!(solver.settle(), Ok(()), "seed {seed}");
@@ -257,7 +283,7 @@ fn thousands_of_nodes_arrive_and_leave_in_one_update() {
     let (_, mut solver) = Graph::new(true, MethodName::Hybrid);
     let labels = Vec::from_iter((0..3_000).map(|index| format!("a{index}")));
     solver.apply(&labels.iter().fold(&mut Update::new(), Update::add_node).clone()).unwrap();
-    let leaving = labels.iter().filter(|it| it.starts_with("a1")).cloned();
+    let leaving = labels.iter().filter(|label| label.starts_with("a1")).cloned();
     solver.apply(&leaving.fold(&mut Update::new(), Update::remove_node).clone()).unwrap();
     let _guard = crate::advanced::NoSuggestions::begin();
     for (position, label) in (1..).zip(labels) {
@@ -269,10 +295,11 @@ fn thousands_of_nodes_arrive_and_leave_in_one_update() {
 #[test]
 fn structural_case_matches_the_applied_update() {
     for has_edges in [true, false] {
-        let ((mut graph, mut solver), random) =
-            (Graph::new(has_edges, MethodName::Direct), &mut TestRng::seeded(4));
+        let (mut graph, mut solver) = Graph::new(has_edges, MethodName::Direct);
+        let random = &mut TestRng::seeded(4);
         for step in 0..200 {
-            let (case, what_if) = (graph.change(random, step, 10), solver.what_if().unwrap());
+            let case = graph.change(random, step, 10);
+            let what_if = solver.what_if().unwrap();
             let results = what_if.evaluate(
                 std::slice::from_ref(&case),
                 &Report::LargestMoves(99),
@@ -283,21 +310,17 @@ fn structural_case_matches_the_applied_update() {
                 true => solver.outputs(&OutputSelection::Listed(vec![name.into()])).unwrap()[0]
                     .value
                     .unwrap(),
-                false => solver.entry(name).map_or(0.0, |it| it.0),
+                false => solver.entry(name).map_or(0.0, |(value, _)| value),
             };
             solver.settle().unwrap();
-            assert!(
-                values
-                    .iter()
-                    .all(|it| (read(&mut solver, &it.name) - it.base.unwrap()).abs() < 1e-6)
-            );
+            assert!(values.iter().all(|output| {
+                (read(&mut solver, &output.name) - output.base.unwrap()).abs() < 1e-6
+            }));
             solver.apply(&case).unwrap();
             graph.check(&mut solver);
-            assert!(
-                values
-                    .iter()
-                    .all(|it| (read(&mut solver, &it.name) - it.value.unwrap()).abs() < 1e-6)
-            );
+            assert!(values.iter().all(|output| {
+                (read(&mut solver, &output.name) - output.value.unwrap()).abs() < 1e-6
+            }));
             assert!(!values.is_empty());
         }
     }

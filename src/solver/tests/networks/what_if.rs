@@ -9,10 +9,11 @@ fn check_case(before: &Table, after: &Table, result: &CaseResult) {
     after.check(&result.values);
     let mut expected = after.islands();
     expected.retain(|island| !before.islands().contains(island));
-    expected.sort_by_key(|it| it.0[0]);
-    let indices = |it: &Island| it.unknowns.iter().map(number).collect();
-    let mut found = Vec::from_iter(result.islands.iter().map(|it| (indices(it), it.imbalance)));
-    found.sort_by_key(|it: &(Vec<usize>, f64)| it.0[0]);
+    expected.sort_by_key(|(nodes, _)| nodes[0]);
+    let indices = |island: &Island| island.unknowns.iter().map(number).collect();
+    let mut found =
+        Vec::from_iter(result.islands.iter().map(|island| (indices(island), island.imbalance)));
+    found.sort_by_key(|(nodes, _): &(Vec<usize>, f64)| nodes[0]);
     assert_eq!(found, expected, "{before:?} {after:?}");
 }
 
@@ -26,7 +27,7 @@ fn for_random_cases(
         let random = &mut TestRng::seeded(seed);
         let table = Table::random(random, decades);
         let mut tables = vec![table.clone(); 11];
-        let cases = Vec::from_iter(tables.iter_mut().map(|it| it.edit(random, decades)));
+        let cases = Vec::from_iter(tables.iter_mut().map(|table| table.edit(random, decades)));
         let what_if = table.solver().what_if().unwrap();
         for ((after, case), result) in
             tables.iter().zip(&cases).zip(evaluate(&what_if, &cases, &ALL))
@@ -41,12 +42,15 @@ fn random_cases_are_accurate_and_need_no_factorization() {
     let mut islands = [0; 2];
     for_random_cases(200, 2.0, |before, after, case, what_if, result| {
         check_case(before, after, result);
-        assert!(result.values.iter().all(|it| it.value.is_none() || it.error_bound < 1e-10));
+        assert!(
+            result.values.iter().all(|output| output.value.is_none() || output.error_bound < 1e-10)
+        );
         // Without any flow, no residual is small in comparison.
-        let has_flow = result.values.iter().any(|it| it.value.is_some_and(|it| it.abs() > 1e-12));
+        let has_flow =
+            result.values.iter().any(|output| output.value.is_some_and(|flow| flow.abs() > 1e-12));
         assert!(!has_flow || result.method != CaseMethod::FromScratch, "{before:?} {after:?}");
         assert_eq!(&evaluate(what_if, std::slice::from_ref(case), &ALL)[0], result);
-        result.islands.iter().for_each(|it| islands[usize::from(it.is_balanced)] += 1);
+        result.islands.iter().for_each(|island| islands[usize::from(island.is_balanced)] += 1);
     });
     assert!(islands.iter().all(|count| *count > 100), "{islands:?}");
 }
@@ -60,11 +64,12 @@ fn proven_bounds_hold_for_weights_that_span_ten_decades() {
 fn limits_report_lists_exactly_the_new_or_worse_violations() {
     let mut reported = 0;
     for_random_cases(200, 2.0, |_, _, case, what_if, all| {
-        let excess = |it: &OutputValue, value: f64| value.abs() / it.max.unwrap() - 1.0;
-        let is_reported = |it: &&OutputValue| {
-            let Some(value) = it.value else { return false };
-            let old = it.base.filter(|old| old * value > 0.0).map_or(0.0, |old| excess(it, old));
-            excess(it, value) > if old > 0.0 { old + 0.01 } else { 0.0 }
+        let excess = |output: &OutputValue, value: f64| value.abs() / output.max.unwrap() - 1.0;
+        let is_reported = |output: &&OutputValue| {
+            let Some(value) = output.value else { return false };
+            let old =
+                output.base.filter(|old| old * value > 0.0).map_or(0.0, |old| excess(output, old));
+            excess(output, value) > if old > 0.0 { old + 0.01 } else { 0.0 }
         };
         let mut expected = Vec::from_iter(all.values.iter().filter(is_reported).cloned());
         expected
@@ -72,11 +77,11 @@ fn limits_report_lists_exactly_the_new_or_worse_violations() {
         let result = evaluate(what_if, std::slice::from_ref(case), &Report::Limits).remove(0);
         assert_eq!((result.violations, &result.values), (expected.len(), &expected));
         let mut counts = crate::ViolationCounts::default();
-        for it in &all.values {
-            match (it.base.is_some_and(|old| excess(it, old) > 0.0), is_reported(&it)) {
+        for output in &all.values {
+            match (output.base.is_some_and(|old| excess(output, old) > 0.0), is_reported(&output)) {
                 (false, is_new) => counts.new += usize::from(is_new),
                 (true, true) => counts.worse += 1,
-                (true, false) if it.state == LimitState::Within => counts.relieved += 1,
+                (true, false) if output.state == LimitState::Within => counts.relieved += 1,
                 (true, false) => counts.remaining += 1,
             }
         }
@@ -101,7 +106,8 @@ fn triangle() -> Table {
 }
 
 fn with_weights(table: &Table, weights: &[(usize, f64)]) -> CaseResult {
-    let (mut after, mut case) = (table.clone(), Update::new());
+    let mut after = table.clone();
+    let mut case = Update::new();
     for &(edge, weight) in weights {
         after.weights[edge] = weight;
         case.set_edge(edge, weight);
@@ -123,12 +129,15 @@ fn edges_that_cut_only_together_leave_a_balanced_island_with_flows() {
 #[test]
 fn losing_the_last_edge_to_ground_leaves_no_flow_determined_until_it_returns() {
     let result = with_weights(&triangle(), &[(3, 0.0)]);
-    assert_eq!(result.values.iter().filter_map(|it| it.value).collect::<Vec<_>>(), [0.0]);
+    assert_eq!(result.values.iter().filter_map(|output| output.value).collect::<Vec<_>>(), [0.0]);
     let mut floating = triangle();
     floating.weights[3] = 0.0;
     let result = with_weights(&floating, &[(3, 4.0)]);
     assert!(
-        result.values.iter().all(|it| it.error_bound < 1e-12 && it.base.is_none_or(|it| it == 0.0))
+        result
+            .values
+            .iter()
+            .all(|output| output.error_bound < 1e-12 && output.base.is_none_or(|base| base == 0.0))
     );
 }
 
@@ -140,7 +149,9 @@ fn negative_weight_makes_the_bounds_estimates_that_still_hold() {
         table.weights[1] = weight;
         for edge in 0..7 {
             let values = with_weights(&table, &[(edge, 0.0)]).values;
-            assert!(values.iter().all(|it| it.value.is_none() || it.error_bound < 1e-9));
+            assert!(
+                values.iter().all(|output| output.value.is_none() || output.error_bound < 1e-9)
+            );
         }
     }
 }
@@ -152,10 +163,8 @@ fn output_that_is_already_uncertain_is_reported_when_it_worsens() {
     let mut stiff = Table::new(&[1.0, 0.0], &[(0, 1, 1e7), (0, 1, 1e7), (1, 2, 2.0), (1, 2, -1.0)]);
     stiff.limits[1] = Limits::symmetric(0.8);
     for table in [table, stiff] {
-        let (what_if, cases) = (
-            table.solver().what_if().unwrap(),
-            [Update::new(), Update::new().set_edge(0, 0.0).clone()],
-        );
+        let what_if = table.solver().what_if().unwrap();
+        let cases = [Update::new(), Update::new().set_edge(0, 0.0).clone()];
         let results = evaluate(&what_if, &cases, &Report::Limits);
         assert_eq!([results[0].violations, results[1].violations], [0, 1]);
     }
@@ -165,7 +174,7 @@ fn output_that_is_already_uncertain_is_reported_when_it_worsens() {
 fn bridge_that_keeps_a_trillionth_of_its_weight_still_carries_its_flow() {
     let result = with_weights(&triangle(), &[(6, 1.3e-12)]);
     assert_ne!(result.method, CaseMethod::Compensation);
-    assert!(result.values.iter().all(|it| it.error_bound < 1e-12), "{result:?}");
+    assert!(result.values.iter().all(|output| output.error_bound < 1e-12), "{result:?}");
 }
 
 #[test]
@@ -189,13 +198,31 @@ fn level_of_a_balanced_island_is_undetermined_but_its_differences_are_not() {
     assert!((entries[0].value.unwrap() - 0.1 / 11.0).abs() < 1e-15 && entries[1].value.is_none());
 }
 
+/// What a query must leave unchanged.
+#[derive(Debug, PartialEq)]
+struct State {
+    version: u64,
+    matrix: CsrMatrix,
+    b: Vec<f64>,
+    x: Vec<f64>,
+}
+
+fn state(solver: &mut Solver) -> State {
+    State {
+        version: solver.version(),
+        matrix: solver.matrix(),
+        b: solver.b().to_vec(),
+        x: solver.iterate(),
+    }
+}
+
 #[test]
 fn query_changes_nothing_and_an_invalid_case_stops_no_other() {
     let mut solver = triangle().solver();
     solver.settle().unwrap();
-    let state = |it: &mut Solver| (it.version(), it.matrix(), it.b().to_vec(), it.iterate());
-    let (before, what_if, cancel) =
-        (state(&mut solver), solver.what_if().unwrap(), CancelToken::new());
+    let before = state(&mut solver);
+    let what_if = solver.what_if().unwrap();
+    let cancel = CancelToken::new();
     let cases =
         [Update::new().set_edge("e9", 0.0).clone(), Update::new().set_edge("e0", 0.0).clone()];
     let results = what_if.evaluate(&cases, &ALL, &cancel).unwrap();
@@ -225,15 +252,19 @@ fn sensitivities_match_finite_differences() {
     };
     assert_eq!((found.b.len(), found.edges.len()), (5, 7));
     assert!(found.edges.is_sorted_by(|a, b| a.derivative.abs() >= b.derivative.abs()));
-    for (index, derivative) in found.b.iter().map(|it| (number(&it.unknown), it.derivative)) {
-        assert!((slope(&|it| it.injection[index] += 1e-7) - derivative).abs() < 1e-6);
+    for sensitivity in &found.b {
+        let index = number(&sensitivity.unknown);
+        assert!(
+            (slope(&|table| table.injection[index] += 1e-7) - sensitivity.derivative).abs() < 1e-6
+        );
     }
-    for (index, derivative) in found.edges.iter().map(|it| (number(&it.edge), it.derivative)) {
-        let scale = |it: &mut Table| {
-            it.weights[index] *= 1.0 + 1e-7;
-            it.offsets[index] *= 1.0 + 1e-7;
+    for sensitivity in &found.edges {
+        let index = number(&sensitivity.edge);
+        let scale = |table: &mut Table| {
+            table.weights[index] *= 1.0 + 1e-7;
+            table.offsets[index] *= 1.0 + 1e-7;
         };
-        assert!((slope(&scale) - derivative).abs() < 1e-6);
+        assert!((slope(&scale) - sensitivity.derivative).abs() < 1e-6);
     }
 }
 
@@ -244,18 +275,21 @@ fn grid(name: &str) -> Table {
         a.iter().filter(|(_, (i, j))| i < j).map(|(a, (i, j))| (i as usize, j as usize, -a)),
     );
     let row_sums = a.outer_iterator().map(|row| row.data().iter().sum::<f64>()).enumerate();
-    edges.extend(row_sums.filter(|it| it.1.abs() > 1e-6).map(|(node, sum)| (node, b.len(), sum)));
+    edges.extend(
+        row_sums.filter(|(_, sum)| sum.abs() > 1e-6).map(|(node, sum)| (node, b.len(), sum)),
+    );
     Table::new(&b, &edges)
 }
 
 /// Assembles `table` with each island grounded, and solves it with the direct method.
 fn factorized_flows(table: &Table) -> Vec<f64> {
-    let (n, mut triplets) = (table.injection.len(), vec![]);
+    let n = table.injection.len();
+    let mut triplets = vec![];
     for (&[i, j], &w) in table.ends.iter().zip(&table.weights) {
         triplets.extend([(i, i, w), (i, j, -w), (j, i, -w), (j, j, w)]);
     }
-    triplets.retain(|it| it.0.max(it.1) < n);
-    triplets.extend(table.islands().iter().map(|it| (it.0[0], it.0[0], 1.0)));
+    triplets.retain(|&(row, col, _)| row.max(col) < n);
+    triplets.extend(table.islands().iter().map(|(nodes, _)| (nodes[0], nodes[0], 1.0)));
     let options = Options { method: MethodName::Direct, tolerance: 1e-12, ..Options::default() };
     let mut x = solve(Matrix::from_triplets(n, triplets), &table.injection[..], options).unwrap().x;
     x.push(0.0);
@@ -263,9 +297,10 @@ fn factorized_flows(table: &Table) -> Vec<f64> {
 }
 
 fn check_all_outages(name: &str) {
-    let (table, mut bridges) = (grid(name), 0);
+    let table = grid(name);
+    let mut bridges = 0;
     let what_if = table.solver().what_if().unwrap();
-    let outages = Vec::from_iter(what_if.each_edge().map(|it| it.1));
+    let outages = Vec::from_iter(what_if.each_edge().map(|(_, outage)| outage));
     let results = outages.chunks(64).flat_map(|cases| evaluate(&what_if, cases, &ALL));
     for (edge, result) in results.enumerate() {
         let mut after = table.clone();
@@ -277,7 +312,7 @@ fn check_all_outages(name: &str) {
         for (output, (flow, is_undetermined)) in result.values.iter().zip(expected) {
             let is_right = output
                 .value
-                .map_or(is_undetermined, |it| !is_undetermined && (it - flow).abs() < 1e-8);
+                .map_or(is_undetermined, |value| !is_undetermined && (value - flow).abs() < 1e-8);
             assert!(is_right, "{name}, edge {edge}: {output:?}, expected {flow}");
         }
     }
@@ -292,20 +327,19 @@ fn all_outages_of_small_grids_match_a_factorization() {
 #[test]
 fn large_cases_are_refined_or_factorized() {
     let table = grid("ieee118");
-    let (mut loads, mut lines) = (table.clone(), table.clone());
+    let mut loads = table.clone();
+    let mut lines = table.clone();
     loads.weights[20] = 0.0;
-    loads.injection.iter_mut().for_each(|it| *it *= 1.1);
-    lines.weights.iter_mut().step_by(2).for_each(|it| *it *= 2.0);
+    loads.injection.iter_mut().for_each(|load| *load *= 1.1);
+    lines.weights.iter_mut().step_by(2).for_each(|weight| *weight *= 2.0);
     let scaled = Update::new().set_b_range(0, &loads.injection).clone();
-    let reinforced = lines
-        .weights
-        .iter()
-        .enumerate()
-        .fold(&mut Update::new(), |it, (edge, &w)| it.set_edge(edge, w))
-        .clone();
+    let mut reinforced = Update::new();
+    for (edge, &weight) in lines.weights.iter().enumerate() {
+        reinforced.set_edge(edge, weight);
+    }
     let cases = [scaled.clone().set_edge(20, 0.0).clone(), reinforced, scaled];
     let results = evaluate(&table.solver().what_if().unwrap(), &cases, &ALL);
-    let methods = Vec::from_iter(results.iter().map(|it| it.method));
+    let methods = Vec::from_iter(results.iter().map(|result| result.method));
     assert_eq!(
         methods,
         [CaseMethod::Refinement, CaseMethod::FromScratch, CaseMethod::Compensation]
@@ -331,9 +365,11 @@ fn flows_outside_lists_every_flow_that_leaves_its_range() {
         let ranges = vec![[-0.3, 0.4]; all.values.len()];
         let results =
             what_if.flows_outside(std::slice::from_ref(case), &ranges, &CancelToken::new());
-        let expected = all.values.iter().enumerate().filter_map(|(edge, it)| {
-            after.islands().iter().all(|it| !it.0.contains(&after.ends[edge][0])).then_some(())?;
-            Some((edge, it.value.filter(|value| !(-0.3..0.4).contains(value))?))
+        let expected = all.values.iter().enumerate().filter_map(|(edge, output)| {
+            if after.islands().iter().any(|(nodes, _)| nodes.contains(&after.ends[edge][0])) {
+                return None;
+            }
+            Some((edge, output.value.filter(|value| !(-0.3..0.4).contains(value))?))
         });
         assert_eq!(results.unwrap().remove(0).unwrap().flows, Vec::from_iter(expected));
     });
@@ -341,8 +377,8 @@ fn flows_outside_lists_every_flow_that_leaves_its_range() {
 
 #[test]
 fn report_of_a_structural_case_uses_the_indices_of_the_base_case() {
-    let (case, report) =
-        (Update::new().remove_edge(0).clone(), OutputSelection::Listed(vec![2.into()]));
+    let case = Update::new().remove_edge(0).clone();
+    let report = OutputSelection::Listed(vec![2.into()]);
     let mut solver = Table::new(&[1.0], &[(0, 1, 1.0); 3]).solver();
     let results = evaluate(&solver.what_if().unwrap(), &[case], &Report::Outputs(report));
     assert_eq!((&results[0].values[0].name[..], results[0].values[0].value), ("e2", Some(0.5)));
