@@ -22,7 +22,7 @@ mod engines;
 mod escalation;
 mod estimate;
 mod report;
-pub(crate) mod search;
+pub(crate) mod scaling_search;
 mod selection;
 mod setup;
 mod surrogate;

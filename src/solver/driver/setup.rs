@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::search::{self, SearchLimits};
+use super::scaling_search::{self, SearchLimits};
 use super::selection::graph_shape::{Diameter, MAX_BFS_DEPTH};
 use super::selection::hybrid;
 use super::{Driver, Engine, Mode, NextStep, Role, State, Step, Strategy, Validity};
@@ -146,7 +146,8 @@ impl Setup {
                 let max_entries = MAX_SEARCH_PASSES * rows.values().len().max(n) as u64;
                 let limits =
                     SearchLimits { max_entries, max_memory_bytes: problem.max_memory_bytes };
-                let found = search::search(rows, start, limits, problem.cancel, &mut work.nonzeros);
+                let found =
+                    scaling_search::search(rows, start, limits, problem.cancel, &mut work.nonzeros);
                 Output::Proof(found.map(|it| it.to_vec()).map_err(|error| error.to_string()))
             }
         };

@@ -6,7 +6,7 @@ use super::graph_shape::{self, Diameter, MAX_BFS_DEPTH};
 use super::{Candidate, method_label};
 use crate::analysis::{Analysis, Asymmetry, Definiteness, Diagonal, Verdict};
 use crate::driver::estimate::MAX_SUSPECT_ORDER;
-use crate::driver::search::{self, SearchLimits};
+use crate::driver::scaling_search::{self, SearchLimits};
 use crate::sparse::convergence::ROW_ROUNDING;
 use crate::sparse::csr::Rows;
 use crate::system::{Profile, STRONG_DOMINANCE_GAP};
@@ -530,7 +530,7 @@ fn validate_relaxation(
         max_entries: MAX_REFUTATION_PRODUCTS * rows.values().len() as u64,
         max_memory_bytes: options.max_memory_bytes,
     };
-    match search::find(rows, limits) {
+    match scaling_search::find(rows, limits) {
         Err(error) if error.disproves_h_matrix() => wrong_class(format!(
             "the matrix is symmetric indefinite (entry ({row}, {row}) is {}); {error}",
             Decimal(value)

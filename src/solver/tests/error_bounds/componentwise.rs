@@ -75,7 +75,7 @@ fn quotient(residual: f64, w: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::search::{SearchLimits, find};
+    use crate::driver::scaling_search::{SearchLimits, find};
     use crate::gallery;
     use crate::sparse::csr::{LinearSystem, MatrixArrays};
 

@@ -11,7 +11,7 @@ mod random_updates;
 mod replica;
 
 use crate::accuracy::ScalingVectorError;
-use crate::driver::search::{SearchLimits, find};
+use crate::driver::scaling_search::{SearchLimits, find};
 use crate::tests::support::power_grid;
 
 #[test]

@@ -9,7 +9,7 @@ use super::exact::{self, Exact};
 use crate::accuracy::ScalingVector;
 use crate::advanced::random::{uniform, uniform_index, uniform_signed};
 use crate::advanced::{LinearSystem, MatrixArrays};
-use crate::driver::search::{SearchLimits, find};
+use crate::driver::scaling_search::{SearchLimits, find};
 use crate::tests::support::{max_abs, settle, unsolved};
 use crate::{BoundKind, Options, Solver, Update};
 
