@@ -36,8 +36,9 @@ impl Solve {
     }
 
     fn notify_observer(&mut self) {
-        if let Some((session, observer)) =
-            self.observer.as_ref().filter(|_| self.solver.state().is_live)
+        // A live session can end with its first solution, before its solver accepts updates.
+        if let Some((session, observer)) = &self.observer
+            && (self.solver.state().is_live || self.solver.is_settled())
         {
             observer.observe_state(*session, self.system_version(), &self.solver.iterate());
         }
