@@ -109,6 +109,7 @@ mod error;
 mod factorization;
 mod iterative;
 mod network;
+mod planner;
 mod sparse;
 mod system;
 #[cfg(test)]

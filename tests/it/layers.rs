@@ -119,6 +119,28 @@ fn layers_have_no_import_cycles() {
 }
 
 #[test]
+fn solver_names_its_bindings_and_makes_one_per_statement() {
+    let mut violations = Vec::new();
+    for source in sources().into_iter().filter(|source| source.layer == "solver") {
+        for (number, line) in source.lines() {
+            if ["|it|", "|&it|", "|it:", "|it,", " it|", " it)|"]
+                .iter()
+                .any(|name| line.contains(name))
+            {
+                violations.push(source.violation(number, "calls a closure parameter `it`"));
+            }
+            if line.trim_start().starts_with("let (")
+                && line.contains(") = (")
+                && line.ends_with(");")
+            {
+                violations.push(source.violation(number, "packs several bindings into one `let`"));
+            }
+        }
+    }
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
+}
+
+#[test]
 fn pure_layers_use_no_clock_or_io() {
     let mut violations = Vec::new();
     for source in sources() {

@@ -46,7 +46,7 @@ fn long_query_for_entries_takes_several_slices_with_one_limit_on_its_work() {
     query.options.solver.accuracy = AccuracyTarget::Relative(1e-30);
     query.options.solver.max_entries = 15_000_000;
     let input = QuantumInput { queries: vec![Query::Entries(query)], ..Default::default() };
-    let (slices, report) = run_in_slices(&mut solved_grid(40), input);
+    let (slices, report) = run_in_slices(&mut solved_grid(28), input);
     let [QueryResult::Entries(result)] = &report.query_results[..] else { panic!("no entries") };
     assert!(result.entries.iter().map(|it| it.0.entry).eq(0..1_000));
     assert_eq!(slices, 4);

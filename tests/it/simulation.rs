@@ -489,7 +489,7 @@ fn ended_session_is_retained_until_its_quantum_completes() {
     let text = "
 name: a client disconnects during a long setup
 time_limit: 200 s
-node: { picoseconds_per_nonzero: 25000000, retention: 5 s }
+node: { picoseconds_per_nonzero: 8000000, retention: 5 s }
 sessions:
   - name: hasty
     system: { kind: poisson_2d, side: 110 }
@@ -545,7 +545,7 @@ sessions:
 fn growth_waits_only_for_memory_about_to_be_released() {
     let connected = run(&two_factorizations("opens_at: 0 s"), 1).trace;
     assert_eq!(session_end(&connected, "second").1, EndReason::MemoryBudget);
-    let disconnected = run(&two_factorizations("disconnects_at: 3500 ms"), 1).trace;
+    let disconnected = run(&two_factorizations("disconnects_at: 9 s"), 1).trace;
     // The second session requests its memory while the first still holds its own, and gets it after
     // waiting.
     let requested_at =
@@ -571,7 +571,7 @@ sessions:
   - name: grid
     system: { kind: file, path: systems/case9241pegase.mtx }
     method: direct
-    costs: { starts_at: 4 ms, every: 50us, updates: 120, costs: 2 }
+    costs: { starts_at: 9 ms, every: 50us, updates: 120, costs: 2 }
 ";
 
 /// Returns the system version that an iteration update or a convergence signal reports as settled.

@@ -24,6 +24,7 @@ impl Solver {
         let (a, b) = network.edges.as_ref().ok_or_else(missing)?.system();
         let mut solver =
             Self::new(a, b, options).map_err(|error| error.with_labels(Some(&network)))?;
+        solver.driver.set_assembled(true);
         solver.network = Some(network);
         Ok(solver)
     }
@@ -34,17 +35,14 @@ impl Solver {
     /// Fails if `network` has another number of unknowns, or edges that define another system.
     pub fn set_network(&mut self, network: Network) -> Result<(), Error> {
         check_length(NetworkField::Labels, network.order(), self.order())?;
-        if let Some((a, b)) = network.edges.as_ref().map(|edges| edges.system()) {
-            let is_nonzero = |(value, _): &(&f64, _)| **value != 0.0;
-            let own = self.matrix();
-            if b != self.b() || !a.iter().filter(is_nonzero).eq(own.iter().filter(is_nonzero)) {
-                let error = NetworkError::new("edges that define the solver's system", "others");
-                return Err(error.at(NetworkField::Edges, 0).into());
-            }
+        if network.edges.as_ref().is_some_and(|edges| !edges.define(&self.matrix(), self.b())) {
+            let error = NetworkError::new("edges that define the solver's system", "others");
+            return Err(error.at(NetworkField::Edges, 0).into());
         }
         if network.has_vacancies() {
             network.check_vacant_b(self.b()).and(network.check_vacant_entries(&self.matrix()))?;
         }
+        self.driver.set_assembled(network.has_edges());
         self.network = Some(network);
         self.inverse = None;
         Ok(())

@@ -158,6 +158,12 @@ impl TestWorkspace {
     }
 }
 
+/// The largest entry of a vector in absolute value.
+struct Peak {
+    index: usize,
+    size: f64,
+}
+
 pub(super) enum Verdict {
     Trusted(Condition),
     /// The factor has a zero pivot or a large backward error.
@@ -190,19 +196,27 @@ impl Factor {
     pub(super) fn assess(&self, matrix: MatrixView, workspace: &mut TestWorkspace) -> Verdict {
         let n = matrix.real_order();
         let scratch = &mut workspace.scratch;
-        let mut vectors = aligned_block::<1>(&mut workspace.vectors, 5 * n).chunks_mut(n);
-        let mut next_vector = || vectors.next().expect("there are five vectors");
+        let (vectors, spare) =
+            aligned_block::<1>(&mut workspace.vectors, 5 * n).split_at_mut(3 * n);
+        let mut vectors = vectors.chunks_mut(n);
+        let mut next_vector = || vectors.next().expect("there are three vectors");
         let probe = next_vector().as_flattened_mut();
         let norms = next_vector().as_flattened_mut();
         let z = next_vector();
-        let work = next_vector();
-        let sizes = next_vector().as_flattened_mut();
 
         matrix.row_norms(Orientation::Normal, norms);
         probe.copy_from_slice(norms);
         randomize(probe);
         z.as_flattened_mut().copy_from_slice(probe);
-        self.solve_with(z, Orientation::Normal, scratch);
+        let peak = match self.options.defers_condition {
+            true => {
+                self.solve_with(z, Orientation::Normal, scratch);
+                None
+            }
+            false => Some(self.solve_with_norms(z, norms, spare.as_flattened_mut(), scratch)),
+        };
+        let (work, sizes) = spare.split_at_mut(n);
+        let sizes = sizes.as_flattened_mut();
         matrix.for_each_residual(Orientation::Normal, [probe], z, scratch, |row| {
             work[row.row] = [row.residual[0] / norms[row.row]];
             sizes[row.row] = row.size[0];
@@ -245,8 +259,11 @@ impl Factor {
         if self.options.defers_condition && !is_suspicious {
             return Verdict::Trusted(Condition { skeel: None, typical: z_max, sensitivity });
         }
-        // One step of Hager's method gives the row of `A⁻¹` that the probe has excited most.
+        // One step of Hager's method gives the row of `A⁻¹` that either right-hand side has excited most.
         let row = z;
+        if let Some(peak) = peak.filter(|peak| peak.size > z_max) {
+            row[peak.index] = [peak.size];
+        }
         let index = replace_by_unit_vector(row.as_flattened_mut());
         match self.is_symmetric() && !self.options.defers_condition {
             true => self.solve_sparse([index as u32].into_iter(), row),
@@ -261,6 +278,33 @@ impl Factor {
         let skeel = weighted_sum(norms);
         let typical = skeel.min(weighted_sum(sizes) / z_max);
         Verdict::Trusted(Condition { skeel: Some(skeel), typical, sensitivity })
+    }
+
+    /// Overwrites `z` with `A⁻¹ z`, and returns the largest entry of `A⁻¹ norms`, from the same pass over the
+    /// factor. `buffer` has length 2 n.
+    ///
+    /// Random signs can cancel on a small group of tightly coupled unknowns, and miss how weakly it is held.
+    /// If `A` is an M-matrix, such as a network, the entry is exactly Skeel's condition number.
+    fn solve_with_norms(
+        &self,
+        z: &mut [[f64; 1]],
+        norms: &[f64],
+        buffer: &mut [f64],
+        scratch: &mut Vec<f64>,
+    ) -> Peak {
+        let block = buffer.as_chunks_mut::<2>().0;
+        for ((pair, [z]), norm) in block.iter_mut().zip(&*z).zip(norms) {
+            *pair = [*z, *norm];
+        }
+        self.solve_with(block, Orientation::Normal, scratch);
+        let mut peak = Peak { index: 0, size: 0.0 };
+        for (index, (&[solution, response], z)) in block.iter().zip(z).enumerate() {
+            *z = [solution];
+            if response.abs() > peak.size {
+                peak = Peak { index, size: response.abs() };
+            }
+        }
+        peak
     }
 
     /// Returns whether a tiny pivot was replaced, so that every solve needs refinement.

@@ -1,16 +1,32 @@
 //! The limits on the time and the memory of a factorization.
 
-use super::fill::FillEstimate;
+use super::fill::{FactorCost, FillEstimate, Weights, ordering_work};
 use super::{FactorError, separator};
 use crate::sparse::pattern::Adjacency;
-use crate::types::decimal::Decimal;
+use crate::sparse::size::MatrixSize;
+
+/// The work of minimum degree beyond [`ordering_work`], for each entry of the largest front.
+const ORDERING_WORK_PER_FRONT_ENTRY: f64 = 2.0;
+
+/// The largest front of a random graph, as a fraction of its nodes. Sparse graphs rarely have a wider one.
+const MAX_FRONT_FRACTION: f64 = 0.25;
+
+/// The estimate of the front can be far too large. A matrix is therefore ordered in any case if the limit
+/// on the work covers this many orderings.
+const CHEAP_ORDERINGS: f64 = 4.0;
+
+/// The work of [`separator::estimate_front_of_core`], in orderings.
+const ELIMINATION_ORDERINGS: f64 = 2.5;
+
+/// The ordering of a large matrix is charged this many times, because it takes seconds.
+const LARGE_ORDERING_CHARGE: f64 = 4.0;
 
 /// What a factorization may cost, and what is known about its matrix.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct FactorOptions {
     pub max_memory_bytes: u64,
-    /// Infinite if there is no other method to try.
-    pub max_flops: f64,
+    /// The limit on the work of a numeric factorization. Infinite if there is no other method to try.
+    pub max_work: f64,
     /// Whether single entries of `A` may change, so that it cannot be treated as a complex matrix.
     pub expects_updates: bool,
     /// Whether `A` is to be treated as nonsingular, however ill-conditioned it is.
@@ -25,41 +41,72 @@ pub(crate) struct FactorOptions {
 }
 
 impl FactorOptions {
-    /// Rejects a large matrix before it is ordered if its largest dense block (front) is estimated
-    /// to exceed a limit. On a graph without small separators, minimum degree would take minutes
-    /// only to predict a factor that does not fit. The nodes of `rows` stand for `order` unknowns.
+    /// Rejects a matrix before it is ordered, if its largest dense block (front) is estimated to exceed
+    /// a limit and the ordering is not cheap. On a graph without small separators, minimum degree would
+    /// take minutes only to predict a factor that does not fit. The nodes of `graph` stand for groups of
+    /// the unknowns of a matrix of this `size`.
     pub(super) fn check_front(
         &self,
-        rows: Adjacency,
-        order: usize,
+        graph: Adjacency,
+        size: MatrixSize,
         is_symmetric: bool,
     ) -> Result<(), FactorError> {
-        if order < separator::MIN_ORDER {
-            return Ok(());
+        let is_large = size.order >= separator::MIN_ORDER;
+        let group_size = (size.order / graph.count().max(1)) as f64;
+        let entry_bytes = group_size.powi(2) * if is_symmetric { 4.0 } else { 8.0 };
+        let base_work = if is_large { LARGE_ORDERING_CHARGE * ordering_work(size) } else { 0.0 };
+        let work_per_cube =
+            Weights::MULTIFRONTAL.of_flops(separator::FRONT_COST_FACTOR * group_size.powi(3) / 3.0);
+
+        // Each of the three limits admits fronts up to some width.
+        let by_factorization = (self.max_work / work_per_cube).cbrt();
+        let by_ordering = ((self.max_work / CHEAP_ORDERINGS - base_work).max(0.0)
+            / ORDERING_WORK_PER_FRONT_ENTRY)
+            .sqrt();
+        let by_memory = match is_large {
+            true => (self.max_memory_bytes as f64 / entry_bytes).sqrt(),
+            false => f64::INFINITY,
+        };
+        let by_work = match by_factorization.max(by_ordering) {
+            width if width >= MAX_FRONT_FRACTION * graph.count() as f64 => f64::INFINITY,
+            width => width,
+        };
+        let cutoff = by_work.min(by_memory) as usize;
+        let mut front = separator::estimate_front(graph, cutoff);
+        let elimination_work = CHEAP_ORDERINGS * ELIMINATION_ORDERINGS * ordering_work(size);
+        let may_eliminate = elimination_work <= self.max_work;
+        if front > cutoff && may_eliminate {
+            front = front.min(separator::estimate_front_of_core(graph, cutoff).unwrap_or(front));
         }
-        let size = (order / rows.count()) as u64;
-        let entry_bytes = size * size * if is_symmetric { 4 } else { 8 };
-        let width_for_flops =
-            (3.0 * self.max_flops / separator::FRONT_COST_FACTOR).cbrt() / size as f64;
-        let width_for_memory = (self.max_memory_bytes / entry_bytes).isqrt() as f64;
-        let front = separator::estimate_front(rows, width_for_flops.min(width_for_memory) as usize);
-        if front as f64 > width_for_flops {
-            let reason = "a factorization would exceed the operation limit".to_owned();
-            return Err(FactorError::TooExpensive(reason));
+        let front = front as f64;
+        if front > by_work {
+            let ordering = base_work + ORDERING_WORK_PER_FRONT_ENTRY * front.powi(2);
+            let setup = (CHEAP_ORDERINGS * ordering).min(work_per_cube * front.powi(3));
+            // The estimate is improved once that is affordable.
+            let setup = if may_eliminate { setup } else { setup.min(elimination_work) };
+            let solve = FactorCost::least(size).solve + (group_size * front).powi(2).min(setup);
+            return Err(FactorError::TooExpensive(FactorCost { setup, solve }));
         }
-        self.check_memory((front as u64).pow(2) * entry_bytes)
+        match front > by_memory && may_eliminate {
+            true => Err(self.out_of_memory((front.powi(2) * entry_bytes) as u64)),
+            false => Ok(()),
+        }
     }
 
-    pub(super) fn check_limits(&self, fill: FillEstimate) -> Result<(), FactorError> {
+    pub(super) fn check_limits(
+        &self,
+        fill: FillEstimate,
+        size: MatrixSize,
+    ) -> Result<(), FactorError> {
         self.check_memory(fill.peak_bytes)?;
-        if fill.flops <= self.max_flops {
+        let cost = fill.cost(size);
+        if cost.setup <= self.max_work {
             return Ok(());
         }
-        Err(FactorError::TooExpensive(format!(
-            "a factorization would need {:.2} operations and {:.2} factor entries",
-            Decimal(fill.flops),
-            Decimal(fill.entries)
-        )))
+        Err(FactorError::TooExpensive(FactorCost {
+            setup: cost.setup + ordering_work(size),
+            ..cost
+        }))
     }
 
     pub(super) fn check_memory(&self, needed_bytes: u64) -> Result<(), FactorError> {

@@ -29,6 +29,7 @@ use num_complex::Complex64;
 
 use crate::sparse::csr::Rows;
 use crate::sparse::pattern::Adjacency;
+use crate::sparse::size::MatrixSize;
 use crate::sparse::view::{Field, MatrixView};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::{StopReason, Work};
@@ -37,25 +38,26 @@ pub(crate) use cancellable::run_cancellable;
 pub(crate) use condition::{Condition, InverseNorm, estimated_error, random_probe};
 use condition::{TestWorkspace, Verdict};
 use fill::FillEstimate;
+pub(crate) use fill::{FactorCost, ordering_work, test_work};
 use last_test::LastTest;
 pub(crate) use limits::FactorOptions;
 pub(crate) use ordering::minimum_degree;
 use pivoted_lu::{PanelWorkspace, PivotedLu};
-pub(crate) use refinement::{Refinement, RefinementWorkspace};
+pub(crate) use refinement::{Block, Convergence, Refinement, RefinementWorkspace, refine};
 pub(crate) use static_lu::EntryChange;
 use static_lu::{FrontWorkspace, NetChanges, StaticLu};
 
 /// A factorization with partial pivoting is expensive from this many orderings on. Trying static
 /// pivots again then adds little to it.
-const EXPENSIVE_ORDERINGS: u64 = 16;
+const EXPENSIVE_ORDERINGS: f64 = 6.0;
 
 /// Why a matrix was not factorized.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum FactorError {
     /// The step can be repeated.
     Cancelled,
-    /// The predicted cost exceeds `max_flops`. Contains the explanation.
-    TooExpensive(String),
+    /// The predicted cost exceeds `max_work`.
+    TooExpensive(FactorCost),
     OutOfMemory {
         needed_bytes: u64,
         limit_bytes: u64,
@@ -165,12 +167,11 @@ impl Factor {
         self.level = self.level.min(Level::Pivoted);
     }
 
-    /// Returns whether the next matrix with `nonzeros` entries should start with static pivots again.
+    /// Returns whether the next matrix, of this `size`, should start with static pivots again.
     /// One that needed partial pivoting must not impose an expensive factor on successors that have
     /// shown that they do not, and neither must one that was singular.
-    pub fn is_worth_restarting(&self, nonzeros: usize) -> bool {
-        let expensive = EXPENSIVE_ORDERINGS * Self::ordering_work(nonzeros).nonzeros;
-        self.next_work(nonzeros).nonzeros > expensive
+    pub fn is_worth_restarting(&self, size: MatrixSize) -> bool {
+        self.next_work(size).nonzeros as f64 > EXPENSIVE_ORDERINGS * ordering_work(size)
             && self.pivoted_lu().is_some_and(|lu| !self.is_ready() || lu.has_preferred_pivots())
     }
 
@@ -216,33 +217,30 @@ impl Factor {
         let Some((Kernel::Static(kernel), fill)) = &self.kernel else { return None };
         let order = kernel.pivot_order().filter(|_| kernel.field() == matrix.field())?;
         let (lu, fill) = PivotedLu::following(matrix, order, *fill);
-        self.options.check_limits(fill).ok().map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
+        self.options
+            .check_limits(fill, matrix.into())
+            .ok()
+            .map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
     }
 
     fn at_level(&self, level: Level) -> Self {
         Self { level, ..Self::new(self.options) }
     }
 
-    /// Minimum degree visits each entry a few dozen times.
-    pub fn ordering_work(nonzeros: usize) -> Work {
-        Work::from_entries(40 * nonzeros as u64)
-    }
-
-    /// Returns the predicted work of [`prepare`](Self::prepare) for a matrix with `nonzeros`
-    /// entries, or of a refactorization if the factor is ready.
-    pub fn next_work(&self, nonzeros: usize) -> Work {
+    /// Returns the predicted work of [`prepare`](Self::prepare) for a matrix of this `size`, or of a
+    /// refactorization if the factor is ready.
+    pub fn next_work(&self, size: MatrixSize) -> Work {
         match &self.kernel {
-            None => Self::ordering_work(nonzeros),
-            Some((Kernel::Static(kernel), fill)) => {
-                let flops_per_entry = if kernel.is_multifrontal() { 24.0 } else { 3.0 };
-                let nonzeros = (fill.flops / flops_per_entry + 6.0 * fill.entries) as u64;
-                Work { nonzeros, flops: fill.flops as u64 }
-            }
-            Some((Kernel::Pivoted(_), fill)) => {
-                let nonzeros = (fill.flops / 6.0 + 12.0 * fill.entries) as u64;
-                Work { nonzeros, flops: fill.flops as u64 }
+            None => Work::from_entries(ordering_work(size) as u64),
+            Some((_, fill)) => {
+                Work { nonzeros: fill.cost(size).setup as u64, flops: fill.flops as u64 }
             }
         }
+    }
+
+    /// Returns the cost of a refactorization and of a solve, or `None` before the ordering.
+    pub fn cost(&self, size: MatrixSize) -> Option<FactorCost> {
+        self.kernel.as_ref().map(|(_, fill)| fill.cost(size))
     }
 
     /// Returns the memory that [`prepare`](Self::prepare) needs in addition to

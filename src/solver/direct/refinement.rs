@@ -1,7 +1,8 @@
-//! Iterative refinement, `x ← x + A⁻¹ r`, with residuals computed in twice the working precision.
+//! Iterative refinement, `x ← x + A⁻¹ r`. [`refine`] is the loop, for any residual and any inverse.
 //!
-//! Refinement stops when `x` is accurate to double precision or the corrections stop shrinking.
-//! Their rate of contraction yields an error estimate.
+//! [`Factor::refine`] runs it with residuals in twice the working precision. It stops when `x` is
+//! accurate to double precision or the corrections stop shrinking. Their rate of contraction yields an
+//! error estimate.
 //!
 //! Source: Demmel, Hida, Kahan, Li, Mukherjee and Riedy, *Error bounds from extra-precise iterative
 //! refinement*, ACM TOMS 2006.
@@ -22,7 +23,50 @@ const PRECISION: f64 = f64::EPSILON;
 /// Multiple of [`PRECISION`] added to error estimates, because the corrections are also rounded.
 const SAFETY_FACTOR: f64 = 32.0;
 
-/// The convergence state of iterative refinement.
+/// What a step of refinement has shown about one solution.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Convergence {
+    Converged,
+    Improving,
+    /// Further steps would not help.
+    Stalled,
+}
+
+impl Convergence {
+    /// Judges a step that has changed some measure of the error from `previous` to `error`.
+    pub fn of(error: f64, previous: f64, target: f64) -> Self {
+        if error <= target {
+            Self::Converged
+        } else if error < MAX_CONTRACTION * previous {
+            Self::Improving
+        } else {
+            Self::Stalled
+        }
+    }
+}
+
+/// Refines `K` solutions from these `states`, until none is improving or `max_steps` steps are taken.
+/// Returns their last states. `step` corrects the solutions for which it receives `true`, and judges the
+/// results. Each solution ends independently of the others.
+pub(crate) fn refine<const K: usize>(
+    mut states: [Convergence; K],
+    max_steps: u32,
+    mut step: impl FnMut([bool; K]) -> [Convergence; K],
+) -> [Convergence; K] {
+    for _ in 0..max_steps {
+        let is_active = states.map(|state| state == Convergence::Improving);
+        if !is_active.contains(&true) {
+            break;
+        }
+        let results = step(is_active);
+        for lane in (0..K).filter(|&lane| is_active[lane]) {
+            states[lane] = results[lane];
+        }
+    }
+    states
+}
+
+/// The history of the corrections of one solution in extended precision.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Refinement {
     /// Infinity norm of the last correction that iterative refinement added to `x`, or `None`
@@ -86,6 +130,16 @@ impl Refinement {
         }
     }
 
+    fn convergence(&self) -> Convergence {
+        if !self.is_done {
+            Convergence::Improving
+        } else if self.has_converged() {
+            Convergence::Converged
+        } else {
+            Convergence::Stalled
+        }
+    }
+
     /// Returns whether refinement ended with shrinking corrections. If they do not shrink, the
     /// factor does not approximate this matrix.
     pub fn has_converged(&self) -> bool {
@@ -110,6 +164,14 @@ impl Refinement {
     }
 }
 
+/// `K` right-hand sides of `A x = b` or `Aᴴ x = b`.
+#[derive(Clone, Copy)]
+pub(crate) struct Block<'a, const K: usize> {
+    pub matrix: MatrixView<'a>,
+    pub orientation: Orientation,
+    pub b: [&'a [f64]; K],
+}
+
 /// The buffers of a refinement, which a later one can reuse.
 #[derive(Debug, Default)]
 pub(crate) struct RefinementWorkspace {
@@ -119,27 +181,27 @@ pub(crate) struct RefinementWorkspace {
 }
 
 impl Factor {
-    /// Refines the n × `K` block `x` toward the solutions for the columns `b`, until every column's
-    /// `refinements` is done or has `max_steps` steps. A correction that does not shrink is not
-    /// applied.
+    /// Refines the n × `K` block `x` toward the solutions of `system`, until every column's
+    /// `refinements` is done, or for `max_steps` steps. A correction that does not shrink is not applied.
     pub fn refine<const K: usize>(
         &self,
-        (matrix, orientation): (MatrixView, Orientation),
-        b: [&[f64]; K],
+        system: Block<K>,
         x: &mut [[f64; K]],
         refinements: &mut [Refinement; K],
         max_steps: u32,
         workspace: &mut RefinementWorkspace,
     ) {
+        let Block { matrix, orientation, b } = system;
         let sensitivity = self.condition.map_or(0.0, |condition| condition.sensitivity);
         let correction = aligned_block::<K>(&mut workspace.correction, x.len());
-        let is_active = |it: &Refinement| !it.is_done && it.count < max_steps;
-        while refinements.iter().any(is_active) {
+        refine(refinements.each_ref().map(Refinement::convergence), max_steps, |is_active| {
             cancellable::check_cancelled();
             matrix.accurate_residual(orientation, b, x, correction, &mut workspace.scratch);
             self.solve_with(correction, orientation, &mut workspace.scratch);
+            let mut x_max = [0.0; K];
+            let mut largest = [0.0; K];
             // The sum makes a NaN visible, which `larger` ignores.
-            let (mut x_max, mut largest, mut sum) = ([0.0; K], [0.0; K], [0.0; K]);
+            let mut sum = [0.0; K];
             for (x, step) in x.iter().zip(&*correction) {
                 for lane in 0..K {
                     x_max[lane] = larger(x_max[lane], (x[lane] + step[lane]).abs());
@@ -148,15 +210,17 @@ impl Factor {
                 }
             }
             let mut is_applied = [false; K];
-            for (lane, it) in refinements.iter_mut().enumerate().filter(|(_, it)| is_active(it)) {
-                it.record(largest[lane] + sum[lane], x_max[lane]);
-                it.assume_contraction(sensitivity, x_max[lane]);
-                is_applied[lane] = !it.has_stalled() && sum[lane] == 0.0;
+            for lane in (0..K).filter(|&lane| is_active[lane]) {
+                let refinement = &mut refinements[lane];
+                refinement.record(largest[lane] + sum[lane], x_max[lane]);
+                refinement.assume_contraction(sensitivity, x_max[lane]);
+                is_applied[lane] = !refinement.has_stalled() && sum[lane] == 0.0;
             }
             for (x, step) in x.iter_mut().zip(&*correction) {
                 (0..K).for_each(|lane| x[lane] += if is_applied[lane] { step[lane] } else { 0.0 });
             }
-        }
+            refinements.each_ref().map(Refinement::convergence)
+        });
     }
 
     /// Solves with `matrix` or its transpose for `b`, to full precision.
@@ -171,8 +235,7 @@ impl Factor {
         let refinement = &mut [Refinement::after_solve(kernel::max_abs(&x))];
         let workspace = &mut RefinementWorkspace::default();
         self.refine(
-            (matrix, orientation),
-            [b],
+            Block { matrix, orientation, b: [b] },
             x.as_chunks_mut().0,
             refinement,
             u32::MAX,

@@ -14,8 +14,8 @@ use crate::sparse::pattern::Adjacency;
 /// a 1000² grid, the whole factorization takes 2 s.
 pub(crate) const FRONT_COST_FACTOR: f64 = 16.0;
 
-/// Smallest number of unknowns for which the largest dense block (front) of a factorization is
-/// estimated before ordering. Smaller matrices are cheap enough to order directly.
+/// Smallest number of unknowns for which the estimated front stands in for an ordering. A smaller matrix
+/// is ordered unless the front shows that the ordering itself would be too expensive.
 pub(crate) const MIN_ORDER: usize = 50_000;
 
 /// Unknowns of at most this degree are eliminated before the front is estimated. This removes
@@ -25,44 +25,69 @@ const MAX_DEGREE: usize = 8;
 /// Estimates the order of the largest dense block (front) that any factorization is likely to
 /// produce.
 ///
-/// The estimate is the widest slice of a breadth-first search (see [`widest_slice`]) after
-/// eliminating low-degree unknowns and removing hubs (unknowns of very high degree), plus the
-/// number of hubs. It is not a bound: on grids it is below the true front, and on random graphs it
-/// is a fixed fraction of n.
+/// The estimate is the widest slice of a breadth-first search (see [`widest_slice`]) without the hubs
+/// (unknowns of very high degree), plus the number of hubs. It is not a bound: on grids it is below the
+/// true front, on random graphs it is a fixed fraction of n, and it is far too large if most unknowns are
+/// on chains or in small blocks.
 ///
-/// Costs two breadth-first searches, and about as much again only if that gives more than `cutoff`
-/// and many rows are short. A result below `cutoff` may be too large.
+/// Costs one or two breadth-first searches. A result below `cutoff` may be too large.
 pub(crate) fn estimate_front(rows: Adjacency, cutoff: usize) -> usize {
+    if rows.count() < cutoff {
+        return rows.count();
+    }
+    let graph = WithoutHubs::new(rows);
+    graph.hubs + widest_slice(rows.count(), cutoff, |row| graph.neighbors(row))
+}
+
+/// Works like [`estimate_front`], but first eliminates the unknowns of low degree. That takes about as
+/// long as two orderings. Returns `None` if there are few of them, as on a cubic grid.
+pub(crate) fn estimate_front_of_core(rows: Adjacency, cutoff: usize) -> Option<usize> {
     let count = rows.count();
-    if count < cutoff {
-        return count;
+    let graph = WithoutHubs::new(rows);
+    let short_rows = (0..count as u32).filter(|&row| graph.neighbors(row).nth(SHORT_ROW).is_none());
+    if MAX_ROWS_PER_SHORT_ROW * short_rows.count() < count {
+        return None;
     }
-    let max_degree = hub_degree(count);
-    let is_hub = Vec::from_iter((0..count).map(|row| rows.cols(row).len() > max_degree));
-    let hubs = is_hub.iter().filter(|is_hub| **is_hub).count();
-    let neighbors = |row: u32| {
-        let cols = if is_hub[row as usize] { &[] } else { rows.cols(row as usize) };
-        cols.iter().copied().filter(|&col| !is_hub[col as usize])
-    };
-    let front = hubs + widest_slice(count, cutoff, neighbors);
-    let short_rows = || (0..count as u32).filter(|&row| neighbors(row).nth(SHORT_ROW).is_none());
-    // On a cubic grid, an elimination would gain nothing.
-    if front < cutoff || 10 * short_rows().count() < count {
-        return front;
+    let mut core = Graph::new(count, |row| graph.neighbors(row));
+    core.eliminate_low_degree();
+    Some(graph.hubs + core.widest_slice(cutoff))
+}
+
+/// A graph without the edges of its hubs.
+struct WithoutHubs<'a> {
+    rows: Adjacency<'a>,
+    is_hub: Vec<bool>,
+    hubs: usize,
+}
+
+impl<'a> WithoutHubs<'a> {
+    fn new(rows: Adjacency<'a>) -> Self {
+        let max_degree = hub_degree(rows.count());
+        let is_hub = Vec::from_iter((0..rows.count()).map(|row| rows.cols(row).len() > max_degree));
+        let hubs = is_hub.iter().filter(|is_hub| **is_hub).count();
+        Self { rows, is_hub, hubs }
     }
-    let mut graph = Graph::new(count, neighbors);
-    graph.eliminate_low_degree();
-    front.min(hubs + graph.widest_slice(cutoff))
+
+    fn neighbors(&self, row: u32) -> impl Iterator<Item = u32> {
+        let cols = if self.is_hub[row as usize] { &[] } else { self.rows.cols(row as usize) };
+        cols.iter().copied().filter(|&col| !self.is_hub[col as usize])
+    }
 }
 
 /// Maximum number of entries, including the diagonal, in a short row. Many short rows suggest that
 /// low-degree elimination will be effective.
 const SHORT_ROW: usize = 4;
 
+/// Low-degree unknowns are eliminated only if at least one in this many rows is short.
+const MAX_ROWS_PER_SHORT_ROW: usize = 10;
+
+/// An unknown is a hub if its degree exceeds this multiple of √n.
+const HUB_DEGREE: usize = 10;
+
 /// Returns the degree above which one of `count` unknowns is treated as a hub and left out of the
 /// separator search. A few dense rows add little to the cost of a factorization.
 fn hub_degree(count: usize) -> usize {
-    10 * count.isqrt()
+    HUB_DEGREE * count.isqrt()
 }
 
 /// Returns the size of the widest slice in a breadth-first level structure rooted at a
@@ -84,7 +109,8 @@ fn widest_slice<I: Iterator<Item = u32>>(
     cutoff: usize,
     neighbors: impl Fn(u32) -> I,
 ) -> usize {
-    let (mut seen, mut second_seen) = (vec![UNVISITED; count], vec![UNVISITED; count]);
+    let mut seen = vec![UNVISITED; count];
+    let mut second_seen = vec![UNVISITED; count];
     let mut sets = DisjointSets::new(count);
     let mut widest = 0;
     for start in 0..count as u32 {
@@ -92,6 +118,10 @@ fn widest_slice<I: Iterator<Item = u32>>(
             continue;
         }
         let first = LevelStructure::bfs(start, &mut seen, &neighbors);
+        if first.widest_level() < cutoff {
+            widest = widest.max(first.widest_level());
+            continue;
+        }
         let peripheral = first.order[first.order.len() - 1];
         let second = match second_seen[peripheral as usize] {
             UNVISITED => Some(LevelStructure::bfs(peripheral, &mut second_seen, &neighbors)),
@@ -131,7 +161,8 @@ impl LevelStructure {
         neighbors: impl Fn(u32) -> I,
     ) -> Self {
         seen[start as usize] = 0;
-        let (mut order, mut starts) = (vec![start], vec![0]);
+        let mut order = vec![start];
+        let mut starts = vec![0];
         let mut level = 0;
         while starts[level] < order.len() {
             starts.push(order.len());
@@ -206,7 +237,8 @@ impl DisjointSets {
     }
 
     fn union(&mut self, a: u32, b: u32) {
-        let (a, b) = (self.find(a), self.find(b));
+        let a = self.find(a);
+        let b = self.find(b);
         self.parents[a.max(b) as usize] = a.min(b);
     }
 
@@ -330,7 +362,9 @@ mod tests {
     fn star_of_grids(count: usize, side: usize) -> LinearSystem {
         let node = move |grid: usize, i: usize, j: usize| 1 + (grid * side + i) * side + j;
         let edges = (0..count * side * side).flat_map(move |cell| {
-            let (grid, i, j) = (cell / (side * side), cell / side % side, cell % side);
+            let grid = cell / (side * side);
+            let i = cell / side % side;
+            let j = cell % side;
             let down = (i + 1 < side).then(|| (node(grid, i, j), node(grid, i + 1, j)));
             let right = (j + 1 < side).then(|| (node(grid, i, j), node(grid, i, j + 1)));
             let center = (i + j == 0).then(|| (node(grid, 0, 0), 0));
@@ -364,7 +398,7 @@ mod tests {
         let level = widest_row_slice(star.rows().lists(), usize::MAX);
         assert!(level > 5_000);
         assert_eq!(widest_row_slice(star.rows().lists(), level + 1), level);
-        assert!(widest_row_slice(star.rows().lists(), level) <= 24);
+        assert!(widest_row_slice(star.rows().lists(), 100) <= 24);
     }
 
     #[test]
@@ -372,7 +406,7 @@ mod tests {
         assert!(widest_row_slice(star_of_grids(500, 12).rows().lists(), 1) <= 24);
         // The paths have equal length, so each level of a search from one end crosses all of them.
         let paths = parallel_paths(2_000, 20);
-        assert!(estimate_front(paths.rows().lists(), 1) <= 4);
+        assert!(estimate_front_of_core(paths.rows().lists(), 1).unwrap() <= 4);
         let band = shuffled_band_with_a_hub(50_000, 12);
         assert!(widest_row_slice(band.rows().lists(), 1) > 10_000);
         assert!(
@@ -386,6 +420,7 @@ mod tests {
     fn front_is_large_for_random_graph_and_below_grid_separator() {
         let random = gallery::diagonally_dominant(3_600, 18_000, 1).unwrap();
         assert!(estimate_front(random.rows().lists(), 1) > 300);
+        assert!(estimate_front_of_core(random.rows().lists(), 1).unwrap() > 300);
         let cube = gallery::poisson_3d(16, 1).unwrap();
         assert!(estimate_front(cube.rows().lists(), 1) <= 256);
     }

@@ -45,7 +45,7 @@ impl Factor {
         rows: Rows,
         cancel: &CancelToken,
     ) -> Result<Preparation, FactorError> {
-        let work = self.next_work(rows.values().len());
+        let work = self.next_work(rows.into());
         let may_be_complex = match &self.kernel {
             Some((kernel, _)) => kernel.field() == Field::Complex,
             None => !self.options.expects_updates,
@@ -111,7 +111,7 @@ impl Factor {
             return self.analyze_pivoted(matrix);
         };
         let fill = plan.fill();
-        let verdict = self.options.check_limits(fill);
+        let verdict = self.options.check_limits(fill, matrix.into());
         let is_heavy = fill.flops > HEAVY_FLOPS_PER_ENTRY * matrix.values().len() as f64;
         // Partial pivoting has less fill only if most of this comes from `Aᵀ`.
         if !plan.has_nearly_symmetric_pattern()
@@ -123,13 +123,17 @@ impl Factor {
         }
         self.level = self.level.max(plan.level());
         let (kernel, fill) = verdict.and_then(|()| plan.build())?;
-        self.options.check_limits(fill).map(|()| (Kernel::Static(Box::new(kernel)), fill))
+        self.options
+            .check_limits(fill, matrix.into())
+            .map(|()| (Kernel::Static(Box::new(kernel)), fill))
     }
 
     fn analyze_pivoted(&self, matrix: MatrixView) -> Result<(Kernel, FillEstimate), FactorError> {
-        self.options.check_front(matrix.lists(), matrix.order(), false)?;
+        self.options.check_front(matrix.lists(), matrix.into(), false)?;
         let (lu, fill) = PivotedLu::analyze(matrix)?;
-        self.options.check_limits(fill).map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
+        self.options
+            .check_limits(fill, matrix.into())
+            .map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
     }
 
     /// Computes the values of the kernel, without a test.

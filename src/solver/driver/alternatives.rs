@@ -34,9 +34,9 @@ impl Driver {
         if !self.is_method_failure() {
             return AlternativeMethod::None;
         }
-        let Options { method, preconditioner, .. } = self.options;
+        let Options { method, preconditioner, .. } = *self.options();
         let mut entries_left = MAX_TRIAL_ENTRIES;
-        let unpreconditioned = Options { preconditioner: None, ..self.options.clone() };
+        let unpreconditioned = Options { preconditioner: None, ..self.options().clone() };
         if preconditioner.is_some() {
             match self.run_trial(unpreconditioned.clone(), &mut entries_left) {
                 TrialOutcome::Solved(_) => return AlternativeMethod::DefaultPreconditioner(method),
@@ -91,7 +91,7 @@ impl Driver {
         let Ok(mut trial) = Self::new(self.to_system(), None, None, options, Mode::Once) else {
             return TrialOutcome::Failed;
         };
-        trial.set_cancel_token(self.cancel.clone());
+        trial.set_cancel_token(self.cancel_token().clone());
         match trial.run_within(entries_left, || true) {
             true if trial.is_settled() => TrialOutcome::Solved(trial.selection().method),
             true => TrialOutcome::Failed,

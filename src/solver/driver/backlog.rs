@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Driver, Engine, State};
+use super::Driver;
 use crate::accuracy::rounding::{add_up, mul_up};
 use crate::analysis::Analysis;
 use crate::sparse::csr::LinearSystem;
@@ -32,6 +32,17 @@ pub(super) struct View {
     undo: Option<Edits>,
     /// The iterate, while the system holds a preview of the result of the engine.
     x: Option<Vec<f64>>,
+}
+
+/// The current version, for a reader that must not cause a new measurement.
+pub(crate) struct CurrentSystem<'a> {
+    /// It has the current `A`, but perhaps an earlier `b`.
+    pub system: &'a System,
+    pub b: &'a [f64],
+    /// The [`System::quotient`] for the current `b`.
+    pub quotient: f64,
+    /// The entries that were read to compute it.
+    pub measured_entries: u64,
 }
 
 impl Backlog {
@@ -62,16 +73,19 @@ impl Backlog {
     /// Returns the edits that turn `system` into the current version.
     pub fn to_edits(&self, system: &System) -> Edits {
         let storage = system.storage();
-        let b = |&row: &usize| {
-            let (current, value) = (storage.b()[row], self.b[row]);
-            PlannedEdit { position: BIndex { row }, slot: (), current, value }
+        let b = |&row: &usize| PlannedEdit {
+            position: BIndex { row },
+            slot: (),
+            current: storage.b()[row],
+            value: self.b[row],
         };
         let entry = |(&position, &value): (&EntryIndex, _)| {
             let stored = storage.get(position.row, position.col);
             PlannedEdit { position, slot: stored.is_some(), current: stored.unwrap_or(0.0), value }
         };
-        let (b, entries) = (self.rows.iter().map(b), self.entries.iter().map(entry));
-        let mut edits = Edits { b: b.collect(), entries: entries.collect() };
+        let b = self.rows.iter().map(b).collect();
+        let entries = self.entries.iter().map(entry).collect();
+        let mut edits = Edits { b, entries };
         edits.retain_changes();
         edits
     }
@@ -83,7 +97,7 @@ impl Backlog {
 
 impl View {
     pub fn memory_bytes(&self) -> u64 {
-        let undo = self.undo.as_ref().map_or(0, |it| 40 * (it.b.len() + it.entries.len()));
+        let undo = self.undo.as_ref().map_or(0, |edits| 40 * (edits.b.len() + edits.entries.len()));
         (undo + 8 * self.x.as_ref().map_or(0, Vec::len)) as u64
     }
 }
@@ -96,36 +110,40 @@ impl Driver {
             let mut edits = self.backlog.to_edits(&self.system);
             self.system.write(&edits);
             edits.reverse();
-            (self.view.undo, self.backlog.new_entries) = (Some(edits), 0);
+            self.view.undo = Some(edits);
+            self.backlog.new_entries = 0;
         }
-        if !self.is_live {
+        if !self.is_live() {
             self.show_preview();
         }
         &mut self.system
     }
 
-    /// Returns a system with the current `A`, the current `b`, their [`System::quotient`], and the
-    /// entries that its measurement has read. A backlog of edits of `b` alone is not written, because
-    /// that would require a new measurement.
-    pub fn current_with_b(&mut self) -> Option<(&System, &[f64], f64, u64)> {
+    /// Returns the current version while an iteration solves an earlier one, if `A` has a scaling vector. A
+    /// backlog of edits of `b` alone is not written, because that would require a new measurement.
+    pub fn current_with_b(&mut self) -> Option<CurrentSystem<'_>> {
         // A measurement rewrites `r`. Only a run is unaffected by that, because it has its own copy.
-        self.system.scaling().filter(|_| self.is_live && self.run.is_some())?;
+        self.system.scaling().filter(|_| self.is_live() && self.iterative.is_running())?;
         if self.backlog.has_entries() {
             self.current();
         }
-        let (cost, quotient) = (self.system.measure_cost(), self.system.quotient()?);
-        let (old, new, w) = (self.system.storage().b(), self.b(), self.system.scaling()?.w());
-        let changes = self.backlog.rows.iter().map(|&row| (new[row] - old[row]).abs() / w[row]);
+        let measured_entries = self.system.measure_cost();
+        let quotient = self.system.quotient()?;
+        let old_b = self.system.storage().b();
+        let b = self.b();
+        let w = self.system.scaling()?.w();
+        let changes = self.backlog.rows.iter().map(|&row| (b[row] - old_b[row]).abs() / w[row]);
         let change = mul_up(changes.fold(0.0, f64::max).next_up(), 1.0 + 4.0 * f64::EPSILON);
-        Some((&self.system, new, add_up(quotient, change), cost))
+        let quotient = add_up(quotient, change);
+        Some(CurrentSystem { system: &self.system, b, quotient, measured_entries })
     }
 
     /// Shows the progress of a live iteration in `x` until the next step or update. Returns whether
     /// one is running.
     pub fn show_progress(&mut self) -> bool {
-        let is_running = self.run.is_some() && self.attempt.end.is_none();
+        let is_running = self.iterative.is_running() && self.attempt.end.is_none();
         if is_running {
-            self.settlement = None;
+            self.knowledge.x_moves();
             self.current();
             self.show_preview();
         }
@@ -145,30 +163,34 @@ impl Driver {
     }
 
     fn preview(&mut self) -> Option<Vec<f64>> {
-        match (&self.state, &self.run, &mut self.method, &mut self.surrogate) {
-            (_, Some(run), Some(method), _) => Some(run.preview(method, self.system.x())),
-            (State::Solving(Engine::Surrogate), _, _, Some(surrogate)) => Some(surrogate.x()),
-            _ => None,
+        match self.is_surrogate_running() {
+            true => Some(self.surrogate_mut().x()),
+            false => self.iterative.preview(self.system.x()),
         }
     }
 
     /// Returns whether [`current`](Self::current) would have to form a preview.
     pub(super) fn has_hidden_progress(&self) -> bool {
-        let is_running = self.run.is_some() || self.state == State::Solving(Engine::Surrogate);
-        is_running && !self.is_live && self.view.x.is_none()
+        let is_running = self.iterative.is_running() || self.is_surrogate_running();
+        is_running && !self.is_live() && self.view.x.is_none()
     }
 
     /// Turns the system back into the version that is being solved.
     pub(super) fn hide_current(&mut self) {
         let View { undo, x } = std::mem::take(&mut self.view);
-        undo.iter().for_each(|edits| _ = self.system.write(edits));
-        x.into_iter().for_each(|x| *self.system.x_mut() = x);
+        if let Some(edits) = undo {
+            self.system.write(&edits);
+        }
+        if let Some(x) = x {
+            *self.system.x_mut() = x;
+        }
     }
 
     /// Makes what callers see permanent. No step may follow.
     pub(super) fn keep_view(&mut self) {
         self.current();
-        (self.view, self.backlog) = Default::default();
+        self.view = View::default();
+        self.backlog = Backlog::default();
     }
 
     pub fn order(&self) -> usize {
@@ -192,15 +214,19 @@ impl Driver {
     /// Returns the stored entries in the rows and columns `nodes`, which ascend. Some may repeat.
     pub fn incident_entries(&mut self, nodes: &[u32]) -> Vec<EntryIndex> {
         self.system.build_columns();
-        let stored = nodes.iter().flat_map(|&it| self.system.storage().row_and_column(it as usize));
+        let stored =
+            nodes.iter().flat_map(|&node| self.system.storage().row_and_column(node as usize));
         let is_listed = |index: usize| nodes.binary_search(&(index as u32)).is_ok();
-        let waiting =
-            self.backlog.entries.keys().filter(|it| is_listed(it.row) || is_listed(it.col));
+        let waiting = self
+            .backlog
+            .entries
+            .keys()
+            .filter(|entry| is_listed(entry.row) || is_listed(entry.col));
         stored.chain(waiting.copied()).collect()
     }
 
     pub fn x(&mut self) -> &[f64] {
-        if self.is_live { self.system.x() } else { self.current().x() }
+        if self.is_live() { self.system.x() } else { self.current().x() }
     }
 
     /// See [`System::take_moved_rows`].
@@ -215,7 +241,9 @@ impl Driver {
         }
         let mut storage = Storage::new(self.system.storage().to_system());
         storage.b_mut().copy_from_slice(self.b());
-        self.backlog.entries.iter().for_each(|(it, &value)| _ = storage.set(it.row, it.col, value));
+        for (position, &value) in &self.backlog.entries {
+            storage.set(position.row, position.col, value);
+        }
         storage.into_system()
     }
 

@@ -1,7 +1,8 @@
 //! Verification, and the corrections that a caller applies to a solve that drifts, stagnates or
 //! diverges.
 
-use super::{Driver, Engine, Origin, State};
+use super::Driver;
+use super::selection::Candidate;
 use crate::types::correction::{
     AvailableCorrections, Correction, CorrectionReport, DAMPING_FACTOR,
 };
@@ -15,7 +16,7 @@ impl Driver {
     pub fn enable_verification(&mut self) {
         self.hide_current();
         self.system.enable_verification();
-        if self.is_live {
+        if self.is_live() {
             self.system.restore_redundancy();
         }
     }
@@ -23,7 +24,8 @@ impl Driver {
     /// Returns `‖x‖∞`, and a function that recomputes one row of the current system.
     pub fn probe(&mut self) -> (f64, impl Fn(usize) -> RowProbe + '_) {
         let system = self.current();
-        let (x_max, system) = (system.measure().x_max, &*system);
+        let x_max = system.measure().x_max;
+        let system = &*system;
         (x_max, move |row| system.probe(row))
     }
 
@@ -32,28 +34,43 @@ impl Driver {
         self.surrogate.as_ref().map_or(self, |surrogate| surrogate.driver.working())
     }
 
+    /// Returns whether the first solve is running, and no updates are accepted yet.
+    pub(super) fn is_cold(&self) -> bool {
+        !self.is_live() && self.is_solving()
+    }
+
+    /// Returns the iterative method, unless `direct` is in use.
+    fn active_candidate(&self) -> Option<&Candidate> {
+        self.selector.iterative().filter(|_| !self.selector.is_direct())
+    }
+
     /// Returns whether a growing residual norm indicates divergence. That holds for Jacobi and
     /// Gauss-Seidel without a guarantee, before updates make the norm grow too.
     pub fn growth_means_divergence(&self) -> bool {
-        let Self { choice, options, .. } = self.working();
-        let is_running = !self.is_live && matches!(self.state, State::Solving(_));
-        is_running && choice.candidate.is_relaxation() && !choice.is_guaranteed(options)
+        let working = self.working();
+        self.is_cold()
+            && working.active_candidate().is_some_and(Candidate::is_relaxation)
+            && !working.selector.is_guaranteed(working.options())
     }
 
     /// Returns which remedies would change anything now.
     pub fn available_corrections(&self) -> AvailableCorrections {
-        let Self { choice, options, .. } = self.working();
-        let (is_cold, is_hybrid) = (
-            !self.is_live && matches!(self.state, State::Solving(_)),
-            options.method == MethodName::Hybrid,
-        );
-        let lacks_ilu = choice.class.has_full_diagonal
-            && choice.candidate.preconditioner != PreconditionerName::Ilu;
+        let working = self.working();
+        let selector = &working.selector;
+        let candidate = working.active_candidate();
+        let is_hybrid = working.options().method == MethodName::Hybrid;
+        let lacks_ilu = selector.class().has_full_diagonal
+            && candidate
+                .is_some_and(|candidate| candidate.preconditioner != PreconditionerName::Ilu);
+        let next = if candidate.is_some() { selector.successor() } else { selector.iterative() };
+        let has_alternative = !is_hybrid || selector.is_partial() || next.is_some();
         AvailableCorrections {
-            can_damp: is_cold && choice.candidate.is_relaxation() && !is_hybrid,
-            can_precondition: !choice.is_direct() && (self.is_live || is_cold && lacks_ilu),
-            can_switch_method: is_cold
-                && (!is_hybrid || choice.fallbacks.as_ref().is_none_or(|it| !it.is_empty())),
+            can_damp: self.is_cold()
+                && !is_hybrid
+                && candidate.is_some_and(Candidate::is_relaxation),
+            can_precondition: candidate.is_some()
+                && (self.is_live() || self.is_cold() && lacks_ilu),
+            can_switch_method: self.is_cold() && has_alternative,
         }
     }
 
@@ -67,44 +84,46 @@ impl Driver {
         &mut self,
         correction: Correction,
     ) -> Result<Option<CorrectionReport>, StopReason> {
-        let has_ended = !self.is_live && !matches!(self.state, State::Solving(_));
+        let has_ended = !self.is_live() && !self.is_solving();
         if has_ended && correction != Correction::Repair {
             return Ok(None);
         }
         self.catch_up();
-        let tracked_norm =
-            self.run.as_ref().map_or(self.system.last_measurement().norm, |run| run.norm());
-        if let Some(reason) = has_ended.then(|| self.system.find_corruption()).flatten() {
-            return Err(self.revoke(reason));
-        } else if has_ended {
-            return Ok(None);
+        if has_ended {
+            return self
+                .system
+                .find_corruption()
+                .map_or(Ok(None), |reason| Err(self.revoke(reason)));
         }
+        let tracked_norm =
+            self.iterative.tracked_norm().unwrap_or(self.system.last_measurement().norm);
         self.finish_run();
         let repaired_rows = self.system.repair().map_err(|reason| self.revoke(reason))?;
-        let available = self.available_corrections();
-        match &mut self.surrogate {
-            Some(surrogate) if !self.is_live => _ = surrogate.driver.correct(correction),
-            Some(_) => {}
-            None => self.apply_correction(correction, available),
+        if self.surrogate.is_none() {
+            self.apply_correction(correction);
+        } else if !self.is_live() {
+            // A failure ends the version of the surrogate, which the next step reports.
+            let _ = self.surrogate_mut().driver.correct(correction);
+            self.mirror_surrogate();
         }
         if repaired_rows > 0 {
-            (self.factor_log, self.costs.staleness) = (None, Some(u64::MAX));
-            self.method.take_if(|it| it.as_single().is_some());
+            self.direct.invalidate();
+            self.iterative.expire_setup();
             self.system.rescan();
         }
         let norm = self.system.measure().norm;
-        if norm.is_nan() || norm > self.b_norm {
+        if norm.is_nan() || norm > self.b_norm() {
             self.system.x_mut().fill(0.0);
         }
         self.restart();
         self.activity.residual_gap = 0.0;
-        self.choice = self.working().choice.clone();
-        let (candidate, options) = (self.choice.candidate.clone(), &self.working().options);
-        let damping = self.choice.method_spec(options).damping;
+        let working = self.working();
+        let is_damped =
+            !self.is_live() && working.active_candidate().is_some_and(Candidate::is_relaxation);
         Ok(Some(CorrectionReport {
-            method: candidate.method,
-            preconditioner: candidate.preconditioner,
-            damping: (candidate.is_relaxation() && !self.is_live).then_some(damping),
+            method: self.selection().method,
+            preconditioner: self.selection().preconditioner,
+            damping: is_damped.then(|| working.selector.method_spec(working.options()).damping),
             tracked_norm,
             residual_norm: self.residual_norm(),
             repaired_rows,
@@ -112,41 +131,34 @@ impl Driver {
     }
 
     /// If `Damp` would have no effect, `Precondition` is tried instead.
-    fn apply_correction(&mut self, correction: Correction, available: AvailableCorrections) {
+    fn apply_correction(&mut self, correction: Correction) {
+        let available = self.available_corrections();
         match correction {
             Correction::Measure | Correction::Repair => return,
-            Correction::Damp if available.can_damp => self.options.damping *= DAMPING_FACTOR,
+            Correction::Damp if available.can_damp => {
+                self.settings.options.damping *= DAMPING_FACTOR
+            }
             Correction::Damp | Correction::Precondition
-                if available.can_precondition && !self.is_live =>
+                if available.can_precondition && !self.is_live() =>
             {
-                self.choice.switch_to(self.choice.with_ilu());
+                self.selector.switch_to_ilu();
             }
             Correction::SwitchMethod if available.can_switch_method => {
                 self.enable_hybrid();
-                self.fallbacks();
-                self.choice.pop_next().into_iter().for_each(|next| self.choice.switch_to(next));
+                match self.selector.is_direct() {
+                    true => self.selector.prefer_iteration(),
+                    false => self.next_method(None),
+                }
             }
-            Correction::Restart | Correction::SwitchMethod => self.factor_log = None,
+            Correction::Restart | Correction::SwitchMethod => self.direct.invalidate(),
             Correction::Damp | Correction::Precondition => {}
         }
-        self.reset_method();
-    }
-
-    /// Solves the version again, without assuming anything about `x`.
-    pub(super) fn restart(&mut self) {
-        let first_iteration = self.attempt.first_iteration;
-        let is_running = matches!(self.state, State::Solving(_));
-        self.x_moves(Origin::Unsolved);
-        self.begin();
-        if is_running && !self.is_live {
-            self.attempt.first_iteration = first_iteration;
-            self.surrogate.iter_mut().for_each(|surrogate| surrogate.has_old_b = false);
-        }
-        self.plan();
+        self.iterative.discard_setup();
+        self.background.cancel_method();
     }
 
     fn revoke(&mut self, reason: StopReason) -> StopReason {
-        self.accuracy = None;
+        self.knowledge.forget_accuracy();
         self.fail(reason.clone(), Work::default());
         reason
     }
@@ -154,16 +166,13 @@ impl Driver {
     /// Corrupts a value in memory, for fault injection.
     pub fn inject_fault(&mut self, fault: MemoryFault) {
         self.hide_current();
-        match (&mut self.run, &mut self.surrogate, fault.target) {
-            (Some(run), _, FaultTarget::Solution) if !self.is_live => {
-                run.inject_fault(fault.row, fault.delta)
-            }
-            (_, Some(surrogate), FaultTarget::Solution)
-                if self.state == State::Solving(Engine::Surrogate) =>
-            {
-                surrogate.driver.inject_fault(fault);
-            }
-            _ => self.system.inject_fault(fault),
+        let is_in_x = fault.target == FaultTarget::Solution;
+        if is_in_x && self.iterative.is_running() && !self.is_live() {
+            self.iterative.inject_fault(fault);
+        } else if is_in_x && self.is_surrogate_running() {
+            self.surrogate_mut().driver.inject_fault(fault);
+        } else {
+            self.system.inject_fault(fault);
         }
     }
 }

@@ -1,386 +1,257 @@
-//! The judgment of an engine's result, and the rungs that follow if it is not enough.
+//! Carries out what the ladder decides: prepares the next rung, or ends the version.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-
-use super::selection::{Candidate, MethodChoice, hybrid};
-use super::{Driver, Engine, Failure, Origin, Role, Settlement, SetupKind, State, Step, Validity};
-use crate::analysis::Analysis;
-use crate::diagnose::{self, Pins};
-use crate::sparse::iterate::Halt;
-use crate::system::{Scope, Verdict};
-use crate::types::options::{MethodName, Options};
-use crate::types::outcome::{MethodError, MethodSwitch, StopReason, Work};
-
-/// Number of iterations after which `hybrid` considers a method slow and tries a factorization.
-/// Half of `max_iterations` applies if that is fewer, but not below a tenth of this: a caller who
-/// sets a low limit wants only that much work.
-const SLOW_ITERATIONS: u64 = 1_000;
+use super::attempt::{Attempt, Demand, IterationCount, Setback};
+use super::estimate::Origin;
+use super::ladder::{Action, Engine, Outcome, Rung};
+use super::selection::Deviation;
+use super::{Driver, Failure, Settlement, State, Step};
+use crate::types::options::MethodName;
+use crate::types::outcome::{MethodSwitch, StopReason, Work};
 
 impl Driver {
-    /// Measures the result of `engine`, which has ended, and settles or takes the next rung.
-    pub(super) fn judge(&mut self, engine: Engine, work: Work) -> Step {
-        if engine == Engine::Surrogate {
-            return self.judge_surrogate(work);
-        }
-        self.finish_run();
-        let end = self.attempt.end.take().expect("only an engine that has ended is judged");
-        let verdict = match (engine, &end) {
-            (Engine::Push, Ok(())) => self.system.judge(&self.attempt.goal, Scope::Local),
-            (Engine::Push, Err(_)) => Verdict::Unsolved,
-            _ => self.system.judge(&self.attempt.goal, Scope::Global),
+    /// Starts to solve the current version, on the lowest rung that applies. O(1).
+    pub(super) fn start_attempt(&mut self, demand: Demand) {
+        let rung = if self.surrogate.is_some() {
+            Rung::Surrogate(0)
+        } else if self.may_push(&demand) {
+            Rung::Push
+        } else {
+            Rung::FIRST_GLOBAL
         };
-        (self.attempt.verdict, self.attempt.rounds) = (verdict, self.attempt.rounds + 1);
-        let refinement = self.attempt.refinement;
-        let has_stalled = refinement.is_some_and(|it| it.has_stalled());
-        let factor = self.factor.as_ref().filter(|_| has_stalled);
-        let is_updated = self.factor.as_ref().is_some_and(|it| it.is_updated());
-        match (engine, verdict, end) {
-            // The corrections of a good factor shrink, whatever the residual says.
-            (Engine::Factor, ..) if has_stalled && is_updated => {
-                self.factor_log = None;
-                self.enter(engine);
-            }
-            (Engine::Factor, ..) if factor.is_some_and(|factor| !factor.has_best_pivots()) => {
-                self.factor.iter_mut().for_each(|it| Arc::make_mut(it).require_pivoting());
-                self.enter(engine);
-            }
-            (_, Verdict::Solved, _) | (Engine::Factor, Verdict::AtFloor, Ok(())) => {
-                return self.settle(engine, work);
-            }
-            (Engine::Factor, Verdict::RowsSolved, Ok(())) if !has_stalled => {
-                return self.settle(engine, work);
-            }
-            (Engine::Push, ..) => {
-                self.costs.push_failures += 1;
-                self.enter(self.cheapest_engine().0);
-            }
-            (Engine::Factor, ..) if !self.choice.is_direct() => self.abandon_factor(),
-            // An earlier `x` or factor leaves rounding errors in rows of a much smaller scale.
-            (Engine::Factor, _, Ok(())) if is_updated || !self.attempt.is_from_zero => {
-                self.factor_log.take_if(|_| is_updated);
-                self.attempt.refinement = None;
-            }
-            (Engine::Factor, _, Ok(())) => {
-                let reason = self.precision_limit();
-                return self.escalate(Halt::Failed(reason), work);
-            }
-            (_, _, Ok(())) => {}
-            (_, _, Err(halt)) => return self.escalate(halt, work),
-        }
-        Step::Continued(work)
+        self.start_attempt_at(rung, demand);
     }
 
-    /// Returns to the iterative method after a factor has failed that it does not need.
-    pub(super) fn abandon_factor(&mut self) {
-        (self.factor, self.factor_log, self.costs.credit) = (None, None, 0);
-        self.attempt.has_tried_factor = true;
-        self.enter(self.cheapest_engine().0);
+    pub(super) fn start_attempt_at(&mut self, rung: Rung, demand: Demand) {
+        let iterations = IterationCount::after(self.iterations());
+        self.attempt = Attempt::new(self.version(), demand, iterations, rung);
+        self.state = State::Solving;
+        self.begin_rung();
+        // No step reports a switch of methods between versions. Callers read the selection.
+        self.follow_ladder(None, Step::Idle);
     }
 
-    pub(super) fn precision_limit(&mut self) -> StopReason {
-        let measured = self.system.measure();
-        StopReason::PrecisionLimit {
-            residual_norm: measured.norm,
-            rounding_limit: measured.rounding,
+    /// Solves the version again, without assuming anything about `x`. A cold solve keeps its count of
+    /// iterations.
+    pub(super) fn restart(&mut self) {
+        let iterations = self.attempt.iterations;
+        let is_cold = self.is_cold();
+        self.knowledge.x_moves();
+        let demand = self.begin_version();
+        self.start_attempt(demand);
+        if is_cold {
+            self.attempt.iterations = iterations;
+            if let Some(surrogate) = &mut self.surrogate {
+                surrogate.has_old_b = false;
+            }
         }
     }
 
-    /// Replaces the method that has halted, or fails if there is no other.
-    fn escalate(&mut self, halt: Halt, work: Work) -> Step {
-        let is_at_floor = self.attempt.verdict == Verdict::AtFloor;
-        let (explanation, cause) = match halt {
-            Halt::TooExpensive(explanation) => (explanation, None),
-            Halt::Failed(StopReason::IterationLimit { .. }) if is_at_floor => {
-                return self.settle(self.own_engine(), work);
-            }
-            Halt::Failed(reason @ StopReason::IterationLimit { .. }) => {
-                return self.fail(reason, work);
-            }
-            Halt::Failed(_) if is_at_floor => {
-                let reason = self.precision_limit();
-                (reason.to_string(), Some(reason))
-            }
-            Halt::Failed(_) if self.choice.candidate.is_single => {
-                ("the corrections in single precision have stagnated".to_owned(), None)
-            }
-            Halt::Failed(reason) => {
-                (format!("{reason}; the solve recovers automatically"), Some(reason))
-            }
-        };
-        if self.validity > Validity::Current && !is_at_floor {
-            // The method was selected, and perhaps set up, for another matrix.
-            (self.validity, self.costs.staleness) = (Validity::Unsuitable, Some(u64::MAX));
-            self.attempt.needs_selection = true;
-            self.enter(self.own_engine());
-            return Step::Continued(work);
-        }
-        let is_stuck =
-            matches!(cause, Some(StopReason::Stagnated { .. } | StopReason::PrecisionLimit { .. }));
-        let (order, nonzeros) = (self.system.order(), self.system.nonzeros());
-        let direct = match is_at_floor {
-            // `x` is acceptable already, so only a cheap factorization is worth its extra digits.
-            true => Candidate::direct(
-                "the iteration reached the rounding floor, where extra-precise iterative refinement is \
-                 more accurate",
-                hybrid::max_direct_flops(order, nonzeros),
-            ),
-            false => Candidate::direct(
-                "the iterative method converges too slowly",
-                hybrid::flops_of_iterations(Options::default().max_iterations as f64, nonzeros),
-            ),
-        };
-        if self.is_slow()
-            || is_stuck && self.may_fall_back() && direct.max_flops > self.costs.rejected_flops
-        {
-            // The method resumes if the factorization is too expensive, unless it has failed for
-            // good.
-            let resumes =
-                cause.is_none() || is_at_floor || self.choice.is_guaranteed(&self.options);
-            let current = resumes.then(|| self.choice.candidate.clone());
-            current.into_iter().for_each(|current| self.fallbacks().push_front(current));
-            self.attempt.has_tried_factor = true;
-            return self.switch_to(direct, explanation, cause, work);
-        }
-        match &cause {
-            _ if is_at_floor && !self.choice.is_direct() => {
-                return self.settle(Engine::Iteration, work);
-            }
-            // No other method is more accurate.
-            Some(reason @ StopReason::PrecisionLimit { .. }) if !is_at_floor => {
-                return self.fail(reason.clone(), work);
-            }
-            Some(reason) => {
-                self.fallbacks();
-                self.choice.record_failure(reason, &self.options);
-                if self.choice.is_direct() && !is_at_floor {
-                    (self.attempt.factor_failure, self.attempt.has_tried_factor) =
-                        (Some(reason.clone()), true);
+    /// A method that was requested by name does all the work itself, but a push is a form of
+    /// Gauss-Seidel.
+    fn may_push(&self, demand: &Demand) -> bool {
+        matches!(self.settings.options.method, MethodName::Hybrid | MethodName::GaussSeidel)
+            && self.knowledge.origin() >= Origin::Solved
+            && !demand.goal.is_near_floor
+            && self.system.has_proof()
+            && self.push.is_promising(self.version(), self.system.order())
+    }
+
+    /// Ends the current rung if there is an `outcome`, and climbs until a rung has work to do or the
+    /// version ends. Returns the report of the `step` that has led here.
+    pub(super) fn follow_ladder(&mut self, mut outcome: Option<Outcome>, step: Step) -> Step {
+        // Every pass raises the rung, or leaves the loop.
+        while let Some(ending) = outcome.take().or_else(|| self.immediate_outcome()) {
+            let ended = self.attempt.rung();
+            self.finish_run();
+            match self.attempt.ladder.climb(ending) {
+                Action::Settle => return self.settle(step.work()),
+                Action::Fail => {
+                    let reason = self.failure_reason(ending);
+                    return self.fail(reason, step.work());
                 }
-                let is_method_failure = matches!(
-                    reason,
-                    StopReason::Stagnated { .. }
-                        | StopReason::Diverged { .. }
-                        | StopReason::Breakdown { .. }
-                );
-                if is_method_failure && self.options.auto_correction {
-                    self.enable_hybrid();
+                Action::Climb(_) => {
+                    self.apply_remedy(ended.engine(), ending);
+                    self.begin_rung();
                 }
             }
-            None => _ = self.fallbacks(),
         }
-        match (self.choice.pop_next(), cause) {
-            (Some(next), cause) => self.switch_to(next, explanation, cause, work),
-            (None, Some(reason)) => {
-                let reason = self.attempt.factor_failure.take().unwrap_or(reason);
-                self.fail(reason, work)
+        match self.report_selection() {
+            Some(switch) => Step::Switched(switch, step.work()),
+            None => step,
+        }
+    }
+
+    /// Returns the outcome of a rung that has nothing to do. That is not known before the selection.
+    fn immediate_outcome(&self) -> Option<Outcome> {
+        if self.needs_selection() { None } else { self.reason_to_leave() }
+    }
+
+    fn begin_rung(&mut self) {
+        self.attempt.work = 0;
+        self.attempt.end = None;
+        self.direct.begin_rung();
+        self.iterative.begin_rung();
+    }
+
+    /// Changes the engines and the selection, so that the next rung does not repeat the `outcome` with
+    /// which `engine` has ended.
+    fn apply_remedy(&mut self, engine: Engine, outcome: Outcome) {
+        match (engine, outcome) {
+            (Engine::Direct, Outcome::InheritedError) if self.direct.is_updated() => {
+                self.direct.invalidate();
             }
-            // The last candidate left continues, whatever it costs.
-            (None, None) => {
-                let last = Candidate { max_flops: f64::INFINITY, ..self.choice.candidate.clone() };
-                self.switch_to(last, explanation, None, work)
+            (Engine::Direct, Outcome::UnstablePivots) => self.direct.require_pivoting(),
+            (Engine::Direct, Outcome::Failed) => {
+                self.attempt.setbacks.factor_failure = self.attempt.setbacks.last_failure.clone();
+                self.direct.discard_factor();
             }
+            (Engine::Direct, Outcome::Outdated) => self.selector.degrade(Deviation::Refuted),
+            (Engine::Iterative, Outcome::Outdated) => {
+                self.selector.degrade(Deviation::Refuted);
+                self.iterative.expire_setup();
+            }
+            (Engine::Iterative, Outcome::Failed) => self.replace_failed_method(),
+            (Engine::Iterative, Outcome::Declined) => self.yield_to_factor(),
+            _ => {}
         }
     }
 
-    /// Returns whether a factorization may still replace the iterative method.
-    pub(super) fn may_fall_back(&self) -> bool {
-        self.options.method == MethodName::Hybrid
-            && !self.choice.is_direct()
-            && !self.attempt.has_tried_factor
-    }
-
-    /// Returns whether the iteration has taken so long that a factorization is due.
-    pub(super) fn is_slow(&self) -> bool {
-        let limit = SLOW_ITERATIONS.min(self.options.max_iterations / 2);
-        let count = self.iterations - self.attempt.first_iteration;
-        self.may_fall_back() && limit >= SLOW_ITERATIONS / 10 && count >= limit
-    }
-
-    /// Returns the later candidates, and analyzes `A` if the first was selected without that.
-    pub(super) fn fallbacks(&mut self) -> &mut VecDeque<Candidate> {
-        if self.choice.fallbacks.is_none() {
-            let full = self.with_analysis(|analysis, this| {
-                MethodChoice::new(analysis, this.compressed_rows(), &this.options)
-            });
-            self.choice.fallbacks = full.ok().and_then(|full| full.fallbacks);
+    /// Moves on to the next iterative method. With `auto_correction`, those of `hybrid` follow a method
+    /// that was requested by name, unless the failure shows that the request does not suit the matrix.
+    fn replace_failed_method(&mut self) {
+        let cause = self.attempt.setbacks.latest.as_ref().and_then(|setback| setback.cause.clone());
+        let is_numerical = matches!(
+            cause,
+            Some(
+                StopReason::Stagnated { .. }
+                    | StopReason::Diverged { .. }
+                    | StopReason::Breakdown { .. }
+            )
+        );
+        if is_numerical && self.settings.options.auto_correction {
+            self.enable_hybrid();
         }
-        self.choice.fallbacks.get_or_insert_default()
+        self.next_method(cause.as_ref());
     }
 
-    /// Changes a requested method to `hybrid`, and queues its candidates behind the current one.
-    pub(super) fn enable_hybrid(&mut self) {
-        if self.options.method != MethodName::Hybrid {
-            (self.options.method, self.options.preconditioner) = (MethodName::Hybrid, None);
-            let list = self.with_analysis(|analysis, this| {
-                hybrid::candidates(analysis, this.compressed_rows(), &this.options)
-            });
-            self.choice.fallbacks = list.ok().map(Into::into);
+    /// Records that iterating has not paid. A method that has solved earlier versions keeps its setup, and
+    /// the planner compares it with the factor again for the next one.
+    fn yield_to_factor(&mut self) {
+        if self.iterative.cost().is_some() {
+            let factor = self.direct.costs(self.system.size(), 0.0).with_factor();
+            self.iterative.record_cost((self.attempt.iterative_work as f64 + factor) as u64);
+            return;
         }
+        let reason = if self.attempt.setbacks.is_at_floor {
+            "the iteration reached the rounding floor, where extra-precise iterative refinement is more \
+             accurate"
+        } else if self.attempt.setbacks.last_failure.is_some() {
+            "the iterative methods did not succeed"
+        } else if self.attempt.iterative_work > 0 {
+            "the iterative method converges too slowly"
+        } else {
+            return;
+        };
+        self.selector.prefer_factor(reason);
+        self.discard_method();
     }
 
-    /// Calls `use_it` with the analysis of the version that is being solved, whose overlay is
-    /// merged.
-    pub(super) fn with_analysis<T>(&mut self, use_it: impl FnOnce(&Analysis, &Self) -> T) -> T {
-        self.system.merged();
-        match self.backlog.has_entries() {
-            true => use_it(&Analysis::new(self.system.storage().compressed()), self),
-            false => use_it(self.analysis(), self),
-        }
-    }
-
-    pub(super) fn switch_to(
-        &mut self,
-        next: Candidate,
-        reason: String,
-        cause: Option<StopReason>,
-        work: Work,
-    ) -> Step {
-        let (from, to) = (self.choice.candidate.method, next.method);
-        self.choice.switch_to(next);
-        self.reset_method();
-        self.enter(self.own_engine());
-        Step::Switched(MethodSwitch { from, to, cause, reason }, work)
-    }
-
-    /// Discards the setup of the method.
-    pub(super) fn reset_method(&mut self) {
-        self.method = None;
-        self.job =
-            self.job.map(|job| if job == SetupKind::Method { SetupKind::Obsolete } else { job });
-    }
-
-    /// Returns whether `A` has changed in a way that `engine` cannot detect or does not tolerate.
-    pub(super) fn needs_selection(&self, engine: Engine) -> bool {
-        let may_be_singular = self.validity >= Validity::MayBeSingular && !self.system.has_proof();
-        match engine {
+    /// Updates the method that callers see, and returns the switch if it has changed. A factor that only
+    /// stands in for a working iterative method is not reported.
+    fn report_selection(&mut self) -> Option<MethodSwitch> {
+        let from = self.selection().method;
+        let has_reason = !self.selection().reasons.is_empty();
+        let is_news = match self.engine() {
+            _ if self.needs_selection() => return None,
             Engine::Push | Engine::Surrogate => false,
-            _ if self.validity == Validity::Exhausted || self.attempt.needs_selection => true,
-            Engine::Iteration => self.validity == Validity::Unsuitable || may_be_singular,
-            // A factor with static or reused pivots detects a singular matrix. The structure then
-            // explains it best.
-            Engine::Factor => {
-                may_be_singular
-                    && self.factor.as_ref().is_some_and(|factor| factor.has_best_pivots())
-                    && self.missing_setup(engine).is_some()
+            Engine::Direct => self.iterative.cost().is_none() && self.selector.report_direct(),
+            // An ordering decides first whether this method runs at all.
+            Engine::Iterative
+                if self.is_method_untried() && self.prefers_factor() && has_reason =>
+            {
+                return None;
             }
-        }
-    }
-
-    /// Selects the method again after `A` has changed, unless a cheap test shows that to be
-    /// needless.
-    pub(super) fn reselect(&mut self, work: Work) -> Step {
-        let is_only_suspect = self.validity == Validity::MayBeSingular
-            || self.validity == Validity::Unsuitable
-                && self.choice.is_direct()
-                && !self.attempt.needs_selection;
-        self.attempt.needs_selection = false;
-        if is_only_suspect && !diagnose::may_be_singular(self.system.rows()) {
-            self.validity = Validity::Changed;
-            return Step::Continued(self.passes(4));
-        }
-        self.system.rescan();
-        match self.select() {
-            Ok(()) => Step::Continued(work),
-            Err(error) => self.end(State::Failed(Failure::Rejected(error)), work),
-        }
-    }
-
-    /// Selects the method for the version to solve, and enters its engine. A matrix that is
-    /// singular by its structure gets a surrogate.
-    pub(super) fn select(&mut self) -> Result<(), MethodError> {
-        let (profile, may_pin) =
-            (self.system.profile(), self.role == Role::Main && !self.system.has_proof());
-        let choice = match MethodChoice::for_dominant(profile, self.system.rows(), &self.options) {
-            Some(choice) => Ok(choice),
-            None => self.with_analysis(|analysis, this| {
-                let rows = this.compressed_rows();
-                match may_pin
-                    .then(|| Pins::structural(rows, analysis))
-                    .filter(|pins| !pins.is_empty())
-                {
-                    Some(pins) => Ok(Err(pins)),
-                    None => MethodChoice::new(analysis, rows, &this.options).map(Ok),
-                }
-            })?,
+            Engine::Iterative => self.selector.report_iterative(),
         };
-        let mut choice = match choice {
-            Ok(choice) => choice,
-            Err(pins) => return self.solve_pinned(pins, None),
-        };
-        let keeps_setup = self.validity != Validity::Exhausted && choice.resume(&self.choice);
-        (self.choice, self.validity) = (choice, Validity::Current);
-        self.costs.changed_since_selection = 0;
-        if !keeps_setup {
-            self.reset_method();
-        }
-        self.enter(self.own_engine());
-        Ok(())
+        let setback = self.attempt.setbacks.latest.take();
+        is_news.then(|| {
+            let Setback { text, cause } = setback.unwrap_or_else(|| Setback::of_cost(from));
+            MethodSwitch { from, to: self.selection().method, cause, reason: text }
+        })
     }
 
-    /// Ends the version as solved by `engine`.
-    pub(super) fn settle(&mut self, engine: Engine, work: Work) -> Step {
+    /// Ends the version as solved by the current rung.
+    fn settle(&mut self, work: Work) -> Step {
         self.attempt.work += work.nonzeros;
-        self.record_cost(engine);
-        let (residual_norm, measured) = (self.system_norm(), *self.system.last_measurement());
-        let residual_threshold = self.attempt.goal.threshold(&measured).max(residual_norm);
-        self.settlement =
-            Some(Settlement { version: self.attempt.version, residual_norm, residual_threshold });
-        self.origin = match engine {
-            Engine::Factor if measured.is_backward_stable() => Origin::Stable,
+        self.record_cost();
+        let engine = self.engine();
+        let residual_norm = self.system_norm();
+        let measured = *self.system.last_measurement();
+        let residual_threshold = self.attempt.demand.goal.threshold(&measured).max(residual_norm);
+        let origin = match engine {
+            Engine::Direct if measured.is_backward_stable() => Origin::Stable,
+            Engine::Push | Engine::Direct | Engine::Iterative => Origin::Solved,
             Engine::Surrogate => Origin::Unsolved,
-            Engine::Push | Engine::Factor | Engine::Iteration => Origin::Solved,
         };
-        if self.options.method == MethodName::GaussSeidel
-            && (engine != Engine::Iteration || self.attempt.is_first)
+        let version = self.attempt.version;
+        self.knowledge.settle(Settlement { version, residual_norm, residual_threshold }, origin);
+        if self.settings.options.method == MethodName::GaussSeidel
+            && (engine != Engine::Iterative || self.attempt.demand.is_first)
         {
             // Its vectors are a fifth of a live system, and take one pass to set up again.
-            self.method = None;
+            self.iterative.discard_setup();
         }
-        if engine == Engine::Push {
-            self.costs.push_failures = 0;
-        }
-        self.end(State::Settled, work)
+        self.end(State::Settled);
+        Step::Settled(residual_norm, work)
     }
 
-    /// Ends the version as failed.
-    pub(super) fn fail(&mut self, reason: StopReason, work: Work) -> Step {
-        let (residual_norm, measured) = (self.system_norm(), *self.system.last_measurement());
-        let factor =
-            self.factor.as_ref().filter(|factor| factor.is_ready() && self.choice.is_direct());
-        let is_hopeless = measured.rounding > measured.b_norm
-            || factor.is_some_and(|factor| factor.condition().is_ill_conditioned());
-        let reason = match reason {
+    /// Returns the reason that best explains why the version fails with `outcome`.
+    fn failure_reason(&mut self, outcome: Outcome) -> StopReason {
+        let cause = self.attempt.setbacks.last_failure.take();
+        let factor_failure = self.attempt.setbacks.factor_failure.take();
+        let reason = match (&cause, &factor_failure) {
+            _ if self.engine() == Engine::Surrogate => cause,
             // More iterations would not help if a factorization has found the matrix singular.
-            StopReason::IterationLimit { max_iterations, .. } => {
-                (self.attempt.factor_failure.take())
-                    .filter(|failure| matches!(failure, StopReason::Singular { .. }))
-                    .unwrap_or(StopReason::IterationLimit { max_iterations, residual_norm })
+            (Some(StopReason::IterationLimit { .. }), Some(StopReason::Singular { .. })) => {
+                factor_failure
             }
-            StopReason::PrecisionLimit { .. } if is_hopeless => {
+            _ if outcome == Outcome::Hopeless => cause,
+            _ => factor_failure.or(cause),
+        };
+        let reason = reason.unwrap_or_else(|| self.precision_limit());
+        let residual_norm = self.system_norm();
+        let measured = self.system.last_measurement();
+        let factor = self.direct.ready_factor().filter(|_| self.selector.is_direct());
+        let hides_b = measured.rounding > measured.b_norm
+            || factor.is_some_and(|factor| factor.condition().is_ill_conditioned());
+        match reason {
+            StopReason::IterationLimit { max_iterations, .. } => {
+                StopReason::IterationLimit { max_iterations, residual_norm }
+            }
+            StopReason::PrecisionLimit { .. } if hides_b => {
                 let evidence = "and x is so large that rounding errors hide b".to_owned();
                 StopReason::Singular { evidence }
             }
             other => other,
-        };
-        self.x_moves(Origin::Unsolved);
-        let failure = Failure::Stopped(reason, self.singularity.undetermined.clone());
-        self.end(State::Failed(failure), work)
+        }
+    }
+
+    /// Ends the version as failed.
+    pub(super) fn fail(&mut self, reason: StopReason, work: Work) -> Step {
+        self.knowledge.x_moves();
+        let failure = Failure::Stopped(reason, self.singularity().undetermined.clone());
+        self.end(State::Failed(failure.clone()));
+        Step::Failed(failure, work)
     }
 
     /// Enters the final `state` of a version, and goes on to the next if updates are waiting.
-    fn end(&mut self, state: State, work: Work) -> Step {
-        let step = match (&state, self.settlement) {
-            (State::Failed(failure), _) => Step::Failed(failure.clone(), work),
-            (_, settlement) => Step::Settled(settlement.map_or(0.0, |it| it.residual_norm), work),
-        };
+    pub(super) fn end(&mut self, state: State) {
         self.push.clear();
         if self.backlog.is_empty() {
-            self.b_norm = self.system.last_measurement().b_norm;
+            self.ledger.set_b_norm(self.system.measure().b_norm);
         }
         self.activity.has_run_ended |= !self.backlog.is_empty();
         self.state = state;
         self.catch_up();
-        step
     }
 }

@@ -1,19 +1,24 @@
-//! The rung of diagnosis: another driver solves a scaled or pinned copy of the system, and its
+//! The last rung: another driver solves a scaled or pinned copy of the system, and its
 //! result is mapped back and judged here. A pinned copy serves later versions while only `b`
 //! changes.
 
-use super::selection::Candidate;
-use super::{Driver, Engine, NextStep, Origin, Role, Step, Validity};
+use super::ladder::{Engine, Outcome};
+use super::settings::{PinnedSolver, Role};
+use super::{Driver, NextStep, Step};
 use crate::accuracy::Goal;
-use crate::diagnose::{PinnedSystem, Pins, Scaling};
+use crate::analysis;
+use crate::diagnose::{PinnedSystem, Pins, Scaling, Singularity};
 use crate::direct::{Pin, run_cancellable};
 use crate::sparse::{convergence, kernel};
 use crate::system::{Scope, Verdict};
+use crate::types::error_bound::{BoundKind, ErrorBound};
 use crate::types::outcome::{MethodError, Preparation, Progress, StopReason, Work};
 
-/// The fraction of the tolerance to which a pinned copy is solved. The errors of all rows add up in
-/// those of the pins, where they must not pass for an imbalance.
-const PINNED_AIM: f64 = 1e-5;
+/// Removing the null space from `x` can increase its error by this factor.
+const RELEASE_ERROR_FACTOR: f64 = 2.0;
+
+/// The error of rounding an unscaled entry of `x` to a subnormal number.
+const UNDERFLOW_ERROR: f64 = 1e-323;
 
 #[derive(Debug)]
 pub(super) struct Surrogate {
@@ -29,10 +34,20 @@ enum Mapping {
     Pinned(Pins),
 }
 
-impl Role {
-    pub(super) fn aim(&self) -> Option<f64> {
-        (*self != Self::Main).then_some(PINNED_AIM)
-    }
+/// The result of a surrogate, in the terms of the original system.
+struct Mapped {
+    x: Vec<f64>,
+    singularity: Singularity,
+    failure: Option<StopReason>,
+    /// Whether `x` is exactly the scaled solution, so that it need not be judged again.
+    is_exact: bool,
+}
+
+/// Why the result of a pinned copy was not mapped back.
+enum Retry {
+    /// Only these pins are needed.
+    FewerPins(Pins),
+    Cancelled,
 }
 
 impl Surrogate {
@@ -55,11 +70,28 @@ impl Surrogate {
         if let Mapping::Scaled(scaling) = self.mapping { scaling.unscale_norm(norm) } else { norm }
     }
 
+    /// Converts the `bound` of the copy to one for the original system, whose `‖x‖∞` is `x_max`.
+    pub fn map_bound(&self, bound: ErrorBound, x_max: f64) -> ErrorBound {
+        let underflow = if bound.absolute > 0.0 { UNDERFLOW_ERROR } else { 0.0 };
+        let error = self.unscale_x(bound.absolute) + underflow;
+        match self.mapping {
+            _ if !(RELEASE_ERROR_FACTOR * error).is_finite() => ErrorBound::NONE,
+            Mapping::Scaled(_) => ErrorBound::new(bound.kind, error, x_max),
+            Mapping::Pinned(_) => {
+                ErrorBound::new(BoundKind::Estimated, RELEASE_ERROR_FACTOR * error, x_max)
+            }
+        }
+    }
+
     pub fn predict_release(&self) -> NextStep {
         let solves = if let Mapping::Pinned(pins) = &self.mapping { pins.solve_count() } else { 0 };
-        let work =
-            self.driver.passes(2) + Work::from_entries(solves * self.driver.factor_solve_cost());
-        NextStep { work, is_setup: solves > 0, bytes: 4 * solves * self.driver.order() as u64 }
+        let size = self.driver.system.size();
+        let solve = match self.driver.direct.ready_factor() {
+            Some(_) => self.driver.direct.factor_cost(size).solve,
+            None => size.pass(),
+        };
+        let work = self.driver.passes(2) + Work::from_entries(solves * solve as u64);
+        NextStep { work, is_setup: solves > 0, bytes: 4 * solves * size.order as u64 }
     }
 
     /// Converts the norms in `reason` to the caller's scale.
@@ -78,55 +110,74 @@ impl Surrogate {
 }
 
 impl Driver {
-    pub(super) fn solve_scaled(&mut self, scaling: Scaling) -> Result<(), MethodError> {
+    pub(super) fn surrogate(&self) -> &Surrogate {
+        self.surrogate.as_ref().expect("the rung has its surrogate")
+    }
+
+    pub(super) fn surrogate_mut(&mut self) -> &mut Surrogate {
+        self.surrogate.as_mut().expect("the rung has its surrogate")
+    }
+
+    pub(super) fn is_surrogate_running(&self) -> bool {
+        self.is_solving() && self.engine() == Engine::Surrogate && self.surrogate.is_some()
+    }
+
+    /// Creates the surrogate for a system of extreme magnitude.
+    pub(super) fn prepare_scaled(&mut self, scaling: Scaling) -> Result<(), MethodError> {
         let guess =
             self.system.x().iter().map(|x| scaling.scale_x(*x).clamp(f64::MIN, f64::MAX)).collect();
         let system = scaling.apply(self.system.merged());
-        let settings = (self.options.clone(), self.mode);
-        let driver = Self::with_role(system, None, Some(guess), settings, Role::Main)?;
+        let driver =
+            Self::with_settings(system, None, Some(guess), self.settings.for_copy(Role::Main))?;
         self.adopt(driver, Mapping::Scaled(scaling));
         Ok(())
     }
 
-    /// Continues with the copy that has `pins`. `first` replaces the first candidate for it.
-    pub(super) fn solve_pinned(
+    /// Creates the surrogate that has `pins`.
+    pub(super) fn prepare_pinned(
         &mut self,
         pins: Pins,
-        first: Option<Candidate>,
+        solver: PinnedSolver,
     ) -> Result<(), MethodError> {
-        let guess =
-            first.is_none().then(|| self.system.x().to_vec()).filter(|_| self.attempt.is_first);
+        let keeps_guess = solver == PinnedSolver::Any && self.attempt.demand.is_first;
+        let guess = keeps_guess.then(|| self.system.x().to_vec());
         let system = pins.apply(self.system.merged());
-        let role = Role::Pinned { found: vec![], is_final: pins.is_final };
-        (self.surrogate, self.factor, self.factor_log, self.method) = (None, None, None, None);
-        let mut driver =
-            Self::with_role(system, None, guess, (self.options.clone(), self.mode), role)?;
-        if let Some(first) = first {
-            driver.switch_to(first, String::new(), None, Work::default());
-        }
+        self.surrogate = None;
+        self.direct.discard_factor();
+        self.discard_method();
+        let role = Role::Pinned { found: vec![], is_final: pins.is_final, solver };
+        let driver = Self::with_settings(system, None, guess, self.settings.for_copy(role))?;
         self.adopt(driver, Mapping::Pinned(pins));
         Ok(())
     }
 
     fn adopt(&mut self, mut driver: Driver, mapping: Mapping) {
-        driver.set_cancel_token(self.cancel.clone());
-        driver.start_at(0, self.iterations);
-        (self.choice, self.validity) = (driver.choice.clone(), Validity::Current);
+        driver.start_at(0, self.iterations());
+        self.selector.report_surrogate(driver.selection());
         self.surrogate = Some(Box::new(Surrogate { driver, mapping, has_old_b: false }));
-        self.enter(Engine::Surrogate);
     }
 
-    /// Adds the pins that a factorization has found, and returns their description. Returns `None`
-    /// if that is not possible, or is left to the driver that this one works for.
+    /// Reports the method and the iterations of the surrogate as those of this driver.
+    pub(super) fn mirror_surrogate(&mut self) {
+        let Some(Surrogate { driver, .. }) = self.surrogate.as_deref() else { return };
+        self.attempt.iterations.add(driver.iterations() - self.iterations());
+        if driver.selection().reasons.first() != self.selection().reasons.first() {
+            self.selector.report_surrogate(driver.selection());
+        }
+    }
+
+    /// Creates a surrogate that also has the pins that a factorization has `found`, and returns their
+    /// description. Returns `None` if that is not possible, or is left to the driver that this one works
+    /// for.
     pub(super) fn pin(&mut self, found: Vec<Pin>) -> Option<String> {
-        if let Role::Pinned { found: reported, .. } = &mut self.role {
+        if let Role::Pinned { found: reported, .. } = &mut self.settings.role {
             *reported = found;
             return None;
         }
-        let mut pins = match self.surrogate.as_ref().map(|it| &it.mapping) {
+        let mut pins = match self.surrogate.as_ref().map(|surrogate| &surrogate.mapping) {
             Some(Mapping::Pinned(pins)) => pins.clone(),
             Some(Mapping::Scaled(_)) | None => {
-                Pins::none(crate::analysis::is_symmetric(self.system.rows()))
+                Pins::none(analysis::is_symmetric(self.system.rows()))
             }
         };
         pins.add_numerical(found).then(|| self.repin(pins))
@@ -134,93 +185,65 @@ impl Driver {
 
     fn repin(&mut self, pins: Pins) -> String {
         let description = pins.describe();
-        let direct = Candidate::direct(
-            "the matrix is singular, so it is solved by factorization",
-            f64::INFINITY,
-        );
-        self.solve_pinned(pins, Some(direct)).expect("`hybrid` and `direct` accept any matrix");
+        // A surrogate of an iterative method has found pins only after `auto_correction` changed its method.
+        if !self.settings.allows_factor() {
+            self.enable_hybrid();
+        }
+        self.prepare_pinned(pins, PinnedSolver::Factor)
+            .expect("`hybrid` and `direct` accept any matrix");
         description
     }
 
+    /// Moves on to the surrogate that has just been created, and reports its `description`.
+    pub(super) fn climb_to_surrogate(&mut self, description: String, work: Work) -> Step {
+        self.follow_ladder(
+            Some(Outcome::NeedsSurrogate),
+            Step::Prepared(Preparation { description, work }),
+        )
+    }
+
     pub(super) fn step_surrogate(&mut self) -> Step {
-        let surrogate = self.surrogate.as_mut().expect("the engine has its surrogate");
+        let surrogate = self.surrogate.as_mut().expect("the rung has its surrogate");
         if std::mem::take(&mut surrogate.has_old_b) && !surrogate.is_scaled() {
             surrogate.driver.overwrite(None, Some(self.system.storage().b()));
         }
-        let step = surrogate.driver.step(false);
-        self.iterations = surrogate.driver.iterations;
-        if self.choice.candidate != surrogate.driver.choice.candidate {
-            self.choice = surrogate.driver.choice.clone();
-        }
-        let step = match step {
+        let step = match surrogate.driver.step(false) {
             Step::Iterated(progress) => {
                 let residual_norm = surrogate.unscale_norm(progress.residual_norm);
                 Step::Iterated(Progress { residual_norm, is_true_residual: false, ..progress })
             }
-            Step::Idle | Step::Settled(..) | Step::Failed(..) => {
+            step @ (Step::Idle | Step::Settled(..) | Step::Failed(..)) => {
                 self.attempt.end = Some(Ok(()));
                 Step::Continued(step.work())
             }
             step => step,
         };
-        if let Role::Pinned { found, .. } = &mut surrogate.driver.role
-            && let found = std::mem::take(found)
-            && let Some(description) = self.pin(found)
-        {
-            return Step::Prepared(Preparation { description, work: step.work() });
+        let found = match &mut surrogate.driver.settings.role {
+            Role::Pinned { found, .. } => std::mem::take(found),
+            Role::Main => vec![],
+        };
+        self.mirror_surrogate();
+        match (!found.is_empty()).then(|| self.pin(found)).flatten() {
+            Some(description) => self.climb_to_surrogate(description, step.work()),
+            None => step,
         }
-        step
     }
 
     /// Maps the result of the surrogate back, and ends the version unless it had too many pins.
     pub(super) fn judge_surrogate(&mut self, work: Work) -> Step {
-        let Self { system, options, cancel, .. } = self;
-        let surrogate = self.surrogate.as_mut().expect("the engine has its surrogate");
-        let (mut x, inner) = (surrogate.x(), &surrogate.driver);
-        let mut singularity = inner.singularity.clone();
-        let mut failure =
-            inner.stop_reason().map(|reason| surrogate.unscale_reason(reason.clone()));
-        let mut is_exact = false;
-        match &surrogate.mapping {
-            Mapping::Scaled(scaling) => {
-                singularity = singularity.unscaled(*scaling);
-                // Entries that underflow are negligible beside a normal one.
-                is_exact = kernel::max_abs(&x).is_normal()
-                    || x.iter().zip(inner.system.x()).all(|(x, it)| scaling.scale_x(*x) == *it);
-                if failure.is_none() && x.iter().any(|x| x.abs() == f64::MAX) {
-                    let evidence = "the solution would overflow double precision".to_owned();
-                    let hint =
-                        "rescale b to smaller values, for example by using larger units".to_owned();
-                    failure = Some(StopReason::Inconsistent { evidence, hint });
-                }
+        let Mapped { x, mut singularity, failure, is_exact } = match self.map_result() {
+            Ok(mapped) => mapped,
+            Err(Retry::FewerPins(pins)) => {
+                let description = self.repin(pins);
+                return self.climb_to_surrogate(description, work);
             }
-            Mapping::Pinned(pins) => {
-                let (original, factor) = (system.merged(), inner.current_factor().map(|it| &**it));
-                let pinned =
-                    PinnedSystem::new(original, inner.system.storage().compressed().rows(), factor);
-                let threshold = options.tolerance * inner.b_norm;
-                let is_negligible = |row, residual: f64, x_max| {
-                    let (norm, b) =
-                        (convergence::row_norm(original.rows(), row), original.b()[row]);
-                    residual.abs()
-                        <= threshold.min(convergence::row_limit(norm, b, x_max, options.tolerance))
-                };
-                let diagnose = || match pinned.essential_pins(pins, options.max_memory_bytes) {
-                    Some(fewer) => Err(fewer),
-                    None => Ok(pinned.release(pins, &mut x, is_negligible)),
-                };
-                match run_cancellable(cancel, diagnose) {
-                    Ok(Ok(found)) => singularity = found,
-                    Ok(Err(fewer)) => {
-                        let description = self.repin(fewer);
-                        return Step::Prepared(Preparation { description, work });
-                    }
-                    Err(_) => return Step::Continued(Work::default()),
-                }
+            Err(Retry::Cancelled) => {
+                self.attempt.end = Some(Ok(()));
+                return Step::Continued(Work::default());
             }
-        }
-        let is_accurate = inner.attempt.refinement.is_some_and(|it| it.has_converged());
-        let is_scaled = surrogate.is_scaled();
+        };
+        let inner = &self.surrogate().driver.direct;
+        let is_accurate = inner.refinement().is_some_and(|refinement| refinement.has_converged());
         // An `x` that is as accurate as possible shows the imbalance.
         let shows_imbalance = match failure {
             None | Some(StopReason::PrecisionLimit { .. } | StopReason::Inconsistent { .. }) => {
@@ -232,39 +255,85 @@ impl Driver {
         if !shows_imbalance {
             singularity.discard_imbalances();
         }
-        let overflows = x.iter().any(|x| x.abs() == f64::MAX);
-        let failure = singularity.stop_reason().filter(|_| !overflows).or(failure);
+        let failure = singularity.stop_reason().filter(|_| !has_overflowed(&x)).or(failure);
         if kernel::max_abs(&x).is_finite() {
             *self.system.x_mut() = x;
         }
-        (self.singularity, self.attempt.end) = (singularity, None);
-        self.x_moves(Origin::Unsolved);
-        self.activity.has_run_ended |= self.is_live;
-        let goal = Goal::new(self.options.tolerance, 1.0);
+        self.knowledge.set_singularity(singularity);
+        self.knowledge.x_moves();
+        self.activity.has_run_ended |= self.is_live();
+        let is_solved = self.accepts_mapped_x(is_exact, is_accurate) && failure.is_none();
+        self.attempt.setbacks.last_failure = failure;
+        let outcome = if is_solved { Outcome::Solved } else { Outcome::Hopeless };
+        self.follow_ladder(Some(outcome), Step::Continued(work))
+    }
+
+    /// Returns whether the `x` from the surrogate solves the original system. `is_accurate` if it was
+    /// refined to full precision.
+    fn accepts_mapped_x(&mut self, is_exact: bool, is_accurate: bool) -> bool {
+        let goal = Goal::new(self.options().tolerance, 1.0);
         let verdict =
             if is_exact { Verdict::Solved } else { self.system.judge(&goal, Scope::Global) };
-        // A pinned row collects the rounding errors of all others, so only the norm shows its floor.
+        let is_pinned = !self.surrogate().is_scaled();
         let measured = self.system.measure();
+        // A pinned row collects the rounding errors of all others, so only the norm shows its floor.
         let is_at_floor = (measured.norm..=measured.b_norm).contains(&measured.rounding);
         // A matrix that appeared singular may have been left without pins. Whether refinement then
         // converges to a huge `x` depends on how the pivots happen to round.
-        let hides_b = !is_scaled
-            && self.singularity.undetermined.is_empty()
+        let hides_b = is_pinned
+            && self.singularity().undetermined.is_empty()
             && measured.rounding > measured.b_norm;
-        match (failure, verdict) {
-            (None, _) if hides_b => {
-                let reason = self.precision_limit();
-                self.fail(reason, work)
-            }
-            (None, Verdict::Solved | Verdict::AtFloor) => self.settle(Engine::Surrogate, work),
-            (None, Verdict::RowsSolved) if (is_accurate || is_at_floor) && !is_scaled => {
-                self.settle(Engine::Surrogate, work)
-            }
-            (None, Verdict::RowsSolved | Verdict::Unsolved) => {
-                let reason = self.precision_limit();
-                self.fail(reason, work)
-            }
-            (Some(reason), _) => self.fail(reason, work),
+        match verdict {
+            _ if hides_b => false,
+            Verdict::Solved | Verdict::AtFloor => true,
+            Verdict::RowsSolved => is_pinned && (is_accurate || is_at_floor),
+            Verdict::Unsolved => false,
         }
     }
+
+    fn map_result(&mut self) -> Result<Mapped, Retry> {
+        let surrogate = self.surrogate.as_mut().expect("the rung has its surrogate");
+        let mut x = surrogate.x();
+        let inner = &surrogate.driver;
+        let failure = inner.stop_reason().map(|reason| surrogate.unscale_reason(reason.clone()));
+        let pins = match &surrogate.mapping {
+            Mapping::Scaled(scaling) => return Ok(unscale(*scaling, inner, x, failure)),
+            Mapping::Pinned(pins) => pins,
+        };
+        let options = &self.settings.options;
+        let original = self.system.merged();
+        let factor = inner.direct.current_factor().map(|factor| &**factor);
+        let pinned = PinnedSystem::new(original, inner.compressed_rows(), factor);
+        let threshold = options.tolerance * inner.b_norm();
+        let is_negligible = |row, residual: f64, x_max| {
+            let norm = convergence::row_norm(original.rows(), row);
+            let row_limit =
+                convergence::row_limit(norm, original.b()[row], x_max, options.tolerance);
+            residual.abs() <= threshold.min(row_limit)
+        };
+        let diagnose = || match pinned.essential_pins(pins, options.max_memory_bytes) {
+            Some(fewer) => Err(Retry::FewerPins(fewer)),
+            None => Ok(pinned.release(pins, &mut x, is_negligible)),
+        };
+        let singularity =
+            run_cancellable(&self.settings.cancel, diagnose).map_err(|_| Retry::Cancelled)??;
+        Ok(Mapped { x, singularity, failure, is_exact: false })
+    }
+}
+
+/// Maps back the result of the `inner` driver of a scaled copy, of which `x` and `failure` are unscaled.
+fn unscale(scaling: Scaling, inner: &Driver, x: Vec<f64>, failure: Option<StopReason>) -> Mapped {
+    // Entries that underflow are negligible beside a normal one.
+    let is_exact = kernel::max_abs(&x).is_normal()
+        || x.iter().zip(inner.system.x()).all(|(x, scaled)| scaling.scale_x(*x) == *scaled);
+    let overflow = has_overflowed(&x).then(|| StopReason::Inconsistent {
+        evidence: "the solution would overflow double precision".to_owned(),
+        hint: "rescale b to smaller values, for example by using larger units".to_owned(),
+    });
+    let singularity = inner.singularity().clone().unscaled(scaling);
+    Mapped { x, singularity, failure: failure.or(overflow), is_exact }
+}
+
+fn has_overflowed(x: &[f64]) -> bool {
+    x.iter().any(|x| x.abs() == f64::MAX)
 }

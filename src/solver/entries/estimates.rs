@@ -1,7 +1,7 @@
 //! Estimates of a few entries of the current version's solution, while an earlier one is being solved.
 
 use crate::accuracy::Residual;
-use crate::driver::Driver;
+use crate::driver::{CurrentSystem, Driver};
 use crate::entries::{AccuracyTarget, Deadline, EntryQuery, EntrySource, PushWorkspace, push};
 use crate::system::System;
 
@@ -23,7 +23,7 @@ pub(crate) fn estimate(
     workspace: &mut PushWorkspace,
 ) -> Option<Estimates> {
     let accuracy = AccuracyTarget::Relative(driver.options().tolerance);
-    let (system, b, quotient, measured_entries) = driver.current_with_b()?;
+    let CurrentSystem { system, b, quotient, measured_entries } = driver.current_with_b()?;
     let source = LiveSource { system, b };
     let scaling = system.scaling()?;
     let max_entries = max_entries / rows.len().max(1) as u64;

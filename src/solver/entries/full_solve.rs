@@ -15,8 +15,12 @@ use crate::types::outcome::StopReason;
 const TOLERANCE_FACTOR: f64 = 1e-5;
 const MIN_TOLERANCE: f64 = 1e-14;
 
-/// Maximum number of solves of the whole system to bring requested entries of `x` within their
-/// accuracy target. Each is warm-started from the previous `x` and has a tighter tolerance.
+/// A second solve aims for this fraction of the bound that an entry needs, because the bound follows the
+/// tolerance only roughly.
+const BOUND_MARGIN: f64 = 0.1;
+
+/// Maximum number of solves of the whole system for all entries of a query. Each is warm-started from the
+/// previous `x` and has a tighter tolerance.
 const MAX_ROUNDS: u32 = 3;
 
 /// What a query for entries of `x` may still spend on solving the whole system: a number of matrix
@@ -86,7 +90,7 @@ impl FullSolve {
     }
 
     /// Returns one entry of `x` with its bound. If the bound misses the accuracy target, first
-    /// tries to refine the whole solution; the result may still miss the target.
+    /// solves once more with a tighter tolerance; the result may still miss the target.
     pub fn read(
         &mut self,
         entry: usize,
@@ -94,27 +98,27 @@ impl FullSolve {
         budget: &mut Budget,
     ) -> EntryResult {
         budget.charge(1);
-        loop {
-            let (value, bound) = (self.x[entry], self.bound.absolute);
-            let is_reached = bound <= accuracy.max_error(value, bound);
-            let fraction = accuracy.max_error_at(value) / bound;
-            if is_reached || !self.refine(fraction, budget) {
-                return self.to_result(entry, is_reached);
-            }
+        if !self.meets(entry, accuracy) {
+            self.tighten(accuracy.max_error_at(self.x[entry]) / self.bound.absolute, budget);
         }
+        self.to_result(entry, self.meets(entry, accuracy))
+    }
+
+    fn meets(&self, entry: usize, accuracy: AccuracyTarget) -> bool {
+        self.bound.absolute <= accuracy.max_error(self.x[entry], self.bound.absolute)
     }
 
     /// Solves again with a tighter tolerance, to reduce the bound to about `fraction` of its
-    /// current value. Returns whether a solve was attempted.
-    fn refine(&mut self, fraction: f64, budget: &mut Budget) -> bool {
+    /// current value.
+    fn tighten(&mut self, fraction: f64, budget: &mut Budget) {
         let options = self.solve.options();
-        let tolerance = (0.5 * fraction * options.tolerance).max(MIN_TOLERANCE);
+        let tolerance = (BOUND_MARGIN * fraction * options.tolerance).max(MIN_TOLERANCE);
         // A tighter tolerance does not improve a direct solution.
         let is_exact = self.solve.selection().method == MethodName::Direct;
         let can_refine =
             self.outcome == EntryOutcome::Reached && !is_exact && self.rounds < MAX_ROUNDS;
         if !can_refine || !self.bound.absolute.is_finite() || tolerance >= options.tolerance {
-            return false;
+            return;
         }
         self.rounds += 1;
         let options = Options { tolerance, ..options.clone() };
@@ -127,7 +131,6 @@ impl FullSolve {
             Ok(refined) if refined.bound.absolute < self.bound.absolute => *self = refined,
             Ok(_) | Err(_) => self.rounds = MAX_ROUNDS,
         }
-        true
     }
 
     fn to_result(&self, entry: usize, is_reached: bool) -> EntryResult {

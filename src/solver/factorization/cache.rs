@@ -10,15 +10,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::check::SolveWorkspace;
 use super::factored::{Factored, Inverse, factor_options};
 use super::factors::Factors;
+use super::iteration::Shortfall;
 use super::matrix_ref::{Input, MatrixRef, parts};
 use super::options::{Refine, SolveOptions, SolveReport};
 use super::scalar::Scalar;
 use super::stored::StoredMatrix;
 use super::{Factorization, iteration};
-use crate::direct::{EntryChange, Factor, FactorError, FactorOptions, FactorWorkspace};
+use crate::direct::{
+    EntryChange, Factor, FactorCost, FactorError, FactorOptions, FactorWorkspace, ordering_work,
+    test_work,
+};
 use crate::error::{Diagnosis, Error};
+use crate::planner::{Costs, Plan};
 use crate::sparse::csr::Rows;
 use crate::sparse::kernel;
+use crate::sparse::size::MatrixSize;
 use crate::sparse::view::{Field, MatrixView};
 use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
@@ -41,9 +47,15 @@ const PADDING_CHARGE: f64 = 4.0;
 /// singular.
 const MAX_SINGULAR_DISTANCE: f64 = 1e3 * f64::EPSILON;
 
-/// The operations per entry of `A` above which a factorization takes longer than iterating for one
-/// right-hand side: about a thousand passes over `A`.
-const ITERATION_FLOPS: f64 = 30_000.0;
+/// The predicted passes over `A` of an iteration to the backward error of a direct solver.
+const ITERATION_PASSES: f64 = 1_250.0;
+
+/// The work of an update counts this many times, because the solutions of an updated factor need more
+/// refinement.
+const UPDATE_WEIGHT: f64 = 2.0;
+
+/// A matrix may add at most `1 / NEW_ENTRIES_DIVISOR` of its entries to the pattern of an entry.
+const NEW_ENTRIES_DIVISOR: usize = 16;
 
 /// What a [`FactorizationCache`] has reused for a matrix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,11 +142,18 @@ enum State {
     Factorized,
     /// Contains a guess of a null vector. Later matrices often share it, as Laplacians do.
     Singular(Arc<[f64]>),
-    /// A factor takes more than `flops`, and this matrix has had so many right-hand sides.
+    /// A factor would cost so much, and this matrix has had so many right-hand sides.
     Iterated {
-        flops: f64,
+        factor: FactorCost,
         solves: f64,
     },
+}
+
+/// What [`advance`] has made of a matrix.
+struct Advanced {
+    inverse: Inverse,
+    state: State,
+    reuse: Reuse,
 }
 
 impl FactorizationCache {
@@ -166,7 +185,7 @@ impl FactorizationCache {
         cancel: &CancelToken,
     ) -> Result<Cached<Factorization<T>>, Error> {
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
-        let (factored, reuse) = self.get(matrix, f64::INFINITY, options, cancel)?;
+        let (Entry { factored, .. }, reuse) = self.get(matrix, f64::INFINITY, options, cancel)?;
         let is_nearly_singular = factored.is_nearly_singular();
         Ok(Cached { value: Factorization::wrap(factored), reuse, is_nearly_singular })
     }
@@ -206,18 +225,37 @@ impl FactorizationCache {
             true => b.len().checked_div(view.order()).unwrap_or(0).max(1) as f64,
             false => f64::INFINITY,
         };
-        let (mut factored, mut reuse) = self.get(matrix, solves, options, cancel)?;
-        if factored.is_iterative() {
-            factored.check_lengths(b.len(), x.len())?;
-            let max_bytes = options.max_memory_bytes;
-            if iteration::solve_componentwise(factored.view(), max_bytes, b, x, cancel).is_some() {
-                let value = SolveReport { is_iterative: true, ..SolveReport::default() };
-                return Ok(Cached { value, reuse, is_nearly_singular: false });
+        let (mut entry, mut reuse) = self.get(matrix, solves, options, cancel)?;
+        // Each pass ends with a factor, or with a better and higher prediction of its cost.
+        while let State::Iterated { factor, .. } = entry.state
+            && entry.factored.is_iterative()
+        {
+            let view = entry.factored.view();
+            entry.factored.check_lengths(b.len(), x.len())?;
+            let worth = match iteration::solve_componentwise(
+                view,
+                factor,
+                options.max_memory_bytes,
+                b,
+                x,
+                cancel,
+            ) {
+                Ok(()) => {
+                    let value = SolveReport { is_iterative: true, ..SolveReport::default() };
+                    return Ok(Cached { value, reuse, is_nearly_singular: false });
+                }
+                Err(Shortfall::TooSlow) => {
+                    (factor.setup + factor.solve) / iteration_work(view.into())
+                }
+                Err(Shortfall::Inaccurate) => f64::INFINITY,
+            };
+            (entry, reuse) = self.get(entry.factored.matrix().clone(), worth, options, cancel)?;
+            if worth.is_infinite() {
+                entry.factored.require_factor(cancel)?;
+                break;
             }
-            (factored, reuse) =
-                self.get(factored.matrix().clone(), f64::INFINITY, options, cancel)?;
-            factored.require_factor(cancel)?;
         }
+        let factored = entry.factored;
         let options = SolveOptions { refine, ..SolveOptions::default() };
         let report = factored.solve(b, x, options, &mut SolveWorkspace::default(), cancel);
         // The solve may have added a factor with better pivots.
@@ -252,7 +290,7 @@ impl FactorizationCache {
         solves: f64,
         options: &Options,
         cancel: &CancelToken,
-    ) -> Result<(Arc<Factored>, Reuse), Error> {
+    ) -> Result<(Entry, Reuse), Error> {
         let key = Key::of(matrix.view());
         let mut contents = self.lock();
         let is_recurring = contents.overwritten.contains(&key.fingerprint);
@@ -263,7 +301,7 @@ impl FactorizationCache {
             && !matches!(entry.state, State::Iterated { .. })
         {
             contents.insert(entry.clone());
-            return entry.result(Reuse::Factor);
+            return entry.clone().result(Reuse::Factor);
         }
         let is_used = earlier.is_some() || contents.evicted.contains(&(key.order, nonzeros));
         match &earlier {
@@ -278,7 +316,8 @@ impl FactorizationCache {
             .map_or(0, |entry| entry.unions + u32::from(nonzeros > entry.nonzeros()));
         let padding_work = earlier.as_ref().map_or(0.0, |entry| entry.padding_work_after(&matrix));
         let max_memory_bytes = options.max_memory_bytes;
-        let (inverse, state, reuse) = advance(earlier, &matrix, solves, max_memory_bytes, cancel)?;
+        let Advanced { inverse, state, reuse } =
+            advance(earlier, &matrix, solves, max_memory_bytes, cancel)?;
         let factored = Arc::new(Factored::new(matrix, inverse, max_memory_bytes));
         let entry = Entry { factored, state, key, unions, padding_work, is_used, is_recurring };
         self.lock().insert(entry.clone());
@@ -290,84 +329,117 @@ impl FactorizationCache {
     }
 }
 
-/// Factorizes `stored` with what `earlier` offers. Its factor is copied if it is still in use.
+/// Prepares `stored` for `solves` right-hand sides with what `earlier` offers, in the way that the planner
+/// chooses. The earlier factor is copied if it is still in use.
 fn advance(
     earlier: Option<Entry>,
     stored: &StoredMatrix,
-    mut solves: f64,
+    solves: f64,
     max_memory_bytes: u64,
     cancel: &CancelToken,
-) -> Result<(Inverse, State, Reuse), FactorError> {
+) -> Result<Advanced, FactorError> {
     let matrix = stored.view();
-    let singular = |factor| Inverse::Failed(factor, FactorError::Singular(vec![]).into());
-    let mut rejected_flops = 0.0;
-    let mut changes = None;
+    let size = MatrixSize::from(matrix);
+    let mut solves = solves;
+    let mut predicted = FactorCost::least(size);
+    let mut changes: Option<Vec<EntryChange>> = None;
     let mut analysis = None;
     if let Some(entry) = earlier {
         analysis = entry.factored.analysis().cloned();
         match &entry.state {
-            State::Factorized => changes = few_changes(&entry.factored, matrix),
+            State::Factorized => changes = changed_entries(&entry.factored, matrix),
             State::Singular(guess) if is_null_vector(matrix, guess) => {
-                return Ok((singular(analysis.unwrap_or_default()), entry.state, Reuse::Nothing));
+                return Ok(Advanced::singular(analysis.unwrap_or_default(), Arc::clone(guess)));
             }
             State::Singular(_) => {}
-            State::Iterated { flops, solves: before } => {
+            State::Iterated { factor, solves: before } => {
                 solves += if entry.has_values_of(stored) { *before } else { 0.0 };
-                rejected_flops = *flops;
+                predicted = *factor;
             }
         }
     }
-    let analysis = analysis.filter(|factor| !factor.is_worth_restarting(matrix.nonzeros()));
-    let max_flops = match analysis {
-        Some(_) => f64::INFINITY,
-        None => solves * ITERATION_FLOPS * (matrix.nonzeros() + 1) as f64,
+    let analysis = analysis.filter(|factor| !factor.is_worth_restarting(size));
+    let update = analysis
+        .as_ref()
+        .zip(changes.as_deref())
+        .and_then(|(factor, changes)| update_cost(factor, changes, size));
+    let costs = Costs {
+        // A similar matrix was factorized, perhaps because iterating had failed.
+        iteration: if analysis.is_some() { f64::INFINITY } else { solves * iteration_work(size) },
+        credit: 0.0,
+        update: update.unwrap_or(f64::INFINITY),
+        factor: analysis.as_ref().and_then(|factor| factor.cost(size)).unwrap_or(predicted),
     };
-    // Each attempt costs an ordering, so the next one waits until the budget has doubled.
-    if matrix.order() == 0 || max_flops < 2.0 * rejected_flops {
-        return Ok((
-            Inverse::Iterative,
-            State::Iterated { flops: rejected_flops, solves },
-            Reuse::Nothing,
-        ));
+    let plan = costs.plan();
+    // A caller that needs a factor tries again, because it may have raised the memory limit.
+    if size.order == 0 || plan == Plan::Iterate && solves.is_finite() {
+        return Ok(Advanced::iterated(predicted, solves));
     }
 
     let mut shared = analysis.unwrap_or_default();
     let factor = Arc::make_mut(&mut shared);
+    let max_work = costs.iteration;
     factor.options =
-        FactorOptions { max_flops, skips_null_space: true, ..factor_options(max_memory_bytes) };
-    match changes.zip(matrix.real_rows()) {
-        Some((changes, rows)) => factor.update(&changes, rows),
-        None => factor.invalidate(),
+        FactorOptions { max_work, skips_null_space: true, ..factor_options(max_memory_bytes) };
+    match (plan, changes, matrix.real_rows()) {
+        (Plan::Update, Some(changes), Some(rows)) => factor.update(&changes, rows),
+        _ => factor.invalidate(),
     }
-    let iterated = |flops| (Inverse::Iterative, State::Iterated { flops, solves }, Reuse::Nothing);
-    Ok(match factor.complete(matrix, &mut FactorWorkspace::default(), cancel) {
+    match factor.complete(matrix, &mut FactorWorkspace::default(), cancel) {
         Ok(steps) => {
             let reuse = match steps {
                 0 => Reuse::Update,
                 1 => Reuse::Analysis,
                 _ => Reuse::Nothing,
             };
-            (Inverse::Direct(Factors::new(shared)), State::Factorized, reuse)
+            Ok(Advanced {
+                inverse: Inverse::Direct(Factors::new(shared)),
+                state: State::Factorized,
+                reuse,
+            })
         }
         Err(FactorError::Singular(_)) => {
             // An exact zero pivot leaves no factor. It typically comes from rows that sum to 0.
             let guess =
                 factor.null_vector(matrix).unwrap_or_else(|| vec![1.0; matrix.real_order()]);
-            (singular(shared), State::Singular(guess.into()), Reuse::Nothing)
+            Ok(Advanced::singular(shared, guess.into()))
         }
-        Err(FactorError::TooExpensive(_)) => iterated(max_flops),
-        Err(FactorError::OutOfMemory { .. }) => iterated(rejected_flops),
-        Err(error @ FactorError::Cancelled) => return Err(error),
-    })
+        Err(FactorError::TooExpensive(cost)) => Ok(Advanced::iterated(cost, solves)),
+        Err(FactorError::OutOfMemory { .. }) => {
+            Ok(Advanced::iterated(FactorCost::UNAVAILABLE, solves))
+        }
+        Err(error @ FactorError::Cancelled) => Err(error),
+    }
+}
+
+impl Advanced {
+    fn iterated(factor: FactorCost, solves: f64) -> Self {
+        Self {
+            inverse: Inverse::Iterative,
+            state: State::Iterated { factor, solves },
+            reuse: Reuse::Nothing,
+        }
+    }
+
+    fn singular(factor: Arc<Factor>, null_vector: Arc<[f64]>) -> Self {
+        let inverse = Inverse::Failed(factor, FactorError::Singular(vec![]).into());
+        Self { inverse, state: State::Singular(null_vector), reuse: Reuse::Nothing }
+    }
+}
+
+/// Returns the predicted work of iterating for one right-hand side.
+fn iteration_work(size: MatrixSize) -> f64 {
+    ITERATION_PASSES * size.pass()
 }
 
 fn is_null_vector(matrix: MatrixView, z: &[f64]) -> bool {
     matrix.backward_error(&vec![0.0; z.len()], z) <= MAX_SINGULAR_DISTANCE
 }
 
-/// Returns the changes from `earlier` to `matrix`, which covers its pattern, if an update of the factor
-/// takes less than a quarter of a refactorization. It must also pay for checking the solutions.
-fn few_changes(earlier: &Factored, matrix: MatrixView) -> Option<Vec<EntryChange>> {
+/// Returns the changes from `earlier` to `matrix`, which covers its pattern, if its factor can be updated.
+/// The search ends without a result once they would cost more than a refactorization.
+fn changed_entries(earlier: &Factored, matrix: MatrixView) -> Option<Vec<EntryChange>> {
+    let size = MatrixSize::from(matrix);
     let rows: Rows = matrix.real_rows()?;
     let factor = earlier.factor()?;
     let old = earlier.view().values();
@@ -375,8 +447,8 @@ fn few_changes(earlier: &Factored, matrix: MatrixView) -> Option<Vec<EntryChange
     if old.len() != rows.values().len() || has_needed_better_pivots {
         return None;
     }
-    let max_count =
-        (factor.next_work(old.len()).nonzeros / factor.update_work(4)?.nonzeros) as usize;
+    let saved = factor.cost(size)?.setup - test_work(size);
+    let max_count = (saved / (UPDATE_WEIGHT * factor.update_work(1)?.nonzeros as f64)) as usize;
     let change = |entry: usize| EntryChange {
         row: rows.lists().row_of(entry) as u32,
         col: rows.indices()[entry],
@@ -384,6 +456,11 @@ fn few_changes(earlier: &Factored, matrix: MatrixView) -> Option<Vec<EntryChange
     };
     let changed = (0..old.len()).filter(|&entry| old[entry] != rows.values()[entry]);
     (changed.clone().take(max_count).count() < max_count).then(|| changed.map(change).collect())
+}
+
+/// Returns the work of applying `changes` to `factor`, and of testing the result.
+fn update_cost(factor: &Factor, changes: &[EntryChange], size: MatrixSize) -> Option<f64> {
+    Some(UPDATE_WEIGHT * factor.update_work(changes.len())?.nonzeros as f64 + test_work(size))
 }
 
 impl Key {
@@ -407,7 +484,8 @@ impl Contents {
         max_bytes: u64,
     ) -> Option<Entry> {
         let is_candidate = |(_, entry): &(usize, &Entry)| {
-            (entry.key.field, entry.key.order) == (key.field, key.order)
+            entry.key.field == key.field
+                && entry.key.order == key.order
                 && entry.memory_bytes() <= max_bytes
         };
         let mut candidates = Vec::from_iter(self.entries.iter().enumerate().filter(is_candidate));
@@ -417,7 +495,8 @@ impl Contents {
         });
         let (index, _) = candidates.into_iter().find(|(_, entry)| {
             let layout = entry.factored.matrix().layout();
-            let max_new = if entry.unions < MAX_UNIONS { nonzeros / 16 } else { 0 };
+            let max_new =
+                if entry.unions < MAX_UNIONS { nonzeros / NEW_ENTRIES_DIVISOR } else { 0 };
             (entry.may_pad() || matrix.layout().has_pattern_of(layout))
                 && matrix.pad(layout, max_new)
         })?;
@@ -465,14 +544,14 @@ impl Entry {
     /// Returns whether a matrix with fewer entries should reuse this analysis.
     fn may_pad(&self) -> bool {
         self.factored.analysis().is_some()
-            && self.padding_work <= Factor::ordering_work(self.nonzeros()).nonzeros as f64
+            && self.padding_work <= ordering_work(self.factored.view().into())
     }
 
     /// Returns the charge for padding once the successor `matrix` is factorized.
     fn padding_work_after(&self, matrix: &StoredMatrix) -> f64 {
         let fraction = matrix.layout().padded_fraction();
         let Some(factor) = self.factored.analysis().filter(|_| fraction > 0.0) else { return 0.0 };
-        let work = factor.next_work(self.nonzeros()).nonzeros as f64;
+        let work = factor.next_work(self.factored.view().into()).nonzeros as f64;
         self.padding_work + PADDING_CHARGE * fraction * work
     }
 
@@ -481,8 +560,8 @@ impl Entry {
         self.factored.memory_bytes() + null_vector as u64
     }
 
-    fn result(&self, reuse: Reuse) -> Result<(Arc<Factored>, Reuse), Error> {
+    fn result(self, reuse: Reuse) -> Result<(Entry, Reuse), Error> {
         self.factored.factors()?;
-        Ok((Arc::clone(&self.factored), reuse))
+        Ok((self, reuse))
     }
 }

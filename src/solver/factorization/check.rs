@@ -6,12 +6,11 @@
 //! backward error*, SIAM J. Matrix Anal. Appl. 10 (1989).
 
 use super::options::Refine;
-use crate::direct::{Factor, Refinement, RefinementWorkspace};
+use crate::direct::{Block, Convergence, Factor, Refinement, RefinementWorkspace, refine};
 use crate::sparse::kernel::lanes::aligned_block;
 use crate::sparse::kernel::simd::array;
 use crate::sparse::kernel::{self, larger};
-use crate::sparse::view::{MatrixView, UNDERFLOW, gather};
-use crate::types::orientation::Orientation;
+use crate::sparse::view::{UNDERFLOW, gather};
 
 /// The backward error at which a solution is accepted.
 pub(super) const MAX_BACKWARD_ERROR: f64 = 1e-14;
@@ -33,14 +32,6 @@ pub(super) struct SolveWorkspace {
     refiner: RefinerWorkspace,
 }
 
-/// `K` right-hand sides of `A x = b` or `Aᴴ x = b`.
-#[derive(Clone, Copy)]
-pub(super) struct Block<'a, const K: usize> {
-    pub matrix: MatrixView<'a>,
-    pub orientation: Orientation,
-    pub b: [&'a [f64]; K],
-}
-
 /// The solutions of a [`Block`] with one factor.
 pub(super) struct Solved<'a, const K: usize> {
     pub x: &'a [[f64; K]],
@@ -58,6 +49,9 @@ pub(super) struct Check {
 }
 
 impl Check {
+    /// Any finite error is an improvement on this one.
+    const WORST: Self = Self { backward_error: f64::INFINITY, refinements: 0 };
+
     pub fn has_passed(&self) -> bool {
         self.backward_error <= MAX_BACKWARD_ERROR
     }
@@ -66,14 +60,18 @@ impl Check {
         !self.has_passed() && self.backward_error.is_finite()
     }
 
-    fn has_halved(&self, previous: &Self) -> bool {
-        self.backward_error < 0.5 * previous.backward_error
+    fn convergence(&self, previous: &Self) -> Convergence {
+        Convergence::of(self.backward_error, previous.backward_error, MAX_BACKWARD_ERROR)
+    }
+
+    fn has_stalled(&self, previous: &Self) -> bool {
+        self.convergence(previous) == Convergence::Stalled
     }
 }
 
 impl<const K: usize> Block<'_, K> {
     /// Solves with `factor`. Each column's result is independent of the other columns.
-    pub fn solve<'w>(
+    pub(super) fn solve<'w>(
         self,
         factor: &Factor,
         refine: Refine,
@@ -111,7 +109,7 @@ impl<const K: usize> Block<'_, K> {
         workspace: &mut RefinementWorkspace,
     ) -> [u32; K] {
         let mut states = column_maxima(x).map(Refinement::after_solve);
-        factor.refine((self.matrix, self.orientation), self.b, x, &mut states, u32::MAX, workspace);
+        factor.refine(self, x, &mut states, u32::MAX, workspace);
         states.map(|state| state.count - 1)
     }
 
@@ -195,8 +193,8 @@ impl<const K: usize> Refiner<'_, K> {
         let allowances = &mut workspace.allowances;
         allowances.clear();
         steps.copy_from_slice(self.residual);
-        let mut is_active = checks.each_ref().map(Check::needs_refinement);
-        for refinements in 1..=MAX_REFINEMENTS {
+        let states = checks.map(|check| check.convergence(&Check::WORST));
+        refine(states, MAX_REFINEMENTS, |is_active| {
             let corrected = column_maxima(steps);
             factor.solve_with(steps, self.block.orientation, self.scratch);
             correct(self.x, steps, is_active, denoised);
@@ -205,27 +203,23 @@ impl<const K: usize> Refiner<'_, K> {
             if (0..K).any(|lane| is_active[lane] && !next[lane].has_passed()) {
                 self.block.find_allowances(allowances);
                 let has_stalled = std::array::from_fn(|lane| {
-                    is_active[lane]
-                        && !next[lane].has_passed()
-                        && !next[lane].has_halved(&checks[lane])
+                    is_active[lane] && next[lane].has_stalled(&checks[lane])
                 });
                 self.check_stalled(has_stalled, &checks, &mut next, denoised, allowances);
                 self.find_significant_residuals(allowances, steps);
                 remaining = column_maxima(steps);
             }
-            for lane in 0..K {
-                if is_active[lane] {
-                    // Rows that are far smaller than the others improve only after those.
-                    let is_improving = next[lane].has_halved(&checks[lane])
-                        || remaining[lane] < NOISE_FRACTION * corrected[lane];
-                    is_active[lane] = is_improving && next[lane].needs_refinement();
-                    checks[lane] = Check { refinements, ..next[lane] };
-                }
+            let states = std::array::from_fn(|lane| {
+                // Rows that are far smaller than the others improve only after those.
+                let has_reached_smaller_rows = remaining[lane] < NOISE_FRACTION * corrected[lane];
+                let previous = if has_reached_smaller_rows { Check::WORST } else { checks[lane] };
+                next[lane].convergence(&previous)
+            });
+            for lane in (0..K).filter(|&lane| is_active[lane]) {
+                checks[lane] = Check { refinements: checks[lane].refinements + 1, ..next[lane] };
             }
-            if !is_active.contains(&true) {
-                break;
-            }
-        }
+            states
+        });
         checks
     }
 
@@ -246,7 +240,7 @@ impl<const K: usize> Refiner<'_, K> {
         }
         let stalled = || (0..K).filter(|&lane| has_stalled[lane]);
         let checks = self.block.check(denoised, self.residual, self.scratch, |row| allowances[row]);
-        for lane in stalled().filter(|&lane| checks[lane].has_halved(&previous[lane])) {
+        for lane in stalled().filter(|&lane| !checks[lane].has_stalled(&previous[lane])) {
             self.x.iter_mut().zip(denoised).for_each(|(x, denoised)| x[lane] = denoised[lane]);
         }
         let checks = self.block.check(self.x, self.residual, self.scratch, |row| allowances[row]);

@@ -4,12 +4,12 @@
 use std::sync::{Arc, OnceLock};
 
 use super::bounds::{BlockSolution, Bounds};
-use super::check::{Block, Check, SolveWorkspace, Solved};
+use super::check::{Check, SolveWorkspace, Solved};
 use super::factors::Factors;
 use super::iteration;
 use super::options::{Refine, SolveOptions, SolveReport};
 use super::stored::{StoredMatrix, check_finite};
-use crate::direct::{Factor, FactorError, FactorOptions, FactorWorkspace};
+use crate::direct::{Block, Factor, FactorError, FactorOptions, FactorWorkspace};
 use crate::driver::Driver;
 use crate::error::{Diagnosis, Error};
 use crate::sparse::csr::{SystemError, SystemField};
@@ -52,7 +52,7 @@ pub(super) enum Inverse {
 pub(super) fn factor_options(max_memory_bytes: u64) -> FactorOptions {
     FactorOptions {
         max_memory_bytes,
-        max_flops: f64::INFINITY,
+        max_work: f64::INFINITY,
         defers_condition: true,
         ..FactorOptions::default()
     }
@@ -270,7 +270,7 @@ impl Inverse {
         if matrix.order() == 0 {
             return Self::Iterative;
         }
-        let earlier = earlier.filter(|factor| !factor.is_worth_restarting(matrix.nonzeros()));
+        let earlier = earlier.filter(|factor| !factor.is_worth_restarting(matrix.into()));
         let mut shared = earlier.unwrap_or_default();
         let factor = Arc::make_mut(&mut shared);
         factor.options = factor_options(max_memory_bytes);

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::check::{Block, Check, SolveWorkspace, Solved};
+use super::check::{Check, SolveWorkspace, Solved};
 use super::options::Refine;
-use crate::direct::{Factor, FactorError, FactorWorkspace};
+use crate::direct::{Block, Factor, FactorError, FactorWorkspace};
 use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
 
@@ -44,7 +44,7 @@ impl Factors {
         // It is computed outside the lock, for which a process forked meanwhile would wait forever.
         if self.next.get().is_none() {
             let factorize = |mut factor: Factor| {
-                factor.options.max_flops = f64::INFINITY;
+                factor.options.max_work = f64::INFINITY;
                 factor.options.max_memory_bytes =
                     self.first.options.max_memory_bytes.saturating_sub(self.first.memory_bytes());
                 match factor.complete(matrix, &mut FactorWorkspace::default(), cancel) {

@@ -1,8 +1,9 @@
 //! Iterative solves that take the place of a factor.
 
 use super::bounds::BlockSolution;
+use crate::direct::{Convergence, FactorCost, refine};
 use crate::driver::{AlternativeMethod, Driver, Mode};
-use crate::error::{Diagnosis, Error};
+use crate::error::{Diagnosis, Error, ErrorKind};
 use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::view::MatrixView;
 use crate::sparse::{kernel, residual};
@@ -12,13 +13,24 @@ use crate::types::orientation::Orientation;
 
 const TOLERANCE: f64 = 1e-12;
 
-/// The tolerance of each round of a componentwise solve, and the limits on all rounds together.
+/// The tolerance of each round of a componentwise solve, and the limit on their number.
 const ROUND_TOLERANCE: f64 = 1e-9;
-const MAX_ROUNDS: usize = 6;
-const MAX_PASSES: u64 = 3_000;
+const MAX_ROUNDS: u32 = 6;
+
+/// A matrix is not clearly nonsingular if the first round leaves a larger relative error.
+const MAX_FIRST_ERROR: f64 = 1e-3;
 
 /// The componentwise backward error at which a componentwise solve ends.
 const TARGET_BACKWARD_ERROR: f64 = 4.0 * f64::EPSILON;
+
+/// Why a componentwise solve has no result.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Shortfall {
+    /// It has cost as much as a factor is predicted to.
+    TooSlow,
+    /// It does not converge, the matrix is not clearly nonsingular, or it was cancelled.
+    Inaccurate,
+}
 
 /// Solves for one right-hand side after another, each from zero, all with the same setup.
 struct Iteration<'a> {
@@ -28,6 +40,8 @@ struct Iteration<'a> {
     /// A solver of the same matrix, whose preconditioner is used.
     lender: Option<&'a mut Driver>,
     previous: Option<Driver>,
+    /// The cost of a factor, if it is known.
+    factor_cost: Option<FactorCost>,
 }
 
 impl Iteration<'_> {
@@ -44,6 +58,9 @@ impl Iteration<'_> {
         let mut driver = Driver::new(system, analysis, None, self.options.clone(), Mode::Once)
             .map_err(Diagnosis::Rejected)?;
         driver.set_cancel_token(self.cancel.clone());
+        if let Some(cost) = self.factor_cost {
+            driver.iterate_first(cost);
+        }
         let mut solve = |driver: &mut Driver| driver.run_within(budget, || true);
         let lender = self.lender.as_deref_mut().filter(|lender| lender.has_method());
         let has_ended = match lender.or(self.previous.as_mut()) {
@@ -64,24 +81,32 @@ impl Iteration<'_> {
     }
 
     /// Solves until every row has the backward error of a direct solver, and returns an estimate of the
-    /// error of `x`. Returns `None` if that takes too long.
+    /// error of `x`. Its work is taken from `budget`.
     ///
     /// Each round solves for the residual of the rows that fall short. The rounding errors of the others
     /// are left out, so that it reaches entries of `x` that are far smaller than those errors.
-    fn solve_in_rounds(&mut self, b: &[f64], x: &mut [f64]) -> Option<f64> {
+    fn solve_in_rounds(
+        &mut self,
+        b: &[f64],
+        x: &mut [f64],
+        budget: &mut u64,
+    ) -> Result<f64, Shortfall> {
         let rows = Rows::from_matrix(self.matrix);
-        let mut budget = MAX_PASSES * (self.matrix.nnz() + b.len()) as u64;
         let mut r = b.to_vec();
-        let mut error = 0.0;
+        let mut error = None;
+        let mut shortfall = Shortfall::Inaccurate;
         x.fill(0.0);
-        for round in 0..MAX_ROUNDS {
+        let [state] = refine([Convergence::Improving], MAX_ROUNDS, |_| {
             let mut step = BlockSolution::default();
-            self.solve(&r, &mut budget, &mut step).ok()?;
-            error += match round {
-                0 => step.error_bounds[0].absolute,
-                _ => kernel::max_abs(&step.x),
-            };
-            x.iter_mut().zip(step.x).for_each(|(x, step)| *x += step);
+            if let Err(error) = self.solve(&r, budget, &mut step) {
+                if error.kind() == ErrorKind::Cancelled && !self.cancel.is_cancelled() {
+                    shortfall = Shortfall::TooSlow;
+                }
+                return [Convergence::Stalled];
+            }
+            let first_error = step.error_bounds[0].absolute;
+            error = Some(error.map_or(first_error, |error| error + kernel::max_abs(&step.x)));
+            kernel::add_scaled(x, 1.0, &step.x);
             residual::accurate_residual(rows, [b], x.as_chunks().0, r.as_chunks_mut().0);
             let mut has_passed = true;
             for (r, size) in r.iter_mut().zip(residual::row_sizes(rows, b, x)) {
@@ -90,11 +115,9 @@ impl Iteration<'_> {
                     *r = 0.0;
                 }
             }
-            if has_passed {
-                return Some(error);
-            }
-        }
-        None
+            [if has_passed { Convergence::Converged } else { Convergence::Improving }]
+        });
+        error.filter(|_| state == Convergence::Converged).ok_or(shortfall)
     }
 }
 
@@ -127,28 +150,42 @@ pub(super) fn solve(
         cancel,
         lender: owner.filter(|_| transposed.is_none()),
         previous: None,
+        factor_cost: None,
     };
     let mut result = BlockSolution { is_iterative: true, ..BlockSolution::default() };
     b.chunks(matrix.rows()).try_for_each(|b| iteration.solve(b, &mut { u64::MAX }, &mut result))?;
     Ok(result)
 }
 
-/// Solves for each column of `b` until every row has the backward error of a direct solver. Returns
-/// `None` if that takes too long, or if the matrix is not clearly nonsingular.
+/// Solves for each column of `b` until every row has the backward error of a direct solver. It gives up
+/// once that has cost as much as the `factor`.
 pub(super) fn solve_componentwise(
     matrix: MatrixView,
+    factor: FactorCost,
     max_memory_bytes: u64,
     b: &[f64],
     solutions: &mut [f64],
     cancel: &CancelToken,
-) -> Option<()> {
+) -> Result<(), Shortfall> {
     let matrix = &matrix.to_real_form();
     let options = Options { tolerance: ROUND_TOLERANCE, max_memory_bytes, ..Options::default() };
-    let mut iteration = Iteration { matrix, options, cancel, lender: None, previous: None };
+    let mut iteration = Iteration {
+        matrix,
+        options,
+        cancel,
+        lender: None,
+        previous: None,
+        factor_cost: Some(factor),
+    };
+    let mut budget = factor.setup as u64;
     for (b, x) in b.chunks(matrix.rows()).zip(solutions.chunks_mut(matrix.rows())) {
-        let error = iteration.solve_in_rounds(b, x)?;
-        let is_unique = iteration.previous.as_mut()?.accuracy().undetermined.is_empty();
-        (is_unique && error < 1e-3 * kernel::max_abs(x)).then_some(())?;
+        let error = iteration.solve_in_rounds(b, x, &mut budget)?;
+        let is_unique = |driver: &mut Driver| driver.accuracy().undetermined.is_empty();
+        let is_regular = error < MAX_FIRST_ERROR * kernel::max_abs(x)
+            && iteration.previous.as_mut().is_some_and(is_unique);
+        if !is_regular {
+            return Err(Shortfall::Inaccurate);
+        }
     }
-    Some(())
+    Ok(())
 }

@@ -111,7 +111,7 @@ impl GaussSeidel {
         self.is_ahead = false;
     }
 
-    /// Recomputes the stored `ω / aᵢᵢ` for the rows whose diagonal entry of `A` has changed.
+    /// Recomputes the stored `ω / aᵢᵢ` of every row, after the diagonal of `A` has changed.
     pub fn refresh_diagonal(&mut self, rows: Rows) {
         refresh_diagonal(&mut self.scaled_inverse_diagonal, self.weight, rows);
     }

@@ -7,7 +7,6 @@ mod gauss_seidel;
 mod gmres;
 mod jacobi;
 pub(crate) mod preconditioner;
-mod rate;
 mod run;
 mod single;
 mod stall;
@@ -23,7 +22,6 @@ use cg::Cg;
 use gauss_seidel::GaussSeidel;
 use gmres::Gmres;
 use preconditioner::{Preconditioner, PreconditionerSpec};
-use rate::ConvergenceRate;
 pub(crate) use run::{Run, RunTarget};
 pub(crate) use single::{EntryEdit, SinglePrecision};
 
@@ -51,8 +49,6 @@ pub(crate) struct MethodSpec {
     pub preconditioner: PreconditionerSpec,
     /// Whether to use the [`SinglePrecision`] form of `cg` or `gauss_seidel`.
     pub is_single: bool,
-    /// CG and BiCGStab give up if they are predicted to need more operations.
-    pub max_flops: f64,
     pub damping: f64,
     pub sweep: Sweep,
     pub restart: usize,
@@ -75,7 +71,6 @@ impl MethodSpec {
 pub(crate) struct Method {
     kind: Kind,
     preconditioner: Preconditioner,
-    rate: ConvergenceRate,
 }
 
 #[derive(Debug)]
@@ -95,14 +90,13 @@ impl Method {
     /// See [`Preconditioner::build`].
     pub fn build(spec: MethodSpec, problem: &Problem) -> Result<(Self, Preparation), Option<Halt>> {
         let MethodSpec { name, preconditioner: mut wanted, damping, sweep, restart, .. } = spec;
-        let rate = ConvergenceRate::with_budget(spec.max_flops);
         if spec.is_single {
             let method = SinglePrecision::new(name, problem)
                 .map_err(|error| Halt::TooExpensive(error.to_string()))?;
             let kind = Kind::Single(Box::new(method));
             let description = "sorted copy of the rows".to_owned();
             let (work, _) = spec.build_cost(problem);
-            let method = Self { kind, preconditioner: Preconditioner::Identity, rate };
+            let method = Self { kind, preconditioner: Preconditioner::Identity };
             return Ok((method, Preparation { description, work }));
         }
         let order = problem.order();
@@ -146,15 +140,12 @@ impl Method {
             }
             MethodName::Direct | MethodName::Hybrid => unreachable!("{name} is not iterative"),
         };
-        Ok((Self { kind, preconditioner, rate }, preparation))
+        Ok((Self { kind, preconditioner }, preparation))
     }
 
     /// Runs one iteration.
     fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Result<Work, Halt> {
         let work = self.next_work(problem);
-        if matches!(self.kind, Kind::Cg(_) | Kind::Bicgstab(_)) {
-            self.rate.check_budget(problem, iterate.norm, work).map_err(Halt::TooExpensive)?;
-        }
         match (&mut self.kind, &mut self.preconditioner) {
             (Kind::Jacobi { damping }, Preconditioner::Jacobi(inverse)) => {
                 jacobi::step(*damping, inverse, problem, iterate)
@@ -259,7 +250,6 @@ impl Method {
 
     /// Prepares for another iterate, and retains the setup.
     fn restart(&mut self) {
-        self.rate.restart();
         match &mut self.kind {
             Kind::Cg(method) => method.restart(),
             Kind::Bicgstab(method) => method.restart(),

@@ -67,7 +67,8 @@ impl Run {
     /// Starts a run of `method` for the residual `r`, which is finite. `iteration` is the
     /// number of iterations so far.
     pub fn new(
-        (method, name): (&mut Method, MethodName),
+        method: &mut Method,
+        name: MethodName,
         r: &[f64],
         target: RunTarget,
         iteration: u64,
@@ -110,6 +111,14 @@ impl Run {
     /// Returns the norm of the residual as the method tracks it.
     pub fn norm(&self) -> f64 {
         self.scale * self.iterate.norm
+    }
+
+    /// Returns the fraction of the digits between its start and its target that the run has gained.
+    pub fn progress(&self) -> f64 {
+        let target = self.target.norm.min(self.target.max);
+        let gained = (self.start_norm / self.norm()).ln();
+        let needed = (self.start_norm / target).ln();
+        if gained >= needed { 1.0 } else { (gained / needed).max(0.0) }
     }
 
     /// Runs one iteration. `problem` has the matrix and the number of iterations so far.

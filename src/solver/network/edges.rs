@@ -11,6 +11,7 @@ use super::islands::Islands;
 use super::names::Names;
 use crate::accuracy::rounding::{add_up, div_up, sum_slack};
 use crate::sparse::csr::CsrMatrix;
+use crate::sparse::kernel::error_free::AccurateSum;
 use crate::sparse::kernel::vectorized;
 
 /// The adjacency lists are rebuilt when they and their gaps exceed this many items per edge, plus
@@ -279,29 +280,54 @@ impl Edges {
     /// Writes row `node` of `A` after `changes` to `row`, and returns `b[node]`.
     ///
     /// Each value is summed from its edges in a fixed order. Subtracting the old weight instead
-    /// would leave a remainder on the diagonal, which would hide islands.
+    /// would leave a remainder on the diagonal, which would hide islands. Each sum is rounded only once,
+    /// however much its terms cancel, so error bounds can treat it like any other entry.
     pub fn row(&self, changes: &Changes, node: u32, row: &mut Vec<(u32, f64)>) -> f64 {
         row.clear();
         if self.topology.is_fixed[node as usize] {
             row.push((node, 1.0));
             return self.topology.potential(node).unwrap_or(0.0);
         }
-        let mut diagonal = 0.0;
-        let mut b = self.injection_after(changes, node);
-        let adjacent = self.topology.adjacent(node).iter();
-        for &(neighbor, edge) in adjacent.filter(|&&(neighbor, _)| neighbor != node) {
-            let values = self.values_after(changes, edge);
-            let is_outgoing = self.topology.ends[edge as usize][0] == node;
-            diagonal += values.weight;
-            b += if is_outgoing { -values.active_offset() } else { values.active_offset() };
-            match row.last_mut() {
-                Some((col, sum)) if *col == neighbor => *sum -= values.weight,
-                _ if neighbor == self.ground() => {}
-                _ => row.push((neighbor, 0.0 - values.weight)),
+        let mut diagonal = AccurateSum::default();
+        let mut b = AccurateSum::default();
+        b.add(self.injection_after(changes, node));
+        let parallel_edges = self.topology.adjacent(node).chunk_by(|(a, _), (b, _)| a == b);
+        for edges in parallel_edges.filter(|edges| edges[0].0 != node) {
+            let mut coupling = AccurateSum::default();
+            for &(_, edge) in edges {
+                let values = self.values_after(changes, edge);
+                diagonal.add(values.weight);
+                coupling.add(-values.weight);
+                if values.is_in_service() {
+                    let sign =
+                        if self.topology.ends[edge as usize][0] == node { -1.0 } else { 1.0 };
+                    b.add(sign * values.offset);
+                    b.add_product(-sign * values.weight, values.shift);
+                }
+            }
+            let (neighbor, _) = edges[0];
+            if neighbor != self.ground() {
+                row.push((neighbor, coupling.value()));
             }
         }
-        row.insert(row.partition_point(|&(col, _)| col < node), (node, diagonal));
-        b
+        row.insert(row.partition_point(|&(col, _)| col < node), (node, diagonal.value()));
+        b.value()
+    }
+
+    /// Returns whether these edges define the system `A x = b`, up to the rounding errors of plain sums. A
+    /// backup may hold such sums.
+    pub fn define(&self, a: &CsrMatrix, b: &[f64]) -> bool {
+        let (own_a, own_b) = self.system();
+        let difference = &own_a - a;
+        difference.outer_iterator().enumerate().all(|(node, differences)| {
+            let edges = self.topology.adjacent(node as u32);
+            let values = || edges.iter().map(|&(_, edge)| self.values[edge as usize]);
+            let weights: f64 = values().map(|values| values.weight.abs()).sum();
+            let sources =
+                self.injection[node].abs() + values().map(EdgeValues::offset_scale).sum::<f64>();
+            differences.data().iter().all(|value| value.abs() <= sum_slack(edges.len(), weights))
+                && (own_b[node] - b[node]).abs() <= sum_slack(edges.len(), sources)
+        })
     }
 
     /// Returns `A` and `b`. The entries of edges that are out of service are explicit zeros.

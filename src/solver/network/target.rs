@@ -57,8 +57,8 @@ impl Target for Storage {
         if order > self.order() {
             *self = Self::new(self.rebuilt(order));
         }
-        let capacity = (self.nonzeros(), MAX_ENTRIES);
-        let edits = Edits::plan(update, self.b(), |row, col| self.get(row, col), capacity)?;
+        let entry = |row, col| self.get(row, col);
+        let edits = Edits::plan(update, self.b(), entry, self.nonzeros(), MAX_ENTRIES)?;
         for edit in &edits.b {
             self.b_mut()[edit.position.row] = edit.value;
         }

@@ -192,7 +192,7 @@ impl Iterate {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Halt {
     Failed(StopReason),
-    /// Its predicted cost exceeds its budget. Contains the explanation.
+    /// It would take too long. Contains the explanation.
     TooExpensive(String),
 }
 

@@ -14,5 +14,6 @@ pub mod random;
 pub mod real_form;
 pub mod residual;
 pub mod row_order;
+pub mod size;
 pub mod stencils;
 pub mod view;

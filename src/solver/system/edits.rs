@@ -26,7 +26,8 @@ impl Edits {
         update: &Update,
         b: &[f64],
         entry: impl Fn(usize, usize) -> Option<f64>,
-        (nonzeros, max_entries): (usize, usize),
+        nonzeros: usize,
+        max_entries: usize,
     ) -> Result<Self, Vec<UpdateError>> {
         let order = b.len();
         let mut errors = vec![];

@@ -38,6 +38,17 @@ pub(crate) enum Verdict {
     Unsolved,
 }
 
+/// The changes that an update makes to some residuals.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ResidualChange {
+    /// The sum of their absolute values.
+    pub sum: f64,
+    /// The sum of the [noise](System::noise) of their rows.
+    pub noise: f64,
+    /// The number of those that are not 0.
+    pub count: f64,
+}
+
 impl Measurement {
     /// Returns whether the componentwise backward error is near the unit roundoff.
     pub fn is_backward_stable(&self) -> bool {
@@ -375,22 +386,19 @@ impl System {
         changes
     }
 
-    /// Returns the sum of the `changes` of all residuals, and the [noise](Self::noise) and the number
-    /// of those that are not 0.
-    pub fn total_change(&self, changes: &[f64]) -> [f64; 3] {
+    /// Adds up the absolute `changes` of all residuals.
+    pub fn total_change(&self, changes: &[f64]) -> ResidualChange {
         let add = |sum, term| sum + term;
         let inputs = [changes, &self.x, &self.inverse_norms, self.storage.b()];
         let masked = |change: f64, value| if change == 0.0 { 0.0 } else { value };
         kernel::vectorized(
             #[inline(always)]
-            || {
-                [
-                    reduce([changes], add, |[change]| change),
-                    reduce(inputs, add, |[change, x, inverse_norm, b]| {
-                        masked(change, noise(x, inverse_norm, b))
-                    }),
-                    reduce([changes], add, |[change]| masked(change, 1.0)),
-                ]
+            || ResidualChange {
+                sum: reduce([changes], add, |[change]| change),
+                noise: reduce(inputs, add, |[change, x, inverse_norm, b]| {
+                    masked(change, noise(x, inverse_norm, b))
+                }),
+                count: reduce([changes], add, |[change]| masked(change, 1.0)),
             },
         )
     }

@@ -15,12 +15,13 @@ use crate::accuracy::rounding::mul_up;
 use crate::accuracy::{Measurement, MeasurementTree, ScalingVector};
 use crate::analysis::dominance::LineSum;
 use crate::sparse::csr::{LinearSystem, Rows};
+use crate::sparse::size::MatrixSize;
 use crate::sparse::{floating, huge_pages, kernel};
 use crate::types::error_bound::{BoundKind, ErrorBound};
 use crate::types::update::PlannedEdit;
 
 pub(crate) use edits::{Edits, MAX_ENTRIES};
-pub(crate) use measure::{Scope, Verdict};
+pub(crate) use measure::{ResidualChange, Scope, Verdict};
 use profile::Columns;
 pub(crate) use profile::{Profile, STRONG_DOMINANCE_GAP};
 pub(crate) use push::Push;
@@ -111,6 +112,10 @@ impl System {
 
     pub fn nonzeros(&self) -> usize {
         self.storage.nonzeros()
+    }
+
+    pub fn size(&self) -> MatrixSize {
+        MatrixSize { order: self.order(), nonzeros: self.nonzeros() }
     }
 
     pub fn profile(&self) -> Profile {

@@ -39,6 +39,10 @@ const STALE_LEAVES_DIVISOR: usize = 2;
 /// The number of stale leaves that may be listed beyond that share.
 const STALE_LEAVES_ALLOWANCE: usize = 64;
 
+/// A push is dense once more than `1 / DENSE_DIVISOR` of the rows, and [`MIN_DENSE_ROWS`] more, are waiting.
+const DENSE_DIVISOR: usize = 16;
+const MIN_DENSE_ROWS: usize = 16;
+
 /// The flags of a row.
 const QUEUED: u8 = 1;
 const MOVED: u8 = 2;
@@ -74,8 +78,13 @@ impl Push {
         self.reached.drain(..).for_each(|row| self.influence[row as usize] = 0.0);
     }
 
-    /// Relaxes until no row is waiting, or about `max_entries` entries were read. Returns their
-    /// number. `A` must be an H-matrix, and `b_norm` is `‖b‖₂`.
+    /// Returns whether so many of `order` rows are waiting that a pass over all of them is cheaper.
+    pub fn is_dense(&self, order: usize) -> bool {
+        self.queue.len() > max_waiting(order)
+    }
+
+    /// Relaxes until no row is waiting, the push [is dense](Self::is_dense), or about `max_entries` entries
+    /// were read. Returns their number. `A` must be an H-matrix, and `b_norm` is `‖b‖₂`.
     #[inline(never)]
     pub fn run(&mut self, system: &mut System, goal: &Goal, b_norm: f64, max_entries: u64) -> u64 {
         if !system.has_residual() {
@@ -107,7 +116,8 @@ impl Push {
         let mut moved = vec![];
         let mut work = 0;
         let mut head = 0;
-        while head < queue.len() && work < max_entries {
+        let max_waiting = max_waiting(n);
+        while (1..=max_waiting).contains(&(queue.len() - head)) && work < max_entries {
             let i = queue[head] as usize;
             head += 1;
             // The rows are scattered, so each would wait for its pointer, and then for its column.
@@ -160,6 +170,10 @@ impl Push {
         let words = self.queue.capacity() + self.reached.capacity() + 2 * self.influence.len();
         (self.flags.len() + 4 * words) as u64
     }
+}
+
+fn max_waiting(order: usize) -> usize {
+    MIN_DENSE_ROWS + order / DENSE_DIVISOR
 }
 
 /// Adds `step` to `x` unless that overflows, and returns the change after rounding.

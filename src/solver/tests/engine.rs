@@ -99,11 +99,11 @@ fn factor_notices_that_symmetry_was_lost_after_the_ordering() {
     // A sparse factor, and one with dense blocks.
     for system in [gallery::poisson_2d(12, 1).unwrap(), gallery::poisson_3d(14, 1).unwrap()] {
         let max_memory_bytes = u64::MAX;
-        let max_flops = f64::INFINITY;
+        let max_work = f64::INFINITY;
         let cancel = CancelToken::new();
         let options = FactorOptions {
             max_memory_bytes,
-            max_flops,
+            max_work,
             expects_updates: false,
             ..Default::default()
         };
@@ -137,7 +137,7 @@ fn cheap_lu_is_not_rejected_for_the_fill_of_the_symmetrized_pattern() {
         row[(col + 1) % n] = -1.0;
     }
     let system = system_from_dense(&a, vec![1.0; n]);
-    let options = FactorOptions { max_memory_bytes: 1 << 30, max_flops: 1e7, ..Default::default() };
+    let options = FactorOptions { max_memory_bytes: 1 << 30, max_work: 1e6, ..Default::default() };
     let mut factor = Factor::new(options);
     while !factor.is_ready() {
         factor.prepare(system.rows(), &CancelToken::new()).unwrap();
@@ -166,7 +166,7 @@ fn stored_zero_that_becomes_nonzero_joins_its_components() {
     assert_eq!([0, 1, 2].map(|row| system.component(row)), [0, 1, 2]);
     let entry = |row, col| system.storage().get(row, col);
     let update = Update::new().set_entry(0, 1, 0.5).clone();
-    let edits = Edits::plan(&update, &[1.0; 3], entry, (5, 5)).unwrap();
+    let edits = Edits::plan(&update, &[1.0; 3], entry, 5, 5).unwrap();
     system.write(&edits);
     assert_eq!([0, 1, 2].map(|row| system.component(row)), [0, 0, 2]);
     system.overwrite(Some(&[1.0; 5]), None);

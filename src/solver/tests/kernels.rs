@@ -161,7 +161,7 @@ impl Case {
 fn new_factor() -> Factor {
     Factor::new(FactorOptions {
         max_memory_bytes: u64::MAX,
-        max_flops: f64::INFINITY,
+        max_work: f64::INFINITY,
         ..Default::default()
     })
 }

@@ -180,9 +180,10 @@ fn weak_grounds_of_several_components_cost_no_iterations() {
     let n = 8_000;
     let edges = rings(rng, n, 8);
     let case = Case::laplacian(rng, n, &edges, &Vec::from_iter((0..8).map(|k| 2f64.powi(3 - k))));
-    let [with, without] = [None, Some(PreconditionerName::Ssor)].map(|preconditioner| {
-        let mut solver =
-            cold_solver(&case.system(), Options { preconditioner, ..Options::default() });
+    let textbook =
+        Options { preconditioner: Some(PreconditionerName::Ssor), ..options_for(MethodName::Cg) };
+    let [with, without] = [Options::default(), textbook].map(|options| {
+        let mut solver = cold_solver(&case.system(), options);
         case.check(&mut solver, 1e-2);
         assert_eq!(method(&solver), SSOR);
         solver.iterations()
@@ -232,24 +233,25 @@ fn thread_count_changes_no_bit() {
 #[test]
 fn multigrid_solves_a_mesh_with_some_positive_entries_unless_it_is_shifted() {
     // The Laplacian of fourth order.
-    let side = 150_usize;
+    let side = 26_usize;
+    let order = side.pow(3);
     let stencil = [1.0, -16.0, 30.0, -16.0, 1.0];
-    for (shift, expected) in [(0.0, PreconditionerName::Amg), (-0.5, PreconditionerName::None)] {
-        let mut terms = Vec::from_iter((0..side * side).map(|i| (i, i, shift)));
-        for (i, j, k) in
-            (0..5 * side * side).map(|index| (index / 5 / side, index / 5 % side, index % 5))
-        {
-            if let Some(l) = (j + k).checked_sub(2).filter(|l| *l < side) {
-                terms.extend([
-                    (i * side + j, i * side + l, stencil[k]),
-                    (j * side + i, l * side + i, stencil[k]),
-                ]);
+    for (shift, is_definite) in [(0.0, true), (-2.0, false)] {
+        let mut terms = Vec::from_iter((0..order).map(|row| (row, row, shift)));
+        for row in 0..order {
+            for stride in [1, side, side * side] {
+                let position = row / stride % side;
+                for (k, &value) in stencil.iter().enumerate() {
+                    if (2..side + 2).contains(&(position + k)) {
+                        terms.push((row, row + k * stride - 2 * stride, value));
+                    }
+                }
             }
         }
-        let case = Case::new(&mut TestRng::seeded(4), side * side, terms);
+        let case = Case::new(&mut TestRng::seeded(4), order, terms);
         let mut solver = cold_solver(&case.system(), Options::default());
-        assert_eq!(solver.selection().preconditioner, expected);
         case.check(&mut solver, 1e-3);
-        assert!(solver.selection().preconditioner == expected && solver.iterations() < 20);
+        assert_eq!(solver.selection().preconditioner == PreconditionerName::Amg, is_definite);
+        assert!(!is_definite || solver.iterations() < 20);
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::flow_gain::FlowGain;
-use crate::direct::{Factor, InverseNorm, subtract_scaled};
+use crate::direct::{Convergence, Factor, InverseNorm, refine, subtract_scaled};
 use crate::error::{Diagnosis, Error};
 use crate::factorization::Factorization;
 use crate::network::edges::Residual;
@@ -22,7 +22,7 @@ use crate::types::update::Update;
 /// A residual counts as converged at this fraction of the sum of its terms.
 pub(super) const TOLERANCE: f64 = 1e-13;
 /// Maximum number of refinement steps.
-pub(super) const MAX_REFINEMENTS: usize = 3;
+pub(super) const MAX_REFINEMENTS: u32 = 3;
 /// Allows for an underestimate of the largest entry of `A⁻¹`.
 const SAFETY_FACTOR: f64 = 3.0;
 /// The number of steps that estimate the largest entry of `A⁻¹`.
@@ -171,24 +171,28 @@ impl Base {
             base.measure::<1>([(&unchanged, &base.islands)], x, r, |_, _| {})[0]
         };
         self.residual = measure(self, &self.x, &mut r);
-        for _ in 0..MAX_REFINEMENTS {
-            if self.residual.norm <= TOLERANCE * self.residual.scale {
-                break;
-            }
-            let step = self
-                .inverse
-                .factorization
-                .solve_with_bounds(&r[..n], Orientation::Normal, cancel)?
-                .x;
+        let target = TOLERANCE * self.residual.scale;
+        let state = Convergence::of(self.residual.norm, f64::INFINITY, target);
+        let mut result = Ok(());
+        refine([state], MAX_REFINEMENTS, |_| {
+            let factorization = &self.inverse.factorization;
+            let step = match factorization.solve_with_bounds(&r[..n], Orientation::Normal, cancel) {
+                Ok(solution) => solution.x,
+                Err(error) => {
+                    result = Err(error);
+                    return [Convergence::Stalled];
+                }
+            };
             let x = Vec::from_iter(self.x.iter().zip(step).map(|(x, step)| x + step).chain([0.0]));
             let residual = measure(self, &x, &mut r);
-            if residual.norm >= self.residual.norm {
-                break;
+            let state = Convergence::of(residual.norm, self.residual.norm, target);
+            if residual.norm < self.residual.norm {
+                self.x = x;
+                self.residual = residual;
             }
-            self.x = x;
-            self.residual = residual;
-        }
-        Ok(())
+            [state]
+        });
+        result
     }
 
     pub fn rows(&self) -> Rows<'_> {

@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::direct::Factor;
+use crate::direct::{Convergence, refine};
 use crate::error::{Diagnosis, Error};
 use crate::factorization::BLOCK_WIDTH;
 use crate::network::edges::Residual;
@@ -411,7 +412,7 @@ impl WhatIf {
         for (slot, lane) in lanes.iter().enumerate() {
             let column =
                 |block: &[[f64; BLOCK_WIDTH]]| block.iter().map(|row| [row[slot]]).collect();
-            if self.has_converged(residuals[slot]) {
+            if residuals[slot].norm <= self.residual_limit(residuals[slot]) {
                 self.visit_lane(
                     lane,
                     &|node| x[node as usize][slot],
@@ -428,10 +429,10 @@ impl WhatIf {
         unconverged
     }
 
-    fn has_converged(&self, Residual { norm, scale, .. }: Residual) -> bool {
+    /// Returns the largest acceptable norm of `residual`. It is finite.
+    fn residual_limit(&self, residual: Residual) -> f64 {
         let base = self.base.residual;
-        norm <= TOLERANCE * (scale + base.scale) + MAX_RESIDUAL_GROWTH * base.norm
-            && norm.is_finite()
+        (TOLERANCE * (residual.scale + base.scale) + MAX_RESIDUAL_GROWTH * base.norm).min(f64::MAX)
     }
 
     fn refine(
@@ -442,12 +443,14 @@ impl WhatIf {
     ) -> Option<(Vec<[f64; 1]>, Residual)> {
         let n = self.network().order();
         let case = [(&lane.changes, &*lane.islands)];
-        let residual = (0..MAX_REFINEMENTS).find_map(|_| {
+        let mut residual = Residual { norm: f64::INFINITY, ..Residual::default() };
+        let [state] = refine([Convergence::Improving], MAX_REFINEMENTS, |_| {
+            let previous = residual.norm;
             lane.compensation.correct(&self.base, &mut r[..n], &mut x[..n]);
-            let [residual] = self.base.measure(case, &x, &mut r, |_, _| {});
-            self.has_converged(residual).then_some(residual)
-        })?;
-        Some((x, residual))
+            [residual] = self.base.measure(case, &x, &mut r, |_, _| {});
+            [Convergence::of(residual.norm, previous, self.residual_limit(residual))]
+        });
+        (state == Convergence::Converged).then_some((x, residual))
     }
 
     /// Passes on the solution `x` of a lane. It has no `suspects` if it was refined.

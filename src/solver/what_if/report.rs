@@ -200,7 +200,8 @@ impl Screen {
             let old = base.find_output(changed.output_name(index));
             old.map(|old| (self.before[old], self.limits[old])).unwrap_or_default()
         };
-        let (before, limits) = (0..changed.output_count()).map(old_output).unzip();
+        let outputs = 0..changed.output_count();
+        let (before, limits) = outputs.map(old_output).unzip();
         let mut screen = Self::unchecked(before, limits);
         screen.counts.relieved = self.counts.remaining - screen.counts.remaining;
         screen

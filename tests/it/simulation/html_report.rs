@@ -65,7 +65,7 @@ fn report_of_a_seeded_bug_names_the_node_and_shows_the_minimized_run() {
         let outcome = weir::simulation::runner::run_with_bug(&scenario, *seed, bug).unwrap();
         !outcome.findings.violations.is_empty()
     };
-    let seed = [38].into_iter().chain(1..=500).find(fails).unwrap().to_string();
+    let seed = [22].into_iter().chain(1..=500).find(fails).unwrap().to_string();
     let shown = report(&text, &["--seed", &seed, "--bug", "acknowledges_too_early"], 1);
     for text in ["acknowledged-updates-survive", "after node-0 had acknowledged it as durable"] {
         assert!(contains(&shown["overview"], text), "{text}: {shown}");

@@ -155,6 +155,19 @@ fn regression_scenarios_pass() {
 }
 
 #[test]
+fn live_session_that_ends_with_its_first_solution_has_exact_subscribers() {
+    // On this slower node, the memory limit is exceeded before the first checkpoint is retried.
+    let text = include_str!("../cases/simulations/memory-limit-during-first-retry-13551.yaml");
+    let outcome = run(&text.replace("nonzero: 40000", "nonzero: 100000"), 13551);
+    assert_eq!(outcome.findings.violations, []);
+    assert!(
+        outcome.trace.contains("session_ended third memory_budget iteration 2"),
+        "{}",
+        outcome.trace
+    );
+}
+
+#[test]
 fn session_is_evicted_instead_of_ended_while_its_first_checkpoint_is_retried() {
     let text = include_str!("../cases/simulations/memory-limit-during-first-retry-13551.yaml");
     let outcome = run(text, 13551);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use num_complex::Complex64;
 
-use super::fill::FillEstimate;
+use super::fill::{FillEstimate, Weights};
 use super::static_lu::PivotOrder;
 use super::{FactorError, KernelError};
 use crate::sparse::kernel::lanes;
@@ -186,6 +186,7 @@ impl PivotedLu {
         // Releasing the unused capacity may copy the values of one triangle.
         let workspace_bytes = (PanelWorkspace::ROW_BYTES * n + 4.0 * parts * entries) as u64;
         FillEstimate {
+            weights: Weights::PIVOTED,
             // A static factor counts the entries of one triangle.
             entries: parts * entries / 2.0,
             flops: parts * parts * flops,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Kernel, Multifrontal, Simplicial, StaticLu, is_symmetric, with_kernel};
-use crate::direct::fill::FillEstimate;
+use crate::direct::fill::{FillEstimate, Weights};
 use crate::direct::ordering::{Graph, Layout, Ordering, Pairing, Supernode, inverse, match_rows};
 use crate::direct::{FactorError, FactorOptions, Level};
 use crate::sparse::csr::Rows;
@@ -75,7 +75,7 @@ impl Plan {
             Pairing::Allowed
         };
         let is_symmetric = is_symmetric && !needs_matching;
-        let check_size = |graph: Adjacency| options.check_front(graph, rows.count(), is_symmetric);
+        let check_size = |graph: Adjacency| options.check_front(graph, matrix.into(), is_symmetric);
         let ordering = Ordering::new(
             permuted.as_ref().map_or(rows.lists(), Graph::lists),
             pairing,
@@ -105,7 +105,18 @@ impl Plan {
         let sides = if self.is_symmetric { 1.0 } else { 2.0 };
         let flops = sides * flops;
         let bytes = (8.0 * sides * entries) as u64;
-        FillEstimate { entries, flops, symbolic_bytes: 0, factor_bytes: bytes, peak_bytes: bytes }
+        let weights = match self.ordering.layout() {
+            Layout::Simplicial | Layout::Pairs => Weights::SIMPLICIAL,
+            Layout::Multifrontal => Weights::MULTIFRONTAL,
+        };
+        FillEstimate {
+            entries,
+            flops,
+            weights,
+            symbolic_bytes: 0,
+            factor_bytes: bytes,
+            peak_bytes: bytes,
+        }
     }
 
     /// Computes the pattern of the factor, and its whole cost.

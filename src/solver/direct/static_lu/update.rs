@@ -24,8 +24,8 @@ use crate::types::outcome::Work;
 const MAX_UPDATE_ERROR: f64 = 1e-9;
 
 /// The work of an update per entry on its path, for scalar, 2 × 2 and multifrontal kernels.
-const SCALAR_UPDATE_WORK: f64 = 2.0;
-const PAIR_UPDATE_WORK: f64 = 4.0;
+const SCALAR_UPDATE_WORK: f64 = 4.5;
+const PAIR_UPDATE_WORK: f64 = 9.0;
 const MULTIFRONTAL_UPDATE_WORK: f64 = 0.2;
 
 /// The addition of `difference` to `A[row, col]`.

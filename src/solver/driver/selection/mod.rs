@@ -1,11 +1,18 @@
-//! The method in use for a system, and the candidates that take over if it fails.
+//! [`Selector`]: the iterative method of a system, and those that take over if it fails.
+//!
+//! The selection only offers iterative methods, each with a predicted cost. Whether a factor is cheaper
+//! is up to the planner.
 
-pub(crate) mod graph_shape;
-pub(crate) mod hybrid;
+mod candidate;
+mod class;
+mod hybrid;
+pub(super) mod prediction;
+mod requested;
 
 use std::collections::VecDeque;
 
-use crate::analysis::{Analysis, Definiteness};
+use crate::analysis::Analysis;
+use crate::direct::FactorCost;
 use crate::iterative::MethodSpec;
 use crate::iterative::preconditioner::PreconditionerSpec;
 use crate::iterative::preconditioner::amg::Symmetry;
@@ -14,7 +21,8 @@ use crate::system::Profile;
 use crate::types::options::{MethodName, Options, PreconditionerName};
 use crate::types::outcome::{MethodError, StopReason};
 
-use hybrid::SymmetryClass;
+pub(super) use candidate::Candidate;
+use class::MatrixClass;
 
 /// The method and preconditioner chosen for a system, with the reasons.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,267 +34,315 @@ pub struct Selection {
     pub reasons: Vec<String>,
 }
 
-/// One way to solve a system: a method and a preconditioner, with the reason for trying them.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Candidate {
-    pub method: MethodName,
-    pub preconditioner: PreconditionerName,
-    /// Whether the iterations run in single precision. Only `hybrid` selects that.
-    pub is_single: bool,
-    pub reason: String,
-    /// The next candidate takes over if `direct`, `cg` or `bicgstab` is predicted to need more.
-    pub max_flops: f64,
+/// The methods for one matrix.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Portfolio {
+    /// The iterative methods, in the order in which they are tried. The first is in use.
+    candidates: VecDeque<Candidate>,
+    /// Whether the later candidates are missing, because the first was chosen without an analysis.
+    is_partial: bool,
+    class: MatrixClass,
+    /// The reason to report if a factor is used.
+    direct_reason: String,
+    /// The predicted cost of a factor, if that is likely to matter.
+    pub factor_cost: Option<FactorCost>,
 }
 
-impl Candidate {
-    pub fn new(
-        method: MethodName,
-        preconditioner: PreconditionerName,
-        reason: &str,
-        max_flops: f64,
-    ) -> Self {
-        let reason = format!("{}: {reason}", method_label(method, preconditioner));
-        Self { method, preconditioner, is_single: false, reason, max_flops }
-    }
-
-    /// Returns `gauss_seidel`, or `cg` with `ssor`, in single precision.
-    pub fn single(method: MethodName, reason: &str) -> Self {
-        let is_cg = method == MethodName::Cg;
-        let name = if is_cg { PreconditionerName::Ssor } else { PreconditionerName::None };
-        Self { is_single: true, ..Self::new(method, name, reason, f64::INFINITY) }
-    }
-
-    pub fn direct(reason: &str, max_flops: f64) -> Self {
-        Self::new(MethodName::Direct, PreconditionerName::None, reason, max_flops)
-    }
-
-    pub fn is_like(&self, other: &Self) -> bool {
-        (self.method, self.preconditioner, self.is_single)
-            == (other.method, other.preconditioner, other.is_single)
-    }
-
-    /// Returns whether the method is a plain stationary iteration.
-    pub fn is_relaxation(&self) -> bool {
-        !self.is_single && matches!(self.method, MethodName::Jacobi | MethodName::GaussSeidel)
-    }
-
-    /// Returns whether the setup builds an incomplete factorization or a multigrid hierarchy.
-    pub fn has_long_setup(&self) -> bool {
-        !self.is_single
-            && !matches!(self.preconditioner, PreconditionerName::None | PreconditionerName::Jacobi)
-    }
+/// How far `A` is from the matrix for which the methods were selected, in ascending order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Deviation {
+    None,
+    Changed,
+    /// It may have gained a floating component or an empty row.
+    MayBeSingular,
+    /// It may have lost a property that the iterative method needs.
+    Unsuitable,
+    /// It has changed, and a method has failed on it.
+    Refuted,
+    /// There is no selection, or all its methods have failed. The next one starts from the top.
+    Exhausted,
 }
 
-/// The properties of `A` that held when the method was selected.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct MatrixClass {
-    symmetry: SymmetryClass,
-    is_definite: bool,
-    is_h_matrix: bool,
-    /// Whether dominance rules out a tiny eigenvalue that an iteration would never detect.
-    pub is_dominant: bool,
-    pub is_nonsingular: bool,
-    pub has_full_diagonal: bool,
+#[derive(Debug)]
+pub(super) struct Selector {
+    portfolio: Portfolio,
+    deviation: Deviation,
+    /// The entries of `A` that have changed since the selection.
+    changed_entries: u64,
+    /// What callers see.
+    reported: Selection,
 }
 
-impl MatrixClass {
-    fn of_dominant(is_dominant: bool, symmetry: SymmetryClass) -> Self {
-        Self {
-            symmetry,
-            is_definite: is_dominant && symmetry == SymmetryClass::SymmetricPositiveDiagonal,
-            is_h_matrix: is_dominant,
-            is_dominant,
-            is_nonsingular: is_dominant,
-            has_full_diagonal: is_dominant,
-        }
-    }
-}
-
-#[derive(Debug, Clone)]
-pub(crate) struct MethodChoice {
-    pub candidate: Candidate,
-    /// The later candidates. `None` until a failure calls for the analysis that they need.
-    pub fallbacks: Option<VecDeque<Candidate>>,
-    pub class: MatrixClass,
-    pub selection: Selection,
-}
-
-impl MethodChoice {
-    /// Returns a choice that assumes nothing, for the time before the first selection.
-    pub fn placeholder() -> Self {
-        let class = MatrixClass::of_dominant(false, SymmetryClass::General);
-        Self::starting_with(Candidate::direct("not selected yet", f64::INFINITY), None, class)
-    }
-
-    /// Selects the method for a strongly dominant matrix, without an analysis.
+impl Portfolio {
+    /// Selects the first method for a strongly dominant matrix, without an analysis.
     pub fn for_dominant(profile: Profile, rows: Rows, options: &Options) -> Option<Self> {
-        let (candidate, symmetry) = hybrid::for_dominant(profile, rows, options)?;
-        Some(Self::starting_with(candidate, None, MatrixClass::of_dominant(true, symmetry)))
+        hybrid::for_dominant(profile, rows, options)
     }
 
-    /// Selects the method from an analysis.
+    /// Selects the methods from an analysis.
     ///
     /// # Errors
     /// Fails if the requested method cannot work on this matrix.
     pub fn new(analysis: &Analysis, rows: Rows, options: &Options) -> Result<Self, MethodError> {
-        let mut candidates = VecDeque::from(hybrid::candidates(analysis, rows, options)?);
-        let class = MatrixClass {
-            symmetry: hybrid::symmetry_class(analysis),
-            is_definite: analysis.definiteness == Definiteness::Positive,
-            is_h_matrix: analysis.h_matrix.is_some(),
-            is_dominant: analysis.stable_h_matrix_proof().is_some(),
-            is_nonsingular: analysis.is_nonsingular(),
-            has_full_diagonal: analysis.diagonal.first_zero.is_none(),
-        };
-        let first = candidates.pop_front().expect("the candidate list is never empty");
-        Ok(Self::starting_with(first, Some(candidates), class))
-    }
-
-    fn starting_with(
-        candidate: Candidate,
-        fallbacks: Option<VecDeque<Candidate>>,
-        class: MatrixClass,
-    ) -> Self {
-        let Candidate { method, preconditioner, ref reason, .. } = candidate;
-        let selection = Selection { method, preconditioner, reasons: vec![reason.clone()] };
-        Self { candidate, fallbacks, class, selection }
-    }
-
-    /// Skips to the candidate of `earlier` if it is still among them, because those before it have
-    /// failed on a similar matrix. Returns whether its setup still applies.
-    pub fn resume(&mut self, earlier: &Self) -> bool {
-        let position =
-            self.fallbacks.iter().flatten().position(|it| it.is_like(&earlier.candidate));
-        if let (false, Some(position), Some(fallbacks)) =
-            (self.candidate.is_like(&earlier.candidate), position, &mut self.fallbacks)
-        {
-            fallbacks.drain(..=position);
-            (self.candidate, self.selection) =
-                (earlier.candidate.clone(), earlier.selection.clone());
+        if options.method == MethodName::Hybrid {
+            return Ok(hybrid::portfolio(analysis, rows, options));
         }
-        self.candidate.is_like(&earlier.candidate) && self.class.symmetry == earlier.class.symmetry
+        Ok(Self {
+            candidates: requested::candidate(analysis, rows, options)?.into_iter().collect(),
+            class: MatrixClass::new(analysis),
+            direct_reason: "as requested".to_owned(),
+            ..Self::default()
+        })
+    }
+}
+
+impl Selector {
+    pub fn new() -> Self {
+        let preconditioner = PreconditionerName::None;
+        Self {
+            portfolio: Portfolio::default(),
+            deviation: Deviation::Exhausted,
+            changed_entries: 0,
+            reported: Selection { method: MethodName::Direct, preconditioner, reasons: vec![] },
+        }
     }
 
-    /// Describes the current candidate, which must be iterative.
+    /// Returns the iterative method that is in use, or next in line. `None` if none is left.
+    pub fn iterative(&self) -> Option<&Candidate> {
+        self.portfolio.candidates.front()
+    }
+
+    /// Returns the method that takes over from that one, as far as it is known.
+    pub fn successor(&self) -> Option<&Candidate> {
+        self.portfolio.candidates.get(1)
+    }
+
+    pub fn class(&self) -> &MatrixClass {
+        &self.portfolio.class
+    }
+
+    pub fn is_partial(&self) -> bool {
+        self.portfolio.is_partial
+    }
+
+    pub fn deviation(&self) -> Deviation {
+        self.deviation
+    }
+
+    pub fn changed_entries(&self) -> u64 {
+        self.changed_entries
+    }
+
+    /// Records a change of `count` entries of `A`, which causes at least this `deviation`.
+    pub fn matrix_changed(&mut self, count: usize, deviation: Deviation) {
+        self.changed_entries += count as u64;
+        self.degrade(deviation);
+    }
+
+    pub fn degrade(&mut self, deviation: Deviation) {
+        self.deviation = self.deviation.max(deviation);
+    }
+
+    /// Records that `A` has changed, but not in a way that calls for another selection.
+    pub fn confirm(&mut self) {
+        self.deviation = Deviation::Changed;
+    }
+
+    /// Installs a new `portfolio`. It skips to the method in use if that is still among its candidates,
+    /// because those before it have failed on a similar matrix. Returns whether the setup of that method
+    /// still applies.
+    pub fn adopt(&mut self, mut portfolio: Portfolio) -> bool {
+        let earlier = self.iterative().filter(|_| self.deviation != Deviation::Exhausted);
+        let is_resumed = earlier.is_some_and(|earlier| resume(&mut portfolio.candidates, earlier));
+        let keeps_setup = is_resumed && portfolio.class.symmetry == self.class().symmetry;
+        if !is_resumed {
+            self.reported.reasons.clear();
+        }
+        self.portfolio = portfolio;
+        self.deviation = Deviation::None;
+        self.changed_entries = 0;
+        keeps_setup
+    }
+
+    /// Skips to the method of `owner`, which has the same matrix. Returns whether its setup applies.
+    pub fn follow(&mut self, owner: &Self) -> bool {
+        self.class().symmetry == owner.class().symmetry
+            && owner
+                .iterative()
+                .is_some_and(|method| resume(&mut self.portfolio.candidates, method))
+    }
+
+    /// Queues the candidates of `portfolio` behind the method in use.
+    pub fn extend(&mut self, mut portfolio: Portfolio) {
+        if let Some(current) = self.portfolio.candidates.pop_front() {
+            portfolio.candidates.retain(|candidate| !candidate.is_like(&current));
+            portfolio.candidates.push_front(current);
+        }
+        self.portfolio = Portfolio { class: self.portfolio.class, ..portfolio };
+    }
+
+    /// Drops the method in use, which has failed for this `reason` if there is one.
+    ///
+    /// If ILU(0) or IC(0) has failed and was not requested, the same method is tried again. It and all
+    /// other candidates with that factorization then use the Jacobi preconditioner. Candidates with any
+    /// other preconditioner that has failed are dropped.
+    pub fn advance(&mut self, reason: Option<&StopReason>, options: &Options) {
+        let candidates = &mut self.portfolio.candidates;
+        let Some(failed) = candidates.front().cloned() else { return };
+        let ilu = PreconditionerName::Ilu;
+        match reason {
+            Some(StopReason::Unsuitable { preconditioner, .. })
+                if *preconditioner == ilu && options.preconditioner != Some(ilu) =>
+            {
+                // `cg` uses IC(0), which needs positive pivots, so its failure implies nothing about ILU(0).
+                let is_cg = |candidate: &Candidate| candidate.method == MethodName::Cg;
+                for candidate in candidates.iter_mut() {
+                    if candidate.preconditioner == ilu && is_cg(candidate) == is_cg(&failed) {
+                        let reason = "ILU(0) is unsuitable for this matrix";
+                        *candidate =
+                            candidate.with_preconditioner(PreconditionerName::Jacobi, reason);
+                    }
+                }
+            }
+            Some(StopReason::Unsuitable { preconditioner, .. }) => {
+                candidates.retain(|candidate| candidate.preconditioner != *preconditioner);
+            }
+            Some(_) => candidates.retain(|candidate| !candidate.is_like(&failed)),
+            None => {
+                candidates.pop_front();
+            }
+        }
+    }
+
+    /// Replaces the method in use by one with ILU preconditioning. Jacobi and Gauss-Seidel take no
+    /// preconditioner, so the Krylov method that suits the matrix replaces them.
+    pub fn switch_to_ilu(&mut self) {
+        let krylov =
+            if self.class().may_be_definite() { MethodName::Cg } else { MethodName::Bicgstab };
+        if let Some(current) = self.portfolio.candidates.front_mut() {
+            let method =
+                if current.is_relaxation() || current.is_single { krylov } else { current.method };
+            let reason = "drift correction switched to a stronger preconditioner";
+            *current = Candidate::new(method, PreconditionerName::Ilu, reason, 0.0);
+        }
+    }
+
+    /// Makes the planner prefer the iterative method to any factor, until its cost is measured.
+    pub fn prefer_iteration(&mut self) {
+        if let Some(current) = self.portfolio.candidates.front_mut() {
+            current.work = 0.0;
+        }
+    }
+
+    /// Makes the planner prefer any factor to the iterative method, for this `reason`.
+    pub fn prefer_factor(&mut self, reason: &str) {
+        if let Some(current) = self.portfolio.candidates.front_mut() {
+            current.work = f64::INFINITY;
+        }
+        self.portfolio.direct_reason = reason.to_owned();
+    }
+
+    /// Describes the iterative method, which must exist.
     pub fn method_spec(&self, options: &Options) -> MethodSpec {
-        let Candidate { method: name, preconditioner, is_single, max_flops, .. } = self.candidate;
-        let symmetry = if self.is_symmetric() { Symmetry::Symmetric } else { Symmetry::General };
-        let preconditioner = PreconditionerSpec { name: preconditioner, symmetry };
-        // Methods chosen by `hybrid` run undamped, because their convergence guarantee assumes it.
-        let damping = if options.method == MethodName::Hybrid { 1.0 } else { options.damping };
+        let candidate = self.iterative().expect("the rung has a method");
+        let symmetry =
+            if self.class().is_symmetric() { Symmetry::Symmetric } else { Symmetry::General };
         MethodSpec {
-            name,
-            preconditioner,
-            is_single,
-            max_flops,
-            damping,
+            name: candidate.method,
+            preconditioner: PreconditionerSpec { name: candidate.preconditioner, symmetry },
+            is_single: candidate.is_single,
+            // Methods chosen by `hybrid` run undamped, because their convergence guarantee assumes it.
+            damping: if options.method == MethodName::Hybrid { 1.0 } else { options.damping },
             sweep: options.sweep,
             restart: options.restart,
         }
     }
 
-    pub fn is_direct(&self) -> bool {
-        self.candidate.method == MethodName::Direct
-    }
-
-    pub fn is_symmetric(&self) -> bool {
-        self.class.symmetry != SymmetryClass::General
-    }
-
-    /// Returns whether the method is guaranteed to converge on this matrix, however slowly.
+    /// Returns whether the iterative method is guaranteed to converge on this matrix, however slowly.
     pub fn is_guaranteed(&self, options: &Options) -> bool {
-        let MatrixClass { is_definite, is_h_matrix, .. } = self.class;
-        let is_contraction =
-            is_h_matrix && (options.damping <= 1.0 || options.method == MethodName::Hybrid);
-        match self.candidate.method {
-            _ if self.candidate.is_single => false,
+        let Some(candidate) = self.iterative().filter(|candidate| !candidate.is_single) else {
+            return false;
+        };
+        let MatrixClass { is_definite, is_h_matrix, .. } = *self.class();
+        let is_contraction = is_h_matrix && self.method_spec(options).damping <= 1.0;
+        match candidate.method {
             MethodName::Jacobi => is_contraction,
             MethodName::GaussSeidel => is_definite || is_contraction,
             // With multigrid, convergence depends on the quality of the hierarchy.
-            MethodName::Cg => {
-                is_definite && self.candidate.preconditioner != PreconditionerName::Amg
-            }
+            MethodName::Cg => is_definite && candidate.preconditioner != PreconditionerName::Amg,
             MethodName::Bicgstab | MethodName::Gmres | MethodName::Direct | MethodName::Hybrid => {
                 false
             }
         }
     }
 
-    /// Returns the current method with ILU preconditioning. Jacobi and Gauss-Seidel take no
-    /// preconditioner, so they are replaced by the Krylov method that suits the matrix.
-    pub fn with_ilu(&self) -> Candidate {
-        let method =
-            match (self.candidate.is_relaxation() || self.candidate.is_single, self.class.symmetry)
-            {
-                (false, _) => self.candidate.method,
-                (true, SymmetryClass::SymmetricPositiveDiagonal) => MethodName::Cg,
-                (true, SymmetryClass::Symmetric | SymmetryClass::General) => MethodName::Bicgstab,
-            };
-        let reason = "drift correction switched to a stronger preconditioner";
-        Candidate::new(method, PreconditionerName::Ilu, reason, f64::INFINITY)
+    pub fn reported(&self) -> &Selection {
+        &self.reported
     }
 
-    /// Makes `next` the method and preconditioner in use, and puts its reason first among those
-    /// reported for the choice.
-    pub fn switch_to(&mut self, next: Candidate) {
-        self.selection.method = next.method;
-        self.selection.preconditioner = next.preconditioner;
-        self.selection.reasons.retain(|reason| *reason != next.reason);
-        self.selection.reasons.insert(0, next.reason.clone());
-        self.candidate = next;
+    /// Returns whether callers see `direct` as the method.
+    pub fn is_direct(&self) -> bool {
+        self.reported.method == MethodName::Direct
     }
 
-    /// Dequeues the next fallback that differs from the method in use.
-    pub fn pop_next(&mut self) -> Option<Candidate> {
-        let fallbacks = self.fallbacks.as_mut()?;
-        std::iter::from_fn(|| fallbacks.pop_front()).find(|next| !next.is_like(&self.candidate))
-    }
-
-    /// Adjusts the queue of fallback methods if the method in use failed because its preconditioner
-    /// does not suit the matrix.
-    ///
-    /// If an incomplete factorization (ILU(0) or IC(0)) failed and was not explicitly requested,
-    /// the same method is retried, and it and all other candidates that use that factorization
-    /// switch to the Jacobi preconditioner. Otherwise, all candidates with the failed
-    /// preconditioner are dropped.
-    pub fn record_failure(&mut self, reason: &StopReason, options: &Options) {
-        let Self { candidate: failed, fallbacks: Some(candidates), .. } = self else { return };
-        if failed.method == MethodName::Direct {
-            // Another factorization would fail in the same way.
-            candidates.retain(|next| next.method != MethodName::Direct);
+    /// Reports `direct` from now on. Returns whether that is news.
+    pub fn report_direct(&mut self) -> bool {
+        let is_news = !self.is_direct() || self.reported.reasons.is_empty();
+        if is_news {
+            let reason = format!("direct: {}", self.portfolio.direct_reason);
+            self.reported.switch_to(MethodName::Direct, PreconditionerName::None, reason);
         }
-        let StopReason::Unsuitable { preconditioner: unsuitable, .. } = reason else { return };
-        let ilu = PreconditionerName::Ilu;
-        if *unsuitable != ilu || options.preconditioner == Some(ilu) {
-            candidates.retain(|next| next.preconditioner != *unsuitable);
-            return;
-        }
-        candidates.push_front(failed.clone());
-        // `cg` uses IC(0), which needs positive pivots, so its failure implies nothing about
-        // ILU(0).
-        let is_incomplete_cholesky = |candidate: &Candidate| candidate.method == MethodName::Cg;
-        let uses_same_factor = |next: &&mut Candidate| {
-            next.preconditioner == ilu
-                && is_incomplete_cholesky(next) == is_incomplete_cholesky(failed)
+        is_news
+    }
+
+    /// Reports the iterative method from now on. Returns whether that is news.
+    pub fn report_iterative(&mut self) -> bool {
+        let Some(Candidate { method, preconditioner, reason, .. }) =
+            self.portfolio.candidates.front()
+        else {
+            return false;
         };
-        for candidate in candidates.iter_mut().filter(uses_same_factor) {
-            candidate.preconditioner = PreconditionerName::Jacobi;
-            let name = method_label(candidate.method, candidate.preconditioner);
-            candidate.reason = format!("{name}: ILU(0) is unsuitable for this matrix");
+        let is_news = self.reported.reasons.first() != Some(reason);
+        if is_news {
+            self.reported.switch_to(*method, *preconditioner, reason.clone());
         }
+        is_news
+    }
+
+    /// Reports the selection of a surrogate, which stands in for one of this matrix.
+    pub fn report_surrogate(&mut self, selection: &Selection) {
+        self.reported.clone_from(selection);
+        self.portfolio = Portfolio::default();
+        self.deviation = Deviation::None;
+    }
+
+    pub fn add_remark(&mut self, remark: String) {
+        self.reported.reasons.push(remark);
     }
 }
 
-/// Returns the name used for a method and preconditioner in messages, such as `direct` or
-/// `cg with ilu`.
-fn method_label(method: MethodName, preconditioner: PreconditionerName) -> String {
-    match preconditioner {
-        PreconditionerName::None => method.to_string(),
-        PreconditionerName::Jacobi
-        | PreconditionerName::Ssor
-        | PreconditionerName::Ilu
-        | PreconditionerName::Amg => {
-            format!("{method} with {preconditioner}")
-        }
+impl Selection {
+    /// Puts `reason` first among the reasons.
+    fn switch_to(
+        &mut self,
+        method: MethodName,
+        preconditioner: PreconditionerName,
+        reason: String,
+    ) {
+        self.method = method;
+        self.preconditioner = preconditioner;
+        self.reasons.retain(|earlier| *earlier != reason);
+        self.reasons.insert(0, reason);
     }
+}
+
+/// Puts `earlier` in the place of the candidate that is like it, and drops those before. Returns `false`
+/// if there is none.
+fn resume(candidates: &mut VecDeque<Candidate>, earlier: &Candidate) -> bool {
+    let position = candidates.iter().position(|candidate| candidate.is_like(earlier));
+    if let Some(position) = position {
+        candidates.drain(..position);
+        candidates[0] = earlier.clone();
+    }
+    position.is_some()
 }

@@ -1,6 +1,6 @@
 //! Conversion of input arrays to CSR form. All errors except an overflowing sum of duplicates are
 //! found before anything is allocated (`validation`), and the conversion makes at most one extra
-//! copy. The right-hand side is validated in `system`.
+//! copy. The right-hand side is validated in `csr`.
 //!
 //! Explicit zeros are retained, because later updates refer to the sparsity pattern and may change
 //! them. Zeros in a dense array are dropped.

@@ -30,6 +30,29 @@ pub(crate) fn subtract_product(sum: &mut f64, error: &mut f64, a: f64, x: f64) {
     *sum = next;
 }
 
+/// A sum that is accumulated in twice the working precision.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct AccurateSum {
+    sum: f64,
+    error: f64,
+}
+
+impl AccurateSum {
+    pub fn add(&mut self, term: f64) {
+        let (sum, error) = two_sum(self.sum, term);
+        self.sum = sum;
+        self.error += error;
+    }
+
+    pub fn add_product(&mut self, a: f64, b: f64) {
+        subtract_product(&mut self.sum, &mut self.error, -a, b);
+    }
+
+    pub fn value(self) -> f64 {
+        self.sum + self.error
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,12 +4,12 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
 use super::power_grid;
-use crate::advanced::LinearSystem;
 use crate::advanced::random::{uniform, uniform_index, uniform_signed};
+use crate::advanced::{LinearSystem, Mode, SolverExt};
 use crate::tests::support::{
     Dense, current_system, dense_solution, live_solver, settle, solve, system_from_dense,
 };
-use crate::{BoundKind, Change, MethodName, Options, Solver, Update, gallery};
+use crate::{BoundKind, Change, Matrix, MethodName, Options, Solver, Update, gallery};
 
 /// Returns a random matrix, symmetric or not, with a mixed-sign diagonal. The diagonal is not
 /// dominant, but is large enough to provide pivots.
@@ -136,4 +136,42 @@ fn failed_scaling_search_falls_back_to_estimate() {
     let x = solve(current_system(&live), None, options).unwrap().x;
     let error = x.iter().zip(live.iterate()).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max);
     assert!(error > 1e-3 && error <= bound.absolute, "{error:e} {bound:?}");
+}
+
+/// Returns the Laplacian of a cube, in which the links around a block of cells have this `weight`, and
+/// which cells are in the block.
+fn cube_with_weak_block(side: usize, weight: f64) -> (Matrix, Vec<bool>) {
+    let (cube, _) = gallery::poisson_3d(side, 1).unwrap().into_parts();
+    let is_in_block = |cell: usize| {
+        [1, side, side * side].iter().all(|stride| (3..6).contains(&(cell / stride % side)))
+    };
+    let mut entries = vec![];
+    for (&value, (row, col)) in &cube {
+        let row = row as usize;
+        let col = col as usize;
+        if is_in_block(row) == is_in_block(col) {
+            entries.push((row, col, value));
+        } else {
+            entries.extend([(row, col, weight * value), (row, row, (1.0 - weight) * value)]);
+        }
+    }
+    (Matrix::from_triplets(cube.rows(), entries), (0..cube.rows()).map(is_in_block).collect())
+}
+
+#[test]
+fn region_whose_links_are_too_weak_to_measure_has_an_honest_bound_or_none() {
+    for (max_memory_bytes, kind) in [(1 << 30, BoundKind::Estimated), (600_000, BoundKind::None)] {
+        let (a, is_in_block) = cube_with_weak_block(14, 2_f64.powi(-47));
+        // The solution is 1 everywhere, and this guess has no measurable residual.
+        let a = a.into_csr().unwrap();
+        let b = Vec::from_iter(a.outer_iterator().map(|row| row.data().iter().sum::<f64>()));
+        let guess =
+            is_in_block.iter().map(|&is_inside| if is_inside { 2.0 } else { 1.0 }).collect();
+        let options = Options { max_memory_bytes, ..Options::default() };
+        let system = LinearSystem::new(a, b).unwrap();
+        let mut solver = Solver::open(system, None, Some(guess), options, Mode::Once).unwrap();
+        let error = solver.x().unwrap().iter().map(|x| (x - 1.0).abs()).fold(0.0, f64::max);
+        let bound = solver.error_bound();
+        assert!(error <= bound.absolute && bound.kind == kind, "{error}, {bound:?}");
+    }
 }

@@ -5,6 +5,7 @@ use super::problem::{Number, Problem};
 use crate::direct::{Factor, FactorError, FactorOptions, FactorWorkspace};
 use crate::sparse::csr::Rows;
 use crate::sparse::pattern::SquarePattern;
+use crate::sparse::size::MatrixSize;
 use crate::sparse::view::{Field, MatrixView};
 use crate::tests::oracle::TestRng;
 use crate::{
@@ -29,9 +30,9 @@ pub(super) fn is_pivoted<T>(lu: &Factorization<T>) -> bool {
 }
 
 fn pivoted_factor(max_memory_bytes: u64) -> Factor {
-    let max_flops = f64::INFINITY;
+    let max_work = f64::INFINITY;
     let mut factor =
-        Factor::new(FactorOptions { max_memory_bytes, max_flops, ..Default::default() });
+        Factor::new(FactorOptions { max_memory_bytes, max_work, ..Default::default() });
     factor.require_pivoting();
     factor
 }
@@ -129,7 +130,8 @@ fn expensive_pivoting_ends_once_a_matrix_has_not_needed_it() {
     for (diagonal, is_needed) in [(0.01, true), (100.0, false)] {
         let problem = Problem::<f64>::grid(rng, 15, 3, diagonal);
         check(&mut factor, &problem, rng);
-        assert_eq!(factor.is_worth_restarting(problem.values.len()), !is_needed);
+        let size = MatrixSize { order: problem.n, nonzeros: problem.values.len() };
+        assert_eq!(factor.is_worth_restarting(size), !is_needed);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Networks and what-if queries, compared with systems that are rebuilt from the edge table.
 
+mod bounds;
 mod definition;
 mod general;
 mod ground;

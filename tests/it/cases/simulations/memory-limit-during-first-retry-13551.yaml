@@ -5,7 +5,7 @@ time_limit: 60 s
 nodes: 4
 node:
   workers: 1
-  picoseconds_per_nonzero: 100000
+  picoseconds_per_nonzero: 40000
   memory_limit: 42000
   store:
     durability: sync

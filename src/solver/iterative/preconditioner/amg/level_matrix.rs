@@ -37,6 +37,25 @@ const MAX_DEFINITE_ENTRY: f64 = 1.0 + 1e-12;
 /// it, constants no longer approximate the slowest error mode.
 const MAX_POSITIVE_FRACTION: f64 = 0.3;
 
+/// The number of rows that [`is_applicable`] reads.
+const SAMPLE_ROWS: usize = 256;
+
+/// Predicts from a sample of the rows whether the setup accepts a matrix with a positive diagonal.
+pub(crate) fn is_applicable(rows: Rows) -> bool {
+    let mut positive = 0.0;
+    let mut total = 0.0;
+    // An odd step does not resonate with the numbering of a grid.
+    for row in (0..rows.count()).step_by((rows.count() / SAMPLE_ROWS) | 1) {
+        let diagonal = rows.value_at(row, row as u32);
+        for (col, value) in rows.entries(row).filter(|&(col, _)| col as usize != row) {
+            let scaled = value / (diagonal * rows.value_at(col as usize, col)).sqrt();
+            positive += scaled.max(0.0);
+            total += scaled.abs();
+        }
+    }
+    positive <= MAX_POSITIVE_FRACTION * total
+}
+
 /// A CSR matrix with f32 values.
 #[derive(Debug, Default)]
 pub(super) struct SparseRows {

@@ -4,7 +4,7 @@
 //!
 //! The hierarchy is stored in f32, because it is only a preconditioner: the outer f64 method
 //! determines the accuracy. Each level is scaled to a unit diagonal, which keeps values near 1 and
-//! removes the division from the smoother. `method::hybrid` decides when multigrid is used.
+//! removes the division from the smoother. `driver::selection` decides when multigrid is used.
 //!
 //! Source: Vaněk, Mandel and Brezina, *Computing* 56 (1996) 179.
 
@@ -22,3 +22,4 @@ mod prolongation;
 pub use error::AmgError;
 pub use hierarchy::Hierarchy;
 pub use level_matrix::Symmetry;
+pub(crate) use level_matrix::is_applicable;

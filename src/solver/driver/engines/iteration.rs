@@ -1,0 +1,453 @@
+//! [`IterativeEngine`]: an iterative method with its preconditioner, run in rounds.
+//!
+//! A round measures the residual `r`, solves `A d = r` by one [`Run`], and adds `d` to `x`. Rounds repeat
+//! while they halve the residual, so they are iterative refinement that can be suspended at any step.
+
+use super::{SLICE_ENTRIES, smoothed};
+use crate::accuracy::Goal;
+use crate::driver::attempt::Attempt;
+use crate::driver::selection::{Candidate, Selector};
+use crate::driver::settings::Settings;
+use crate::driver::{Mode, Step};
+use crate::iterative::{EntryEdit, Method, Run, RunTarget};
+use crate::sparse::iterate::{Halt, Problem};
+use crate::sparse::kernel;
+use crate::system::{Edits, System, Verdict};
+use crate::types::memory_fault::MemoryFault;
+use crate::types::options::MethodName;
+use crate::types::outcome::{Progress, StopReason, Work};
+use crate::types::update::EntryIndex;
+
+/// The fraction of a limit that an iteration aims for. The rest is left for later pushes.
+const TARGET_FRACTION: f64 = 0.5;
+
+/// The fraction of its limit that a row aims for in a further round, and below which it is left
+/// out.
+const MASK_FRACTION: f64 = 0.02;
+
+/// A further round works on all rows while rounding explains less than this fraction of the norm.
+const MAX_NOISE_FRACTION: f64 = 0.1;
+
+/// Such a round aims for at most this fraction of the norm.
+const MAX_ROUND_TARGET: f64 = 0.3;
+
+/// A round should reduce the norm by this percentage. The method has stagnated once more than
+/// [`MAX_STRIKES`] rounds have not.
+const EXPECTED_FALL_PERCENT: u32 = 50;
+const MAX_STRIKES: u32 = 2;
+
+/// A run that halts below this fraction of its first norm has met its rounding floor, which another
+/// round lowers.
+const FLOOR_FRACTION: f64 = 1e-6;
+
+/// A preconditioner of an earlier matrix is rebuilt once its iterations have cost this many times
+/// its setup, which limits the cost of rebuilding to 3%.
+const STALENESS_FACTOR: u64 = 32;
+
+/// It is also rebuilt once a version has cost this many times the usual work, and one setup more.
+const MAX_SLOWDOWN: u64 = 4;
+
+/// It is rebuilt at once after a change of more than `1 / BULK_DIVISOR` of the entries.
+const BULK_DIVISOR: usize = 16;
+
+#[derive(Debug, Default)]
+pub(in crate::driver) struct IterativeEngine {
+    /// `None` before its setup.
+    method: Option<Box<Method>>,
+    setup_work: u64,
+    staleness: Staleness,
+    /// The mean work per version. `None` until the method has solved one.
+    cost: Option<u64>,
+    run: Option<Run>,
+    rounds: Rounds,
+    /// The largest `‖A⁻¹‖` that iterations have revealed, from the 2-norm to the ∞-norm.
+    gain: f64,
+}
+
+/// How the matrix of the preconditioner relates to `A`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Staleness {
+    #[default]
+    Current,
+    /// `A` has changed, and the iterations since then have taken this work.
+    Changed(u64),
+    /// The next round needs a new setup.
+    Expired,
+}
+
+/// The rounds on the current rung.
+#[derive(Debug, Default)]
+struct Rounds {
+    finished: u32,
+    /// The verdict on the last finished round.
+    verdict: Verdict,
+    /// The number of rounds that have not reduced the norm as expected.
+    strikes: u32,
+    /// The norm with which the last round has started, unless the preconditioner was rebuilt since.
+    start_norm: Option<f64>,
+    /// Whether the last round has started from `x = 0`, and its work so far.
+    is_from_zero: bool,
+    work: u64,
+}
+
+impl IterativeEngine {
+    pub fn cost(&self) -> Option<u64> {
+        self.cost
+    }
+
+    pub fn record_cost(&mut self, work: u64) {
+        self.cost = Some(smoothed(self.cost, work));
+    }
+
+    pub fn gain(&self) -> f64 {
+        self.gain
+    }
+
+    /// Lowers the gain, so that the value for a nearly singular matrix does not outlive it.
+    pub fn limit_gain(&mut self, max_gain: f64) {
+        self.gain = self.gain.min(max_gain);
+    }
+
+    pub fn has_method(&self) -> bool {
+        self.method.is_some()
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.run.is_some()
+    }
+
+    /// Returns the residual norm as the running method tracks it.
+    pub fn tracked_norm(&self) -> Option<f64> {
+        self.run.as_ref().map(Run::norm)
+    }
+
+    /// Returns the work that the current run still needs at its rate so far.
+    pub fn remaining_work(&self) -> f64 {
+        match &self.run {
+            Some(run) if self.rounds.work > 0 => {
+                self.rounds.work as f64 * (run.progress().recip() - 1.0)
+            }
+            Some(_) | None => 0.0,
+        }
+    }
+
+    /// Returns whether `candidate` must be set up before the next step.
+    pub fn needs_setup(&self, candidate: &Candidate) -> bool {
+        let is_stale = match self.staleness {
+            Staleness::Current => false,
+            Staleness::Changed(work) => work / STALENESS_FACTOR > self.setup_work,
+            Staleness::Expired => true,
+        };
+        !self.has_method() || is_stale && !self.is_running() && candidate.has_long_setup()
+    }
+
+    /// Discards the setup, and tracks the changes of `A` for the next one from now on.
+    pub fn discard_setup(&mut self) {
+        self.method = None;
+        self.staleness = Staleness::Current;
+    }
+
+    /// Discards the setup and the measured cost, because another method takes over.
+    pub fn discard_method(&mut self) {
+        self.discard_setup();
+        self.cost = None;
+    }
+
+    pub fn install(&mut self, method: Box<Method>, work: Work) {
+        self.method = Some(method);
+        self.setup_work = work.nonzeros;
+    }
+
+    /// Takes over the idle method of `owner`, which belongs to the same matrix.
+    pub fn take_method_of(&mut self, owner: &mut Self) {
+        self.method = owner.method.take();
+        self.setup_work = owner.setup_work;
+        self.staleness = owner.staleness;
+        self.cost = owner.cost;
+    }
+
+    /// Takes back the setup that `borrower` has taken.
+    pub fn take_back_method(&mut self, borrower: &mut Self) {
+        self.method = borrower.method.take();
+    }
+
+    /// Requires a new preconditioner, and a new copy of `A` if the method has one.
+    pub fn expire_setup(&mut self) {
+        self.staleness = Staleness::Expired;
+        self.method.take_if(|method| method.as_single().is_some());
+    }
+
+    /// Records the edits of entries of a matrix with `nonzeros` entries. `indices` has the position of
+    /// each within its row.
+    pub fn record_edits(&mut self, edits: &Edits, indices: &[usize], nonzeros: usize) {
+        let is_bulk = edits.entries.len() > nonzeros / BULK_DIVISOR;
+        let staleness = if is_bulk { Staleness::Expired } else { Staleness::Changed(0) };
+        self.staleness = self.staleness.max(staleness);
+        let edits = edits.entries.iter().zip(indices).map(|(edit, &index)| {
+            let EntryIndex { row, col } = edit.position;
+            EntryEdit { row, col, index, old: edit.current, value: edit.value }
+        });
+        if let Some(copy) = self.method.as_mut().and_then(|method| method.as_single())
+            && !copy.apply(edits)
+        {
+            self.method = None;
+        }
+    }
+
+    /// Forgets the rounds, because another rung or version begins.
+    pub fn begin_rung(&mut self) {
+        self.rounds = Rounds::default();
+    }
+
+    /// Returns whether the last round has started from `x = 0`, perhaps by discarding another `x`.
+    pub fn is_from_zero(&self) -> bool {
+        self.rounds.is_from_zero
+    }
+
+    /// Returns the work of one iteration.
+    pub fn iteration_work(&self, problem: &Problem) -> Work {
+        self.method.as_ref().map_or(Work::default(), |method| method.next_work(problem))
+    }
+
+    /// Returns the predicted work of [`improve`](Self::improve).
+    pub fn step_work(&self, problem: &Problem, settings: &Settings) -> Work {
+        let work = self.iteration_work(problem);
+        let slice = if settings.is_live { self.cost.unwrap_or(0).min(SLICE_ENTRIES) } else { 0 };
+        Work { nonzeros: work.nonzeros.max(slice), ..work }
+    }
+
+    /// Runs the method for one iteration or, in a live solve, for one slice. It must be set up.
+    pub fn improve(
+        &mut self,
+        system: &mut System,
+        attempt: &mut Attempt,
+        settings: &Settings,
+        selector: &Selector,
+    ) -> Step {
+        let mut work = Work::default();
+        if !self.is_running() {
+            work += Work::from_entries(system.measure_cost().min(system.size().pass() as u64));
+            attempt.end = self.start_round(system, attempt, settings, selector);
+        }
+        let mut progress = None;
+        if let (Some(run), Some(method)) = (&mut self.run, &mut self.method) {
+            let corrections = system.storage().corrections();
+            let wants_gain = !system.has_proof();
+            let wants_more = |work: Work| settings.is_live && work.nonzeros < SLICE_ENTRIES;
+            while run.end.is_none() && (progress.is_none() || wants_more(work)) {
+                let Some(left) =
+                    attempt.iterations.left(settings.options.max_iterations).checked_sub(1)
+                else {
+                    run.end = Some(Err(settings.iteration_limit()));
+                    break;
+                };
+                let problem =
+                    settings.problem(system.storage().compressed(), attempt.iterations.total());
+                progress = run.step(
+                    method,
+                    Problem { corrections: &corrections, ..problem },
+                    left,
+                    wants_gain,
+                );
+                if let Some(progress) = progress {
+                    attempt.iterations.add(1);
+                    work += progress.work;
+                }
+            }
+        }
+        attempt.work += work.nonzeros;
+        attempt.iterative_work += work.nonzeros;
+        self.rounds.work += work.nonzeros;
+        if self.is_running() {
+            attempt.end = self.end_of_run(work, attempt.work);
+        }
+        progress.map_or(Step::Continued(work), |progress| {
+            // The residual of a correction is that of `x` only if `x` was zero.
+            let is_true_residual = progress.is_true_residual && self.rounds.is_from_zero;
+            Step::Iterated(Progress { work, is_true_residual, ..progress })
+        })
+    }
+
+    /// Returns how the run has ended, if it has, after a step of this `work`. The rung has `spent` so much.
+    fn end_of_run(&mut self, work: Work, spent: u64) -> Option<Result<(), Halt>> {
+        let run = self.run.as_ref()?;
+        if let Staleness::Changed(since) = &mut self.staleness {
+            *since = since.saturating_add(work.nonzeros);
+        }
+        let is_slow = spent > MAX_SLOWDOWN * self.cost.unwrap_or(0) + self.setup_work;
+        let is_at_floor =
+            self.rounds.start_norm.is_some_and(|norm| run.norm() <= FLOOR_FRACTION * norm);
+        match &run.end {
+            None if is_slow && self.staleness != Staleness::Current => {
+                self.staleness = Staleness::Expired;
+                self.rounds.start_norm = None;
+                Some(Ok(()))
+            }
+            Some(Err(Halt::TooExpensive(_) | Halt::Failed(StopReason::IterationLimit { .. }))) => {
+                run.end.clone()
+            }
+            Some(Err(Halt::Failed(_))) if is_at_floor => Some(Ok(())),
+            end => end.clone(),
+        }
+    }
+
+    /// Starts a run on the measured residual. Returns the end of the round if there is nothing to run.
+    fn start_round(
+        &mut self,
+        system: &mut System,
+        attempt: &Attempt,
+        settings: &Settings,
+        selector: &Selector,
+    ) -> Option<Result<(), Halt>> {
+        let candidate = selector.iterative().expect("the rung has a method");
+        let goal = attempt.demand.goal;
+        let is_first_round = self.rounds.finished == 0;
+        let mut measured = system.norms();
+        let is_useful = measured.norm * f64::EPSILON <= measured.b_norm;
+        if is_first_round && !is_useful {
+            // Removing the residual of this `x` would take more digits than a run has.
+            system.x_mut().fill(0.0);
+            measured = system.measure();
+        }
+        self.rounds.is_from_zero = is_first_round && measured.x_max == 0.0;
+        self.rounds.work = 0;
+
+        let is_only_version = settings.mode != Mode::Live && attempt.demand.is_first;
+        let fraction = if is_only_version && is_first_round { 1.0 } else { TARGET_FRACTION };
+        let has_alternative = attempt.may_factorize(settings);
+        let mut target = RunTarget {
+            norm: goal.aim * goal.threshold(&measured) * fraction,
+            max: TARGET_FRACTION * goal.update_limit,
+            is_guaranteed: selector.is_guaranteed(&settings.options)
+                && goal.aim == 1.0
+                && !has_alternative,
+        };
+        // The estimate on which the last run has stopped may have been too small.
+        let is_far_from_floor = measured.rounding < MAX_NOISE_FRACTION * measured.norm
+            && (measured.norm > goal.threshold(&measured) || measured.excess > goal.update_limit);
+        let mut own_residual = None;
+        if is_first_round && goal.is_near_floor {
+            own_residual = Some(system.accurate_residual());
+        } else if is_first_round {
+            if measured.norm <= target.norm && measured.r_max <= target.max {
+                return Some(Ok(()));
+            }
+        } else if is_far_from_floor {
+            target.norm = target.norm.min(MAX_ROUND_TARGET * measured.norm);
+        } else {
+            own_residual = Some(masked_residual(system, &goal, self.rounds.verdict, &mut target));
+        }
+        if candidate.is_relaxation() {
+            system.merged();
+        }
+
+        let start_norm = own_residual.as_deref().map_or(measured.norm, kernel::norm2);
+        if self.rounds.has_stagnated(start_norm) {
+            let reason = stagnation(system, candidate.method, attempt.iterations.of_version());
+            return Some(Err(Halt::Failed(reason)));
+        }
+        let method = self.method.as_mut().expect("the setup comes first");
+        if !candidate.has_long_setup() && std::mem::take(&mut self.staleness) != Staleness::Current
+        {
+            method.refresh_diagonal(system.storage().compressed().rows());
+        }
+        let r = own_residual.as_deref().unwrap_or(system.r());
+        self.run = Some(Run::new(method, candidate.method, r, target, attempt.iterations.total()));
+        None
+    }
+
+    /// Returns the largest unexplained gap between the tracked and the true residual since the last call.
+    pub fn take_residual_gap(&mut self) -> f64 {
+        self.run.as_mut().map_or(0.0, |run| std::mem::take(&mut run.gap))
+    }
+
+    /// Ends the run and adds its result to `x`. Returns whether there was one.
+    pub fn finish_run(&mut self, system: &mut System) -> bool {
+        let (Some(run), Some(method)) = (self.run.take(), &mut self.method) else { return false };
+        self.gain = self.gain.max(run.finish(method, system.x_mut()));
+        true
+    }
+
+    pub fn finish_round(&mut self, verdict: Verdict) {
+        self.rounds.finished += 1;
+        self.rounds.verdict = verdict;
+    }
+
+    /// Returns `x` with the correction of the current run, which may not be finite.
+    pub fn preview(&mut self, x: &[f64]) -> Option<Vec<f64>> {
+        Some(self.run.as_ref()?.preview(self.method.as_mut()?, x))
+    }
+
+    /// Returns the work of [`preview`](Self::preview), beyond a pass over the vectors.
+    pub fn preview_work(&self, problem: &Problem) -> Work {
+        let method = self.method.as_ref().filter(|_| self.is_running());
+        method.map_or(Work::default(), |method| method.form_solution_work(problem))
+    }
+
+    /// Corrupts the correction of the current run, for fault injection.
+    pub fn inject_fault(&mut self, fault: MemoryFault) {
+        if let Some(run) = &mut self.run {
+            run.inject_fault(fault.row, fault.delta);
+        }
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.method.as_ref().map_or(0, |method| method.memory_bytes())
+            + self.run.as_ref().map_or(0, Run::memory_bytes)
+    }
+}
+
+impl Rounds {
+    /// Records the norm with which a round starts, and returns whether the rounds should stop instead.
+    fn has_stagnated(&mut self, start_norm: f64) -> bool {
+        let previous = self.start_norm.replace(start_norm).unwrap_or(f64::INFINITY);
+        if start_norm < (1.0 - f64::from(EXPECTED_FALL_PERCENT) / 100.0) * previous {
+            return false;
+        }
+        self.strikes += 1;
+        self.verdict == Verdict::AtFloor || self.strikes > MAX_STRIKES
+    }
+}
+
+/// Returns the residual without the rows that are solved or at their rounding floor, so that the method
+/// can work on rows of a much smaller scale. Lowers `target` to the strictest limit of those.
+fn masked_residual(
+    system: &mut System,
+    goal: &Goal,
+    verdict: Verdict,
+    target: &mut RunTarget,
+) -> Vec<f64> {
+    let limits = system.row_limits(goal);
+    let share = target.norm / (limits.len() as f64).sqrt();
+    let storage = system.storage();
+    let mask = |(row, limit): (usize, f64)| {
+        let limit = limit.max(goal.row_limit(storage.b()[row].abs())).min(goal.update_limit);
+        let r = system.r()[row];
+        // At the floor, the noise is all that is left to work on.
+        let floor = match verdict == Verdict::AtFloor {
+            true => 0.0,
+            false => storage.residual(row, system.x()).slack,
+        };
+        if r.abs() <= floor.max(MASK_FRACTION * limit.min(share)) {
+            return 0.0;
+        }
+        target.max = target.max.min(MASK_FRACTION * limit);
+        r
+    };
+    limits.into_iter().enumerate().map(mask).collect()
+}
+
+/// Returns why the rounds of `method` make no more progress after `window` iterations.
+fn stagnation(system: &System, method: MethodName, window: u64) -> StopReason {
+    let measured = system.last_measurement();
+    let residual_norm = measured.norm;
+    if residual_norm <= measured.rounding {
+        return StopReason::PrecisionLimit { residual_norm, rounding_limit: measured.rounding };
+    }
+    StopReason::Stagnated {
+        method,
+        residual_norm,
+        window,
+        expected_fall_percent: EXPECTED_FALL_PERCENT,
+    }
+}

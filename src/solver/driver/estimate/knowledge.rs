@@ -1,0 +1,83 @@
+//! [`Knowledge`]: what has been established about `x`.
+
+use crate::diagnose::Singularity;
+use crate::driver::Settlement;
+use crate::types::error_bound::Accuracy;
+
+/// What `x` was before the edits that are queued for a push.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::driver) enum Origin {
+    #[default]
+    Unsolved,
+    Solved,
+    /// The backward stable result of a direct solve.
+    Stable,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::driver) struct Knowledge {
+    /// The latest version that `x` is known to solve.
+    settlement: Option<Settlement>,
+    origin: Origin,
+    singularity: Singularity,
+    /// The accuracy of a version that has ended, once it has been read.
+    pub(super) accuracy: Option<Accuracy>,
+    /// Whether an iterative solve for a random right-hand side has shown `A` to be regular.
+    pub(super) is_probed: bool,
+}
+
+impl Knowledge {
+    pub fn settlement(&self) -> Option<Settlement> {
+        self.settlement
+    }
+
+    pub fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    pub fn singularity(&self) -> &Singularity {
+        &self.singularity
+    }
+
+    pub fn settle(&mut self, settlement: Settlement, origin: Origin) {
+        self.settlement = Some(settlement);
+        self.origin = origin;
+    }
+
+    /// Extends the settlement to `version`, which has the same system.
+    pub fn carry_settlement(&mut self, version: u64) {
+        if let Some(settlement) = &mut self.settlement {
+            settlement.version = version;
+        }
+    }
+
+    /// Records that `x` changes, so that it solves no version.
+    pub fn x_moves(&mut self) {
+        self.settlement = None;
+        self.origin = Origin::Unsolved;
+    }
+
+    /// Records that the residual has changed in all rows, and not only in those queued for a push.
+    pub fn residual_moves(&mut self) {
+        self.origin = Origin::Unsolved;
+    }
+
+    /// Forgets what only held for the last version.
+    pub fn begin_version(&mut self) {
+        self.accuracy = None;
+        self.singularity = Singularity::default();
+    }
+
+    pub fn forget_accuracy(&mut self) {
+        self.accuracy = None;
+    }
+
+    pub fn set_singularity(&mut self, singularity: Singularity) {
+        self.singularity = singularity;
+    }
+
+    /// Takes over the result of the probe of `owner`, which has the same matrix.
+    pub fn share_probe(&mut self, owner: &Self) {
+        self.is_probed = owner.is_probed;
+    }
+}

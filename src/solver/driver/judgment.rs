@@ -1,0 +1,175 @@
+//! The [`Outcome`] of a rung whose engine has ended, or whose setup has failed.
+
+use super::attempt::Setback;
+use super::ladder::{Engine, Outcome};
+use super::selection::{Deviation, prediction};
+use super::{Driver, Step};
+use crate::direct::FactorError;
+use crate::planner::Plan;
+use crate::sparse::iterate::Halt;
+use crate::system::{Scope, Verdict};
+use crate::types::outcome::{StopReason, Work};
+
+impl Driver {
+    /// Measures the result of the engine, which has ended, and escalates.
+    pub(super) fn judge(&mut self, work: Work) -> Step {
+        let end = self.attempt.end.take().expect("only an engine that has ended is judged");
+        let outcome = match self.engine() {
+            Engine::Push => Some(self.judge_push(end)),
+            Engine::Direct => Some(self.judge_direct(end)),
+            Engine::Iterative => self.judge_round(end),
+            Engine::Surrogate => return self.judge_surrogate(work),
+        };
+        self.follow_ladder(outcome, Step::Continued(work))
+    }
+
+    /// Ends `engine`, whose setup has failed, unless another engine is at work.
+    pub(super) fn judge_failed_setup(&mut self, engine: Engine, halt: Halt, work: Work) -> Step {
+        if !self.is_solving() || self.engine() != engine {
+            return Step::Continued(work);
+        }
+        self.attempt.end = Some(Err(halt));
+        self.attempt.is_started = true;
+        self.judge(work)
+    }
+
+    /// Acts on the `error` of a setup step of the factor of the current matrix.
+    pub(super) fn judge_failed_factor(&mut self, error: FactorError, work: Work) -> Step {
+        let reason = error.stop_reason();
+        if !self.is_solving() || self.engine() != Engine::Direct {
+            // The iteration continues, and does not ask for a factor that has failed again.
+            self.attempt.setbacks.factor_failure = reason;
+            return Step::Continued(work);
+        }
+        if let FactorError::Singular(pins) = error
+            && let Some(description) = self.pin(pins)
+        {
+            return self.climb_to_surrogate(description, work);
+        }
+        self.judge_failed_setup(
+            Engine::Direct,
+            reason.map_or(Halt::TooExpensive(String::new()), Halt::Failed),
+            work,
+        )
+    }
+
+    fn verdict(&mut self, scope: Scope) -> Verdict {
+        self.system.judge(&self.attempt.demand.goal, scope)
+    }
+
+    fn judge_push(&mut self, end: Result<(), Halt>) -> Outcome {
+        if end.is_ok() && self.verdict(Scope::Local) == Verdict::Solved {
+            return Outcome::Solved;
+        }
+        self.push.record_failure();
+        Outcome::Declined
+    }
+
+    fn judge_direct(&mut self, end: Result<(), Halt>) -> Outcome {
+        let verdict = self.verdict(Scope::Global);
+        // The corrections of a good factor shrink, whatever the residual says.
+        let has_stalled =
+            self.direct.refinement().is_some_and(|refinement| refinement.has_stalled());
+        if has_stalled && self.direct.is_updated() {
+            return Outcome::InheritedError;
+        }
+        if has_stalled && !self.direct.has_best_pivots() {
+            return Outcome::UnstablePivots;
+        }
+        let reason = match (verdict, end) {
+            (Verdict::Solved | Verdict::AtFloor, _) => return Outcome::Solved,
+            (Verdict::RowsSolved, Ok(())) if !has_stalled => return Outcome::Solved,
+            // An earlier `x` or factor leaves rounding errors in rows of a much smaller scale.
+            (_, Ok(())) if self.direct.is_updated() || !self.direct.is_from_zero() => {
+                return Outcome::InheritedError;
+            }
+            (_, Ok(())) => self.precision_limit(),
+            (_, Err(Halt::TooExpensive(_))) => return Outcome::Declined,
+            (_, Err(Halt::Failed(reason))) => reason,
+        };
+        let outcome = match reason {
+            StopReason::IterationLimit { .. } => Outcome::Hopeless,
+            _ if self.selector.deviation() > Deviation::None => Outcome::Outdated,
+            // No iteration is more accurate, unless it has solved this system or a similar one.
+            StopReason::PrecisionLimit { .. }
+                if self.iterative.cost().is_none() && !self.attempt.setbacks.is_at_floor =>
+            {
+                Outcome::Hopeless
+            }
+            _ => Outcome::Failed,
+        };
+        self.attempt.setbacks.record_failure(reason);
+        outcome
+    }
+
+    /// Returns `None` if another round follows on the same rung.
+    fn judge_round(&mut self, end: Result<(), Halt>) -> Option<Outcome> {
+        self.finish_run();
+        let verdict = self.verdict(Scope::Global);
+        self.iterative.finish_round(verdict);
+        match (verdict, end) {
+            (Verdict::Solved, _) => Some(Outcome::Solved),
+            (_, Ok(())) => None,
+            (Verdict::AtFloor, Err(halt)) => Some(self.judge_floor(&halt)),
+            (Verdict::RowsSolved | Verdict::Unsolved, Err(halt)) => Some(self.judge_halt(halt)),
+        }
+    }
+
+    /// Judges an iteration that has halted at its rounding floor. `x` is acceptable, so only an affordable
+    /// factor is worth its extra digits.
+    fn judge_floor(&mut self, halt: &Halt) -> Outcome {
+        let size = self.system.size();
+        let is_affordable =
+            self.direct.costs(size, prediction::general_krylov(size)).plan() != Plan::Iterate;
+        let has_iterations_left = !matches!(halt, Halt::Failed(StopReason::IterationLimit { .. }));
+        if !(is_affordable && has_iterations_left && self.attempt.may_factorize(&self.settings)) {
+            return Outcome::Solved;
+        }
+        let reason = self.precision_limit();
+        self.attempt.setbacks.latest =
+            Some(Setback { text: reason.to_string(), cause: Some(reason) });
+        self.attempt.setbacks.is_at_floor = true;
+        Outcome::Declined
+    }
+
+    /// Judges an iteration that has halted with an `x` that is not acceptable.
+    fn judge_halt(&mut self, halt: Halt) -> Outcome {
+        let is_single = self.selector.iterative().is_some_and(|candidate| candidate.is_single);
+        let is_outdated = self.selector.deviation() > Deviation::None;
+        let may_factorize = self.attempt.may_factorize(&self.settings);
+        let setbacks = &mut self.attempt.setbacks;
+        let outcome = match halt {
+            Halt::Failed(reason @ StopReason::IterationLimit { .. }) => {
+                setbacks.record_failure(reason);
+                return Outcome::Hopeless;
+            }
+            Halt::TooExpensive(text) => {
+                setbacks.latest = Some(Setback { text, cause: None });
+                Outcome::Failed
+            }
+            Halt::Failed(_) if is_single => {
+                let text = "the corrections in single precision have stagnated".to_owned();
+                setbacks.latest = Some(Setback { text, cause: None });
+                Outcome::Failed
+            }
+            // Only a factor is more accurate.
+            Halt::Failed(reason @ StopReason::PrecisionLimit { .. }) => {
+                setbacks.record_failure(reason);
+                if may_factorize { Outcome::Declined } else { Outcome::Hopeless }
+            }
+            Halt::Failed(reason) => {
+                setbacks.record_failure(reason);
+                Outcome::Failed
+            }
+        };
+        if is_outdated { Outcome::Outdated } else { outcome }
+    }
+
+    pub(super) fn precision_limit(&mut self) -> StopReason {
+        let measured = self.system.measure();
+        StopReason::PrecisionLimit {
+            residual_norm: measured.norm,
+            rounding_limit: measured.rounding,
+        }
+    }
+}
