@@ -4,6 +4,7 @@
 #[path = "../harness/mod.rs"]
 mod harness;
 
+mod costs;
 mod entries;
 mod kernels;
 mod methods;
@@ -26,6 +27,11 @@ enum Benchmark {
         /// Matrix Market files to use instead, each NAME.mtx with its NAME_b.mtx
         files: Vec<PathBuf>,
     },
+    /// The work that the solver counts for each kind of step, compared with its time
+    Costs {
+        #[arg(default_values = ["dominant-10k", "pagerank-65k", "power-grid", "poisson2d-90k"])]
+        systems: Vec<System>,
+    },
     /// The matrix-vector product compared with sprs, memory bandwidth and the analysis
     Kernels {
         #[arg(default_values = ["poisson2d-1m", "poisson3d-1m"])]
@@ -45,6 +51,11 @@ fn main() {
             single_threaded(|| systems.into_iter().for_each(methods::all));
         }
         Benchmark::Choice { files } => single_threaded(|| methods::choice(&files)),
+        Benchmark::Costs { systems } => {
+            single_threaded(|| {
+                systems.iter().for_each(|name| costs::run(&name.to_string(), &name.build()))
+            });
+        }
         Benchmark::Kernels { systems } => {
             single_threaded(|| systems.into_iter().for_each(kernels::run));
         }
