@@ -151,6 +151,9 @@ impl State {
             bodies.push(FrameBody::ConvergenceSignal(signal));
         }
         if let Some(state) = &solution {
+            if let Some(solve) = self.lifecycle.solve_mut().filter(|_| self.stream.live) {
+                solve.mark_published(&state.x);
+            }
             // The subscribers of a live session must have `x` when a frame says that it is settled.
             let position = if self.stream.live { 0 } else { bodies.len() };
             bodies.insert(
