@@ -32,7 +32,9 @@ fn run_in_slices(solve: &mut Solve, mut input: QuantumInput) -> (usize, QuantumR
 fn solved_grid(side: usize) -> Solve {
     let system = gallery::poisson_2d(side, 1).unwrap();
     let options = Options { method: MethodName::Direct, ..Options::default() };
-    let solver = Solver::open(system, None, None, options, Mode::Live).unwrap();
+    let mut solver = Solver::open(system, None, None, options, Mode::Live).unwrap();
+    // A quantum would detach the ordering of a large grid, and nothing here runs such a job.
+    solver.settle().unwrap();
     let mut solve = Solve::new(solver, PartialXLimit::All, UpdateEvery::Auto);
     while solve.has_work() {
         run_in_slices(&mut solve, QuantumInput::default());
@@ -46,7 +48,7 @@ fn long_query_for_entries_takes_several_slices_with_one_limit_on_its_work() {
     query.options.solver.accuracy = AccuracyTarget::Relative(1e-30);
     query.options.solver.max_entries = 15_000_000;
     let input = QuantumInput { queries: vec![Query::Entries(query)], ..Default::default() };
-    let (slices, report) = run_in_slices(&mut solved_grid(28), input);
+    let (slices, report) = run_in_slices(&mut solved_grid(40), input);
     let [QueryResult::Entries(result)] = &report.query_results[..] else { panic!("no entries") };
     assert!(result.entries.iter().map(|it| it.0.entry).eq(0..1_000));
     assert_eq!(slices, 4);
