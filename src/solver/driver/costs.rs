@@ -1,4 +1,4 @@
-//! What the planner is told on each rung, and what follows from its plan.
+//! The costs that the planner receives on each rung, and what follows from its plan.
 
 use super::Driver;
 use super::ladder::{Engine, Outcome, Rung};

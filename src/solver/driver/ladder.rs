@@ -12,13 +12,13 @@
 //! | setups of a preconditioner | a new one belongs to `A`, which does not change within a version |
 //! | selections | the same |
 //! | setup steps of a factor | its pivots only escalate (`direct/mod.rs`) |
-//! | orderings that are too expensive | each raises the predicted cost above what the planner offered |
+//! | orderings that are too expensive | each raises the predicted cost above the budget of the planner |
 //! | factor updates that fail | the refactorization that follows leaves nothing to update |
 //! | lost background jobs | the second try runs in the foreground |
 //! | steps of a surrogate | its own ladder |
 
 /// The number of iterative methods that may be tried before the factorization, and again after it.
-/// Automatic selection offers fewer.
+/// Automatic selection lists fewer.
 const MAX_METHODS: u8 = 16;
 
 /// The number of modified copies of a singular system that may be tried. The diagnosis needs fewer: all but
@@ -69,7 +69,7 @@ pub(super) enum Outcome {
     /// `x` meets the goal, or is as close to it as rounding allows.
     Solved,
     /// The rung leaves the work to another engine, which is predicted to be cheaper or more accurate, or it
-    /// has no method to offer.
+    /// has no method left.
     Declined,
     /// The method has broken down, stagnated, run out of memory, or cost as much as the next of its kind.
     Failed,

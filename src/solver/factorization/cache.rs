@@ -329,7 +329,7 @@ impl FactorizationCache {
     }
 }
 
-/// Prepares `stored` for `solves` right-hand sides with what `earlier` offers, in the way that the planner
+/// Prepares `stored` for `solves` right-hand sides, and reuses `earlier` in the way that the planner
 /// chooses. The earlier factor is copied if it is still in use.
 fn advance(
     earlier: Option<Entry>,

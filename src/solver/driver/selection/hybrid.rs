@@ -1,4 +1,4 @@
-//! The iterative methods that `hybrid` offers: those that apply to the matrix, the cheapest first.
+//! The iterative methods that `hybrid` tries: those that apply to the matrix, the cheapest first.
 
 use super::Portfolio;
 use super::candidate::Candidate;
@@ -16,10 +16,10 @@ use crate::types::options::{MethodName, Options, PreconditionerName};
 /// Largest order for which a factorization costs less than the overhead of any iteration.
 const MAX_ALWAYS_DIRECT_ORDER: usize = 200;
 
-/// Smallest order for which multigrid is offered. Below it, the coarsest level is most of the setup.
+/// Smallest order for which multigrid is a candidate. Below it, the coarsest level is most of the setup.
 const MIN_MULTIGRID_ORDER: usize = 2_000;
 
-/// Largest relative violation of diagonal dominance for which multigrid is offered for a nonsymmetric
+/// Largest relative violation of diagonal dominance for which multigrid is a candidate for a nonsymmetric
 /// matrix. Updates to single entries cause such violations. It was observed to work well up to 10⁻³.
 const MAX_DOMINANCE_DEFICIT: f64 = 1.0 / 64.0;
 

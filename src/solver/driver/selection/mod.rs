@@ -1,6 +1,6 @@
 //! [`Selector`]: the iterative method of a system, and those that take over if it fails.
 //!
-//! The selection only offers iterative methods, each with a predicted cost. Whether a factor is cheaper
+//! The selection only lists iterative methods, each with a predicted cost. Whether a factor is cheaper
 //! is up to the planner.
 
 mod candidate;
