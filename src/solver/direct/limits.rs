@@ -21,6 +21,9 @@ const ELIMINATION_ORDERINGS: f64 = 2.5;
 /// The ordering of a large matrix is charged this many times, because it takes seconds.
 const LARGE_ORDERING_CHARGE: f64 = 4.0;
 
+/// The work of COLAMD as a multiple of that of minimum degree. It orders `AᵀA`, which is denser.
+const COLAMD_ORDERINGS: f64 = 3.0;
+
 /// What a factorization may cost, and what is known about its matrix.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct FactorOptions {
@@ -91,6 +94,27 @@ impl FactorOptions {
             true => Err(self.out_of_memory((front.powi(2) * entry_bytes) as u64)),
             false => Ok(()),
         }
+    }
+
+    /// Rejects a matrix whose static factor, of this `fill`, exceeds a limit, unless a second ordering
+    /// for partial pivoting is cheap.
+    pub(super) fn check_second_ordering(
+        &self,
+        fill: FillEstimate,
+        size: MatrixSize,
+    ) -> Result<(), FactorError> {
+        // The largest front is counted with both of its triangles.
+        let first = ordering_work(size) + ORDERING_WORK_PER_FRONT_ENTRY * 2.0 * fill.entries;
+        let setup = CHEAP_ORDERINGS * COLAMD_ORDERINGS * first;
+        if setup <= self.max_work {
+            return Ok(());
+        }
+        let cost = match self.check_limits(fill, size) {
+            Ok(()) => return Ok(()),
+            Err(FactorError::TooExpensive(cost)) if cost.setup < setup => cost,
+            Err(_) => FactorCost { setup, ..fill.cost(size) },
+        };
+        Err(FactorError::TooExpensive(cost))
     }
 
     pub(super) fn check_limits(

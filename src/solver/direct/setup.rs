@@ -114,12 +114,13 @@ impl Factor {
         let verdict = self.options.check_limits(fill, matrix.into());
         let is_heavy = fill.flops > HEAVY_FLOPS_PER_ENTRY * matrix.values().len() as f64;
         // Partial pivoting has less fill only if most of this comes from `Aᵀ`.
-        if !plan.has_nearly_symmetric_pattern()
-            && (verdict.is_err() || is_heavy)
-            && let Ok((pivoted, pivoted_fill)) = self.analyze_pivoted(matrix)
-            && pivoted_fill.flops < fill.flops
-        {
-            return Ok((pivoted, pivoted_fill));
+        if !plan.has_nearly_symmetric_pattern() && (verdict.is_err() || is_heavy) {
+            self.options.check_second_ordering(fill, matrix.into())?;
+            if let Ok((pivoted, pivoted_fill)) = self.analyze_pivoted(matrix)
+                && pivoted_fill.flops < fill.flops
+            {
+                return Ok((pivoted, pivoted_fill));
+            }
         }
         self.level = self.level.max(plan.level());
         let (kernel, fill) = verdict.and_then(|()| plan.build())?;
