@@ -9,6 +9,7 @@
 //! | stream the entries of `x` that changed | [`ChangeTracker`] |
 //! | verify a solution, and correct drift | [`RowProbe`], [`Claim`], [`Replica`], [`Correction`] |
 //! | restore a system from a log of updates | [`replay`] |
+//! | choose the threads of a call | `with_thread_pool`, with the feature `rayon` |
 
 mod change_tracker;
 mod claim;
@@ -31,6 +32,8 @@ pub use crate::network::names::NoSuggestions;
 pub use crate::network::{Applied, ReplayError, replay};
 pub use crate::sparse::assembly::{assemble, matrix_errors};
 pub use crate::sparse::csr::{LinearSystem, MatrixArrays, Rows, SystemError, SystemField};
+#[cfg(feature = "rayon")]
+pub use crate::sparse::parallel::with_thread_pool;
 pub use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
 pub use crate::types::decimal::{ByteSize, Decimal};
 pub use crate::types::memory_fault::{FaultTarget, MemoryFault};

@@ -10,7 +10,7 @@ use super::graph::{ColumnPattern, Digraph};
 use super::matching::StructuralRank;
 use super::{Bandwidth, Diagonal, Entry, Signs, Structure};
 use crate::sparse::csr::Rows;
-use crate::sparse::parallel::prelude::*;
+use crate::sparse::parallel;
 
 const BLOCK_ROWS: usize = 4096;
 /// Minimum number of stored entries of `A` for its analysis to run in parallel. A smaller scan
@@ -124,25 +124,16 @@ pub(crate) fn compute(rows: Rows<'_>, columns: &Columns<'_>) -> MatrixStats {
         }
         stats
     };
+    let parts = row_dominances
+        .chunks_mut(BLOCK_ROWS)
+        .zip(column_dominances.chunks_mut(BLOCK_ROWS))
+        .zip(diagonals.chunks_mut(BLOCK_ROWS))
+        .enumerate();
+    let scan =
+        |(block, ((by_row, by_column), diagonals))| scan_block(block, by_row, by_column, diagonals);
     let blocks: Vec<MatrixStats> = match rows.values().len() >= MIN_PARALLEL_ENTRIES {
-        true => row_dominances
-            .par_chunks_mut(BLOCK_ROWS)
-            .zip(column_dominances.par_chunks_mut(BLOCK_ROWS))
-            .zip(diagonals.par_chunks_mut(BLOCK_ROWS))
-            .enumerate()
-            .map(|(block, ((by_row, by_column), diagonals))| {
-                scan_block(block, by_row, by_column, diagonals)
-            })
-            .collect(),
-        false => row_dominances
-            .chunks_mut(BLOCK_ROWS)
-            .zip(column_dominances.chunks_mut(BLOCK_ROWS))
-            .zip(diagonals.chunks_mut(BLOCK_ROWS))
-            .enumerate()
-            .map(|(block, ((by_row, by_column), diagonals))| {
-                scan_block(block, by_row, by_column, diagonals)
-            })
-            .collect(),
+        true => parallel::map(parts, scan),
+        false => parts.map(scan).collect(),
     };
     let mut stats = blocks.into_iter().fold(MatrixStats::new(), MatrixStats::merged);
     stats.row_dominances = row_dominances;

@@ -6,7 +6,7 @@ use crate::accuracy::rounding::slack_of;
 use crate::accuracy::{Goal, Measurement, MeasurementTree, Residual, RowData, Sums, reduce};
 use crate::sparse::convergence::COMPONENT_SPREAD;
 use crate::sparse::kernel::{self, CHUNK};
-use crate::sparse::parallel::prelude::*;
+use crate::sparse::parallel;
 use crate::sparse::row_order::BATCH_ROWS;
 use crate::sparse::{convergence, residual};
 
@@ -248,7 +248,7 @@ impl System {
                     sums
                 };
                 let parts: Vec<Sums> = match kernel::is_parallel(self.storage.nonzeros()) {
-                    true => r.par_chunks_mut(CHUNK).enumerate().map(chunk).collect(),
+                    true => parallel::map(r.chunks_mut(CHUNK).enumerate(), chunk),
                     false => r.chunks_mut(CHUNK).enumerate().map(chunk).collect(),
                 };
                 MeasurementTree::total(&parts)

@@ -13,7 +13,6 @@ use std::ops::Range;
 
 use crate::sparse::csr::Rows;
 use crate::sparse::parallel;
-use crate::sparse::parallel::prelude::*;
 use crate::sparse::stencils::Stencils;
 
 pub(crate) use vectors::{
@@ -465,11 +464,8 @@ pub(crate) fn fold_chunks<const K: usize>(
         let parts = y.chunks_mut(CHUNK).enumerate();
         return sum_in_order(parts.map(|(index, part)| chunk(index * CHUNK, part)));
     }
-    let sums: Vec<[f64; K]> = y
-        .par_chunks_mut(CHUNK)
-        .enumerate()
-        .map(|(index, part)| chunk(index * CHUNK, part))
-        .collect();
+    let parts = y.chunks_mut(CHUNK).enumerate();
+    let sums = parallel::map(parts, |(index, part)| chunk(index * CHUNK, part));
     sum_in_order(sums.into_iter())
 }
 
@@ -487,12 +483,8 @@ pub(crate) fn fold_chunks_pair<const K: usize>(
         let parts = y.chunks_mut(CHUNK).zip(z.chunks_mut(CHUNK)).enumerate();
         return sum_in_order(parts.map(|(index, (y, z))| chunk(index * CHUNK, y, z)));
     }
-    let sums: Vec<[f64; K]> = y
-        .par_chunks_mut(CHUNK)
-        .zip(z.par_chunks_mut(CHUNK))
-        .enumerate()
-        .map(|(index, (y, z))| chunk(index * CHUNK, y, z))
-        .collect();
+    let parts = y.chunks_mut(CHUNK).zip(z.chunks_mut(CHUNK)).enumerate();
+    let sums = parallel::map(parts, |(index, (y, z))| chunk(index * CHUNK, y, z));
     sum_in_order(sums.into_iter())
 }
 

@@ -2,7 +2,7 @@
 //! over memory.
 
 use crate::sparse::kernel::{CHUNK, fold_chunks, is_parallel, sum_in_order};
-use crate::sparse::parallel::prelude::*;
+use crate::sparse::parallel;
 
 /// Below this sum of squares, some of the squares may have been lost to underflow.
 const MIN_RELIABLE_SQUARE: f64 = 1e-280;
@@ -33,11 +33,11 @@ pub(crate) fn dot(x: &[f64], y: &[f64]) -> f64 {
         let b = &b[..a.len()];
         [chunk_sum(a.len(), |i| a[i] * b[i])]
     };
+    let chunks = x.chunks(CHUNK).zip(y.chunks(CHUNK));
     let [sum] = if !is_parallel(x.len()) {
-        sum_in_order(x.chunks(CHUNK).zip(y.chunks(CHUNK)).map(part))
+        sum_in_order(chunks.map(part))
     } else {
-        let sums: Vec<[f64; 1]> = x.par_chunks(CHUNK).zip(y.par_chunks(CHUNK)).map(part).collect();
-        sum_in_order(sums.into_iter())
+        sum_in_order(parallel::map(chunks, part).into_iter())
     };
     sum
 }
@@ -128,7 +128,7 @@ pub(crate) fn dots_and_square(vectors: &[Vec<f64>], w: &[f64]) -> (Vec<f64>, f64
     let parts: Vec<Vec<f64>> = if !is_parallel(vectors.len() * w.len()) {
         w.chunks(CHUNK).enumerate().map(chunk).collect()
     } else {
-        w.par_chunks(CHUNK).enumerate().map(chunk).collect()
+        parallel::map(w.chunks(CHUNK).enumerate(), chunk)
     };
     let mut sums = vec![0.0; vectors.len() + 1];
     for part in parts {

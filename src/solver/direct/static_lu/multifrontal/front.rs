@@ -9,13 +9,13 @@ use std::ops::Range;
 use faer::linalg::matmul::matmul;
 use faer::{Accum, MatMut, MatRef, Par};
 
-use super::panel_len;
 use super::tree::Streams;
+use super::{packing, panel_len};
 use crate::direct::KernelError;
 use crate::direct::ordering::Supernode;
 use crate::direct::static_lu::{Pivoting, reciprocal};
 use crate::sparse::kernel::simd::{Quad, Simd, array};
-use crate::sparse::parallel::{self, prelude::*};
+use crate::sparse::parallel;
 
 /// A front is large from this many pivots and rows on. Its strips then have [`WIDE_STRIP`] columns.
 const MIN_LARGE_PIVOTS: u32 = 16;
@@ -344,6 +344,7 @@ impl<'a, const P: usize> Front<'a, P> {
         let columns = &self.scratch.columns[..];
         let update = |target: &mut Strip, scaled: &mut [Vec<Quad>; 2]| {
             pivoting.check_cancelled()?;
+            packing::check_buffer()?;
             let own = &sources[target.plane / P * P..];
             let other = &sources[(sides - 1 - target.plane / P) * P..];
             let (height, width) = target.values.shape();
@@ -374,9 +375,8 @@ impl<'a, const P: usize> Front<'a, P> {
         }
         let buffer =
             |part| Vec::with_capacity(if part < P { WIDE_STRIP * WIDE_STRIP / 4 } else { 0 });
-        Vec::from_iter(targets)
-            .par_iter_mut()
-            .try_for_each(|target| update(target, &mut std::array::from_fn(buffer)))
+        let update = |mut target| update(&mut target, &mut std::array::from_fn(buffer));
+        parallel::map(targets, update).into_iter().collect()
     }
 }
 

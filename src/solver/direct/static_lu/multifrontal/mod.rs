@@ -9,6 +9,7 @@
 //! 34 (1992).
 
 mod front;
+mod packing;
 mod substitution;
 mod tree;
 mod update;

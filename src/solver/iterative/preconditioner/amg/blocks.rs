@@ -6,7 +6,6 @@ use std::ops::Range;
 use super::budget::MemoryBudget;
 use super::error::AmgError;
 use crate::sparse::parallel;
-use crate::sparse::parallel::prelude::*;
 
 /// Number of consecutive rows of a sparse matrix that one thread computes and allocates as a unit
 /// during the multigrid setup.
@@ -125,17 +124,16 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
                 + 4 * (ranges.len() * (BLOCK_ROWS + 1)) as u64;
             budget.reserve(bound_bytes)?;
             let blocks_per_thread = ranges.len().div_ceil(threads);
-            let computed: Vec<Vec<Block<T>>> = workspaces
-                .par_iter_mut()
-                .zip(ranges.par_chunks(blocks_per_thread))
-                .zip(bounds.par_chunks(blocks_per_thread))
-                .map(|((workspace, ranges), bounds)| {
+            let shares = ranges.chunks(blocks_per_thread).zip(bounds.chunks(blocks_per_thread));
+            let computed: Vec<Vec<Block<T>>> = parallel::map(
+                workspaces.iter_mut().zip(shares),
+                |(workspace, (ranges, bounds))| {
                     let blocks = ranges.iter().zip(bounds);
                     blocks
                         .map(|(range, bounds)| workspace.compute(range.clone(), bounds, &add_row))
                         .collect()
-                })
-                .collect();
+                },
+            );
             let first_new = blocks.len();
             let bytes: u64 = computed.iter().flatten().map(Block::bytes).sum();
             budget.release(bound_bytes - bytes);
