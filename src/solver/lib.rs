@@ -123,11 +123,13 @@ mod what_if;
 extern crate self as weir_solver;
 
 pub use api::{Solution, Solver, Status, solve};
+pub use direct::FactorCost;
 pub use direct::determinant::{Complex64, LogDeterminant};
 pub use error::{Error, ErrorKind};
 pub use factorization::{
-    BlockSolution, Cached, Factorization, FactorizationCache, MatrixRef, Refine, Reuse, Scalar,
-    SolveOptions, SolveReport, SparseIndex, SymbolicFactorization, slogdet, slogdet_with,
+    BlockSolution, Budgeted, Cached, DiagonalKind, Factorization, FactorizationCache, MatrixRef,
+    Refine, Reuse, Scalar, SolveOptions, SolveReport, SparseIndex, SymbolicFactorization, Triangle,
+    slogdet, slogdet_with, solve_triangular,
 };
 /// The version of `faer` whose matrices this crate accepts.
 pub use faer;

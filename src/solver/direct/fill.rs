@@ -37,9 +37,10 @@ impl Weights {
     }
 }
 
-/// The predicted work of a factor that may not exist yet, in the units of [`Work::nonzeros`].
+/// The predicted work of a factor that may not exist yet. Its unit is the time of one entry in a
+/// matrix-vector product, as for [`Work::nonzeros`].
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct FactorCost {
+pub struct FactorCost {
     /// The work until the factor is ready. It is infinite if the factor does not fit in memory.
     pub setup: f64,
     /// The work of one solve, with the pass over `A` that checks it.
@@ -47,11 +48,15 @@ pub(crate) struct FactorCost {
 }
 
 impl FactorCost {
-    pub const UNAVAILABLE: Self = Self { setup: f64::INFINITY, solve: f64::INFINITY };
+    pub(crate) const UNAVAILABLE: Self = Self { setup: f64::INFINITY, solve: f64::INFINITY };
 
     /// Returns an optimistic prediction for a matrix that has not been ordered. Its solve is that of a
     /// planar graph.
-    pub fn least(size: MatrixSize) -> Self {
+    pub fn least_for(order: usize, nonzeros: usize) -> Self {
+        Self::least(MatrixSize { order, nonzeros })
+    }
+
+    pub(crate) fn least(size: MatrixSize) -> Self {
         let solve = 2.0 * size.order as f64 * f64::from(size.order.max(1).ilog2());
         let passes = ORDERING_PASSES + MIN_KERNEL_PASSES + TEST_PASSES;
         Self { setup: passes * size.pass(), solve: solve + size.pass() }

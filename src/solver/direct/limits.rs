@@ -30,6 +30,8 @@ pub(crate) struct FactorOptions {
     pub max_memory_bytes: u64,
     /// The limit on the work of a numeric factorization. Infinite if there is no other method to try.
     pub max_work: f64,
+    /// Whether `max_work` limits only the ordering. The owner then decides on the numeric factorization.
+    pub retains_ordering: bool,
     /// Whether single entries of `A` may change, so that it cannot be treated as a complex matrix.
     pub expects_updates: bool,
     /// Whether `A` is to be treated as nonsingular, however ill-conditioned it is.
@@ -124,7 +126,7 @@ impl FactorOptions {
     ) -> Result<(), FactorError> {
         self.check_memory(fill.peak_bytes)?;
         let cost = fill.cost(size);
-        if cost.setup <= self.max_work {
+        if self.retains_ordering || cost.setup <= self.max_work {
             return Ok(());
         }
         Err(FactorError::TooExpensive(FactorCost {

@@ -65,13 +65,21 @@ impl Factor {
     ) -> Result<u32, FactorError> {
         let mut steps = 0;
         while !self.is_ready() {
-            self.step(matrix, workspace, cancel)?;
-            if cancel.is_cancelled() {
-                return Err(FactorError::Cancelled);
-            }
+            self.take_step(matrix, workspace, cancel)?;
             steps += 1;
         }
         Ok(steps)
+    }
+
+    /// Takes one step of [`complete`](Self::complete).
+    pub fn take_step(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut FactorWorkspace,
+        cancel: &CancelToken,
+    ) -> Result<(), FactorError> {
+        self.step(matrix, workspace, cancel)?;
+        if cancel.is_cancelled() { Err(FactorError::Cancelled) } else { Ok(()) }
     }
 
     fn step(

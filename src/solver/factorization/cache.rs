@@ -14,7 +14,7 @@ use super::iteration::Shortfall;
 use super::matrix_ref::{Input, MatrixRef, parts};
 use super::options::{Refine, SolveOptions, SolveReport};
 use super::scalar::Scalar;
-use super::stored::StoredMatrix;
+use super::stored::{StoredMatrix, check_lengths};
 use super::{Factorization, iteration};
 use crate::direct::{
     EntryChange, Factor, FactorCost, FactorError, FactorOptions, FactorWorkspace, ordering_work,
@@ -80,6 +80,16 @@ pub struct Cached<T> {
     pub reuse: Reuse,
     /// Whether `A` is [nearly singular](Factorization::is_nearly_singular).
     pub is_nearly_singular: bool,
+}
+
+/// The result of [`FactorizationCache::factorize_within`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Budgeted<T> {
+    /// `None` if the factor would exceed the limit on work or memory.
+    pub factorization: Option<Cached<Factorization<T>>>,
+    /// The cost of the factor, or the best prediction so far.
+    pub cost: FactorCost,
 }
 
 /// Factorizes a sequence of matrices, and reuses factors and analyses where their contents allow.
@@ -149,6 +159,16 @@ enum State {
     },
 }
 
+/// What a factor is worth to the caller.
+#[derive(Debug, Clone, Copy)]
+enum Demand {
+    /// As much as iterating for this many right-hand sides, and for those of earlier calls. It is
+    /// infinite if only a factor will do.
+    Solves(f64),
+    /// This much work.
+    Work(f64),
+}
+
 /// What [`advance`] has made of a matrix.
 struct Advanced {
     inverse: Inverse,
@@ -185,9 +205,29 @@ impl FactorizationCache {
         cancel: &CancelToken,
     ) -> Result<Cached<Factorization<T>>, Error> {
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
-        let (Entry { factored, .. }, reuse) = self.get(matrix, f64::INFINITY, options, cancel)?;
-        let is_nearly_singular = factored.is_nearly_singular();
-        Ok(Cached { value: Factorization::wrap(factored), reuse, is_nearly_singular })
+        let (entry, reuse) = self.get(matrix, Demand::Solves(f64::INFINITY), options, cancel)?;
+        Ok(entry.into_factorization(reuse))
+    }
+
+    /// Works like [`factorize`](Self::factorize), unless the factor and one solve are predicted to take
+    /// more than `max_work`, in the units of [`FactorCost`]. This serves a caller that iterates by itself
+    /// until a factor would have been cheaper. A refusal costs at most an ordering, which the cache
+    /// retains. The predicted cost then excludes it.
+    ///
+    /// # Errors
+    /// Fails like [`factorize`](Self::factorize).
+    pub fn factorize_within<'a, T: Scalar>(
+        &self,
+        a: impl Into<MatrixRef<'a, T>>,
+        max_work: f64,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Budgeted<T>, Error> {
+        let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
+        let (entry, reuse) = self.get(matrix, Demand::Work(max_work), options, cancel)?;
+        let cost = entry.cost();
+        let has_factor = entry.factored.factor().is_some();
+        Ok(Budgeted { factorization: has_factor.then(|| entry.into_factorization(reuse)), cost })
     }
 
     /// Writes the solutions for the right-hand sides of length n, which `b` holds one after another, to
@@ -207,31 +247,50 @@ impl FactorizationCache {
         cancel: &CancelToken,
     ) -> Result<Cached<SolveReport>, Error> {
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
-        self.solve_stored(matrix, parts(b), bytemuck::cast_slice_mut(x), refine, options, cancel)
+        let demand = Demand::of_solve(matrix.view(), b.len(), refine);
+        let found = self.get(matrix, demand, options, cancel)?;
+        self.solve_entry(found, parts(b), bytemuck::cast_slice_mut(x), refine, options, cancel)
     }
 
-    fn solve_stored(
+    /// Works like [`solve`](Self::solve), but returns `None` at once if it finds that a factor does not
+    /// fit in memory. This serves a caller that has another direct solver.
+    ///
+    /// # Errors
+    /// Fails like [`solve`](Self::solve).
+    pub fn solve_if_factor_fits<'a, T: Scalar>(
         &self,
-        matrix: StoredMatrix,
+        a: impl Into<MatrixRef<'a, T>>,
+        b: &[T],
+        x: &mut [T],
+        refine: Refine,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Option<Cached<SolveReport>>, Error> {
+        let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
+        let demand = Demand::of_solve(matrix.view(), b.len(), refine);
+        let (entry, reuse) = self.get(matrix, demand, options, cancel)?;
+        if entry.cost() == FactorCost::UNAVAILABLE {
+            return Ok(None);
+        }
+        let x = bytemuck::cast_slice_mut(x);
+        self.solve_entry((entry, reuse), parts(b), x, refine, options, cancel).map(Some)
+    }
+
+    fn solve_entry(
+        &self,
+        (mut entry, mut reuse): (Entry, Reuse),
         b: &[f64],
         x: &mut [f64],
         refine: Refine,
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Cached<SolveReport>, Error> {
-        let view = matrix.view();
-        // Only a factor gives the accuracy of extended precision.
-        let solves = match view.field() == Field::Real && refine != Refine::Extra {
-            true => b.len().checked_div(view.order()).unwrap_or(0).max(1) as f64,
-            false => f64::INFINITY,
-        };
-        let (mut entry, mut reuse) = self.get(matrix, solves, options, cancel)?;
         // Each pass ends with a factor, or with a better and higher prediction of its cost.
         while let State::Iterated { factor, .. } = entry.state
             && entry.factored.is_iterative()
         {
             let view = entry.factored.view();
-            entry.factored.check_lengths(b.len(), x.len())?;
+            check_lengths(view, b.len(), x.len())?;
             let worth = match iteration::solve_componentwise(
                 view,
                 factor,
@@ -249,7 +308,8 @@ impl FactorizationCache {
                 }
                 Err(Shortfall::Inaccurate) => f64::INFINITY,
             };
-            (entry, reuse) = self.get(entry.factored.matrix().clone(), worth, options, cancel)?;
+            let matrix = entry.factored.matrix().clone();
+            (entry, reuse) = self.get(matrix, Demand::Solves(worth), options, cancel)?;
             if worth.is_infinite() {
                 entry.factored.require_factor(cancel)?;
                 break;
@@ -282,12 +342,11 @@ impl FactorizationCache {
         .map_err(Diagnosis::System)
     }
 
-    /// Returns `matrix` with its factor. It has none if iterating for `solves` right-hand sides is
-    /// cheaper.
+    /// Returns `matrix` with its factor. It has none if that would cost more than it is worth.
     fn get(
         &self,
         mut matrix: StoredMatrix,
-        solves: f64,
+        demand: Demand,
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<(Entry, Reuse), Error> {
@@ -317,7 +376,7 @@ impl FactorizationCache {
         let padding_work = earlier.as_ref().map_or(0.0, |entry| entry.padding_work_after(&matrix));
         let max_memory_bytes = options.max_memory_bytes;
         let Advanced { inverse, state, reuse } =
-            advance(earlier, &matrix, solves, max_memory_bytes, cancel)?;
+            advance(earlier, &matrix, demand, max_memory_bytes, cancel)?;
         let factored = Arc::new(Factored::new(matrix, inverse, max_memory_bytes));
         let entry = Entry { factored, state, key, unions, padding_work, is_used, is_recurring };
         self.lock().insert(entry.clone());
@@ -329,23 +388,28 @@ impl FactorizationCache {
     }
 }
 
-/// Prepares `stored` for `solves` right-hand sides, and reuses `earlier` in the way that the planner
+/// Prepares `stored` for the `demand`, and reuses `earlier` in the way that the planner
 /// chooses. The earlier factor is copied if it is still in use.
 fn advance(
     earlier: Option<Entry>,
     stored: &StoredMatrix,
-    solves: f64,
+    demand: Demand,
     max_memory_bytes: u64,
     cancel: &CancelToken,
 ) -> Result<Advanced, FactorError> {
     let matrix = stored.view();
     let size = MatrixSize::from(matrix);
-    let mut solves = solves;
+    let mut solves = match demand {
+        Demand::Solves(count) => count,
+        Demand::Work(_) => 0.0,
+    };
     let mut predicted = FactorCost::least(size);
     let mut changes: Option<Vec<EntryChange>> = None;
     let mut analysis = None;
+    let mut was_factorized = false;
     if let Some(entry) = earlier {
         analysis = entry.factored.analysis().cloned();
+        was_factorized = !matches!(entry.state, State::Iterated { .. });
         match &entry.state {
             State::Factorized => changes = changed_entries(&entry.factored, matrix),
             State::Singular(guess) if is_null_vector(matrix, guess) => {
@@ -358,38 +422,52 @@ fn advance(
             }
         }
     }
-    let analysis = analysis.filter(|factor| !factor.is_worth_restarting(size));
+    // A factor that was only ordered has not allocated its memory, of which there may be less now.
+    let fits = |factor: &Factor| was_factorized || factor.peak_bytes() <= Some(max_memory_bytes);
+    let analysis = analysis.filter(|factor| fits(factor) && !factor.is_worth_restarting(size));
     let update = analysis
         .as_ref()
         .zip(changes.as_deref())
         .and_then(|(factor, changes)| update_cost(factor, changes, size));
-    let costs = Costs {
+    let iteration = match demand {
+        Demand::Work(work) => work,
         // A similar matrix was factorized, perhaps because iterating had failed.
-        iteration: if analysis.is_some() { f64::INFINITY } else { solves * iteration_work(size) },
+        Demand::Solves(_) if was_factorized && analysis.is_some() => f64::INFINITY,
+        Demand::Solves(_) => solves * iteration_work(size),
+    };
+    let costs = Costs {
+        iteration,
         credit: 0.0,
         update: update.unwrap_or(f64::INFINITY),
         factor: analysis.as_ref().and_then(|factor| factor.cost(size)).unwrap_or(predicted),
     };
     let plan = costs.plan();
     // A caller that needs a factor tries again, because it may have raised the memory limit.
-    if size.order == 0 || plan == Plan::Iterate && solves.is_finite() {
-        return Ok(Advanced::iterated(predicted, solves));
+    if size.order == 0 || plan == Plan::Iterate && iteration.is_finite() {
+        return Ok(Advanced::iterated(analysis, costs.factor, solves));
     }
 
     let mut shared = analysis.unwrap_or_default();
     let factor = Arc::make_mut(&mut shared);
-    let max_work = costs.iteration;
-    factor.options =
-        FactorOptions { max_work, skips_null_space: true, ..factor_options(max_memory_bytes) };
+    factor.options = FactorOptions {
+        max_work: iteration,
+        retains_ordering: matches!(demand, Demand::Work(_)),
+        skips_null_space: true,
+        ..factor_options(max_memory_bytes)
+    };
     match (plan, changes, matrix.real_rows()) {
         (Plan::Update, Some(changes), Some(rows)) => factor.update(&changes, rows),
         _ => factor.invalidate(),
     }
-    match factor.complete(matrix, &mut FactorWorkspace::default(), cancel) {
+    let completed = match demand {
+        Demand::Solves(_) => factor.complete(matrix, &mut FactorWorkspace::default(), cancel),
+        Demand::Work(work) => complete_within(factor, matrix, work, cancel),
+    };
+    match completed {
         Ok(steps) => {
             let reuse = match steps {
                 0 => Reuse::Update,
-                1 => Reuse::Analysis,
+                1 if was_factorized => Reuse::Analysis,
                 _ => Reuse::Nothing,
             };
             Ok(Advanced {
@@ -404,18 +482,59 @@ fn advance(
                 factor.null_vector(matrix).unwrap_or_else(|| vec![1.0; matrix.real_order()]);
             Ok(Advanced::singular(shared, guess.into()))
         }
-        Err(FactorError::TooExpensive(cost)) => Ok(Advanced::iterated(cost, solves)),
+        Err(FactorError::TooExpensive(cost)) => {
+            Ok(Advanced::iterated(factor.options.retains_ordering.then_some(shared), cost, solves))
+        }
         Err(FactorError::OutOfMemory { .. }) => {
-            Ok(Advanced::iterated(FactorCost::UNAVAILABLE, solves))
+            Ok(Advanced::iterated(None, FactorCost::UNAVAILABLE, solves))
         }
         Err(error @ FactorError::Cancelled) => Err(error),
     }
 }
 
+/// Makes `factor` ready within `max_work`, and returns the number of steps. The first ordering is free.
+///
+/// # Errors
+/// [`FactorError::TooExpensive`] has the cost of the next step, and of any factor that has failed its test.
+fn complete_within(
+    factor: &mut Factor,
+    matrix: MatrixView,
+    max_work: f64,
+    cancel: &CancelToken,
+) -> Result<u32, FactorError> {
+    let size = MatrixSize::from(matrix);
+    let workspace = &mut FactorWorkspace::default();
+    let mut steps = 0;
+    let mut spent = 0.0;
+    while !factor.is_ready() {
+        let next = factor.cost(size).unwrap_or(FactorCost::least(size));
+        if steps > 0 || factor.cost(size).is_some() {
+            spent += next.setup;
+            if spent + next.solve > max_work {
+                return Err(FactorError::TooExpensive(FactorCost { setup: spent, ..next }));
+            }
+        }
+        factor.take_step(matrix, workspace, cancel)?;
+        steps += 1;
+    }
+    Ok(steps)
+}
+
+impl Demand {
+    /// Returns the demand of a solve whose right-hand sides have `len` entries in all.
+    fn of_solve(matrix: MatrixView, len: usize, refine: Refine) -> Self {
+        // Only a factor gives the accuracy of extended precision.
+        Self::Solves(match matrix.field() == Field::Real && refine != Refine::Extra {
+            true => len.checked_div(matrix.order()).unwrap_or(0).max(1) as f64,
+            false => f64::INFINITY,
+        })
+    }
+}
+
 impl Advanced {
-    fn iterated(factor: FactorCost, solves: f64) -> Self {
+    fn iterated(analysis: Option<Arc<Factor>>, factor: FactorCost, solves: f64) -> Self {
         Self {
-            inverse: Inverse::Iterative,
+            inverse: Inverse::Iterative(analysis),
             state: State::Iterated { factor, solves },
             reuse: Reuse::Nothing,
         }
@@ -558,6 +677,23 @@ impl Entry {
     fn memory_bytes(&self) -> u64 {
         let null_vector = if let State::Singular(z) = &self.state { size_of_val(&**z) } else { 0 };
         self.factored.memory_bytes() + null_vector as u64
+    }
+
+    /// Returns the cost of the factor, or its prediction.
+    fn cost(&self) -> FactorCost {
+        let size = self.factored.view().into();
+        match self.state {
+            State::Iterated { factor, .. } => factor,
+            State::Factorized | State::Singular(_) => {
+                let cost = self.factored.analysis().and_then(|factor| factor.cost(size));
+                cost.unwrap_or(FactorCost::least(size))
+            }
+        }
+    }
+
+    fn into_factorization<T>(self, reuse: Reuse) -> Cached<Factorization<T>> {
+        let is_nearly_singular = self.factored.is_nearly_singular();
+        Cached { value: Factorization::wrap(self.factored), reuse, is_nearly_singular }
     }
 
     fn result(self, reuse: Reuse) -> Result<(Entry, Reuse), Error> {

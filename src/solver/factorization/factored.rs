@@ -8,11 +8,11 @@ use super::check::{Check, SolveWorkspace, Solved};
 use super::factors::Factors;
 use super::iteration;
 use super::options::{Refine, SolveOptions, SolveReport};
-use super::stored::{StoredMatrix, check_finite};
+use super::stored::{StoredMatrix, check_finite, check_lengths};
 use crate::direct::{Block, Factor, FactorError, FactorOptions, FactorWorkspace};
 use crate::driver::Driver;
 use crate::error::{Diagnosis, Error};
-use crate::sparse::csr::{SystemError, SystemField};
+use crate::sparse::csr::SystemField;
 use crate::sparse::huge_pages;
 use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
@@ -42,8 +42,8 @@ pub(super) struct Factored {
 #[derive(Debug)]
 pub(super) enum Inverse {
     Direct(Factors),
-    /// A factor would be too large, or n = 0.
-    Iterative,
+    /// A factor would be too large or too expensive, or n = 0. There may be an analysis for a later one.
+    Iterative(Option<Arc<Factor>>),
     /// The last factorization has failed. Its analysis can serve the next one.
     Failed(Arc<Factor>, Error),
 }
@@ -87,7 +87,7 @@ impl Factored {
         self.matrix.check(values).map_err(Diagnosis::System)?;
         let earlier = self.analysis().cloned();
         // The analysis is changed in place only if nothing else refers to it.
-        self.inverse = Inverse::Iterative;
+        self.inverse = Inverse::Iterative(None);
         self.bounds = Default::default();
         self.inverse = match self.matrix.assign(values) {
             Ok(()) => {
@@ -104,7 +104,7 @@ impl Factored {
     pub fn duplicate(&self) -> Self {
         let inverse = match &self.inverse {
             Inverse::Direct(factors) => Inverse::Direct(Factors::new(Arc::clone(factors.last()))),
-            Inverse::Iterative => Inverse::Iterative,
+            Inverse::Iterative(analysis) => Inverse::Iterative(analysis.clone()),
             Inverse::Failed(factor, error) => Inverse::Failed(Arc::clone(factor), error.clone()),
         };
         Self::new(self.matrix.clone(), inverse, self.max_memory_bytes)
@@ -122,7 +122,7 @@ impl Factored {
     pub fn factors(&self) -> Result<Option<&Factors>, Error> {
         match &self.inverse {
             Inverse::Direct(factors) => Ok(Some(factors)),
-            Inverse::Iterative => Ok(None),
+            Inverse::Iterative(_) => Ok(None),
             Inverse::Failed(_, error) => Err(error.clone()),
         }
     }
@@ -136,7 +136,7 @@ impl Factored {
     pub fn analysis(&self) -> Option<&Arc<Factor>> {
         match &self.inverse {
             Inverse::Direct(factors) => Some(factors.last()),
-            Inverse::Iterative => None,
+            Inverse::Iterative(analysis) => analysis.as_ref(),
             Inverse::Failed(factor, _) => Some(factor),
         }
     }
@@ -152,13 +152,13 @@ impl Factored {
     }
 
     pub fn is_iterative(&self) -> bool {
-        matches!(self.inverse, Inverse::Iterative) && self.view().order() > 0
+        matches!(self.inverse, Inverse::Iterative(_)) && self.view().order() > 0
     }
 
     pub fn memory_bytes(&self) -> u64 {
         let inverse = match &self.inverse {
             Inverse::Direct(factors) => factors.memory_bytes(),
-            Inverse::Iterative => 0,
+            Inverse::Iterative(analysis) => analysis.as_deref().map_or(0, Factor::memory_bytes),
             Inverse::Failed(factor, _) => factor.memory_bytes(),
         };
         let bounds = self.bounds.iter().filter_map(OnceLock::get).map(Bounds::memory_bytes);
@@ -184,7 +184,7 @@ impl Factored {
         workspace: &mut SolveWorkspace,
         cancel: &CancelToken,
     ) -> Result<SolveReport, Error> {
-        self.check_lengths(b.len(), x.len())?;
+        check_lengths(self.view(), b.len(), x.len())?;
         let Some(factors) = self.factors()? else {
             x.copy_from_slice(&self.iterate(None, b, options.orientation, cancel)?.x);
             return Ok(SolveReport { is_iterative: self.is_iterative(), ..SolveReport::default() });
@@ -212,7 +212,7 @@ impl Factored {
         orientation: Orientation,
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
-        self.check_lengths(b.len(), b.len())?;
+        check_lengths(self.view(), b.len(), b.len())?;
         let Some(factors) = self.factors()? else {
             return self.iterate(owner, b, orientation, cancel);
         };
@@ -242,21 +242,6 @@ impl Factored {
         check_finite(SystemField::B, b, self.view().field()).map_err(Diagnosis::System)?;
         iteration::solve(self.view(), self.max_memory_bytes, owner, b, orientation, cancel)
     }
-
-    pub fn check_lengths(&self, b_len: usize, x_len: usize) -> Result<(), Error> {
-        let matrix = self.view();
-        let b_len = b_len / matrix.field().parts();
-        let x_len = x_len / matrix.field().parts();
-        let expected = match b_len.is_multiple_of(matrix.order()) {
-            true if b_len == x_len => return Ok(()),
-            true => format!("{x_len} values (`b` and `x` must have the same length)"),
-            false => {
-                format!("a multiple of {} values (one per row and right-hand side)", matrix.order())
-            }
-        };
-        let error = SystemError::new(SystemField::B, expected, b_len.to_string());
-        Err(Diagnosis::System(vec![error]).into())
-    }
 }
 
 impl Inverse {
@@ -268,7 +253,7 @@ impl Inverse {
         cancel: &CancelToken,
     ) -> Self {
         if matrix.order() == 0 {
-            return Self::Iterative;
+            return Self::Iterative(None);
         }
         let earlier = earlier.filter(|factor| !factor.is_worth_restarting(matrix.into()));
         let mut shared = earlier.unwrap_or_default();
@@ -277,7 +262,7 @@ impl Inverse {
         factor.invalidate();
         match factor.complete(matrix, workspace, cancel) {
             Ok(_) => Self::Direct(Factors::new(shared)),
-            Err(FactorError::OutOfMemory { .. }) => Self::Iterative,
+            Err(FactorError::OutOfMemory { .. }) => Self::Iterative(None),
             Err(FactorError::Cancelled) => {
                 let message = "the factorization was cancelled".to_owned();
                 let hint = "reset the token, and factorize or refactorize again".to_owned();

@@ -18,6 +18,7 @@ mod options;
 mod scalar;
 mod stored;
 mod symbolic;
+mod triangular;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -36,7 +37,7 @@ use crate::types::options::Options;
 use crate::types::orientation::Orientation;
 
 pub use bounds::BlockSolution;
-pub use cache::{Cached, FactorizationCache, Reuse};
+pub use cache::{Budgeted, Cached, FactorizationCache, Reuse};
 use check::SolveWorkspace;
 pub(crate) use factored::BLOCK_WIDTH;
 use factored::{Factored, Inverse, factor_options};
@@ -47,6 +48,7 @@ pub use options::{Refine, SolveOptions, SolveReport};
 pub use scalar::{Scalar, SparseIndex};
 use stored::{CsrArrays, StoredMatrix};
 pub use symbolic::SymbolicFactorization;
+pub use triangular::{DiagonalKind, Triangle, solve_triangular};
 
 /// The modulus of a complex error is at most √2 times its larger part, which this rounds up.
 const MODULUS_FACTOR: f64 = 1.5;
@@ -133,6 +135,11 @@ impl<T> Factorization<T> {
     /// Returns n, the number of unknowns.
     pub fn order(&self) -> usize {
         self.factored.view().order()
+    }
+
+    /// Returns the number of stored entries of `A`.
+    pub fn nonzeros(&self) -> usize {
+        self.factored.view().nonzeros()
     }
 
     /// Returns whether no factor fits in memory, so that each right-hand side costs an iterative
@@ -387,7 +394,7 @@ impl Factorization {
         factor: Option<Arc<Factor>>,
         max_memory_bytes: u64,
     ) -> Self {
-        let inverse = factor.map(Factors::new).map_or(Inverse::Iterative, Inverse::Direct);
+        let inverse = factor.map(Factors::new).map_or(Inverse::Iterative(None), Inverse::Direct);
         Self::wrap(Arc::new(Factored::new(
             StoredMatrix::from_csr(matrix),
             inverse,

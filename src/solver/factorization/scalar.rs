@@ -22,13 +22,20 @@ impl SparseIndex for usize {}
 
 #[expect(unnameable_types, reason = "only this crate implements these traits")]
 pub(super) mod sealed {
+    use std::ops::{Mul, Sub};
+
     use super::{Complex64, Cow};
 
-    pub trait Scalar: bytemuck::Pod {
+    pub trait Scalar: bytemuck::Pod + Sub<Output = Self> + Mul<Output = Self> {
         const IS_COMPLEX: bool;
 
         /// Drops the imaginary part if this type has none.
         fn from_complex(value: Complex64) -> Self;
+
+        /// Divides without squaring the modulus of `divisor`, which could overflow.
+        fn divide(self, divisor: Self) -> Self;
+
+        fn is_finite(self) -> bool;
     }
 
     impl Scalar for f64 {
@@ -37,6 +44,14 @@ pub(super) mod sealed {
         fn from_complex(value: Complex64) -> Self {
             value.re
         }
+
+        fn divide(self, divisor: Self) -> Self {
+            self / divisor
+        }
+
+        fn is_finite(self) -> bool {
+            f64::is_finite(self)
+        }
     }
 
     impl Scalar for Complex64 {
@@ -44,6 +59,15 @@ pub(super) mod sealed {
 
         fn from_complex(value: Complex64) -> Self {
             value
+        }
+
+        fn divide(self, divisor: Self) -> Self {
+            let scale = divisor.re.abs().max(divisor.im.abs());
+            (self / scale) / (divisor / scale)
+        }
+
+        fn is_finite(self) -> bool {
+            Complex64::is_finite(self)
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use sprs::CsMatI;
 
 use super::matrix_ref::{Format, Input, Structure};
+use crate::error::{Diagnosis, Error};
 use crate::sparse::assembly::{self, check_values};
 use crate::sparse::csr::{CsrMatrix, SystemError, SystemField};
 use crate::sparse::pattern::{Adjacency, SparsityPattern};
@@ -250,6 +251,21 @@ pub(super) fn check_finite(
         error.index = error.index.map(|index| index / field.parts());
     }
     if errors.is_empty() { Ok(()) } else { Err(errors) }
+}
+
+/// Checks the lengths of the parts of `b` and `x`.
+pub(super) fn check_lengths(matrix: MatrixView, b_len: usize, x_len: usize) -> Result<(), Error> {
+    let b_len = b_len / matrix.field().parts();
+    let x_len = x_len / matrix.field().parts();
+    let expected = match b_len.is_multiple_of(matrix.order()) {
+        true if b_len == x_len => return Ok(()),
+        true => format!("{x_len} values (`b` and `x` must have the same length)"),
+        false => {
+            format!("a multiple of {} values (one per row and right-hand side)", matrix.order())
+        }
+    };
+    let error = SystemError::new(SystemField::B, expected, b_len.to_string());
+    Err(Diagnosis::System(vec![error]).into())
 }
 
 fn csr_structure(lists: Adjacency<'_>) -> Structure<'_> {

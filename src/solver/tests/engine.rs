@@ -4,7 +4,7 @@
 use super::error_bounds::exact;
 use super::support::*;
 use crate::advanced::{LinearSystem, Strategy};
-use crate::direct::{Factor, FactorOptions};
+use crate::direct::{Factor, FactorError, FactorOptions};
 use crate::sparse::csr::Rows;
 use crate::system::{Edits, System};
 use crate::tests::support::update_for;
@@ -144,6 +144,30 @@ fn cheap_lu_is_not_rejected_for_the_fill_of_the_symmetrized_pattern() {
     }
     let x = factor.solve_refined(system.rows().into(), Orientation::Normal, system.b());
     assert!(residual_norm(&system, &x) < 1e-12);
+}
+
+#[test]
+fn rejected_matrix_is_ordered_again_only_if_that_is_cheap() {
+    let n = 3_000;
+    let mut rng = TestRng::seeded(1);
+    let mut a = vec![vec![0.0; n]; n];
+    for (index, row) in a.iter_mut().enumerate() {
+        (0..4).for_each(|_| row[rng.below(n)] = -1.0);
+        row[index] = 5.0;
+    }
+    let system = system_from_dense(&a, vec![1.0; n]);
+    let price = |max_work| {
+        let options = FactorOptions { max_memory_bytes: 1 << 20, max_work, ..Default::default() };
+        match Factor::new(options).prepare(system.rows(), &CancelToken::new()) {
+            Err(FactorError::TooExpensive(cost)) => Some(cost.setup),
+            Err(FactorError::OutOfMemory { .. }) => None,
+            other => panic!("{other:?}"),
+        }
+    };
+    // The static factor does not fit. Only the second ordering shows that the other does not either.
+    let quoted = price(2e7).expect("the second ordering is too expensive");
+    assert!(quoted > 2e7);
+    assert_eq!(price(quoted), None);
 }
 
 #[test]

@@ -170,6 +170,7 @@ impl Driver {
         let options = FactorOptions {
             max_memory_bytes: self.options().max_memory_bytes,
             max_work,
+            retains_ordering: false,
             expects_updates: self.settings.mode != Mode::Once || self.settings.is_live,
             is_nonsingular: self.system.has_proof()
                 || class.is_some_and(|class| class.is_nonsingular)

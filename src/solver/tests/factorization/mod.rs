@@ -2,10 +2,12 @@
 
 mod allocation;
 mod backward_error;
+mod budget;
 mod inputs;
 mod malformed;
 mod pivoting;
 mod problem;
+mod triangular;
 
 use super::oracle::{Dense, TestRng, dense_solution, system_from_dense, to_dense};
 use crate::{
