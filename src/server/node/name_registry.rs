@@ -3,7 +3,8 @@
 //! A standalone node holds the names in memory, and rebuilds them from its sessions' records at
 //! startup. In a cluster they are in the shared store, and each node caches them. A name is released
 //! only when its session is gone, so a cached binding is current while that session is resident,
-//! unless the store has lost data or this node's lease since the names were last verified.
+//! unless the store has lost data or this node's lease since the names were last verified, or the node is
+//! draining.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};

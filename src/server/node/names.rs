@@ -126,7 +126,9 @@ impl Node {
                 .store
                 .iter()
                 .all(|it| it.health.resets() == names.verified_resets.load(SeqCst));
-        let cached = lock(&names.table).apply(key, None);
+        // A draining node has handed its sessions over, although they are still resident.
+        let is_draining = self.inner.relay.as_ref().is_some_and(|relay| relay.is_draining());
+        let cached = lock(&names.table).apply(key, None).filter(|_| !is_draining);
         let is_resident = cached.is_some_and(|it| self.inner.index.get(it.session).is_some());
         let Some(store) = self.shared_store().filter(|_| !(is_resident && is_verified)) else {
             return Ok(cached);

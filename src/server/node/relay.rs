@@ -208,7 +208,7 @@ impl Relay {
         &self.link_context.environment.clock
     }
 
-    fn is_draining(&self) -> bool {
+    pub(super) fn is_draining(&self) -> bool {
         self.draining.has_started()
     }
 

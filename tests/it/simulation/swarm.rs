@@ -148,6 +148,7 @@ fn regression_scenarios_pass() {
         (5570, include_str!("../cases/simulations/name-of-corrupt-session-5570.yaml")),
         (2304, include_str!("../cases/simulations/evicted-session-lost-twice-2304.yaml")),
         (591, include_str!("../cases/simulations/stale-name-during-outage-591.yaml")),
+        (2035, include_str!("../cases/simulations/stale-name-at-draining-node-2035.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

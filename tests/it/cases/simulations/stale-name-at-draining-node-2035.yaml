@@ -1,0 +1,100 @@
+# Minimized regression case; run with seed 2035.
+# A draining node has cached the name of a session that it has handed over, and the name was created again.
+name: sessions outgrow their node's memory
+time_limit: 60 s
+nodes: 4
+node:
+  workers: 1
+  picoseconds_per_nonzero: 100000
+  memory_limit: 42000
+  store:
+    durability: sync
+    latency: 500 us
+    bandwidth: 1000000
+    lease: 300 ms
+sessions:
+- name: first
+  system:
+    kind: diagonally_dominant
+    unknowns: 30
+    nonzeros: 120
+  method: hybrid
+  client:
+    reconnects_after: 10 ms
+    subscriber_node: 1
+    sender_node: 2
+  costs:
+    starts_at: 1 ms
+    every: 40 ms
+    updates: 5
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    unkeyed_every: 2
+- name: second
+  system:
+    kind: diagonally_dominant
+    unknowns: 30
+    nonzeros: 120
+  method: hybrid
+  client:
+    opens_at: 1 ms
+    reconnects_after: 20 ms
+    load_balanced: true
+  costs:
+    starts_at: 3 ms
+    every: 50 ms
+    updates: 6
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+  named: true
+  persistent: true
+- name: third
+  system:
+    kind: resistor_grid
+    side: 5
+  method: hybrid
+  client:
+    opens_at: 2 ms
+    reconnects_after: 5 ms
+  costs:
+    starts_at: 5 ms
+    every: 60 ms
+    updates: 12
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    burst: 3
+- name: fourth
+  system:
+    kind: convection_diffusion
+    side: 5
+    peclet: 10.0
+  method: hybrid
+  client:
+    opens_at: 3 ms
+    reconnects_after: 5 ms
+    sender_node: 3
+  costs:
+    starts_at: 7 ms
+    every: 70 ms
+    updates: 1
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    unkeyed_every: 3
+  named: true
+faults:
+- node: 3
+  at: 38 ms
+  kind: store_full
+  duration: 124.442 ms
+- node: 3
+  at: 246 ms
+  kind: bit_flip
+- node: 3
+  at: 408 ms
+  kind: bit_flip
+- at: 622 ms
+  kind: restart
