@@ -65,7 +65,7 @@ jobs:
           args: --locked --release --strip --manifest-path clients/python/Cargo.toml --out dist
           manylinux: auto
           rust-toolchain: "1.95"
-      - run: pip install dist/*.whl pytest pytest-xdist mypy networkx pandas
+      - run: pip install dist/*.whl pytest pytest-xdist mypy networkx pandas distributed ipykernel joblib
       - run: pytest --numprocesses auto -m "not system and not server $FILTER" clients/python
         env:
           FILTER: ${{ runner.os == 'Windows' && 'and not posix' || '' }}

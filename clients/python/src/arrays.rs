@@ -8,6 +8,8 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use weir_solver::{Matrix, MatrixRef, Scalar};
 
+use crate::memory::Size;
+
 /// The arrays of a square SciPy matrix in CSR or CSC format. The solver validates their contents.
 struct Compressed<'py, T: Element> {
     n: usize,
@@ -81,6 +83,14 @@ pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
             Layout::Columns => Matrix::from_csc(a.n, pointers, indices, values),
         })
     })
+}
+
+/// Returns the size of such a matrix, or of its real form if `T` is complex. An iteration needs that.
+pub fn size<T>(a: &Bound<'_, PyAny>) -> PyResult<Size> {
+    let parts = size_of::<T>() / size_of::<f64>();
+    let pointers = a.getattr(intern!(a.py(), "indptr"))?.len()?;
+    let entries = a.getattr(intern!(a.py(), "data"))?.len()?;
+    Ok(Size { order: parts * pointers.saturating_sub(1), entries: parts * parts * entries })
 }
 
 /// Calls `borrow` with the arrays of such a matrix, whose values have the type `T`.

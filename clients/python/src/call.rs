@@ -19,7 +19,7 @@ pub fn run<T: Send>(
 ) -> PyResult<T> {
     let interrupt = Interrupt::watch(py)?;
     let cancel = interrupt.token();
-    let result = py.detach(|| catch_unwind(AssertUnwindSafe(|| threads::run(|| work(cancel)))));
+    let result = threads::run(py, || catch_unwind(AssertUnwindSafe(|| work(cancel))));
     drop(interrupt);
     py.check_signals()?;
     match result {

@@ -1,37 +1,57 @@
 //! The factorization behind `spsolve`, `factorized` and `splu`.
 
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
 use numpy::{Element, PyArray1, PyArrayMethods, PyReadonlyArray1};
 use pyo3::exceptions::PyValueError;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use weir_solver::{
-    BlockSolution, CancelToken, Complex64, Error, FactorizationCache, LogDeterminant, Orientation,
-    Refine, Reuse, Scalar, SolveOptions,
+    BlockSolution, Cached, CancelToken, Complex64, DiagonalKind, Error, FactorCost,
+    FactorizationCache, LogDeterminant, Options, Orientation, Refine, Reuse, Scalar, SolveOptions,
+    Triangle,
 };
 
+use crate::memory::{Reserve, Size};
 use crate::{arrays, call, memory, options};
 
 /// A result, the name of how it was obtained, and whether the matrix is nearly singular.
 type Described<T> = (T, &'static str, bool);
 
+/// The work of a factorization, and of a solve with it.
+type Cost = (f64, f64);
+
+/// What a solve does if the factor does not fit in memory.
+#[derive(Clone, Copy)]
+enum Shortage {
+    Iterate,
+    Decline,
+}
+
 /// The factors and analyses that the drop-ins remember.
 #[pyclass(frozen, module = "weir._native")]
-pub struct Cache(FactorizationCache);
+pub struct Cache {
+    cache: FactorizationCache,
+    /// The limit while memory is plentiful.
+    max_bytes: AtomicU64,
+}
 
 #[pymethods]
 impl Cache {
     #[new]
     fn new(max_bytes: u64) -> Self {
-        Self(FactorizationCache::new(max_bytes))
+        Self { cache: FactorizationCache::new(max_bytes), max_bytes: max_bytes.into() }
     }
 
     fn set_max_bytes(&self, max_bytes: u64) {
-        self.0.set_max_bytes(max_bytes);
+        self.max_bytes.store(max_bytes, Relaxed);
+        self.cache.set_max_bytes(max_bytes);
     }
 
     fn memory_bytes(&self) -> u64 {
-        self.0.memory_bytes()
+        self.cache.memory_bytes()
     }
 
     fn factorize(
@@ -45,34 +65,75 @@ impl Cache {
         }
     }
 
+    /// Factorizes `a` unless that would take more than `max_work`, and returns the cost too.
+    fn factorize_within(
+        &self,
+        a: &Bound<'_, PyAny>,
+        max_work: f64,
+        options: &Bound<'_, PyDict>,
+    ) -> PyResult<(Option<Described<Factorization>>, Cost)> {
+        match is_complex(a)? {
+            true => self.factorize_within_as(a, max_work, options, Typed::Complex),
+            false => self.factorize_within_as(a, max_work, options, Typed::Real),
+        }
+    }
+
     /// Solves for the columns that `b` holds one after another. It has the type of the values of `a`.
+    /// Returns `None` if the factor does not fit in memory and `needs_room` is set.
     fn solve<'py>(
         &self,
         a: &Bound<'py, PyAny>,
         b: &Bound<'py, PyAny>,
         refine: &str,
         options: &Bound<'py, PyDict>,
-    ) -> PyResult<Described<Bound<'py, PyAny>>> {
+        needs_room: bool,
+    ) -> PyResult<Option<Described<Bound<'py, PyAny>>>> {
+        let shortage = if needs_room { Shortage::Decline } else { Shortage::Iterate };
         match is_complex(a)? {
-            true => self.solve_as::<Complex64>(a, b, parse_refine(refine)?, options),
-            false => self.solve_as::<f64>(a, b, parse_refine(refine)?, options),
+            true => self.solve_as::<Complex64>(a, b, parse_refine(refine)?, shortage, options),
+            false => self.solve_as::<f64>(a, b, parse_refine(refine)?, shortage, options),
         }
     }
 }
 
 impl Cache {
+    /// Returns the options for `a`, and shrinks the cache if memory is scarce.
+    fn options<T>(&self, a: &Bound<'_, PyAny>, given: &Bound<'_, PyDict>) -> PyResult<Options> {
+        let size = arrays::size::<T>(a)?;
+        if let Some(limit) = memory::cache_limit(size, || self.cache.memory_bytes()) {
+            self.cache.set_max_bytes(limit.min(self.max_bytes.load(Relaxed)));
+        }
+        options::from_dict(given, size, Reserve::DROP_IN)
+    }
+
     fn factorize_as<T: Scalar + Element>(
         &self,
         a: &Bound<'_, PyAny>,
         options: &Bound<'_, PyDict>,
         wrap: fn(weir_solver::Factorization<T>) -> Typed,
     ) -> PyResult<Described<Factorization>> {
-        let options = options::from_dict(options, entries::<T>(a)?)?;
+        let options = self.options::<T>(a, options)?;
         let cached = arrays::with_matrix::<T, _>(a, |matrix| {
-            call::run(a.py(), |cancel| self.0.factorize(matrix, &options, cancel))
+            call::run(a.py(), |cancel| self.cache.factorize(matrix, &options, cancel))
         })?;
-        let method = method_name(cached.reuse, cached.value.is_iterative());
-        Ok((Factorization(wrap(cached.value)), method, cached.is_nearly_singular))
+        Ok(describe(cached, wrap))
+    }
+
+    fn factorize_within_as<T: Scalar + Element>(
+        &self,
+        a: &Bound<'_, PyAny>,
+        max_work: f64,
+        options: &Bound<'_, PyDict>,
+        wrap: fn(weir_solver::Factorization<T>) -> Typed,
+    ) -> PyResult<(Option<Described<Factorization>>, Cost)> {
+        let options = self.options::<T>(a, options)?;
+        let budgeted = arrays::with_matrix::<T, _>(a, |matrix| {
+            call::run(a.py(), |cancel| {
+                self.cache.factorize_within(matrix, max_work, &options, cancel)
+            })
+        })?;
+        let FactorCost { setup, solve } = budgeted.cost;
+        Ok((budgeted.factorization.map(|cached| describe(cached, wrap)), (setup, solve)))
     }
 
     fn solve_as<'py, T: Scalar + Element>(
@@ -80,14 +141,70 @@ impl Cache {
         a: &Bound<'py, PyAny>,
         b: &Bound<'py, PyAny>,
         refine: Refine,
+        shortage: Shortage,
         options: &Bound<'py, PyDict>,
-    ) -> PyResult<Described<Bound<'py, PyAny>>> {
-        let options = options::from_dict(options, entries::<T>(a)?)?;
+    ) -> PyResult<Option<Described<Bound<'py, PyAny>>>> {
+        let options = self.options::<T>(a, options)?;
         let (x, cached) = arrays::with_matrix::<T, _>(a, |matrix| {
-            solve_into_new(b, |b, x, cancel| self.0.solve(matrix, b, x, refine, &options, cancel))
+            solve_into_new(b, |b, x, cancel| match shortage {
+                Shortage::Iterate => {
+                    self.cache.solve(matrix, b, x, refine, &options, cancel).map(Some)
+                }
+                Shortage::Decline => {
+                    self.cache.solve_if_factor_fits(matrix, b, x, refine, &options, cancel)
+                }
+            })
         })?;
-        Ok((x, method_name(cached.reuse, cached.value.is_iterative), cached.is_nearly_singular))
+        Ok(cached.map(|cached| {
+            (x, method_name(cached.reuse, cached.value.is_iterative), cached.is_nearly_singular)
+        }))
     }
+}
+
+fn describe<T>(
+    cached: Cached<weir_solver::Factorization<T>>,
+    wrap: fn(weir_solver::Factorization<T>) -> Typed,
+) -> Described<Factorization> {
+    let method = method_name(cached.reuse, cached.value.is_iterative());
+    (Factorization(wrap(cached.value)), method, cached.is_nearly_singular)
+}
+
+/// Returns an optimistic prediction of the cost of a factor.
+#[pyfunction]
+pub fn least_factor_cost(order: usize, nonzeros: usize) -> Cost {
+    let FactorCost { setup, solve } = FactorCost::least_for(order, nonzeros);
+    (setup, solve)
+}
+
+/// Solves with a triangular `a` for the columns that `b` holds one after another.
+#[pyfunction]
+pub fn solve_triangular<'py>(
+    a: &Bound<'py, PyAny>,
+    b: &Bound<'py, PyAny>,
+    lower: bool,
+    unit_diagonal: bool,
+) -> PyResult<Bound<'py, PyAny>> {
+    let triangle = if lower { Triangle::Lower } else { Triangle::Upper };
+    let diagonal = if unit_diagonal { DiagonalKind::Unit } else { DiagonalKind::Stored };
+    match is_complex(a)? {
+        true => solve_triangular_as::<Complex64>(a, b, triangle, diagonal),
+        false => solve_triangular_as::<f64>(a, b, triangle, diagonal),
+    }
+}
+
+fn solve_triangular_as<'py, T: Scalar + Element>(
+    a: &Bound<'py, PyAny>,
+    b: &Bound<'py, PyAny>,
+    triangle: Triangle,
+    diagonal: DiagonalKind,
+) -> PyResult<Bound<'py, PyAny>> {
+    memory::limit(a.py(), arrays::size::<T>(a)?, Reserve::SYSTEM)?;
+    let (x, ()) = arrays::with_matrix::<T, _>(a, |matrix| {
+        solve_into_new(b, |b, x, cancel| {
+            weir_solver::solve_triangular(matrix, triangle, diagonal, b, x, cancel)
+        })
+    })?;
+    Ok(x)
 }
 
 /// A factorization. It is immutable, so threads share it without a lock.
@@ -122,6 +239,7 @@ impl Factorization {
         let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
         let options = SolveOptions { orientation, refine: parse_refine(refine)? };
         let (x, _) = with_typed!(self, lu => {
+            require_workspace(lu, b)?;
             solve_into_new(b, |b, x, cancel| lu.solve_with(b, x, options, cancel))?
         });
         Ok(x)
@@ -156,7 +274,7 @@ fn slogdet_as<T: Scalar + Element + Into<Complex64>>(
     a: &Bound<'_, PyAny>,
     options: &Bound<'_, PyDict>,
 ) -> PyResult<(f64, f64, f64)> {
-    let options = options::from_dict(options, entries::<T>(a)?)?;
+    let options = options::from_dict(options, arrays::size::<T>(a)?, Reserve::DROP_IN)?;
     arrays::with_matrix::<T, _>(a, |matrix| {
         call::run(a.py(), |cancel| weir_solver::slogdet_with(matrix, &options, cancel)).map(flatten)
     })
@@ -165,6 +283,21 @@ fn slogdet_as<T: Scalar + Element + Into<Complex64>>(
 fn flatten<T: Into<Complex64>>(determinant: LogDeterminant<T>) -> (f64, f64, f64) {
     let sign = determinant.sign.into();
     (sign.re, sign.im, determinant.log_abs)
+}
+
+/// Raises an exception unless a solve with `lu` has room for the right-hand sides `b`.
+fn require_workspace<T: Scalar>(
+    lu: &weir_solver::Factorization<T>,
+    b: &Bound<'_, PyAny>,
+) -> PyResult<()> {
+    let parts = size_of::<T>() / size_of::<f64>();
+    let order = parts * lu.order();
+    if !lu.is_iterative() {
+        return memory::require_vectors(order);
+    }
+    // An iteration collects its solutions, and then copies them.
+    let entries = parts * parts * lu.nonzeros() + parts * b.len()? / 2;
+    memory::limit(b.py(), Size { order, entries }, Reserve::DROP_IN).map(drop)
 }
 
 /// Lets `solve` write the solutions for `b` to a new array.
@@ -187,12 +320,6 @@ fn solve_into_new<'py, T: Scalar + Element, R: Send>(
 
 fn is_complex(a: &Bound<'_, PyAny>) -> PyResult<bool> {
     Ok(a.getattr(intern!(a.py(), "data"))?.is_instance_of::<PyArray1<Complex64>>())
-}
-
-/// Returns the number of entries of `a`, or of its real form, which an iteration needs.
-fn entries<T>(a: &Bound<'_, PyAny>) -> PyResult<usize> {
-    let parts = size_of::<T>() / size_of::<f64>();
-    Ok(parts * parts * a.getattr(intern!(a.py(), "data"))?.len()?)
 }
 
 fn parse_refine(name: &str) -> PyResult<Refine> {

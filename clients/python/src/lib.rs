@@ -28,9 +28,14 @@ fn panic(py: Python<'_>, message: &str) -> PyResult<()> {
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     threads::initialize(module.py())?;
+    module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     module.add_function(wrap_pyfunction!(panic, module)?)?;
     module.add_class::<factorization::Cache>()?;
     module.add_function(wrap_pyfunction!(factorization::slogdet, module)?)?;
+    module.add_function(wrap_pyfunction!(factorization::least_factor_cost, module)?)?;
+    module.add_function(wrap_pyfunction!(factorization::solve_triangular, module)?)?;
+    module.add_function(wrap_pyfunction!(threads::get_num_threads, module)?)?;
+    module.add_function(wrap_pyfunction!(threads::set_num_threads, module)?)?;
     module.add_class::<factorization::Factorization>()?;
     module.add_class::<interrupt::Cancellation>()?;
     module.add_class::<outputs::Watch>()?;

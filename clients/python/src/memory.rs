@@ -8,39 +8,103 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use pyo3::PyResult;
 use pyo3::exceptions::PyMemoryError;
+use pyo3::prelude::*;
+use weir_solver::ErrorKind;
+use weir_solver::advanced::ByteSize;
+
+use crate::error;
 
 /// Below this many matrix entries, asking the kernel would be a noticeable part of the solve.
 const MIN_ENTRIES: usize = 2_000;
-/// Room for the buffer of the dense kernels, and for the stacks and heaps of new threads.
-const RESERVED_BYTES: u64 = 192 << 20;
-/// Room for the solver's copies of the matrix, per stored entry.
-const ENTRY_BYTES: u64 = 48;
+const MAX_UNCHECKED_BYTES: usize = 1 << 20;
 
-/// How long a reading of the free physical memory is reused. It takes as long as a small solve, and a
-/// process fills far less than [`RESERVED_BYTES`] in this time.
+/// The room for the vectors of a Krylov method, for each row.
+const KRYLOV_ROW_BYTES: u64 = 80;
+
+/// The address space for a thread: its heap, its stack and the buffer of the dense kernel, with a margin.
+const THREAD_ADDRESS_BYTES: u64 = 512 << 20;
+
+/// How long a reading of the free physical memory is reused, because it takes as long as a small solve. A
+/// process fills far less than [`MIN_REUSED_READING`] in this time.
 const MAX_READING_AGE: Duration = Duration::from_millis(20);
+const MIN_REUSED_READING: u64 = 192 << 20;
 
-/// Returns the most memory that a factorization of a matrix with `entries` entries may use, if the
-/// operating system reports a limit.
-pub fn limit(entries: usize) -> Option<u64> {
-    if entries < MIN_ENTRIES {
-        return None;
+/// The numbers of rows and of stored entries of a real matrix.
+#[derive(Clone, Copy)]
+pub struct Size {
+    pub order: usize,
+    pub entries: usize,
+}
+
+/// Room for what no memory limit of the solver covers: its copies of the matrix, the ordering and the
+/// vectors. `tests/test_memory.py` checks these figures.
+#[derive(Clone, Copy)]
+pub struct Reserve {
+    entry_bytes: u64,
+    row_bytes: u64,
+}
+
+impl Reserve {
+    pub const SYSTEM: Self = Self { entry_bytes: 48, row_bytes: 128 };
+    /// A drop-in that iterates holds a system beside its own copy of the matrix.
+    pub const DROP_IN: Self = Self { entry_bytes: 96, row_bytes: 256 };
+
+    fn bytes(self, size: Size) -> u64 {
+        self.entry_bytes * size.entries as u64 + self.row_bytes * size.order as u64
     }
-    let free = free_bytes()?;
+}
+
+/// Returns the most memory that a factor or a preconditioner of a matrix of this `size` may use.
+///
+/// # Errors
+/// Raises `SolveError` if there is not even room to iterate.
+pub fn limit(py: Python<'_>, size: Size, reserve: Reserve) -> PyResult<u64> {
+    let Some(free) = (size.entries >= MIN_ENTRIES).then(free_bytes).flatten() else {
+        return Ok(u64::MAX);
+    };
     // The predicted peak is approximate, and a live system may hold two factors for a moment.
-    Some((free.saturating_sub(RESERVED_BYTES + ENTRY_BYTES * entries as u64) / 2).max(1))
+    let least = reserve.bytes(size) + 2 * KRYLOV_ROW_BYTES * size.order as u64;
+    if free > least {
+        return Ok((free - reserve.bytes(size)).div_ceil(2));
+    }
+    let message = format!(
+        "not enough memory: the solve needs at least {}, but only {} are free",
+        ByteSize(least),
+        ByteSize(free)
+    );
+    let hint =
+        "free some memory, for example with weir.clear_cache(), or raise the limit of the process";
+    Err(error::new(py, "SolveError", &message, ErrorKind::MemoryBudget.code(), Some(hint)))
+}
+
+/// Raises `MemoryError` unless there is room for the workspace of a solve with so many unknowns.
+pub fn require_vectors(order: usize) -> PyResult<()> {
+    require(Reserve::DROP_IN.row_bytes as usize * order)
+}
+
+/// Returns the most memory that a cache may retain, which now holds `held_bytes`. The program may need the rest.
+pub fn cache_limit(size: Size, held_bytes: impl FnOnce() -> u64) -> Option<u64> {
+    let free = (size.entries >= MIN_ENTRIES).then(free_bytes).flatten()?;
+    Some(free.saturating_add(held_bytes()) / 4)
+}
+
+/// Returns the number of threads for which the address space has room.
+pub fn max_threads() -> usize {
+    free_address_space().map_or(usize::MAX, |free| (free / THREAD_ADDRESS_BYTES) as usize)
 }
 
 /// Raises `MemoryError` unless a result of so many `bytes` can be allocated. Small ones are not checked.
 pub fn require(bytes: usize) -> PyResult<()> {
-    match (bytes > 16 << 20).then(free_bytes).flatten().filter(|free| *free < bytes as u64 / 4 * 5)
+    match (bytes > MAX_UNCHECKED_BYTES)
+        .then(free_bytes)
+        .flatten()
+        .filter(|free| *free < bytes as u64 / 4 * 5)
     {
         Some(free) => Err(PyMemoryError::new_err(format!(
-            "the result needs {} MiB, but only {} MiB are free; split the call into several",
-            bytes >> 20,
-            free >> 20
+            "the call needs {}, but only {} are free; free some memory, or split the call into several",
+            ByteSize(bytes as u64),
+            ByteSize(free)
         ))),
         None => Ok(()),
     }
@@ -57,7 +121,8 @@ fn free_physical_memory() -> Option<u64> {
     static EXPIRY_MICROSECONDS: AtomicU64 = AtomicU64::new(0);
     static FREE_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
     let now = START.elapsed();
-    if now >= Duration::from_micros(EXPIRY_MICROSECONDS.load(Relaxed)) {
+    let is_old = now >= Duration::from_micros(EXPIRY_MICROSECONDS.load(Relaxed));
+    if is_old || FREE_BYTES.load(Relaxed) < MIN_REUSED_READING {
         let free = [free_memory(), free_in_cgroup()].into_iter().flatten().min();
         FREE_BYTES.store(free.unwrap_or(u64::MAX), Relaxed);
         EXPIRY_MICROSECONDS.store((now + MAX_READING_AGE).as_micros() as u64, Relaxed);
@@ -93,15 +158,21 @@ fn free_memory() -> Option<u64> {
     Some((field(&info, "MemAvailable:")? + field(&info, "SwapFree:")?) << 10)
 }
 
-/// Returns how far the process is below its `ulimit -v`.
+/// Returns how far the process is below its `ulimit -v` and `ulimit -d`.
 #[cfg(target_os = "linux")]
 fn free_address_space() -> Option<u64> {
-    let mut limits = libc::rlimit64 { rlim_cur: libc::RLIM64_INFINITY, rlim_max: 0 };
-    // SAFETY: `limits` is valid for writing, and is left unchanged on failure.
-    unsafe { libc::getrlimit64(libc::RLIMIT_AS, &mut limits) };
-    let limit = Some(limits.rlim_cur).filter(|limit| *limit != libc::RLIM64_INFINITY)?;
-    let used = field(&fs::read_to_string("/proc/self/status").ok()?, "VmSize:")? << 10;
-    Some(limit.saturating_sub(used))
+    let free = |(resource, label)| {
+        let mut limits = libc::rlimit64 { rlim_cur: libc::RLIM64_INFINITY, rlim_max: 0 };
+        // SAFETY: `limits` is valid for writing, and is left unchanged on failure.
+        unsafe { libc::getrlimit64(resource, &mut limits) };
+        let limit = Some(limits.rlim_cur).filter(|limit| *limit != libc::RLIM64_INFINITY)?;
+        let used = field(&fs::read_to_string("/proc/self/status").ok()?, label)? << 10;
+        Some(limit.saturating_sub(used))
+    };
+    [(libc::RLIMIT_AS, "VmSize:"), (libc::RLIMIT_DATA, "VmData:")]
+        .into_iter()
+        .filter_map(free)
+        .min()
 }
 
 #[cfg(not(target_os = "linux"))]

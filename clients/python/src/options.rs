@@ -9,9 +9,13 @@ use weir_solver::Options;
 
 use crate::{error, memory};
 
-/// Returns the options for a matrix with `entries` stored entries. The solver checks their ranges.
-pub fn from_dict(given: &Bound<'_, PyDict>, entries: usize) -> PyResult<Options> {
-    let free_bytes = memory::limit(entries).unwrap_or(u64::MAX);
+/// Returns the options for a matrix of this `size`. The solver checks their ranges.
+pub fn from_dict(
+    given: &Bound<'_, PyDict>,
+    size: memory::Size,
+    reserve: memory::Reserve,
+) -> PyResult<Options> {
+    let free_bytes = memory::limit(given.py(), size, reserve)?;
     let default = Options::default();
     Ok(Options {
         method: name(given, "method")?.unwrap_or(default.method),

@@ -47,9 +47,11 @@ impl Solver {
         options: &Bound<'_, PyDict>,
         is_live: bool,
     ) -> PyResult<Self> {
-        let (matrix, b) = (arrays::matrix(a)?, arrays::vector(&b)?);
+        let options =
+            options::from_dict(options, arrays::size::<f64>(a)?, memory::Reserve::SYSTEM)?;
+        let matrix = arrays::matrix(a)?;
+        let b = arrays::vector(&b)?;
         let x0 = x0.as_ref().map(arrays::vector).transpose()?;
-        let options = options::from_dict(options, a.getattr("data")?.len()?)?;
         let mode = if is_live { Mode::Live } else { Mode::Once };
         let solver = call::run(a.py(), |_| {
             let system = matrix.into_system(b).map_err(Diagnosis::System)?;
@@ -65,7 +67,9 @@ impl Solver {
         options: &Bound<'_, PyDict>,
     ) -> PyResult<Self> {
         let (py, b) = (b.py(), arrays::vector(&b)?);
-        let options = options::from_dict(options, b.len() + 2 * definition.0.edge_count())?;
+        let size =
+            memory::Size { order: b.len(), entries: b.len() + 2 * definition.0.edge_count() };
+        let options = options::from_dict(options, size, memory::Reserve::SYSTEM)?;
         let solver = call::run(py, |_| {
             let network = Network::restore(definition.0.complete(b.len(), b))?;
             weir_solver::Solver::from_network(network, options)

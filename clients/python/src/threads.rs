@@ -1,23 +1,34 @@
 //! The threads on which the solver runs, before and after `fork`.
 //!
-//! A call normally runs on its caller's thread, and its parallel parts on rayon's global pool. A
-//! child process inherits that pool without its threads, so a parallel part would wait forever. If
-//! the parent has called the solver, the child's main thread therefore runs all parts itself, as
-//! suits a worker process, and its other threads share a new pool.
+//! A call runs on its caller's thread, and its parallel parts on a pool that starts when one is first
+//! needed. If no thread can start, the caller runs those too.
 
-use std::ptr;
-use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
+use std::num::NonZero;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicUsize};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::{env, ptr, thread};
 
 use pyo3::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
+use weir_solver::advanced;
+
+use crate::memory;
+
+/// The environment variables that set the number of threads. The first takes precedence.
+const VARIABLES: [&str; 2] = ["RAYON_NUM_THREADS", "OMP_NUM_THREADS"];
+
+const MAX_THREADS: usize = 1_024;
 
 static MAIN_THREAD: AtomicUsize = AtomicUsize::new(0);
-static HAS_RUN: AtomicBool = AtomicBool::new(false);
-static IS_GLOBAL_POOL_LOST: AtomicBool = AtomicBool::new(false);
-/// The pool that replaces the global one, or null. It has no lock, which `fork` could copy while
-/// it is held, and is never freed.
-static CHILD_POOL: AtomicPtr<ThreadPool> = AtomicPtr::new(ptr::null_mut());
+static IS_FORKED: AtomicBool = AtomicBool::new(false);
+/// The number of threads that the program has set, or 0.
+static REQUESTED_COUNT: AtomicUsize = AtomicUsize::new(0);
+/// The number of threads otherwise. It is 0 until the first call, so that a program can still set a variable.
+static DEFAULT_COUNT: AtomicUsize = AtomicUsize::new(0);
+/// Null until a pool is needed. A forked process abandons it, because it inherits the pool without its threads,
+/// and perhaps the lock while it is held.
+static POOL: AtomicPtr<Mutex<Option<Arc<ThreadPool>>>> = AtomicPtr::new(ptr::null_mut());
 
 /// Records Python's main thread, and registers the handler for `fork`.
 pub fn initialize(py: Python<'_>) -> PyResult<()> {
@@ -36,40 +47,67 @@ pub fn is_main_thread() -> bool {
     current_thread() == MAIN_THREAD.load(Relaxed)
 }
 
-/// Runs `work` where its parallel parts find a working pool.
-pub fn run<T: Send>(work: impl FnOnce() -> T + Send) -> T {
-    if !IS_GLOBAL_POOL_LOST.load(Relaxed) {
-        HAS_RUN.store(true, Relaxed);
-        return work();
-    }
-    if !is_main_thread() {
-        return child_pool().install(work);
-    }
-    if rayon::current_thread_index().is_none() {
-        let pool = ThreadPoolBuilder::new().num_threads(1).use_current_thread().build();
-        std::mem::forget(pool.expect("this pool starts no thread"));
-    }
-    work()
+/// Sets the number of threads. 0 restores the default.
+#[pyfunction]
+pub fn set_num_threads(count: usize) {
+    REQUESTED_COUNT.store(count, Relaxed);
+    DEFAULT_COUNT.store(0, Relaxed);
 }
 
-fn child_pool() -> &'static ThreadPool {
-    if CHILD_POOL.load(Acquire).is_null() {
-        let pool = ThreadPoolBuilder::new().build().expect("the process can start threads");
-        let pool = Box::into_raw(Box::new(pool));
-        if CHILD_POOL.compare_exchange(ptr::null_mut(), pool, AcqRel, Acquire).is_err() {
-            // SAFETY: another thread has published its pool first, so this one is not shared.
-            drop(unsafe { Box::from_raw(pool) });
-        }
+/// Returns the number of threads. It needs the GIL, so that Python does not change the environment meanwhile.
+#[pyfunction]
+pub fn get_num_threads(_py: Python<'_>) -> usize {
+    if DEFAULT_COUNT.load(Relaxed) == 0 {
+        DEFAULT_COUNT.store(default_count(), Relaxed);
     }
-    // SAFETY: the pointer is set, and only `fork` clears it, in a process without this thread.
-    unsafe { &*CHILD_POOL.load(Acquire) }
+    count()
+}
+
+/// Runs `work` without the GIL, and its parallel parts on the pool.
+pub fn run<T: Send>(py: Python<'_>, work: impl FnOnce() -> T + Send) -> T {
+    get_num_threads(py);
+    py.detach(|| advanced::with_thread_pool(pool, work))
+}
+
+fn count() -> usize {
+    match REQUESTED_COUNT.load(Relaxed) {
+        0 => DEFAULT_COUNT.load(Relaxed).min(MAX_THREADS),
+        count => count.min(MAX_THREADS),
+    }
+}
+
+fn default_count() -> usize {
+    // OpenMP takes a list, with a number for each level of nesting.
+    let read = |name| env::var(name).ok()?.split(',').next()?.trim().parse::<NonZero<usize>>().ok();
+    // A forked process is typically one of many workers.
+    let cores = || thread::available_parallelism().ok().filter(|_| !IS_FORKED.load(Relaxed));
+    VARIABLES.into_iter().find_map(read).or_else(cores).map_or(1, NonZero::get)
+}
+
+fn pool() -> Option<Arc<ThreadPool>> {
+    let count = count().min(memory::max_threads());
+    if count <= 1 {
+        return None;
+    }
+    if POOL.load(Acquire).is_null() {
+        // If another thread is faster, this one leaks a few bytes.
+        let own = Box::into_raw(Box::default());
+        let _ = POOL.compare_exchange(ptr::null_mut(), own, Release, Relaxed);
+    }
+    // SAFETY: the pointer is set and never freed. Only `fork` clears it, in a process without this thread.
+    let mut pool = unsafe { &*POOL.load(Acquire) }.lock().unwrap_or_else(PoisonError::into_inner);
+    if pool.as_ref().is_none_or(|pool| pool.current_num_threads() != count) {
+        *pool = ThreadPoolBuilder::new().num_threads(count).build().ok().map(Arc::new);
+    }
+    pool.clone()
 }
 
 #[cfg(unix)]
 extern "C" fn reset_in_child() {
     MAIN_THREAD.store(current_thread(), Relaxed);
-    IS_GLOBAL_POOL_LOST.store(HAS_RUN.load(Relaxed), Relaxed);
-    CHILD_POOL.store(ptr::null_mut(), Relaxed);
+    IS_FORKED.store(true, Relaxed);
+    DEFAULT_COUNT.store(0, Relaxed);
+    POOL.store(ptr::null_mut(), Relaxed);
 }
 
 /// Returns the value of Python's `threading.get_ident()`.

@@ -57,6 +57,8 @@ def test_scikit_fem_finds_the_same_temperatures() -> None:
 SUITES = {
     "scipy.sparse.linalg._dsolve.tests.test_linsolve": "",
     "scipy.sparse.linalg._eigen.arpack.tests.test_arpack": "",
+    "scipy.sparse.linalg._isolve.tests.test_iterative": "",
+    "scipy.sparse.linalg._isolve.tests.test_minres": "",
     "scipy.integrate._ivp.tests.test_ivp": "",
     "scipy.integrate.tests.test_bvp": "",
     "networkx.linalg.tests.test_algebraic_connectivity": "",
@@ -81,6 +83,6 @@ def test_a_package_passes_the_same_tests_under_the_patch(suite: str, tmp_path: P
         cases = ElementTree.parse(results).iter("testcase")
         return {(case.attrib["classname"], case.attrib["name"]) for case in cases if not len(case)}, report
 
-    (expected, _), (passed, report) = run(), run("-m", "weir", "--report")
-    assert passed and re.search(r"\d (factorized|left to SciPy)", report), report
+    (expected, _), (passed, report) = run(), run("-m", "weir", "--report", "--iterative")
+    assert passed and re.search(r"\d (factorized|ms of the total)", report), report
     assert expected - passed == {case for case in expected if case[1] in KNOWN_FAILURES}

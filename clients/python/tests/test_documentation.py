@@ -24,9 +24,9 @@ def test_stubs_match_the_extension_module() -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-@pytest.mark.parametrize("module", [module.name for module in pkgutil.iter_modules(weir.__path__)])
+@pytest.mark.parametrize("module", [module.name for module in pkgutil.walk_packages(weir.__path__, "weir.")])
 def test_doctests_pass(module: str) -> None:
-    assert doctest.testmod(importlib.import_module(f"weir.{module}")).failed == 0
+    assert doctest.testmod(importlib.import_module(module)).failed == 0
 
 
 def test_public_api_is_documented() -> None:

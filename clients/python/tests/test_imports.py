@@ -29,8 +29,10 @@ def check_acyclic(sources: dict[str, str]) -> None:
 
 
 def test_the_package_has_no_import_cycle() -> None:
-    files = [*Path(weir.__file__).parent.glob("*.py"), *Path(weir.__file__).parent.glob("*.pyi")]
-    check_acyclic({f"weir.{file.stem}".removesuffix(".__init__"): file.read_text("utf-8") for file in files})
+    package = Path(weir.__file__).parent
+    files = [*package.rglob("*.py"), *package.glob("*.pyi")]
+    names = [".".join(file.relative_to(package.parent).with_suffix("").parts) for file in files]
+    check_acyclic({name.removesuffix(".__init__"): file.read_text("utf-8") for name, file in zip(names, files)})
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """A factorization that the operating system would refuse does not abort the interpreter."""
 
+import os
 import subprocess
 import sys
 
@@ -26,11 +27,92 @@ print(*(warning.message for warning in caught))
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports its limits in /proc")
-@pytest.mark.parametrize(("megabytes", "fits"), [(100, False), (150, False), (1_500, True)])
+@pytest.mark.parametrize(("megabytes", "fits"), [(160, False), (1_500, True)])
 def test_an_address_space_limit_causes_a_fallback(megabytes: int, fits: bool) -> None:
     result = subprocess.run([sys.executable, "-c", SCRIPT, str(megabytes)], capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
     assert ("does not fit in memory" not in result.stdout) == fits
+
+
+SWEEP = """
+import os, resource, sys, warnings
+import numpy as np
+import weir
+from scipy import sparse
+from scipy.sparse import linalg
+
+warnings.simplefilter("ignore")
+line = lambda n: sparse.diags_array([-1.0, 2.5, -1.0], offsets=[-1, 0, 1], shape=(n, n))
+A = {
+    "line": lambda: line(50_000),
+    "cube": lambda: sparse.kronsum(sparse.kronsum(line(20), line(20)), line(20)),
+    "random": lambda: sparse.random_array((10_000, 10_000), density=4e-4, rng=0) + 9 * sparse.eye_array(10_000),
+}[sys.argv[1]]().tocsc()
+b = np.ones(A.shape[0])
+
+def outcome(solve, megabytes):
+    if not (child := os.fork()):
+        limit, label = (resource.RLIMIT_DATA, "VmData:") if sys.argv[2] == "data" else (resource.RLIMIT_AS, "VmSize:")
+        with open("/proc/self/status") as status:
+            used = int(status.read().partition(label)[2].split()[0]) << 10
+        resource.setrlimit(limit, (used + (megabytes << 20),) * 2)
+        try:
+            os._exit(int(abs(A @ solve() - b).max() > 1e-6))
+        except (MemoryError, weir.SolveError) as error:
+            os._exit(2 if getattr(error, "reason", "memory_budget") == "memory_budget" else 3)
+    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+
+for solve in (
+    lambda: weir.spsolve(A, b),
+    lambda: weir.splu(A).solve(np.outer(b, np.ones(8)))[:, 0],
+    lambda: weir.solve(A, b).x,
+):
+    outcomes = [outcome(solve, round(1.25**power)) for power in range(4, 21)]
+    assert set(outcomes) == {0, 2} and outcomes[-1] == 0, outcomes
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports its limits in /proc")
+@pytest.mark.parametrize("case", [("line", "all"), ("cube", "all"), ("random", "all"), ("cube", "data")], ids=str)
+def test_under_any_limit_a_call_solves_or_raises_a_memory_error(case: tuple[str, str]) -> None:
+    subprocess.run([sys.executable, "-c", SWEEP, *case], env=os.environ | {"OPENBLAS_NUM_THREADS": "1"}, check=True)
+
+
+PATCHED = """
+import resource
+import numpy as np
+import weir
+from scipy import sparse
+from scipy.sparse import linalg
+
+line = lambda n: sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(n, n))
+small = sparse.kronsum(line(40), line(40), format="csc")
+cube = sparse.kronsum(sparse.kronsum(line(16), line(16)), line(16), format="csc")
+expected = linalg.spsolve(cube, np.ones(16**3))
+with open("/proc/self/statm") as statm:
+    used = int(statm.read().split()[0]) * resource.getpagesize()
+resource.setrlimit(resource.RLIMIT_AS, (used + (60 << 20),) * 2)
+with weir.patch_scipy() as patch:
+    linalg.spsolve(small, np.ones(1_600))
+assert patch.sites[0].methods == {"factorized": 1}
+for size in range(80, 90):
+    A = sparse.kronsum(line(size), line(size), format="csc")
+    weir.spsolve(A, np.ones(size**2)), weir.spsolve(2 * A, np.ones(size**2))
+assert 0 < weir.cache_info().size <= 16 << 20
+
+# SciPy needs more memory than weir, so only weir gets the lower limit.
+weir._patch.direct.NO_MEMORY_LIMIT = 1 << 20
+with weir.patch_scipy() as patch:
+    assert (linalg.spsolve(cube, np.ones(16**3)) == expected).all()
+    linalg.splu(cube)
+assert [site.reasons for site in patch.sites] == [{weir._reasons.MEMORY: 1}] * 2
+assert weir.cache_info().size == 0
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports its limits in /proc")
+def test_a_patched_call_factorizes_what_fits_and_leaves_the_rest_to_scipy() -> None:
+    subprocess.run([sys.executable, "-c", PATCHED], env=os.environ | {"OPENBLAS_NUM_THREADS": "1"}, check=True)
 
 
 LARGE_RESULTS = """

@@ -1,10 +1,9 @@
-"""`patch_scipy` and `python -m weir`."""
+"""`patch_scipy`: the direct solvers, the fallback to SciPy and the report."""
 
 import copy
-import subprocess
-import sys
+import itertools
+import signal
 import warnings
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -14,6 +13,8 @@ import weir
 from scipy import integrate, sparse
 from scipy.sparse import linalg
 from scipy.sparse.linalg import spsolve as alias
+from weir import _native, _reasons
+from weir._cache import CACHE
 
 A, b = sparse.csc_array([[4.0, 1], [2, 3]]), np.array([1.0, 2])
 SINGULAR = sparse.csc_array(np.ones((2, 2)))
@@ -35,6 +36,14 @@ CALLS = {
     "wrong option": lambda: linalg.splu(A, permc_spec="BEST"),
     "wrong keyword": lambda: linalg.spsolve(A, b, tolerance=1),
     "long double": lambda: linalg.spsolve(A.astype(np.longdouble), b),
+    "triangular": lambda: linalg.spsolve_triangular(sparse.tril(A, format="csr"), b),
+    "triangular COO": lambda: linalg.spsolve_triangular(sparse.triu(A), [1, 2], False),
+    "not triangular": lambda: linalg.spsolve_triangular(A, b),
+    "triangular, singular": lambda: linalg.spsolve_triangular(sparse.tril(A, -1, format="csr"), b),
+    "triangular, NaN": lambda: linalg.spsolve_triangular(sparse.tril(A, format="csr"), b * np.nan),
+    "triangular, wrong shape": lambda: linalg.spsolve_triangular(sparse.tril(A, format="csr"), np.ones(3)),
+    "own data": lambda: linalg.splu(A).solve(b).flags.owndata,
+    "least squares": lambda: linalg.lsqr(A, b)[0],
     "copy": lambda: copy.deepcopy(linalg.factorized(A))(b),
     "class": lambda: isinstance(linalg.splu(A), linalg.SuperLU),
     "eigsh": lambda: linalg.eigsh(MESH, 3, sigma=1)[0],
@@ -86,17 +95,106 @@ def test_the_check_finds_a_difference() -> None:
     assert 1e-6 < site.difference < 0.1 and site.scipy_seconds > 0 and site.file == __file__
 
 
-@pytest.mark.parametrize("target", [["program.py"], ["-m", "program"]])
-def test_the_command_runs_a_program_and_reports(target: list[str], tmp_path: Path) -> None:
-    (tmp_path / "sibling.py").write_text("from scipy.sparse import csc_array\nfrom scipy.sparse.linalg import spsolve")
-    (tmp_path / "program.py").write_text(
-        "import atexit, pickle, sys; from sibling import *\n"
-        "for a in 1., 1., 0.: spsolve(csc_array([[a]]), [1])\n"
-        "def finish(): pickle.dumps(finish); print(__name__, *sys.argv[1:])\n"
-        "atexit.register(finish); sys.exit(3)"
-    )
-    command = sys.executable, "-m", "weir", "--check", *target, "--report", "-m"
-    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
-    assert (result.returncode, result.stdout) == (3, "__main__ --report -m\n")
-    *_, row = result.stderr.splitlines()
-    assert "program.py:2" in row and row.endswith("1 reused, 1 factorized, 1 left to SciPy (1 nearly singular)")
+@pytest.mark.parametrize(("matrix_type", "rhs_type"), list(itertools.product("bqfdFD", "bfdD")))
+def test_a_triangular_solve_matches_scipy(matrix_type: str, rhs_type: str) -> None:
+    rng = np.random.default_rng(0)
+    dense = rng.integers(-1, 2, (6, 6)) * (1 + 1j if matrix_type in "FD" else 1) + 4 * np.eye(6)
+    shapes = (6,), (6, 1), (6, 3)
+    for layout, lower, unit, shape in itertools.product(("csr", "csc"), (True, False), (True, False), shapes):
+        matrix = (sparse.tril if lower else sparse.triu)(dense.astype(matrix_type), format=layout)
+        rhs = rng.integers(1, 9, shape).astype(rhs_type)
+        expected = linalg.spsolve_triangular(matrix, rhs, lower, unit_diagonal=unit)
+        with weir.patch_scipy() as patch:
+            found = linalg.spsolve_triangular(matrix, rhs, lower, unit_diagonal=unit)
+        np.testing.assert_allclose(found, expected, rtol=1e-5, atol=1e-6, strict=True)
+        assert patch.sites[0].methods == {"substituted": 1}
+
+
+class PanickingCache:
+    """Fails in place of the native cache, which no known input does."""
+
+    def __getattr__(self, name: str) -> Any:
+        return lambda *arguments: _native.panic("seeded bug")
+
+
+@pytest.mark.posix
+def test_an_exception_from_a_signal_handler_is_not_an_internal_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+    def time_out(*_: Any) -> None:
+        raise TimeoutError
+
+    # The signal arrives during weir's attempt.
+    monkeypatch.setattr("weir._scipy._memory_option", lambda _: signal.raise_signal(signal.SIGUSR1))
+    earlier = signal.signal(signal.SIGUSR1, time_out)
+    with weir.patch_scipy(), pytest.raises(TimeoutError):
+        linalg.spsolve(A, b)
+    signal.signal(signal.SIGUSR1, earlier)
+
+
+@pytest.mark.parametrize("cache", [PanickingCache(), None], ids=["Rust", "Python"])
+def test_after_an_internal_failure_scipy_solves_and_the_report_says_so(cache: Any, monkeypatch: Any) -> None:
+    line = textbook.laplacian(1, "dirichlet", 1_000).tocsc()
+    ones = np.ones(1_000)
+
+    def program() -> Any:
+        return linalg.spsolve(line, ones), linalg.splu(line).solve(ones), linalg.cg(line, ones)[0]
+
+    expected = program()
+    weir.clear_cache()
+    monkeypatch.setattr(CACHE, "native", cache)
+    with weir.patch_scipy(iterative=True) as patch:
+        np.testing.assert_array_equal(program(), expected)
+    assert [reason.partition(":")[0] for site in patch.sites for reason in site.reasons] == [_reasons.INTERNAL] * 3
+    assert patch.report().count(_reasons.INTERNAL) == 3
+    CACHE.accounts.clear()
+
+
+def test_a_site_that_reads_the_factors_gets_scipys_until_it_stops() -> None:
+    matrices = [MESH + step * sparse.eye_array(100, format="csc") for step in range(7)]
+    with weir.patch_scipy() as patch:
+        for step, matrix in enumerate(matrices):
+            lu = linalg.splu(matrix)
+            assert isinstance(lu, linalg.SuperLU) and lu.shape == (100, 100)
+            np.testing.assert_allclose(matrix @ lu.solve(np.ones(100)), 1)
+            if step < 4:
+                np.testing.assert_allclose(np.log(abs(lu.U.diagonal())).sum(), np.linalg.slogdet(matrix.toarray())[1])
+    (site,) = (site for site in patch.sites if site.function == "splu")
+    # The first is weir's, and so are those after the one that was not read.
+    assert (site.calls, site.reasons) == (7, {_reasons.READS_FACTORS: 4})
+
+
+def test_the_report_gives_a_reason_and_a_hint_for_each_call_that_is_left_to_scipy() -> None:
+    ones = np.ones(100)
+    with weir.patch_scipy() as patch, pytest.warns(linalg.MatrixRankWarning):
+        linalg.spsolve(MESH, ones)
+        linalg.spsolve(SINGULAR, b)
+        linalg.cg(MESH, ones)
+        linalg.gmres(linalg.aslinearoperator(MESH), ones)
+        linalg.lsqr(MESH, ones)
+    solved, left = patch.report().split("\n\n")
+    assert [row.split()[1] for row in solved.splitlines()[2:]] == ["spsolve"]
+    rows = {row.split()[1]: row for row in left.splitlines()[2:]}
+    expected = {
+        "spsolve": (_reasons.SINGULAR, "fix one unknown"),
+        "cg": (_reasons.ITERATIVE, "--iterative"),
+        "gmres": (_reasons.OPERATOR, "nothing"),
+        "lsqr": (_reasons.NO_REPLACEMENT, "nothing"),
+    }
+    assert rows.keys() == expected.keys()
+    for function, (reason, hint) in expected.items():
+        assert reason in rows[function] and rows[function].endswith(hint)
+
+
+def test_the_time_of_a_nested_solver_counts_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    ticks = itertools.count()
+    monkeypatch.setattr("weir._patch.calls.perf_counter", lambda: next(ticks))
+    with weir.patch_scipy() as patch:
+        linalg.eigsh(MESH, 3, sigma=1)
+    assert {site.function for site in patch.sites} == {"eigsh", "splu", "solve"}
+    assert 0 < sum(site.seconds for site in patch.sites) < next(ticks)
+
+
+def test_inv_and_expm_use_the_patched_solver() -> None:
+    with weir.patch_scipy() as patch:
+        linalg.inv(MESH)
+        linalg.expm(-MESH)
+    assert sum(site.calls - site.methods["scipy"] for site in patch.sites) == 2

@@ -19,46 +19,62 @@ The computation runs in this process, without holding the GIL, and Ctrl-C interr
 """
 
 import importlib as _importlib
+import sys as _sys
 import typing as _typing
 
-from weir._adapters import from_networkx
-from weir._api import live, network, solve
-from weir._cache import CacheInfo, cache_info, clear_cache, set_cache_limit
-from weir._certificates import Certificate
-from weir._directory import SessionInfo
-from weir._errors import (
-    AuthenticationError,
-    Closed,
-    InvalidOption,
-    InvalidSystem,
-    PermissionDenied,
-    QuotaExceeded,
-    ServerError,
-    SessionEnded,
-    SessionExists,
-    SessionNotFound,
-    SolveError,
-    UnknownName,
-    UpdateLost,
-    WeirError,
-    WeirWarning,
+# `python -m weir` imports this package before its program starts. That must not load NumPy, whose settings the program
+# may still change. Python sets `argv[0]` to "-m" while it looks for the module.
+_IS_COMMAND = getattr(_sys, "argv", [])[:1] == ["-m"] and (
+    _sys.orig_argv[-len(_sys.argv) :][:1] in (["weir"], ["-mweir"])
 )
-from weir._feeds import Feed, FeedCursor, FeedInfo
-from weir._grid.contingency import Contingency
-from weir._grid.grid import Grid, from_pandapower
-from weir._grid.results import LoadingSeries, plot_loadings
-from weir._live import Entries, Live, Subscription, Verification
-from weir._network import Outputs
-from weir._outputs import Edge, Output, OutputValue, OutputValues, Sensitivities, Watch
-from weir._pagerank import PageRank, TopRanks, pagerank
-from weir._patch import CallSite, Patch, patch_scipy
-from weir._remote import RemoteLive
-from weir._reports import Aggregation
-from weir._scipy import Factorization, SingularMatrix, factorized, slogdet, splu, spsolve
-from weir._server import Server, connect
-from weir._solve import Method, Preconditioner, Solution, Undetermined
-from weir._states import State
-from weir._what_if import Case, CaseResult, Island, ViolationCounts, WhatIfResults
+
+if not _IS_COMMAND:
+    # Under that command, this import patches SciPy. It comes first, so that the patch finds no module half loaded.
+    _importlib.import_module("scipy.sparse.linalg")
+
+    from weir._adapters import from_networkx
+    from weir._api import live, network, solve
+    from weir._cache import CacheInfo, cache_info, clear_cache, set_cache_limit
+    from weir._certificates import Certificate
+    from weir._directory import SessionInfo
+    from weir._errors import (
+        AuthenticationError,
+        Closed,
+        InvalidOption,
+        InvalidSystem,
+        PermissionDenied,
+        QuotaExceeded,
+        ServerError,
+        SessionEnded,
+        SessionExists,
+        SessionNotFound,
+        SolveError,
+        UnknownName,
+        UpdateLost,
+        WeirError,
+        WeirWarning,
+    )
+    from weir._feeds import Feed, FeedCursor, FeedInfo
+    from weir._grid.contingency import Contingency
+    from weir._grid.grid import Grid, from_pandapower
+    from weir._grid.results import LoadingSeries, plot_loadings
+    from weir._live import Entries, Live, Subscription, Verification
+    from weir._native import __version__ as __version__
+    from weir._network import Outputs
+    from weir._outputs import Edge, Output, OutputValue, OutputValues, Sensitivities, Watch
+    from weir._pagerank import PageRank, TopRanks, pagerank
+    from weir._patch.magics import load_ipython_extension as load_ipython_extension
+    from weir._patch.magics import unload_ipython_extension as unload_ipython_extension
+    from weir._patch.patch import Patch, patch_scipy
+    from weir._patch.report import CallSite
+    from weir._remote import RemoteLive
+    from weir._reports import Aggregation
+    from weir._scipy import Factorization, SingularMatrix, factorized, slogdet, splu, spsolve
+    from weir._server import Server, connect
+    from weir._solve import Method, Preconditioner, Solution, Undetermined
+    from weir._states import State
+    from weir._threads import get_num_threads, set_num_threads
+    from weir._what_if import Case, CaseResult, Island, ViolationCounts, WhatIfResults
 
 __all__ = [
     "Aggregation",
@@ -121,12 +137,14 @@ __all__ = [
     "factorized",
     "from_networkx",
     "from_pandapower",
+    "get_num_threads",
     "live",
     "network",
     "pagerank",
     "patch_scipy",
     "plot_loadings",
     "set_cache_limit",
+    "set_num_threads",
     "slogdet",
     "solve",
     "splu",

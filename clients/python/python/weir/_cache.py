@@ -14,7 +14,7 @@ from weir import _native
 from weir._client import reset_after_fork
 from weir._errors import InvalidOption
 
-SCIPY = {name: getattr(linalg, name) for name in ("spsolve", "splu", "factorized")}
+SCIPY = {name: getattr(linalg, name) for name in linalg.__all__}
 """SciPy's own functions, where :func:`patch_scipy` does not replace them."""
 
 DEFAULT_LIMIT = 1 << 30
@@ -52,6 +52,8 @@ class Cache:
         """Start empty. A forked process does so, because another thread may have held the lock."""
         self.native = _native.Cache(self.limit)
         self._superlu: list[_SuperLUEntry] = []
+        self.accounts: dict[Any, Any] = {}
+        """The work that SciPy's iterative solvers have spent on recent matrices."""
 
     def size(self) -> int:
         return self.native.memory_bytes() + sum(entry.size for entry in self._superlu)

@@ -14,8 +14,13 @@ __all__ = [
     "Status",
     "Watch",
     "WhatIf",
+    "__version__",
+    "get_num_threads",
+    "least_factor_cost",
     "panic",
+    "set_num_threads",
     "slogdet",
+    "solve_triangular",
 ]
 
 _T = TypeVar("_T")
@@ -24,6 +29,8 @@ _Vector = np.ndarray[Any, np.dtype[np.float64]]
 _Document = dict[str, Any]
 _BoundKind = Literal["proven", "estimated", "none"]
 _Undetermined = tuple[str, list[int], int, int, int, float]
+
+__version__: str
 
 @final
 class Cancellation:
@@ -36,7 +43,12 @@ class Cache:
     def set_max_bytes(self, max_bytes: int) -> None: ...
     def memory_bytes(self) -> int: ...
     def factorize(self, a: Any, options: dict[str, Any]) -> tuple[Factorization, str, bool]: ...
-    def solve(self, a: Any, b: _Array, refine: str, options: dict[str, Any]) -> tuple[_Array, str, bool]: ...
+    def factorize_within(
+        self, a: Any, max_work: float, options: dict[str, Any]
+    ) -> tuple[tuple[Factorization, str, bool] | None, tuple[float, float]]: ...
+    def solve(
+        self, a: Any, b: _Array, refine: str, options: dict[str, Any], needs_room: bool
+    ) -> tuple[_Array, str, bool] | None: ...
 
 @final
 class Factorization:
@@ -45,6 +57,10 @@ class Factorization:
     def csr_arrays(self) -> list[_Array]: ...
 
 def slogdet(a: Any, options: dict[str, Any]) -> tuple[float, float, float]: ...
+def least_factor_cost(order: int, nonzeros: int) -> tuple[float, float]: ...
+def solve_triangular(a: Any, b: _Array, lower: bool, unit_diagonal: bool) -> _Array: ...
+def get_num_threads() -> int: ...
+def set_num_threads(count: int) -> None: ...
 
 @final
 class Status:

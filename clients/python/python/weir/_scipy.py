@@ -13,16 +13,17 @@ from contextlib import suppress
 from typing import Any, Literal, get_args
 
 import numpy as np
+import scipy
 from scipy import sparse
 from scipy.sparse.linalg import MatrixRankWarning
-from weir import _native
+from weir import _native, _reasons
 from weir._arrays import Array, as_compressed, as_dense, as_numbers, check_structure, compressed, is_complex
 from weir._cache import CACHE, SCIPY
 from weir._complex import join, split
-from weir._errors import InvalidOption, InvalidSystem, SolveError, warn
+from weir._errors import InvalidOption, InvalidSystem, SolveError, WeirError, warn
 
 Outcome = tuple[Any, str, bool]
-"""A result, how it was obtained (see `CallSite.methods`), and whether the matrix is nearly singular."""
+"""A result, how weir obtained it (`CallSite.methods`) or why SciPy did, and whether the matrix is nearly singular."""
 
 Refine = Literal["auto", "extra", "none"]
 REFINEMENTS = get_args(Refine)
@@ -33,12 +34,18 @@ NEARLY_SINGULAR = (
     "weir.solve(A, b) gives a diagnosis and an error bound"
 )
 
+NO_MEMORY_LIMIT = 1 << 62
+"""The `max_memory` of patched calls, for which only the free memory counts."""
+
 SPARSE_COLUMNS_PER_SOLVE = 64
 """A sparse `b` is solved in blocks, so that it is never dense as a whole."""
 
 _COMPRESSED = sparse.csr_array, sparse.csc_array, sparse.csr_matrix, sparse.csc_matrix
 _DOUBLE = np.dtype(np.float64), np.dtype(np.complex128)
 _ONE = sparse.csc_array([[1.0]])
+_DEFAULT_CLASS = SCIPY["spsolve"].__globals__.get("csc_array", sparse.csc_matrix)
+"""The class to which the installed SciPy converts other formats. It determines the meaning of ``*`` for a result."""
+_HAS_SINGLE_TRIANGULAR = np.lib.NumpyVersion(scipy.__version__) >= "1.14.0"
 
 
 class SingularMatrix(SolveError, RuntimeError):
@@ -103,21 +110,26 @@ def spsolve(
     return x
 
 
-def solve_once(A: Any, b: Any, permc_spec: Any, max_memory: int | None, refine: Refine = "auto") -> Outcome:
-    """Work like :func:`spsolve`, without weir's own warning."""
+def solve_once(
+    A: Any, b: Any, permc_spec: Any, max_memory: int | None, refine: Refine = "auto", *, needs_room: bool = False
+) -> Outcome:
+    """Work like :func:`spsolve`, without weir's own warning. With `needs_room`, decline if no factor fits in memory."""
     if type(b) is not np.ndarray and sparse.issparse(b) and b.ndim == 2 and b.shape[1] != 1:
-        return _solve_for_sparse(A, b, max_memory, refine)
+        return _solve_for_sparse(A, b, max_memory, refine, needs_room)
     (matrix, dtype), options = _as_matrix(A), _memory_option(max_memory)
     rhs, dtype = _as_rhs(b, matrix.shape[0], dtype)
     if permc_spec not in (None, "COLAMD", "NATURAL", "MMD_ATA", "MMD_AT_PLUS_A"):
         _check_arguments((permc_spec,))
     try:
-        solution, method, is_nearly_singular = CACHE.native.solve(matrix, _columns(rhs, matrix.dtype), refine, options)
+        solved = CACHE.native.solve(matrix, _columns(rhs, matrix.dtype), refine, options, needs_room)
+        if solved is None:
+            raise _reasons.Declined(_reasons.MEMORY)
+        solution, method, is_nearly_singular = solved
         x: Any = _shaped_like(rhs, solution)
     except (InvalidSystem, SolveError) as error:
         if error.reason == "memory_budget":
             raise
-        x, method, is_nearly_singular = None, "scipy", error.reason == "singular"
+        x, method, is_nearly_singular = None, reason_for(error), error.reason == "singular"
     if x is None:
         if not is_nearly_singular:  # Otherwise the solver has validated it.
             check_structure(matrix, "A")
@@ -134,15 +146,57 @@ def solve_once(A: Any, b: Any, permc_spec: Any, max_memory: int | None, refine: 
     return _rounded(x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x, dtype), method, is_nearly_singular
 
 
-def _solve_for_sparse(A: Any, b: Any, max_memory: int | None, refine: Refine) -> Outcome:
-    lu, columns = Factorization(A, (), max_memory, refine), sparse.csc_array(check_structure(b, "b"))
+def _solve_for_sparse(A: Any, b: Any, max_memory: int | None, refine: Refine, needs_room: bool) -> Outcome:
+    lu = Factorization(A, (), max_memory, refine)
+    if needs_room and lu._method == "iterated":
+        raise _reasons.Declined(_reasons.MEMORY)
+    columns = sparse.csc_array(check_structure(b, "b"))
     solved = []
     for start in range(0, max(columns.shape[1], 1), SPARSE_COLUMNS_PER_SOLVE):
         block = columns[:, start : start + SPARSE_COLUMNS_PER_SOLVE].toarray()
         x, *_ = solve_once(A, block, None, max_memory) if lu._method == "iterated" else lu._solve(block, "N")
         solved.append(sparse.csc_array(x.reshape(block.shape)))
-    result_class = type(A) if sparse.issparse(A) and A.format in ("csr", "csc") else sparse.csc_array
+    result_class = type(A) if sparse.issparse(A) and A.format in ("csr", "csc") else _DEFAULT_CLASS
     return result_class(sparse.hstack(solved, "csc")), lu._method, lu._is_nearly_singular
+
+
+def factorize_within(A: Any, max_work: float) -> tuple[Outcome, tuple[float, float]]:
+    """Factorize a regular `A`, unless that would take more than `max_work`.
+
+    The result is None, or a function that solves for a vector without a check. Also return the work of the
+    factorization and of a solve, or their predictions.
+    """
+    matrix, matrix_type = _as_matrix(A.astype(float) if A.dtype.kind in "iu" else A)
+    found, cost = CACHE.native.factorize_within(matrix, max_work, _memory_option(NO_MEMORY_LIMIT))
+    if found is None:
+        return (None, _reasons.MEMORY if cost[0] == np.inf else _reasons.CHEAPER, False), cost
+    factor, method, is_nearly_singular = found
+    if is_nearly_singular:
+        return (None, _reasons.SINGULAR, True), cost
+
+    def solve(b: Array) -> Array:
+        rhs, dtype = _as_rhs(b.astype(float) if b.dtype.kind in "iu" else b, matrix.shape[0], matrix_type)
+        return _rounded(_shaped_like(rhs, factor.solve(_columns(rhs, matrix.dtype), False, "none")), dtype)
+
+    return (solve, method, False), cost
+
+
+def solve_triangular(A: Any, b: Array, *, lower: bool, unit_diagonal: bool) -> Array:
+    """Solve by substitution. Raise :class:`WeirError` unless `A` is triangular and regular."""
+    # SciPy divides integers by the diagonal before it chooses a precision.
+    matrix, dtype = _as_matrix(A.astype(float) if A.dtype.kind in "iu" and not unit_diagonal else A)
+    rhs, dtype = _as_rhs(b, matrix.shape[0], dtype)
+    x = _native.solve_triangular(matrix, _columns(rhs, matrix.dtype), lower, unit_diagonal)
+    return _rounded(_shaped_like(rhs, x), dtype if _HAS_SINGLE_TRIANGULAR else rhs.dtype)
+
+
+def reason_for(error: WeirError) -> str:
+    """Return the reason to leave a call to SciPy after this `error`."""
+    if isinstance(error, InvalidSystem | InvalidOption):
+        return _reasons.INVALID
+    if isinstance(error, SolveError):
+        return {"singular": _reasons.SINGULAR, "memory_budget": _reasons.MEMORY}.get(error.reason, _reasons.INACCURATE)
+    return f"{_reasons.INTERNAL}: the solver panicked"
 
 
 def splu(
@@ -187,6 +241,8 @@ def splu(
         If `A` is not square.
     InvalidOption
         If `refine` or `max_memory` is invalid.
+    SolveError
+        If there is not even enough memory to iterate.
 
     Warns
     -----
@@ -294,7 +350,10 @@ class Factorization:
         try:
             self._factor, self._method, self._is_nearly_singular = CACHE.native.factorize(matrix, options)
         except (InvalidSystem, SolveError) as error:
-            self._method, self._is_nearly_singular = "scipy", error.reason == "singular"
+            if error.reason == "memory_budget":
+                raise
+            self._method = reason_for(error)
+            self._is_nearly_singular = error.reason == "singular"
         if self._factor is None:
             self._matrix = check_structure(matrix, "A").tocsc().astype(self._dtype)
             self._solving_factor = _superlu(self._matrix, self._arguments)
@@ -314,30 +373,33 @@ class Factorization:
             self._scipy_factor = SCIPY["splu"](self._original(), *self._arguments)
         return self._scipy_factor
 
+    def _explicit_factors(self) -> Any:
+        return self._superlu
+
     @property
     def L(self) -> Any:
         """The lower triangular factor with unit diagonal, in CSC format."""
-        return self._superlu.L
+        return self._explicit_factors().L
 
     @property
     def U(self) -> Any:
         """The upper triangular factor, in CSC format."""
-        return self._superlu.U
+        return self._explicit_factors().U
 
     @property
     def perm_r(self) -> Any:
         """The row permutation: ``Pr[perm_r[i], i] == 1``."""
-        return self._superlu.perm_r
+        return self._explicit_factors().perm_r
 
     @property
     def perm_c(self) -> Any:
         """The column permutation: ``Pc[i, perm_c[i]] == 1``."""
-        return self._superlu.perm_c
+        return self._explicit_factors().perm_c
 
     @property
     def nnz(self) -> int:
         """The number of nonzeros in `L` and `U`."""
-        return int(self._superlu.nnz)
+        return int(self._explicit_factors().nnz)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Factorization, (self._original(), self._arguments, self._max_memory, self._refine)
@@ -382,20 +444,22 @@ class Factorization:
         columns = _columns(b, self._dtype)
         trans = trans.upper()
         is_conjugated = trans == "H" and self._dtype.kind == "c"
+        reason = self._method
         if self._factor is not None:
             refine = self._refine if refine is None else _check_refine(refine)
             try:
                 given = columns.conj() if is_conjugated else columns
                 x = self._factor.solve(given, trans != "N", refine)
-            except (InvalidSystem, SolveError):  # `b` or `x` is not finite, or `x` is not backward stable.
-                if self._method == "iterated":
+            except (InvalidSystem, SolveError) as error:  # `b` or `x` is not finite, or `x` is not backward stable.
+                if self._method == "iterated" or error.reason == "memory_budget":
                     raise
+                reason = _reasons.INVALID if isinstance(error, InvalidSystem) else _reasons.INACCURATE
             else:
                 return _rounded(_shaped_like(b, x.conj() if is_conjugated else x), dtype), "reused", False
         factor = self._superlu if self._factor else self._solving_factor
         block = _rounded(columns.reshape(-1, len(b)).T, self._dtype)
         x = factor.solve(block, trans).ravel("F").astype(columns.dtype)
-        return _rounded(_shaped_like(b, x), dtype), "scipy", False
+        return _rounded(_shaped_like(b, x), dtype), reason, False
 
 
 def _as_matrix(A: Any) -> tuple[Any, np.dtype[Any]]:

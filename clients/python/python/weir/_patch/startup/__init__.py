@@ -1,0 +1,1 @@
+"""The directory that ``python -m weir`` puts on ``PYTHONPATH``."""
