@@ -64,6 +64,10 @@ SOLVERS = {
     "drop-in": lambda: DropIn(weir),
     "live": Live,
 }
+PATCHED = "spsolve", "splu", "spsolve_triangular"
+"""The recorded functions that weir replaces without `--iterative`."""
+PATCHES = {"patch": False, "patch with --iterative": True}
+"""Further solvers, which only `programs` replays."""
 CHOLESKY = "CHOLMOD", "PARDISO Cholesky"
 WITH_REUSE = *CHOLESKY, "PARDISO", "KLU"
 VARIANTS = "drop-in", "live"
@@ -148,11 +152,14 @@ def replay(
 def replay_in_child(name: str, solver: str, limit_ms: float) -> float | None:
     warnings.simplefilter("ignore")
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # CHOLMOD prints that a matrix is not positive definite.
+    if solver in ("drop-in", *PATCHES):  # `spsolve_triangular` has no drop-in by name.
+        weir.patch_scipy(iterative=PATCHES.get(solver, False))
+    create = SOLVERS["SciPy" if solver in PATCHES else solver]
     A, b = systems.poisson(10)
-    replay([recording.Call("spsolve", A, b=b)], SOLVERS[solver]())  # Loads the library.
+    replay([recording.Call("spsolve", A, b=b)], create())  # Loads the library.
     is_correct = is_backward_stable if name in ILL_CONDITIONED else meets_tolerance
     try:
-        return replay(calls_of(name), SOLVERS[solver](), limit_ms, is_correct)
+        return replay(calls_of(name), create(), limit_ms, is_correct)
     except (np.linalg.LinAlgError, weir.WeirError) as error:
         raise WrongAnswer(str(error)) from None
 
@@ -167,7 +174,7 @@ def compare(name: str) -> dict:
     matrices = {id(call.A): call.A for call in calls}.values()
     symmetric = all(A.dtype == float and is_symmetric(A) for A in matrices)
     unsuitable = ["PARDISO"] if symmetric else [*CHOLESKY]
-    if not any(hasattr(weir, call.function) for call in calls if call.function in recording.SCIPY):
+    if not any(call.function in PATCHED for call in calls):
         unsuitable.append("drop-in")  # It would run only SciPy's code, and differ only by noise.
     samples: dict[str, list[float]] = {solver: [] for solver in SOLVERS if solver not in unsuitable}
     active, wrong = list(samples), []
@@ -242,15 +249,18 @@ def run_program(name: str, *prefix: str) -> tuple[float, np.ndarray]:
             return float(stored["ms"]), stored["result"]
 
 
-def compare_programs(names: Collection[str]) -> str:
+def compare_programs(names: Collection[str], iterative: bool) -> str:
     require_recordings(names)
+    command = ("-m", "weir", "--iterative") if iterative else ("-m", "weir")
+    patch = "patch with --iterative" if iterative else "patch"
     rows, speedups = [], []
     for name in names:
-        rounds = [(run_program(name), run_program(name, "-m", "weir")) for _ in range(2)]
+        rounds = [(run_program(name), run_program(name, *command)) for _ in range(2)]
         (plain_ms, expected), (patched_ms, found) = (min(runs, key=lambda run: run[0]) for runs in zip(*rounds))
-        if name not in SENSITIVE_TO_ROUNDING:
+        # A factor is more accurate than the program's tolerance. The replay checks its residuals.
+        if name not in SENSITIVE_TO_ROUNDING and not iterative:
             np.testing.assert_allclose(found, expected, rtol=0, atol=1e-6 * np.nanmax(abs(expected)), err_msg=name)
-        replays = [[measure(name, solver, math.inf) for solver in ("SciPy", "drop-in")] for _ in range(2)]
+        replays = [[measure(name, solver, math.inf) for solver in ("SciPy", patch)] for _ in range(2)]
         speedups.append([np.divide(*np.min(replays, axis=0)), plain_ms / patched_ms])
         common.print_progress(name, {"SciPy": plain_ms, "weir": patched_ms})
         rows.append([f"`{name}`", digits(plain_ms), digits(patched_ms), *(f"{it:.1f}" for it in speedups[-1])])
@@ -270,12 +280,14 @@ def main() -> None:
     common.add_run_options(replaying)
     common.add_store_option(replaying)
     text = "time the whole programs, with and without `python -m weir`"
-    common.add_row_options(commands.add_parser("programs", help=text, description=text))
+    programs = commands.add_parser("programs", help=text, description=text)
+    common.add_row_options(programs)
+    programs.add_argument("--iterative", action="store_true", help="pass this option to `python -m weir`")
     arguments = parser.parse_args()
     if arguments.command == "record":
         record(common.select(arguments, WORKLOADS))
     elif arguments.command == "programs":
-        print(compare_programs(common.select(arguments, WORKLOADS)))
+        print(compare_programs(common.select(arguments, WORKLOADS), arguments.iterative))
     else:
         names = common.select(arguments, WORKLOADS, QUICK if arguments.quick else ())
         results = run(names)
