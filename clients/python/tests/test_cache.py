@@ -146,7 +146,8 @@ def test_regular_matrices_are_refactorized_between_singular_ones(spread: int) ->
         with weir.patch_scipy() as patch:
             linalg.spsolve(matrix, b)
         found += patch.sites[0].methods
-    assert found == ["scipy", "scipy", "refactorized", "scipy", "refactorized"]
+    # A constant null vector is found without an analysis.
+    assert found == ["scipy", "scipy", "refactorized" if spread else "factorized", "scipy", "refactorized"]
 
 
 @pytest.mark.filterwarnings("ignore::weir.WeirWarning")

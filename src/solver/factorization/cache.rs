@@ -47,6 +47,9 @@ const PADDING_CHARGE: f64 = 4.0;
 /// singular.
 const MAX_SINGULAR_DISTANCE: f64 = 1e3 * f64::EPSILON;
 
+/// The rounding error of a sum that is 0, relative to the sum of the magnitudes of its terms.
+const MAX_ZERO_ROW_SUM: f64 = 4.0 * f64::EPSILON;
+
 /// The predicted passes over `A` of an iteration to the backward error of a direct solver.
 const ITERATION_PASSES: f64 = 1_250.0;
 
@@ -421,6 +424,8 @@ fn advance(
                 predicted = *factor;
             }
         }
+    } else if has_zero_row_sums(matrix) {
+        return Ok(Advanced::singular(Arc::default(), vec![1.0; matrix.real_order()].into()));
     }
     // A factor that was only ordered has not allocated its memory, of which there may be less now.
     let fits = |factor: &Factor| was_factorized || factor.peak_bytes() <= Some(max_memory_bytes);
@@ -549,6 +554,13 @@ impl Advanced {
 /// Returns the predicted work of iterating for one right-hand side.
 fn iteration_work(size: MatrixSize) -> f64 {
     ITERATION_PASSES * size.pass()
+}
+
+/// Returns whether the constant vector is a null vector up to rounding, as for a floating network. That is
+/// the most common singularity, and one pass finds it.
+fn has_zero_row_sums(matrix: MatrixView) -> bool {
+    let n = matrix.real_order();
+    n > 0 && matrix.backward_error(&vec![0.0; n], &vec![1.0; n]) <= MAX_ZERO_ROW_SUM
 }
 
 fn is_null_vector(matrix: MatrixView, z: &[f64]) -> bool {

@@ -3,7 +3,8 @@
 use crate::sparse::csr::LinearSystem;
 use crate::tests::oracle::residual_norm;
 use crate::{
-    Budgeted, CancelToken, FactorCost, FactorizationCache, Options, Refine, Reuse, gallery,
+    Budgeted, CancelToken, ErrorKind, FactorCost, FactorizationCache, Matrix, Options, Refine,
+    Reuse, gallery,
 };
 
 fn factorize_within(cache: &FactorizationCache, system: &LinearSystem, work: f64) -> Budgeted<f64> {
@@ -50,4 +51,12 @@ fn solve_without_room_for_a_factor_iterates_or_declines() {
     assert!(declined.unwrap().is_none());
     let solved = cache.solve(&a, &b, &mut x, Refine::Auto, &options, &cancel).unwrap();
     assert!(solved.value.is_iterative && residual_norm(&system, &x) < 1e-10);
+}
+
+#[test]
+fn floating_network_is_found_singular_without_any_budget() {
+    let a = Matrix::from_triplets(2, [(0, 0, 0.3), (0, 1, -0.3), (1, 0, -0.3), (1, 1, 0.1 + 0.2)]);
+    let cache = FactorizationCache::new(1 << 30);
+    let result = cache.factorize_within(a, 0.0, &Options::default(), &CancelToken::new());
+    assert_eq!(result.unwrap_err().kind(), ErrorKind::Singular);
 }
