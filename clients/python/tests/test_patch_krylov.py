@@ -64,6 +64,17 @@ def test_the_work_of_calls_adds_up_for_each_matrix() -> None:
     assert_left_to_scipy(lambda: [linalg.cg(k * A, rhs(A)) for k in range(1, 11)], _reasons.CHEAPER)
 
 
+def test_an_incomplete_factor_counts_as_work_on_its_matrix() -> None:
+    A = textbook.laplacian(2, "dirichlet", 10_000)
+
+    def solve(ilu: Any) -> None:
+        linalg.gmres(A, rhs(A), M=linalg.LinearOperator(A.shape, ilu.solve), restart=10, maxiter=1)
+
+    earlier = linalg.spilu(A.tocsc())
+    assert "factorized" not in patched(lambda: solve(earlier))[1]
+    assert "factorized" in patched(lambda: solve(linalg.spilu(A.tocsc())))[1]
+
+
 def test_a_matrix_that_is_changed_in_place_gets_a_new_factor() -> None:
     A = HARD + sparse.diags_array(np.arange(2_000) / 2**30)
     b = rhs(A)

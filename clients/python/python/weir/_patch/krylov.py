@@ -58,8 +58,8 @@ STEPS = {
 ORTHOGONALIZATION = Step(0, 0.7, 2_500)
 """The work of GMRES for each vector of its basis."""
 
-OPERATOR_PASSES = 2.0
-"""The passes over `A` that a preconditioner without entries is assumed to cost. An incomplete factor takes more."""
+SPILU_WORK_PER_ENTRY = 30.0
+"""The work of ``spilu`` for each entry of its factors, rounded down."""
 
 LOOKUP_PASSES = 6.0
 LOOKUP_WORK = 40_000.0
@@ -77,6 +77,8 @@ class Account:
     """The work of iterating after which to ask for a factor. It is 0 once there is one."""
     credit: float = 0.0
     """The work of the earlier calls that an existing factor would have shortened."""
+    operator_work: float = 0.0
+    """The work of a preconditioner without entries. It is known only after ``spilu``, and otherwise not counted."""
     reason: str = _reasons.CHEAPER
     """Why SciPy finishes the calls."""
 
@@ -101,7 +103,7 @@ class _Race:
         matrix_pass = A.nnz + order
         step = STEPS[name]
         M = options.get("M")
-        preconditioner = 0 if M is None else M.nnz + order if sparse.issparse(M) else OPERATOR_PASSES * matrix_pass
+        preconditioner = 0 if M is None else M.nnz + order if sparse.issparse(M) else self._account.operator_work
         self._step_work = step.products * (matrix_pass + preconditioner) + step.per_unknown * order + step.fixed
         self._basis_work = ORTHOGONALIZATION.per_unknown * order + ORTHOGONALIZATION.fixed if name == "gmres" else 0.0
         self._restart = options.get("restart") or DEFAULT_RESTART
@@ -170,7 +172,8 @@ def _find_account(A: Any) -> Account:
     """Return the account of `A`. Matrices rarely share one. That costs only time, because the cache compares them."""
     values = A.tocsr().data if A.format in ("lil", "dok") else A.data
     with np.errstate(all="ignore"):
-        key = A.shape, A.nnz, A.format, values.sum()
+        # The rounding makes the sum independent of the format.
+        key = A.shape, A.nnz, f"{abs(values).sum():.10e}"
     accounts = CACHE.accounts
     account: Account | None = accounts.pop(key, None)
     if account is None:
@@ -195,9 +198,11 @@ def _reason_to_observe(arguments: dict[str, Any]) -> str | None:
     has_others = any(not np.isscalar(value) or value for value in others)
     if has_others or not isinstance(b, np.ndarray) or not {A.dtype.char, b.dtype.char} <= set(calls.SUPPORTED_TYPES):
         return _reasons.UNSUPPORTED
-    if not any(recorder.replaces_iterative for recorder in calls.ACTIVE):
-        return _reasons.ITERATIVE
-    return None
+    return None if _is_enabled() else _reasons.ITERATIVE
+
+
+def _is_enabled() -> bool:
+    return any(recorder.replaces_iterative for recorder in calls.ACTIVE)
 
 
 def _replacement(name: str) -> Callable[..., Any]:
@@ -225,4 +230,18 @@ def _replacement(name: str) -> Callable[..., Any]:
     return replacement
 
 
-REPLACEMENTS = {name: _replacement(name) for name in STEPS}
+@functools.wraps(SCIPY["spilu"])
+def _spilu(A: Any, *arguments: Any, **named: Any) -> Any:
+    """Run SciPy's function. An incomplete factor is part of the work of iterating on `A`."""
+    theirs = functools.partial(SCIPY["spilu"], A, *arguments, **named)
+    if not (key := calls.call_site("spilu")):
+        return theirs()
+    factor = calls.observe(key, theirs, _reasons.NO_REPLACEMENT)
+    if _is_enabled() and sparse.issparse(A):
+        account = _find_account(A)
+        account.credit += SPILU_WORK_PER_ENTRY * factor.nnz
+        account.operator_work = factor.nnz
+    return factor
+
+
+REPLACEMENTS = {name: _replacement(name) for name in STEPS} | {"spilu": _spilu}

@@ -21,7 +21,7 @@ from weir._scipy import Outcome
 
 OBSERVED = {
     **dict.fromkeys(("bicg", "cgs", "gcrotmk", "lgmres", "qmr", "tfqmr"), _reasons.OTHER_ITERATIVE),
-    **dict.fromkeys(("expm_multiply", "lsmr", "lsqr", "spilu"), _reasons.NO_REPLACEMENT),
+    **dict.fromkeys(("expm_multiply", "lsmr", "lsqr"), _reasons.NO_REPLACEMENT),
     **dict.fromkeys(("eigs", "eigsh", "lobpcg", "svds"), _reasons.NO_REPLACEMENT),
 }
 """The solvers that are only timed."""
