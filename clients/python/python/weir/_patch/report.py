@@ -103,7 +103,8 @@ def render(sites: Iterable[CallSite], elapsed: float, workers: int | None = None
     left = sum(sum(site.reason_seconds.values()) for site in sites)
     sections = [(_summary(sites, elapsed, workers), _solved_table(sites))]
     if any(site.reasons for site in sites):
-        sections.append((f"Calls that were left to SciPy took {_milliseconds(left)} ms of the total:", _reason_table(sites)))
+        title = f"Calls that were left to SciPy took {_milliseconds(left)} ms of the total:"
+        sections.append((title, _reason_table(sites)))
     report = Report("\n\n".join("\n".join([title, *_as_lines(table)]) for title, table in sections))
     report._html = "".join(f"<p>{escape(title)}</p>{_as_html(table)}" for title, table in sections)
     return report
