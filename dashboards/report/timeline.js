@@ -22,6 +22,7 @@ const FAULT_NAMES = {
   cut: 'network partition', one_way_cut: 'one-way network partition',
   partition: 'client partition', one_way_partition: 'one-way client partition',
   store_down: 'store outage', store_slow: 'slow store', store_full: 'full store', queue_full: 'full queue',
+  store_hangs: 'silent store connection', lease_down: 'lease outage', store_fails_over: 'store failover',
   store_loses_latest: 'loss of recent writes', store_loses_all: 'loss of all stored data',
 };
 const faultKinds = new Set(lanes.flatMap(lane => lane.faults).map(({ text }) => text.split(' ')[0]));

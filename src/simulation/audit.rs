@@ -30,6 +30,7 @@ use weir_solver::advanced::LinearSystem;
 use self::history::SystemHistory;
 use crate::simulation::checker::{ReferenceModel, vector_digest};
 use crate::simulation::findings::{CheckFailure, Findings};
+use crate::simulation::store::Store;
 use crate::simulation::trace::{TraceEntry, TraceLog};
 
 /// Collects the votes that validators sign during a simulation, and checks at the end that no false
@@ -164,10 +165,12 @@ impl Auditor {
 
     /// Checks all signed statements, and the mismatches and accusations that honest nodes reported.
     ///
-    /// If data loss in the store made a session repeat an epoch, honest owners may have had two
-    /// systems for one version, so the history is unreliable. For such a session only conflicting
-    /// signatures are checked.
-    pub fn check(&self, trace: &TraceLog, findings: &mut Findings) {
+    /// If `store` has lost a takeover and issued an epoch again, honest owners may have had two
+    /// systems for one version. From that epoch on, only conflicting signatures are checked.
+    pub fn check(&self, trace: &TraceLog, store: &Store, findings: &mut Findings) {
+        let is_ambiguous = |(session, version): VersionKey| {
+            store.first_reissued_epoch(session).is_some_and(|epoch| epoch <= epoch_of(version.0))
+        };
         let mut state = self.state();
         agreement::check(trace, state.validators.all().len(), &state.byzantine, findings);
         let mut record = |at: Moment,
@@ -197,9 +200,10 @@ impl Auditor {
                         .entry(*session)
                         .and_modify(|it| it.1.record_restore(*epoch, *durable_version));
                 }
-                Event::ReplicaMismatch { session, .. }
-                | Event::ValidatorContradicted { session, .. }
-                    if trace.has_repeated_epoch(*session) => {}
+                Event::ReplicaMismatch { session, version }
+                    if is_ambiguous((*session, *version)) => {}
+                Event::ValidatorContradicted { session, .. }
+                    if store.first_reissued_epoch(*session).is_some() => {}
                 Event::ReplicaMismatch { session, version } => {
                     let detail = (!state.has_forged((*session, *version)))
                         .then(|| "the replica differs from the owner's system".to_owned());
@@ -227,7 +231,7 @@ impl Auditor {
                 Some(version.1),
                 state.find_conflict(*version, confirmed),
             );
-            if trace.has_repeated_epoch(version.0) {
+            if is_ambiguous(*version) {
                 continue;
             }
             let systems = history.systems_at(version.1);

@@ -30,6 +30,7 @@ use crate::simulation::findings::{CheckFailure, LossCause, SharedFindings};
 use crate::simulation::machine::Process;
 use crate::simulation::pool::MachinePool;
 use crate::simulation::session_plan::{CostsPlan, SessionPlan};
+use crate::simulation::store::ChangeKind;
 use crate::simulation::trace::Trace;
 use crate::simulation::unkeyed::UnkeyedUpdates;
 
@@ -211,13 +212,19 @@ impl CostSender {
         // Before that, the session and its name may be lost with their node.
         let is_durable = self.sent.iter().any(|sent| sent.durable().is_some());
         let Some(name) = self.name.filter(|_| is_durable) else { return };
+        let sent_at = self.clock.now();
         let request = Box::pin(process.node.resolve(Permission::Read, name));
         let found = match self.machines.call(process, request).await {
             Some(Ok(session)) => Some(session),
             Some(Err(error)) if error == NameError::Unknown(name).into() => None,
             Some(Err(_)) | None => return,
         };
-        let failure = (found != Some(self.session) && !self.is_absence_excused()).then(|| {
+        let is_excused = || {
+            let cause = self.machines.excuse(self.session, ChangeKind::Binding, sent_at);
+            cause.inspect(|cause| self.record_loss(*cause, "the name")).is_some()
+                || self.is_absence_excused()
+        };
+        let failure = (found != Some(self.session) && !is_excused()).then(|| {
             let node = self.machines.machine(process).name();
             let found = if found.is_some() { "another session" } else { "no session" };
             (Invariant::NamesAreStable, format!("{node} resolved `{name}` to {found}"))

@@ -66,6 +66,14 @@ pub enum FaultKind {
     SlowLink,
     /// The node cannot reach its store.
     StoreDown,
+    /// The node's data connection to the shared store is silent, and blocks the store's thread. The
+    /// node still renews its lease.
+    StoreHangs,
+    /// The node cannot renew its lease, although its data connection works.
+    LeaseDown,
+    /// The shared store loses its most recent writes in a failover. The node's lease connection
+    /// moves to the new primary at once, and its data connection only after `duration`.
+    StoreFailsOver,
     /// Every write of the node to its session store takes 50 ms longer to commit.
     StoreSlow,
     /// Other data fills the shared store, which rejects writes. Deletions, leases and takeovers
@@ -133,7 +141,7 @@ impl FaultKind {
     ];
 
     /// The accidental faults: all kinds that are not Byzantine.
-    const NON_BYZANTINE: [Self; 23] = [
+    const NON_BYZANTINE: [Self; 26] = [
         Self::Crash,
         Self::Restart,
         Self::Freeze,
@@ -146,6 +154,9 @@ impl FaultKind {
         Self::OneWayPartition,
         Self::SlowLink,
         Self::StoreDown,
+        Self::StoreHangs,
+        Self::LeaseDown,
+        Self::StoreFailsOver,
         Self::StoreSlow,
         Self::StoreFull,
         Self::StoreLosesLatest,
@@ -185,7 +196,9 @@ impl FaultKind {
 
     /// Returns whether the fault requires a store that several nodes share.
     fn needs_shared_store(self) -> bool {
-        matches!(self, Self::StoreFull | Self::StoreLosesLatest | Self::StoreLosesAll)
+        let connections = [Self::StoreHangs, Self::LeaseDown, Self::StoreFailsOver];
+        connections.contains(&self)
+            || matches!(self, Self::StoreFull | Self::StoreLosesLatest | Self::StoreLosesAll)
     }
 
     /// Returns whether the fault requires several nodes that share a store.
@@ -214,6 +227,9 @@ impl FaultKind {
             Self::OneWayPartition => "one_way_partition",
             Self::SlowLink => "slow_link",
             Self::StoreDown => "store_down",
+            Self::StoreHangs => "store_hangs",
+            Self::LeaseDown => "lease_down",
+            Self::StoreFailsOver => "store_fails_over",
             Self::StoreSlow => "store_slow",
             Self::StoreFull => "store_full",
             Self::StoreLosesLatest => "store_loses_latest",

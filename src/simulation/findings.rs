@@ -30,6 +30,7 @@ pub enum LossCause {
     Corrupted,
     NotInMemory,
     OwnerFailed,
+    UnavailableAtShutdown,
     /// The owner was frozen or could not reach the store, which other nodes cannot tell from a crash.
     OwnerCutOff,
 }
@@ -40,6 +41,9 @@ impl LossCause {
             Self::Corrupted => "the store corrupted a record",
             Self::NotInMemory => "the store lost data of a session that was not in memory",
             Self::OwnerFailed => "the store lost data, and the owner failed before rewriting it",
+            Self::UnavailableAtShutdown => {
+                "the store lost data, and was full or unreachable while the owner shut down"
+            }
             Self::OwnerCutOff => "the store lost data, and the owner's lease expired meanwhile",
         }
     }

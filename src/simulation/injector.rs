@@ -132,6 +132,10 @@ impl FaultInjector for PlannedInjector {
         now < self.pending().queues_full_until
     }
 
+    fn store_hang(&self) -> Duration {
+        self.store.as_ref().map_or(Duration::ZERO, |store| store.hang_remaining(self.node))
+    }
+
     fn seeded_bug(&self) -> Option<SeededBug> {
         self.bug
     }

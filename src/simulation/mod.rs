@@ -23,6 +23,7 @@ mod labels;
 mod leak_check;
 pub mod machine;
 pub mod minimize;
+mod name_client;
 mod network;
 mod network_client;
 pub mod phase;

@@ -67,7 +67,8 @@ struct NetworkSession<'a> {
     tables: RefCell<Vec<EdgeTable>>,
     /// The updates that were acknowledged as durable, in order.
     durable: RefCell<Vec<(SourcedUpdate, Acknowledgement)>>,
-    observations: RefCell<Vec<Observation>>,
+    /// Each result, with the number of updates that were acknowledged when it arrived.
+    observations: RefCell<Vec<(Observation, usize)>>,
     is_gone: Cell<bool>,
 }
 
@@ -81,8 +82,9 @@ struct Observation {
 }
 
 impl NetworkClient {
-    /// Sends the planned updates and checks all results. After a rollback, a version no longer
-    /// identifies a network, so the client checks what has survived and continues in a new session.
+    /// Sends the planned updates and checks all results. After a rollback has destroyed one of them, a
+    /// version no longer identifies a network, so the client checks what has survived and continues
+    /// in a new session.
     pub async fn run(mut self, mut rng: ChaCha8Rng) -> bool {
         self.clock.sleep(self.opens_at).await;
         let mut session = Box::pin(self.open()).await;
@@ -116,7 +118,9 @@ impl NetworkClient {
                 self.clock.sleep(self.costs.every.0).await;
             }
         }
-        session.observations.take().into_iter().for_each(|it| session.check(&it));
+        for (observation, acknowledged) in session.observations.take() {
+            session.check(&observation, acknowledged);
+        }
         Box::pin(session.check_survivors()).await;
         updates - remaining()
     }
@@ -264,9 +268,12 @@ impl NetworkSession<'_> {
 
     /// Compares a result with the network of its version. A version that no acknowledgement names
     /// comes from a restore or a lost write, and may include the update that was then in flight.
-    fn check(&self, observation: &Observation) {
+    fn check(&self, observation: &Observation, acknowledged: usize) {
         let Observation { invariant, version, min_updates, compare } = observation;
         let (tables, durable) = (self.tables.borrow(), self.durable.borrow());
+        // After a rollback, later acknowledgements may have lower versions than this result.
+        let has_rollback = !self.client.machines.rollbacks(self.session).is_empty();
+        let durable = if has_rollback { &durable[..acknowledged] } else { &durable[..] };
         let updates = durable.partition_point(|(_, it)| it.version <= *version);
         let named = durable[..updates].last().map_or(SystemVersion(0), |(_, it)| it.version);
         let in_flight = tables.get(updates + 1).filter(|_| named != *version);
@@ -282,20 +289,21 @@ impl NetworkSession<'_> {
         self.tables.borrow().last().expect("the initial table is never removed").clone()
     }
 
-    /// Returns `false` once the session is gone or was rolled back.
+    /// Returns `false` once the session is gone, or a rollback has destroyed a durable update.
     fn is_intact(&self) -> bool {
-        !self.is_gone.get() && self.client.machines.rollbacks(self.session).is_empty()
+        let rollbacks = self.client.machines.rollbacks(self.session);
+        let durable = self.durable.borrow();
+        !self.is_gone.get() && durable.iter().all(|(_, sent)| sent.excuse(&rollbacks).is_none())
     }
 
     fn observe(&self, observation: Observation) {
-        self.observations.borrow_mut().extend(self.is_intact().then_some(observation));
+        if self.is_intact() {
+            self.observations.borrow_mut().push((observation, self.durable.borrow().len()));
+        }
     }
 
     fn record(&self, invariant: Invariant, comparison: Comparison) {
-        // What was observed before a loss is still checked, but sequence numbers may start over.
-        if invariant != Invariant::FramesAreNumbered || self.is_intact() {
-            let failure = comparison.err().map(|detail| (invariant, detail));
-            self.client.findings.record(&[invariant], &self.client.label, failure);
-        }
+        let failure = comparison.err().map(|detail| (invariant, detail));
+        self.client.findings.record(&[invariant], &self.client.label, failure);
     }
 }

@@ -22,7 +22,7 @@ use crate::simulation::findings::LossCause;
 use crate::simulation::injector::PlannedInjector;
 use crate::simulation::labels::{ClientResponse, frame_label};
 use crate::simulation::machine::{Machine, Process};
-use crate::simulation::store::Rollback;
+use crate::simulation::store::{ChangeKind, Excuse, Rollback};
 use crate::simulation::trace::Trace;
 
 /// Delay before polling again when no machine has a running process.
@@ -250,6 +250,27 @@ impl MachinePool {
     /// Returns why a node may report a stored session as missing, or `None` if no node may.
     pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
         self.machines[0].store()?.absence_cause(session)
+    }
+
+    /// Returns why a request that was sent at `sent_at` may miss a change of `session` that the store
+    /// has lost. An author that returns ends its excuse, one lease after all faults are over.
+    pub fn excuse(
+        &self,
+        session: SessionId,
+        kind: ChangeKind,
+        sent_at: Moment,
+    ) -> Option<LossCause> {
+        let store = self.machines[0].store()?;
+        let margin = store.lease()? + self.clock.now().since(sent_at);
+        let is_valid = |excuse: &Excuse| {
+            excuse.repeated_at.is_none_or(|at| self.healthy_time_since(at) <= margin)
+        };
+        store.excuses(session, kind).into_iter().find(is_valid).map(|excuse| excuse.cause)
+    }
+
+    /// Returns the processes that are running.
+    pub fn running(&self) -> Vec<Process> {
+        self.machines.iter().filter_map(Machine::running).collect()
     }
 
     /// Returns a session's epoch as recorded in the store, if the session is stored.

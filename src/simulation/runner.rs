@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::{Either, LocalBoxFuture, join, select};
 use rand::RngExt;
 use tokio::task::{JoinError, JoinSet};
-use weir_server::ids::NodeId;
+use weir_server::ids::{NodeId, SessionName};
 use weir_server::node::Node;
 use weir_server::policy::durability::Durability;
 use weir_server::policy::invariants::Invariant;
@@ -38,6 +38,7 @@ use crate::simulation::findings::{CheckFailure, Findings, SharedFindings, Violat
 use crate::simulation::injector::PlannedInjector;
 use crate::simulation::leak_check::check_for_leaks;
 use crate::simulation::machine::{FaultStats, Machine, MachineParts};
+use crate::simulation::name_client::NameClient;
 use crate::simulation::network::Network;
 use crate::simulation::network_client::NetworkClient;
 use crate::simulation::pool::MachinePool;
@@ -305,6 +306,21 @@ impl Simulation {
             return Box::pin(script.run());
         }
         let entropy = Entropy::seeded(self.seed, NodeId::default());
+        if let Some(reuse) = plan.reuse {
+            let rng = entropy.stream(&format!("costs/{}", plan.name));
+            let client = NameClient {
+                label: label.to_owned(),
+                name: SessionName::new(&plan.name).expect("the scenario has been validated"),
+                plan: reuse,
+                prepare: Box::new(prepare),
+                clock,
+                trace,
+                machines: machines.load_balanced(entropy.stream(&format!("link/{}", plan.name))),
+                findings,
+                history: Default::default(),
+            };
+            return Box::pin(client.run(rng));
+        }
         if let Some((table, costs)) = network {
             let rng = entropy.stream(&format!("costs/{}", plan.name));
             let client = NetworkClient {
@@ -373,7 +389,8 @@ impl Simulation {
         check_hops(&log, &mut findings.borrow_mut());
         let mut faults: BTreeMap<FaultKind, FaultStats> = BTreeMap::new();
         if let Some(validators) = &self.validators {
-            validators.auditor.check(&log, &mut findings.borrow_mut());
+            let store = machines[0].store().expect("validators require a store");
+            validators.auditor.check(&log, store, &mut findings.borrow_mut());
             for (kind, count) in validators.adversary.fault_counts() {
                 faults.entry(kind).or_default().count = count;
             }

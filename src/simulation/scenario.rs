@@ -386,6 +386,7 @@ impl Scenario {
             session.solve_options()?;
             session.validate_costs()?;
             session.validate_network(is_sync && !self.validators)?;
+            session.validate_reuse(is_sync && !self.validators)?;
             session.validate_agents()?;
             session.validate_client()?;
         }

@@ -28,6 +28,8 @@ pub enum ScenarioError {
     Agents { session: String, requirement: &'static str },
     #[error("session `{session}`: a `network` requires {requirement}")]
     Network { session: String, requirement: &'static str },
+    #[error("session `{session}`: `reuse` requires {requirement}")]
+    Reuse { session: String, requirement: &'static str },
     #[error("session `{session}`: {requirement}")]
     Script { session: String, requirement: &'static str },
     #[error("`node.{field}` must be at least 1 ms, found {found}")]

@@ -71,6 +71,10 @@ pub struct SessionPlan {
     /// Makes the session live, with agents that send cost reports. Cannot be combined with `costs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agents: Option<AgentsPlan>,
+    /// Makes the session live and named, with a client that deletes it and uses its name again.
+    /// Replaces `client`, `costs`, `agents` and `script`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reuse: Option<ReusePlan>,
     /// Number of such sessions, each with its own system and client. They are named `NAME-1`,
     /// `NAME-2` and so on.
     #[serde(default = "one", skip_serializing_if = "is_one")]
@@ -86,12 +90,23 @@ pub struct SessionPlan {
     /// before each update. A session with a `script` is always named.
     #[serde(default, skip_serializing_if = "is_default")]
     pub named: bool,
-    /// With `costs` or `script`: whether the session is evicted instead of ended when it is idle.
+    /// With `costs`, `reuse` or `script`: whether the session is evicted instead of ended when it is idle.
     #[serde(default, skip_serializing_if = "is_default")]
     pub persistent: bool,
     /// With `script`: the name of a feed that the session follows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feed: Option<String>,
+}
+
+/// The steps of a client that reuses a name. Each is one of these, at random: an update, which may
+/// make the first diagonal entry negative; a repetition of the creation; a deletion and a new creation;
+/// or an export, a deletion and an import.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReusePlan {
+    pub steps: u16,
+    /// Mean delay between two steps.
+    pub every: ScenarioDuration,
 }
 
 /// Corrupts one value in a session's memory, in the first quantum that starts after `at`.
@@ -324,6 +339,28 @@ impl SessionPlan {
         Err(ScenarioError::Network { session: self.name.clone(), requirement })
     }
 
+    /// Checks that a session with `reuse` has only the settings that its client follows.
+    /// `is_supported` is as for a network.
+    pub(super) fn validate_reuse(&self, is_supported: bool) -> Result<(), ScenarioError> {
+        let has_other_client = self.costs.is_some()
+            || self.agents.is_some()
+            || !self.script.is_empty()
+            || !self.memory_faults.is_empty()
+            || self.client != ClientPlan::default();
+        let requirement = match () {
+            () if self.reuse.is_none() => return Ok(()),
+            () if SessionName::new(&self.name).is_none() => SessionName::EXPECTED,
+            () if has_other_client => {
+                "a session without `client`, `costs`, `agents`, `script` and `memory_faults`"
+            }
+            () if !is_supported => {
+                "`node.store.durability: sync`, and a scenario without `validators`"
+            }
+            () => return Ok(()),
+        };
+        Err(ScenarioError::Reuse { session: self.name.clone(), requirement })
+    }
+
     pub(super) fn validate_costs(&self) -> Result<(), ScenarioError> {
         let Some(costs) = self.costs else { return Ok(()) };
         let invalid = |field, expected, found: String| {
@@ -396,7 +433,8 @@ impl SessionPlan {
     pub fn stream_options(&self) -> StreamOptions {
         let defaults = StreamOptions::default();
         let interval = self.verification_interval.map(NonZeroU64::new);
-        let is_opened = self.script.first().is_some_and(|step| step.action == Action::Open);
+        let is_opened = self.reuse.is_some()
+            || self.script.first().is_some_and(|step| step.action == Action::Open);
         let feed = self.feed.as_deref().and_then(FeedName::new);
         let cursor = |feed| FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 };
         StreamOptions {

@@ -8,8 +8,11 @@
 //! A commit takes time according to its size. It is ordered before any later takeover, but a session
 //! that it creates is invisible to other nodes until it completes.
 
+mod connections;
 mod leases;
 mod losses;
+mod repetitions;
+mod shutdowns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,7 +24,7 @@ use rand_chacha::ChaCha8Rng;
 use weir_server::ids::{NodeId, PublicKey, SessionId, SessionName};
 use weir_server::policy::access::Tenant;
 use weir_server::policy::names::{Binding, NameChange, NameKey, NameTable};
-use weir_server::policy::ownership::{Ownership, next_token};
+use weir_server::policy::ownership::{Ownership, StoreRun, next_token};
 use weir_server::policy::roster::{Roster, RosterChange};
 use weir_server::protocol::record::{SessionRecord, UpdateRecord, split_cursors};
 use weir_server::runtime::clock::Clock;
@@ -34,9 +37,13 @@ use weir_server::runtime::storage::{
 
 use crate::simulation::findings::LossCause;
 use crate::simulation::scenario::StorePlan;
+use connections::{Connection, Outage};
 use leases::MountedLeases;
 use losses::Loss;
 pub use losses::Rollback;
+use repetitions::LostChange;
+pub use repetitions::{ChangeKind, Excuse};
+use shutdowns::Shutdown;
 
 /// A simulated store, which survives crashes of the processes that write to it. Clones share state.
 #[derive(Debug, Clone)]
@@ -69,6 +76,12 @@ struct Contents {
     /// The pending losses, oldest first.
     losses: Vec<Loss>,
     rollbacks: BTreeMap<SessionId, Vec<Rollback>>,
+    /// The epochs that the store has issued for each session, in order.
+    issued_epochs: BTreeMap<SessionId, Vec<u64>>,
+    /// The process that last bound each session's name, or deleted the session.
+    authors: BTreeMap<(SessionId, ChangeKind), Writer>,
+    lost_changes: Vec<LostChange>,
+    shutdowns: BTreeMap<Writer, Shutdown>,
     /// Sessions of which a node has read a damaged record.
     corrupted: BTreeSet<SessionId>,
     /// For each session, when and why a process last failed to find it although no node was at
@@ -91,20 +104,12 @@ struct Claim {
     writes: u64,
 }
 
-/// The outage and slowdown that affect one node's connection to the store.
-#[derive(Debug, Clone, Copy, Default)]
-struct Outage {
-    down_since: Moment,
-    down_until: Moment,
-    slow_until: Moment,
-    slow_latency: Duration,
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Lease {
     process: u64,
     until: Moment,
     sessions: usize,
+    repaired_run: Option<StoreRun>,
 }
 
 /// Identifies a writer to the simulated store by its node and process number, so that writes from
@@ -145,6 +150,8 @@ struct SessionEntry {
     /// Whether an injected fault has corrupted the session's stored checkpoint or one of its update
     /// records.
     is_damaged: bool,
+    /// Whether the owner began a clean shutdown with the session in memory, after the damage.
+    is_checkpoint_due: bool,
 }
 
 #[derive(Debug)]
@@ -225,6 +232,10 @@ impl Store {
             loss_count: 0,
             losses: vec![],
             rollbacks: BTreeMap::new(),
+            issued_epochs: BTreeMap::new(),
+            authors: BTreeMap::new(),
+            lost_changes: vec![],
+            shutdowns: BTreeMap::new(),
             corrupted: BTreeSet::new(),
             overlooked: BTreeMap::new(),
             dropped: BTreeSet::new(),
@@ -257,38 +268,10 @@ impl Store {
         self.contents().kill_process(node);
     }
 
-    /// Makes the store unreachable from `node` for `duration`.
-    pub fn fail_for(&self, node: NodeId, duration: Duration) {
-        let mut contents = self.contents();
-        let now = contents.clock.now();
-        let outage = contents.outages.entry(node).or_default();
-        if outage.down_until <= now {
-            outage.down_since = now;
-        }
-        outage.down_until = outage.down_until.max(now.after(duration));
-    }
-
     /// Returns the stored epoch of a session. A writer with an earlier epoch is no longer the
     /// owner.
     pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
         self.contents().sessions.get(&session).map(|entry| entry.epoch)
-    }
-
-    /// Returns the time since which an injected fault has kept `node` from reaching the simulated
-    /// store, or `None` if it can reach it.
-    pub fn unreachable_since(&self, node: NodeId) -> Option<Moment> {
-        let contents = self.contents();
-        let outage = contents.outages.get(&node)?;
-        (contents.clock.now() < outage.down_until).then_some(outage.down_since)
-    }
-
-    /// Adds `latency` to each of `node`'s commits for `duration`.
-    pub fn slow_down_for(&self, node: NodeId, duration: Duration, latency: Duration) {
-        let mut contents = self.contents();
-        let now = contents.clock.now();
-        let outage = contents.outages.entry(node).or_default();
-        outage.slow_until = outage.slow_until.max(now.after(duration));
-        outage.slow_latency = latency;
     }
 
     /// Leaves no room for new data for `duration`, or until the store loses all data.
@@ -308,7 +291,7 @@ impl Store {
         undo.into_iter().rev().for_each(|(session, entry)| contents.put(session, entry));
         let recent = contents.name_history.iter().find(|it| it.0.after(LOSS_WINDOW) > now);
         if let Some((_, names)) = recent.cloned() {
-            contents.names = names;
+            contents.roll_back_names(names);
         }
         contents.name_history.clear();
         contents.record_losses(before);
@@ -323,7 +306,7 @@ impl Store {
         contents.name_history.clear();
         contents.leases.clear();
         contents.rosters.clear();
-        contents.names.0.clear();
+        contents.roll_back_names(NameTable::default());
         contents.commits.clear();
         contents.full_until = Moment::default();
     }
@@ -393,7 +376,11 @@ impl Contents {
         for commit in rolled_back.into_iter().rev() {
             self.losses.extend(commit.repaired);
             for (session, before) in commit.undo {
+                let undone = self.sessions.get(&session).cloned();
                 self.put(session, before);
+                if undone.is_some_and(|entry| entry.has_ended) {
+                    self.record_lost_deletion(session);
+                }
             }
         }
     }
@@ -459,26 +446,6 @@ impl Contents {
         self.sessions.get(&session).filter(|entry| !entry.has_ended && !is_incomplete)
     }
 
-    /// Checks that `writer` is alive and can reach the store, and records the reply.
-    fn check_access(&mut self, writer: Writer) -> Result<(), StorageError> {
-        let now = self.clock.now();
-        let is_down = |outage: &Outage| now < outage.down_until;
-        match () {
-            () if self.processes.get(&writer.node) != Some(&writer.process) => {
-                Err(StorageError::new("the process has crashed"))
-            }
-            () if self.outages.get(&writer.node).is_some_and(is_down) => {
-                Err(StorageError::new("the store is unreachable"))
-            }
-            () => {
-                self.last_reply_at.insert(writer, now);
-                let own = self.losses.iter_mut().filter(|loss| loss.owner == writer);
-                own.for_each(|loss| loss.first_reply_at = loss.first_reply_at.or(Some(now)));
-                Ok(())
-            }
-        }
-    }
-
     /// Returns whether `writer`'s `claim` is over, because the session was taken over or has ended.
     fn is_fenced(&self, session: SessionId, claim: Claim, writer: Writer) -> bool {
         self.sessions.get(&session).is_some_and(|entry| {
@@ -519,6 +486,7 @@ impl Contents {
                     |it: &Loss| (it.session, it.owner, it.epoch) == (session, writer, epoch);
                 if self.is_full() {
                     self.losses.iter_mut().for_each(|loss| loss.was_rejected |= is_own(loss));
+                    self.hinder_shutdown(writer);
                     return Err(StorageError::Full);
                 }
                 repaired.extend(self.losses.extract_if(.., |loss| is_own(loss)));
@@ -554,19 +522,27 @@ impl Contents {
             }
             StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
                 self.reject_if_full_with(SeededBug::FullStoreRejectsDeletions)?;
-                let own = owned.remove(&session).map(|it| it.token).or(write.deleted_token());
-                let entry = self.sessions.get_mut(&session).filter(|entry| !entry.has_ended);
-                let Some(entry) = entry else { return Ok(()) };
+                let own = owned.remove(&session).map(|it| it.token).max(write.deleted_token());
+                let entry = match (self.sessions.get_mut(&session), own) {
+                    (Some(entry), _) => entry,
+                    // As in Redis, the marker is written even if the session is lost.
+                    (None, Some(_)) => {
+                        let marker = SessionEntry { owner: writer, ..SessionEntry::default() };
+                        self.sessions.entry(session).or_insert(marker)
+                    }
+                    (None, None) => return Ok(()),
+                };
                 let is_own = match own {
                     Some(token) => entry.token < token || entry.owner == writer,
                     None => entry.owner.node == writer.node,
                 };
-                if !is_own {
+                if !is_own && !entry.has_ended {
                     return Err(StorageError::Fenced);
                 }
                 (entry.has_ended, entry.snapshot) = (true, Arc::default());
                 entry.token = entry.token.max(own.unwrap_or(0));
                 entry.updates.clear();
+                self.record_change(session, ChangeKind::Deletion, writer);
             }
         }
         Ok(())
@@ -585,7 +561,9 @@ impl Storage for MountedStore {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         let mut contents = self.store.contents();
         self.commit_latency = Duration::ZERO;
-        contents.check_access(self.writer).map_err(|error| fail_all(writes, &error))?;
+        contents
+            .check_access(self.writer, Connection::Data)
+            .map_err(|error| fail_all(writes, &error))?;
         let now = contents.clock.now();
         contents.commits.retain(|commit| commit.completes_at.after(LOSS_WINDOW) > now);
         let (mut undo, mut failures) = (vec![], WriteFailures::new());
@@ -605,11 +583,7 @@ impl Storage for MountedStore {
             }
         }
         let node = self.writer.node;
-        let outage = contents.outages.get(&node).copied().unwrap_or_default();
-        let latency = match now < outage.slow_until {
-            true => contents.plan.latency.0 + outage.slow_latency,
-            false => contents.plan.latency.0,
-        };
+        let latency = contents.plan.latency.0 + contents.outage(node).extra_latency(now);
         // A node's commits complete in order.
         let own = contents.commits.iter().rfind(|commit| commit.node == node);
         let start = own.map_or(now, |commit| commit.completes_at.max(now));
@@ -625,7 +599,7 @@ impl Storage for MountedStore {
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Data)?;
         let own = contents.sessions.iter().filter(|(_, entry)| {
             entry.owner.node == self.writer.node && !entry.snapshot.is_empty()
         });
@@ -638,7 +612,7 @@ impl Storage for MountedStore {
         from_others: bool,
     ) -> Result<AcquireOutcome, StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Data)?;
         let now = contents.clock.now();
         let (node, half) = (self.writer.node, contents.lease.unwrap_or_default() / 2);
         let owner = contents.visible(session, node).map_or(NO_OWNER, |entry| entry.owner);
@@ -661,8 +635,11 @@ impl Storage for MountedStore {
         }
         contents.supersede(session, self.writer, None);
         contents.dropped.remove(&(node, session));
-        contents.corrupted.extend(entry.is_damaged.then_some(session));
+        if entry.is_damaged && !contents.has_omitted_checkpoint(session, &entry) {
+            contents.corrupted.insert(session);
+        }
         let (epoch, token) = (entry.epoch + 1, contents.next_token(entry.token));
+        contents.issued_epochs.entry(session).or_default().push(epoch);
         let (updates, snapshot) = (entry.updates.clone(), Arc::clone(&entry.snapshot));
         self.owned.insert(session, Claim { epoch, token, writes: 0 });
         let entry = SessionEntry { epoch, owner: self.writer, token, writes: Some(0), ..entry };
@@ -682,7 +659,7 @@ impl Storage for MountedStore {
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Data)?;
         let roster = contents.rosters.entry(tenant.clone()).or_default();
         if let Some(change) = change {
             roster.apply(change);
@@ -695,7 +672,7 @@ impl Storage for MountedStore {
         changes: &[(NameKey, Option<NameChange>)],
     ) -> Result<Vec<Option<Binding>>, StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Data)?;
         if changes.iter().any(|(_, change)| change.is_some()) {
             // A real commit blocks, so it precedes this change.
             contents.complete_commits(self.writer.node);
@@ -705,7 +682,17 @@ impl Storage for MountedStore {
         }
         let lost = Vec::from_iter(contents.losses.iter().map(|loss| loss.session));
         lost.into_iter().for_each(|session| contents.record_miss(session));
-        Ok(changes.iter().map(|(key, change)| contents.names.apply(key, *change)).collect())
+        let token = contents.clock.now().since(Moment::default()).as_micros() as u64;
+        let apply = |(key, change): &(NameKey, Option<NameChange>)| {
+            let bound = contents.names.apply(key, *change, token);
+            if let Some(NameChange::Bind { binding, .. } | NameChange::Rebind(binding)) = change
+                && bound.is_some_and(|bound| bound.session == binding.session)
+            {
+                contents.record_change(binding.session, ChangeKind::Binding, self.writer);
+            }
+            bound
+        };
+        Ok(changes.iter().map(apply).collect())
     }
 
     fn persistent_names(
@@ -713,13 +700,13 @@ impl Storage for MountedStore {
         tenant: &Tenant,
     ) -> Result<Vec<(SessionName, Binding)>, StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Data)?;
         Ok(contents.names.persistent(tenant))
     }
 
     fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Data)?;
         if self.owned.remove(&session).is_some()
             && let Some(entry) = contents.sessions.get(&session).cloned()
             && entry.owner == self.writer
@@ -749,7 +736,7 @@ impl Storage for MountedStore {
 
     fn verify_owned(&mut self, ownership: Ownership) -> Result<WriteFailures, StorageError> {
         let (mut contents, owner) = (self.store.contents(), self.writer);
-        contents.check_access(owner)?;
+        contents.check_access(owner, Connection::Data)?;
         let mut failures = WriteFailures::new();
         for (&session, claim) in &mut self.owned {
             if contents.is_fenced(session, *claim, owner) {
@@ -773,7 +760,7 @@ impl Storage for MountedStore {
 
     fn orphans(&mut self, limit: usize) -> Result<Orphans, StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Data)?;
         let now = contents.clock.now();
         let is_orphaned = |entry: &SessionEntry| {
             let lease = contents.leases.get(&entry.owner.node);
@@ -855,10 +842,10 @@ mod tests {
 
             let rejected = first.commit(&[storage_write(1)]);
             assert_eq!(rejected, Err([(session, StorageError::Full)].into()));
-            assert!(leases.renew().unwrap().is_full);
+            assert!(leases.renew(None).unwrap().is_full);
             assert!(second.acquire(session, true).unwrap().acquired().unwrap().updates.is_empty());
             second.commit(&[StorageWrite::Delete(session)]).unwrap();
-            assert!(!leases.renew().unwrap().is_full);
+            assert!(!leases.renew(None).unwrap().is_full);
         });
     }
 

@@ -220,26 +220,6 @@ impl TraceLog {
         self.names.get(&session).map(String::as_str)
     }
 
-    /// Returns whether a session started the same epoch twice, which can happen only if the store
-    /// loses a takeover.
-    pub fn has_repeated_epoch(&self, session: SessionId) -> bool {
-        self.epochs(session)
-            .any(|epoch| self.epochs(session).filter(|other| *other == epoch).count() > 1)
-    }
-
-    /// Returns a session's epoch numbers as the simulation logged them: 0, followed by the epoch
-    /// that each restore started.
-    fn epochs(&self, target: SessionId) -> impl Iterator<Item = u64> {
-        let restored = self.entries.iter().filter_map(move |entry| match entry {
-            TraceEntry::Event(Record {
-                event: Event::SessionRestored { session, epoch, .. },
-                ..
-            }) if *session == target => Some(*epoch),
-            _ => None,
-        });
-        [0].into_iter().chain(restored)
-    }
-
     /// Checks a scenario's expectation that an event does (or never does) appear in the
     /// simulation's log within a time window. Returns a message about the missing or forbidden
     /// event, or `None` if the expectation is met.

@@ -63,7 +63,7 @@ impl Fixture {
         };
         let mut storage = RedisStorage::open(&redis.address(), hour, identity).unwrap();
         let mut lease = storage.take_leases().unwrap();
-        let mut leases = std::iter::repeat_with(|| lease.renew().unwrap().peers).flatten();
+        let mut leases = std::iter::repeat_with(|| lease.renew(None).unwrap().peers).flatten();
         Self { node, node_key: leases.next().unwrap().key.unwrap(), peer, redis }
     }
 

@@ -16,6 +16,7 @@ use weir_server::policy::access::Tenant;
 use weir_server::policy::ownership::Ownership;
 use weir_server::policy::roster::{Roster, RosterChange};
 use weir_server::protocol::record::UpdateRecord;
+use weir_server::runtime::clock::Clock;
 use weir_server::runtime::storage::folder::FolderStorage;
 use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage};
 use weir_server::runtime::storage::{
@@ -24,6 +25,7 @@ use weir_server::runtime::storage::{
 use weir_solver::{Change, Update};
 
 use crate::http::swarm::node::eventually;
+use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::support::TestRng;
 
 /// A Redis server for one test, which syncs its append-only file after every write.
@@ -553,14 +555,14 @@ fn takeover_fences_the_previous_owner() {
     let owner = NodeAddress { socket: identity(1, 1).address, is_encrypted: false };
     assert_eq!(second.acquire(session, true).unwrap(), AcquireOutcome::OwnedBy(owner));
     let mut leases = second.take_leases().unwrap();
-    let renewal = leases.renew().unwrap();
+    let renewal = leases.renew(None).unwrap();
     assert_eq!((renewal.peers[0].address, renewal.peers.len()), (owner, 1));
 
     // The first node stops renewing its lease. After the lease expires, the second takes over only
     // if `from_others` is set.
     let is_expired = |outcome: &AcquireOutcome| !matches!(outcome, AcquireOutcome::OwnedBy(_));
     while !is_expired(&second.acquire(session, false).unwrap()) {}
-    while !leases.renew().unwrap().peers.is_empty() {}
+    while !leases.renew(None).unwrap().peers.is_empty() {}
     assert_eq!(second.acquire(session, false).unwrap(), AcquireOutcome::RetryLater);
     let mut orphans = second.orphans(8).unwrap().stored;
     orphans.sort_unstable();
@@ -580,7 +582,7 @@ fn takeover_fences_the_previous_owner() {
     assert_eq!(write_error(&mut first, StorageWrite::Delete(session)), Some(StorageError::Fenced));
     assert_eq!(write_error(&mut second, update_write(session, 3)), None);
     assert!(
-        first.take_leases().unwrap().renew().unwrap().store_was_reset
+        first.take_leases().unwrap().renew(None).unwrap().store_was_reset
             && first.verify_owned(Ownership::Confirmed).unwrap().is_empty()
     );
     drop(second);
@@ -626,6 +628,28 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
             is_replicated
         );
     }
+}
+
+#[test]
+fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
+    let (former, promoted) = (Redis::start(), Redis::start());
+    let proxy = Proxy::start(([127, 0, 0, 1], 0).into(), former.socket());
+    let url = format!("redis://{},{}", proxy.address(), promoted.socket());
+    let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+    let mut feeds = storage.feeds(&Clock::system(), HOUR).unwrap();
+    let session = SessionId::from_random_bits(1);
+    let has_session = |redis: &Redis| {
+        redis.command(&["EXISTS", &Redis::session_key(&session.to_string())]) == "1\n"
+    };
+    proxy.partition(std::process::id(), PartitionMode::HoldResponses);
+    std::thread::scope(|scope| {
+        let write = scope.spawn(|| write_error(&mut storage, checkpoint_write(session, 0)));
+        eventually("the request is in flight", || has_session(&former).then_some(()));
+        proxy.refuse();
+        feeds.list(&Tenant::default()).unwrap();
+        assert_eq!(write.join().unwrap(), None);
+    });
+    assert!(has_session(&promoted));
 }
 
 #[test]
@@ -719,9 +743,9 @@ fn lease_is_revoked_only_if_key_matches() {
     let _current = RedisStorage::open(&redis.address(), HOUR, current).unwrap();
     let mut other = open_storage(&redis, 2, 3).take_leases().unwrap();
     other.end(address, old.key).unwrap();
-    assert_eq!(other.renew().unwrap().peers[0].key, Some(key));
+    assert_eq!(other.renew(None).unwrap().peers[0].key, Some(key));
     other.end(address, key).unwrap();
-    assert!(other.renew().unwrap().peers.is_empty());
+    assert!(other.renew(None).unwrap().peers.is_empty());
 }
 
 /// The shared secret lets each server validate the signed links that the others create.
@@ -737,8 +761,8 @@ fn nodes_share_a_secret_that_survives_data_loss() {
     redis.command(&["FLUSHALL"]);
     // This node starts before a running one has stored the secret again.
     let (early, mut early_leases) = start(3);
-    assert!(first_leases.renew().unwrap().was_erased);
-    early_leases.renew().unwrap();
+    assert!(first_leases.renew(None).unwrap().was_erased);
+    early_leases.renew(None).unwrap();
     assert_eq!([first.get(), early.get(), start(4).0.get()], [[1; 32]; 3]);
 }
 
@@ -755,7 +779,7 @@ fn concurrent_takeover_has_one_winner() {
                 let mut storage = open_storage(redis, port, 1);
                 let mut leases = storage.take_leases().unwrap();
                 loop {
-                    leases.renew().unwrap();
+                    leases.renew(None).unwrap();
                     match storage.acquire(session, true).unwrap() {
                         AcquireOutcome::Acquired(stored) => {
                             is_acquired.store(true, Ordering::Relaxed);

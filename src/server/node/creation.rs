@@ -14,6 +14,7 @@ use crate::protocol::frame::EndReason;
 use crate::protocol::record::request_digest;
 use crate::runtime::storage::StorageError;
 use crate::session::messages::{ImportedState, OpenError};
+use crate::swarm::message::Query;
 
 /// Number of named sessions that a node can create concurrently.
 const LOCKS: usize = 32;
@@ -92,7 +93,7 @@ impl Node {
         });
         let request = digested.await.map_err(|_| NodeError::Stopped)?;
         let (stream, socket) = (request.stream.clone(), request.subscriber.clone());
-        let (request_digest, is_persistent) = (stream.request_digest, stream.persistent);
+        let request_digest = stream.request_digest;
         let key_for = |name: SessionName| NameKey { tenant: self.caller.tenant.clone(), name };
         let join = async |session| {
             let frames = match &socket {
@@ -117,7 +118,7 @@ impl Node {
         let opened = self.open_new(request, imported).await?;
         let session = opened.session;
         let key = key_for(stream.name.unwrap_or_else(|| session.into()));
-        let bound = self.bind(&key, Binding { session, request_digest, is_persistent }).await;
+        let bound = self.bind(&key, session, request_digest).await;
         if bound == Ok(session) {
             return Ok((opened, Creation::New));
         }
@@ -126,27 +127,36 @@ impl Node {
         let _ = self.delete(session).await;
         // The request is used up, so the client must repeat it if the other session is gone too.
         let retry = || StorageError::new("the session of that name was lost meanwhile").into();
-        Box::pin(join(bound?)).await.map_err(|error| if is_gone(&error) { retry() } else { error })
+        let joined = Box::pin(async { join(bound?).await }).await;
+        joined.map_err(|error| if is_gone(&error) { retry() } else { error })
     }
 
     /// Binds a name. Returns the session that then has it, which is another one if an equal request
     /// came first.
-    async fn bind(&self, key: &NameKey, binding: Binding) -> Result<SessionId, NodeError> {
-        let max_persistent = self.inner.max_persistent_sessions;
+    async fn bind(
+        &self,
+        key: &NameKey,
+        session: SessionId,
+        request_digest: u128,
+    ) -> Result<SessionId, NodeError> {
         loop {
-            let change = NameChange::Bind { binding, max_persistent };
-            let Some(bound) = self.inner.names.apply(key, Some(change)).await? else {
+            // A query would fail if this node has begun to drain, and leave the session unbound.
+            let bound = match self.inner.names.is_owned(session) {
+                true => self.bind_local(session).await?,
+                false => Box::pin(self.query_binding(session, Query::BindName)).await?,
+            };
+            let Some(bound) = bound else {
                 if self.release_stale_names().await? {
                     continue;
                 }
-                return Err(NameError::TooManyPersistent { limit: max_persistent }.into());
+                let limit = self.inner.max_persistent_sessions;
+                return Err(NameError::TooManyPersistent { limit }.into());
             };
-            if bound == binding {
-                return Ok(binding.session);
-            }
-            if let Some(session) = self.reuse_or_release(key, bound, binding.request_digest).await?
-            {
+            if bound.session == session {
                 return Ok(session);
+            }
+            if let Some(other) = self.reuse_or_release(key, bound, request_digest).await? {
+                return Ok(other);
             }
         }
     }
@@ -156,11 +166,9 @@ impl Node {
     async fn release_stale_names(&self) -> Result<bool, NodeError> {
         let mut has_released = false;
         for listed in self.list_bound().await? {
-            if let Err(NodeError::UnknownSession(_)) = self.status(listed.internal_id).await {
-                let key = NameKey { tenant: self.caller.tenant.clone(), name: listed.session_id };
-                self.inner.names.apply(&key, Some(NameChange::Release(listed.internal_id))).await?;
-                has_released = true;
-            }
+            let key = NameKey { tenant: self.caller.tenant.clone(), name: listed.session_id };
+            // A session whose owner does not respond still counts.
+            has_released |= self.release_if_gone(&key, listed.internal_id).await == Ok(true);
         }
         Ok(has_released)
     }

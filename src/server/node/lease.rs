@@ -8,12 +8,13 @@ use std::time::Duration;
 use actix::{Actor, Context, Handler, WeakRecipient};
 
 use crate::ids::PublicKey;
-use crate::node::messages::{LeaseRenewed, RefreshPeers, RevokeLease};
+use crate::node::messages::{CheckStore, RefreshPeers, RevokeLease};
 use crate::node::store_health::StoreHealth;
 use crate::runtime::environment::Environment;
 use crate::runtime::measurement::{Measurement, StoreOperation};
 use crate::runtime::moment::Moment;
-use crate::runtime::storage::{Contact, LeaseStore};
+use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::storage::{Contact, LeaseStore, StorageError};
 use crate::runtime::traced_message::{Label, Role};
 use crate::session::timer::run_later;
 
@@ -58,7 +59,17 @@ impl Lease {
         let connection = &mut *self.connection();
         let Some(store) = &mut connection.store else { return false };
         let sent = clock.now();
-        let renewal = store.renew();
+        if self.is_repair_overdue() {
+            let reason = "the lease is not renewed until this node has repaired the store";
+            self.health.update(recorder, |it| it.renewal = Some(StorageError::new(reason)));
+            return false;
+        }
+        let mut renewal = store.renew(self.health.with_lease(|state| state.repaired_run()));
+        if let Ok(renewal) = &mut renewal
+            && self.environment.has_seeded_bug(SeededBug::IgnoresUnrepairedPeers)
+        {
+            renewal.peers.iter_mut().for_each(|peer| peer.repaired_run = None);
+        }
         let (received, has_failed) = (clock.now(), renewal.is_err());
         let (operation, elapsed) = (StoreOperation::RenewLease, received.since(sent));
         recorder.measure(Measurement::StoreCall { operation, elapsed, has_failed });
@@ -68,6 +79,11 @@ impl Lease {
             self.health.record_renewal(recorder, renewal, self.duration, sent..received);
         }
         !has_failed
+    }
+
+    fn is_repair_overdue(&self) -> bool {
+        let now = self.environment.clock.now().since(Moment::default());
+        self.health.with_lease(|state| state.is_repair_overdue(now)) == Some(true)
     }
 
     /// Ends the lease for good, so that other nodes can take over without waiting for its expiry.
@@ -90,20 +106,22 @@ impl Lease {
 /// The actor that renews the lease three times per lease period.
 pub struct LeaseRenewer {
     lease: Lease,
-    store: WeakRecipient<LeaseRenewed>,
+    store: WeakRecipient<CheckStore>,
     /// Peers whose leases this node has recently revoked. None is revoked twice: a peer that
     /// regains its lease is alive, even though its port refuses connections.
     revoked: VecDeque<PublicKey>,
 }
 
 impl LeaseRenewer {
-    pub fn new(lease: Lease, store: WeakRecipient<LeaseRenewed>) -> Self {
+    pub fn new(lease: Lease, store: WeakRecipient<CheckStore>) -> Self {
         Self { lease, store, revoked: VecDeque::new() }
     }
 
     fn renew(&self) {
-        if let Some(store) = self.store.upgrade().filter(|_| self.lease.renew()) {
-            store.do_send(LeaseRenewed);
+        if let Some(store) = self.store.upgrade()
+            && (self.lease.renew() || self.lease.is_repair_overdue())
+        {
+            store.do_send(CheckStore);
         }
     }
 

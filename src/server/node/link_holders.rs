@@ -41,6 +41,8 @@ impl WaitQueue {
             | Query::Residuals
             | Query::Update(_)
             | Query::Labels(_)
+            | Query::BindName
+            | Query::ConfirmName(_)
             | Query::Delete => return None,
         })
     }

@@ -278,10 +278,11 @@ pub struct ReleaseAll;
 #[rtype(result = "usize")]
 pub struct CloseStore;
 
-/// LeaseRenewer → SessionStore: the store is reachable, and may have to be verified.
+/// LeaseRenewer → SessionStore: the lease was renewed, or waits for a repair. The store may have to be
+/// verified.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct LeaseRenewed;
+pub struct CheckStore;
 
 /// Node → LeaseRenewer: renews this node's lease and rereads its peers' leases, unless that has
 /// been attempted after `since`.
@@ -309,17 +310,26 @@ pub struct SyncRoster {
 /// Node → SessionStore: applies `change`, if any, to a name in the shared store, and returns its
 /// binding.
 #[derive(Debug, Message)]
-#[rtype(result = "Result<Option<Binding>, StorageError>")]
+#[rtype(result = "Result<NameLookup, StorageError>")]
 pub struct SyncName {
     pub key: NameKey,
     pub change: Option<NameChange>,
 }
 
-/// Node → SessionStore: asks whether a name that is absent from the shared store is really free,
-/// which it may not be for one lease after the store has lost data.
+/// A name's binding in the store.
+#[derive(Debug, Clone, Copy)]
+pub struct NameLookup {
+    pub binding: Option<Binding>,
+    /// Whether the store was complete. Otherwise the binding may be an outdated one, and a new session
+    /// has not got the name.
+    pub is_final: bool,
+}
+
+/// Node → SessionStore: asks whether the shared store is complete, which it is not for at least one
+/// lease after it has lost data.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "bool")]
-pub struct CanReportMissing;
+pub struct IsStoreComplete;
 
 /// Node → SessionStore: lists a tenant's persistent sessions in the shared store.
 #[derive(Debug, Message)]

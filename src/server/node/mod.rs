@@ -17,6 +17,7 @@ mod lease;
 mod link_holders;
 pub mod messages;
 mod monitoring;
+mod name_conflicts;
 mod name_registry;
 mod names;
 mod queries;
@@ -466,6 +467,7 @@ impl Node {
         node.watch_lease(lease);
         node.maintain_names();
         node.expire_caches(lease);
+        node.settle_name_conflicts(lease);
         node
     }
 
@@ -787,12 +789,9 @@ impl Node {
             return Err(RestoreError::Expired);
         }
         let RestoredSession { prepared, restored, checkpoint } = ready;
-        let PreparedSession { solver, stream, warnings } = prepared;
+        let PreparedSession { solver, mut stream, warnings } = prepared;
         let (tenant, needed_bytes) = (restored.tenant.clone(), solver.memory_bytes());
-        if let Some((key, binding)) = self.inner.names.adopt(session, &tenant, &stream) {
-            // If the store is unavailable, the name is bound again when it reconnects.
-            let _ = self.inner.names.rebind(&key, binding).await;
-        }
+        self.restore_name(session, &tenant, &mut stream).await;
         let open = OpenSession {
             tenant: tenant.clone(),
             origin: self.origin.clone(),

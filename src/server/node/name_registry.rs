@@ -1,10 +1,8 @@
 //! The registry that maps session names to internal IDs.
 //!
 //! A standalone node holds the names in memory, and rebuilds them from its sessions' records at
-//! startup. In a cluster they are in the shared store, and each node caches them. A name is released
-//! only when its session is gone, so a cached binding is current while that session is resident,
-//! unless the store has lost data or this node's lease since the names were last verified, or the node is
-//! draining.
+//! startup. In a cluster they are in the shared store, and each node caches them. Each node also
+//! remembers the bindings of its own sessions, so that it can repeat them if the store loses them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,13 +11,16 @@ use std::time::Duration;
 
 use actix::{Message, Recipient};
 
-use crate::ids::SessionId;
-use crate::node::messages::SyncName;
+use crate::ids::{SessionId, SessionName};
+use crate::node::messages::{NameLookup, SyncName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
 use crate::protocol::stream_options::StreamOptions;
 use crate::session::session_index::SessionIndex;
+use crate::swarm::node_error::NodeError;
 
+/// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
+const MAX_CACHED_NAMES: usize = 1 << 16;
 /// Number of released names to remember, in case the store loses their release.
 const MAX_RELEASED: usize = 1_000;
 
@@ -38,12 +39,29 @@ pub struct Names {
     /// All names, or a cache of them if there is a `shared` store.
     pub(super) table: Mutex<NameTable>,
     /// The names of the sessions that this node owns, including evicted ones.
-    pub(super) owned: Mutex<BTreeMap<SessionId, (NameKey, Binding)>>,
+    owned: Mutex<BTreeMap<SessionId, OwnedName>>,
     released: Mutex<VecDeque<(NameKey, SessionId)>>,
     resident: SessionIndex,
-    pub(super) shared: Option<Recipient<SyncName>>,
+    shared: Option<Recipient<SyncName>>,
     /// The number of resets of the store before the owned names were last verified.
-    pub(super) verified_resets: AtomicU64,
+    verified_resets: AtomicU64,
+}
+
+/// The name of one of this node's sessions.
+#[derive(Debug, Clone)]
+pub struct OwnedName {
+    pub key: NameKey,
+    pub binding: Binding,
+    pub state: NameState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NameState {
+    /// The session is being created, and has not got its name yet.
+    New,
+    /// The store was not asked since the session was taken over, or has bound the name to another one.
+    Unconfirmed,
+    Bound,
 }
 
 impl Names {
@@ -58,47 +76,128 @@ impl Names {
         }
     }
 
-    /// Records that this node owns `session`. Returns the name and binding that the session needs,
-    /// if any.
+    /// Applies `change`, if any, and returns the name's binding afterward.
+    pub async fn apply(
+        &self,
+        key: &NameKey,
+        change: Option<NameChange>,
+    ) -> Result<NameLookup, NodeError> {
+        if let Some(store) = &self.shared {
+            return Ok(store.send(SyncName { key: key.clone(), change }).await??);
+        }
+        // Without a shared store no binding is lost, so none needs a token.
+        let binding = lock(&self.table).apply(key, change, 0);
+        self.update_state(key, change, binding);
+        Ok(NameLookup { binding, is_final: true })
+    }
+
+    /// Records the `binding` that the shared store has after `change`.
+    pub fn observe(&self, key: &NameKey, change: Option<NameChange>, binding: Option<Binding>) {
+        self.update_state(key, change, binding);
+        let Some(binding) = binding else { return };
+        let cache = &mut lock(&self.table).0;
+        if cache.len() >= MAX_CACHED_NAMES {
+            cache.clear();
+        }
+        cache.insert(key.clone(), binding);
+    }
+
+    fn update_state(&self, key: &NameKey, change: Option<NameChange>, found: Option<Binding>) {
+        let Some(NameChange::Bind { binding, .. } | NameChange::Rebind(binding)) = change else {
+            return;
+        };
+        let mut owned = lock(&self.owned);
+        let Some(name) = owned.get_mut(&binding.session).filter(|name| name.key == *key) else {
+            return;
+        };
+        match found.filter(|found| found.session == binding.session) {
+            Some(found) => (name.binding, name.state) = (found, NameState::Bound),
+            None if name.state == NameState::Bound => name.state = NameState::Unconfirmed,
+            None => {}
+        }
+    }
+
+    /// Returns a name's binding as this node last saw it.
+    pub fn cached(&self, key: &NameKey) -> Option<Binding> {
+        lock(&self.table).0.get(key).copied()
+    }
+
+    /// Records that this node owns `session`, unless it is known to. Returns the session's name, if it
+    /// needs one.
     pub fn adopt(
         &self,
         session: SessionId,
         tenant: &Tenant,
         stream: &StreamOptions,
-    ) -> Option<(NameKey, Binding)> {
+        state: NameState,
+    ) -> Option<OwnedName> {
         let name = stream.name.or(stream.persistent.then(|| session.into()))?;
-        let (request_digest, is_persistent) = (stream.request_digest, stream.persistent);
         let key = NameKey { tenant: tenant.clone(), name };
-        let entry = (key, Binding { session, request_digest, is_persistent });
-        lock(&self.owned).insert(session, entry.clone());
-        Some(entry)
+        let request_digest = stream.request_digest;
+        let binding =
+            Binding { session, request_digest, is_persistent: stream.persistent, token: 0 };
+        Some(lock(&self.owned).entry(session).or_insert(OwnedName { key, binding, state }).clone())
     }
 
-    /// Returns the changes that repeat the recent releases, and bind the names of this
-    /// node's sessions, regardless of the limit.
-    pub fn to_changes(&self) -> Vec<(NameKey, Option<NameChange>)> {
-        let released = lock(&self.released).clone().into_iter();
-        let releases = released.map(|(key, session)| (key, Some(NameChange::Release(session))));
-        let bind = |(key, binding): &(NameKey, Binding)| {
-            (key.clone(), Some(NameChange::Bind { binding: *binding, max_persistent: usize::MAX }))
-        };
-        releases.chain(lock(&self.owned).values().map(bind)).collect()
+    /// Returns the name of `session`, if it is one of this node's named or persistent sessions.
+    pub fn owned(&self, session: SessionId) -> Option<OwnedName> {
+        lock(&self.owned).get(&session).cloned()
     }
 
-    /// Caches the bindings that the store has for these names. Another session may have taken one.
-    pub fn refresh(&self, found: impl Iterator<Item = (NameKey, Option<Binding>)>, resets: u64) {
-        lock(&self.table).0.extend(found.filter_map(|(key, binding)| Some((key, binding?))));
-        self.verified_resets.store(resets, Ordering::SeqCst);
-    }
-
-    /// Returns whether `session` is one of this node's named or persistent sessions.
     pub fn is_owned(&self, session: SessionId) -> bool {
         lock(&self.owned).contains_key(&session)
     }
 
     /// Returns whether `session` is one of this node's persistent sessions.
     pub fn is_persistent(&self, session: SessionId) -> bool {
-        lock(&self.owned).get(&session).is_some_and(|(_, binding)| binding.is_persistent)
+        self.owned(session).is_some_and(|name| name.binding.is_persistent)
+    }
+
+    /// Returns whether `session` is being created on this node.
+    pub fn is_new(&self, session: SessionId) -> bool {
+        self.owned(session).is_some_and(|name| name.state == NameState::New)
+    }
+
+    /// Returns the binding of `session` if it is this node's, and had `name` when the store was last
+    /// asked.
+    pub fn confirmed(&self, session: SessionId, name: SessionName) -> Option<Binding> {
+        let owned = self.owned(session)?;
+        (owned.state == NameState::Bound && owned.key.name == name).then_some(owned.binding)
+    }
+
+    pub fn unconfirmed(&self) -> Vec<OwnedName> {
+        let owned = lock(&self.owned);
+        owned.values().filter(|name| name.state == NameState::Unconfirmed).cloned().collect()
+    }
+
+    /// Gives one of this node's sessions another name, which has yet to be bound.
+    pub fn rename(&self, session: SessionId, name: SessionName) -> Option<OwnedName> {
+        let mut owned = lock(&self.owned);
+        let renamed = owned.get_mut(&session)?;
+        renamed.key.name = name;
+        renamed.state = NameState::Unconfirmed;
+        Some(renamed.clone())
+    }
+
+    /// Returns the changes that repeat the recent releases, and bind the names of this node's sessions
+    /// again.
+    pub fn to_changes(&self) -> Vec<(NameKey, Option<NameChange>)> {
+        let released = lock(&self.released).clone().into_iter();
+        let releases = released.map(|(key, session)| (key, Some(NameChange::Release(session))));
+        let owned = lock(&self.owned);
+        let existing = owned.values().filter(|name| name.state != NameState::New);
+        let bindings =
+            existing.map(|name| (name.key.clone(), Some(NameChange::Rebind(name.binding))));
+        releases.chain(bindings).collect()
+    }
+
+    /// Records that the names were bound again after so many `resets` of the store.
+    pub fn record_verification(&self, resets: u64) {
+        self.verified_resets.store(resets, Ordering::SeqCst);
+    }
+
+    pub fn is_verified_after(&self, resets: u64) -> bool {
+        self.verified_resets.load(Ordering::SeqCst) == resets
     }
 
     /// Records that `session` has left this node. Its name stays bound.
@@ -113,12 +212,6 @@ impl Names {
         lock(&self.released).retain(|it| it.1 != session);
     }
 
-    pub(super) fn remember_release(&self, key: &NameKey, session: SessionId) {
-        let mut released = lock(&self.released);
-        released.push_front((key.clone(), session));
-        released.truncate(MAX_RELEASED);
-    }
-
     /// Frees the name of a session that this node has removed. A shared store is updated in the
     /// background. If that fails, the next client that creates or deletes the name frees it.
     pub fn release(&self, session: SessionId) {
@@ -126,11 +219,13 @@ impl Names {
         if self.resident.get(session).is_some() {
             return;
         }
-        let Some((key, _)) = lock(&self.owned).remove(&session) else { return };
+        let Some(OwnedName { key, .. }) = lock(&self.owned).remove(&session) else { return };
         let change = Some(NameChange::Release(session));
-        lock(&self.table).apply(&key, change);
+        lock(&self.table).apply(&key, change, 0);
         if let Some(store) = &self.shared {
-            self.remember_release(&key, session);
+            let mut released = lock(&self.released);
+            released.push_front((key.clone(), session));
+            released.truncate(MAX_RELEASED);
             store.do_send(SyncName { key, change });
         }
     }

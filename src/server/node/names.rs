@@ -1,58 +1,26 @@
 //! Resolving, listing and deleting sessions by name.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use actix::Addr;
 
 use crate::ids::{SessionId, SessionName};
-use crate::node::messages::{CanReportMissing, GetEvictedStatus, ListPersistent, SyncName};
-use crate::node::name_registry::{MaintainNames, Names, lock};
+use crate::node::messages::{GetEvictedStatus, IsStoreComplete, ListPersistent, NameLookup};
+use crate::node::name_registry::{MaintainNames, NameState, OwnedName, lock};
 use crate::node::session_store::SessionStore;
-use crate::node::{Node, NodeError, POLL_INTERVAL, StoreHandle, TAKEOVER_TIMEOUT};
-use crate::policy::access::Permission;
+use crate::node::{Node, NodeError, POLL_INTERVAL, TAKEOVER_TIMEOUT};
+use crate::policy::access::{Caller, Permission};
 use crate::policy::names::{Binding, NameChange, NameError, NameKey};
 use crate::protocol::status::{SessionState, StoredSessionStatus};
-use crate::runtime::moment::Moment;
 use crate::runtime::storage::StorageError;
 use crate::session::messages::SessionError;
+use crate::swarm::message::Query;
 
-/// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
-const MAX_CACHED_NAMES: usize = 1 << 16;
 /// Minimum number of lease periods for which an unused route or name stays cached.
 const CACHE_LEASES: u32 = 20;
 /// Time after which a request stops waiting for the store, and uses a cached name if it has one.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
-
-impl Names {
-    /// Applies `change`, if any, and returns the name's binding afterward.
-    pub(super) async fn apply(
-        &self,
-        key: &NameKey,
-        change: Option<NameChange>,
-    ) -> Result<Option<Binding>, NodeError> {
-        let Some(store) = &self.shared else { return Ok(lock(&self.table).apply(key, change)) };
-        if let Some(NameChange::Release(session)) = change {
-            self.remember_release(key, session);
-        }
-        let binding = store.send(SyncName { key: key.clone(), change }).await??;
-        let cache = &mut lock(&self.table).0;
-        if let Some(binding) = binding {
-            if cache.len() >= MAX_CACHED_NAMES {
-                cache.clear();
-            }
-            cache.insert(key.clone(), binding);
-        }
-        Ok(binding)
-    }
-
-    /// Binds the name of a session that already exists, which the limit therefore does not stop.
-    pub(super) async fn rebind(&self, key: &NameKey, binding: Binding) -> Result<(), NodeError> {
-        let change = NameChange::Bind { binding, max_persistent: usize::MAX };
-        self.apply(key, Some(change)).await.map(drop)
-    }
-}
 
 impl Node {
     /// Returns the internal ID of the session that has `name` in the caller's tenant. Reads a shared
@@ -80,7 +48,7 @@ impl Node {
     /// the store.
     pub async fn can_locate(&self, name: SessionName) -> bool {
         let key = || NameKey { tenant: self.caller.tenant.clone(), name };
-        let cached = || lock(&self.inner.names.table).apply(&key(), None).map(|it| it.session);
+        let cached = || self.inner.names.cached(&key()).map(|it| it.session);
         let Some(session) = name.as_internal_id().or_else(cached) else { return false };
         if let Some(handle) = self.inner.index.get(session) {
             return self.caller.can_access(session, &handle.tenant);
@@ -120,67 +88,102 @@ impl Node {
     /// Returns the binding of a name. Falls back to the cache while a shared store is unavailable.
     pub(super) async fn find_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
         let names = &self.inner.names;
-        let is_verified = self.outdated_ms().is_none()
-            && self
-                .inner
-                .store
-                .iter()
-                .all(|it| it.health.resets() == names.verified_resets.load(SeqCst));
+        let Some(store) = self.inner.store.as_ref().filter(|store| store.is_shared) else {
+            return Ok(names.cached(key));
+        };
         // A draining node has handed its sessions over, although they are still resident.
         let is_draining = self.inner.relay.as_ref().is_some_and(|relay| relay.is_draining());
-        let cached = lock(&names.table).apply(key, None).filter(|_| !is_draining);
-        let is_resident = cached.is_some_and(|it| self.inner.index.get(it.session).is_some());
-        let Some(store) = self.shared_store().filter(|_| !(is_resident && is_verified)) else {
-            return Ok(cached);
-        };
+        let cached = names.cached(key).filter(|_| !is_draining);
+        let resident = cached.filter(|binding| self.inner.index.get(binding.session).is_some());
+        let own = || resident.and_then(|binding| self.confirm_local(binding.session, key.name));
+        if let Some(binding) = own().filter(|_| names.is_verified_after(store.health.resets())) {
+            return Ok(Some(binding));
+        }
         let timeout = if cached.is_some() { STORE_TIMEOUT } else { TAKEOVER_TIMEOUT };
-        match Box::pin(self.within(timeout, self.read_binding(store, key))).await {
+        match Box::pin(self.within(timeout, self.read_binding(key))).await {
             Ok(None) => {
                 lock(&names.table).0.remove(key);
                 Ok(None)
             }
             // Other nodes may have given up on this node's session, and created the name again.
-            Err(_) if is_resident && self.outdated_ms().is_some() => {
+            Err(_) if resident.is_some() && self.outdated_ms().is_some() => {
                 Err(SessionError::LeaseExpired.into())
             }
-            Err(_) if is_resident => Ok(cached),
-            // If the cached session is gone, another one may have its name by now.
             Err(error) => match cached {
-                Some(binding) if self.exists(binding).await => Ok(cached),
+                Some(binding) if self.is_confirmed(key, binding).await => Ok(cached),
                 Some(_) | None => Err(error),
             },
             found => found,
         }
     }
 
-    /// Reads a binding from the shared store. If the store may just have lost data, waits until the
-    /// name stands for an existing session, or the owners have had time to bind their names again.
-    async fn read_binding(
-        &self,
-        store: &Addr<SessionStore>,
-        key: &NameKey,
-    ) -> Result<Option<Binding>, NodeError> {
-        let clock = &self.inner.environment.clock;
-        let is_complete = |store: &StoreHandle| {
-            store.health.with_lease(|it| it.can_take_over(clock.now().since(Moment::default())))
-                == Some(true)
-        };
+    /// Reads a binding from the shared store. While the store is incomplete, waits unless the session's
+    /// owner confirms the binding.
+    async fn read_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
         loop {
-            match self.inner.names.apply(key, None).await? {
-                Some(binding)
-                    if self.inner.store.iter().all(is_complete) || self.exists(binding).await =>
-                {
-                    return Ok(Some(binding));
-                }
-                None if store.send(CanReportMissing).await? => return Ok(None),
-                Some(_) | None => clock.sleep(POLL_INTERVAL).await,
+            let NameLookup { binding, is_final } = self.inner.names.apply(key, None).await?;
+            match binding {
+                _ if is_final => return Ok(binding),
+                Some(found) if self.is_confirmed(key, found).await => return Ok(binding),
+                Some(_) | None => self.inner.environment.clock.sleep(POLL_INTERVAL).await,
             }
         }
     }
 
-    /// Returns whether the session responds, or the caller may not ask it.
-    async fn exists(&self, binding: Binding) -> bool {
-        matches!(Box::pin(self.status(binding.session)).await, Ok(_) | Err(NodeError::Forbidden(_)))
+    /// Returns whether the owner of the session in `binding` vouches for it.
+    async fn is_confirmed(&self, key: &NameKey, binding: Binding) -> bool {
+        // The caller need not have the permission to read.
+        let node = self.for_caller(Caller::anonymous()).at_least(None);
+        let query = Query::ConfirmName(key.name);
+        matches!(Box::pin(node.query_binding(binding.session, query)).await, Ok(Some(_)))
+    }
+
+    /// Returns the binding of one of this node's sessions if it still has `name`. No other session gets
+    /// the name of a session whose owner has a lease, whatever the store has lost.
+    pub(super) fn confirm_local(&self, session: SessionId, name: SessionName) -> Option<Binding> {
+        self.inner.names.confirmed(session, name).filter(|_| self.outdated_ms().is_none())
+    }
+
+    /// Binds the name of a new session of this node, once the store is complete. Returns the binding
+    /// that the name then has, or `None` if the tenant has too many persistent sessions.
+    pub(super) async fn bind_local(
+        &self,
+        session: SessionId,
+    ) -> Result<Option<Binding>, NodeError> {
+        let names = &self.inner.names;
+        let max_persistent = self.inner.max_persistent_sessions;
+        let bind = async {
+            loop {
+                let OwnedName { key, binding, state } =
+                    names.owned(session).ok_or(NodeError::UnknownSession(session))?;
+                if state == NameState::Bound {
+                    return Ok(Some(binding));
+                }
+                let lookup =
+                    names.apply(&key, Some(NameChange::Bind { binding, max_persistent })).await?;
+                if lookup.is_final {
+                    return Ok(lookup.binding);
+                }
+                self.inner.environment.clock.sleep(POLL_INTERVAL).await;
+            }
+        };
+        self.within(TAKEOVER_TIMEOUT, bind).await
+    }
+
+    /// Frees a name if `session`, to which it is bound, no longer exists. Returns whether it did.
+    pub(super) async fn release_if_gone(
+        &self,
+        key: &NameKey,
+        session: SessionId,
+    ) -> Result<bool, NodeError> {
+        match self.status(session).await {
+            Ok(_) => Ok(false),
+            Err(NodeError::UnknownSession(_)) => {
+                self.inner.names.apply(key, Some(NameChange::Release(session))).await?;
+                Ok(true)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the caller's sessions that exist according to their names, whether or not a node has
@@ -224,11 +227,11 @@ impl Node {
         deleted
     }
 
-    /// Waits until all owners have had time to rewrite what a shared store may have lost.
+    /// Waits until the nodes have repaired what a shared store may have lost.
     pub(super) async fn await_complete_store(&self) -> Result<(), NodeError> {
         let Some(store) = self.shared_store() else { return Ok(()) };
         let complete = async {
-            while !store.send(CanReportMissing).await? {
+            while !store.send(IsStoreComplete).await? {
                 self.inner.environment.clock.sleep(POLL_INTERVAL).await;
             }
             Ok(())

@@ -10,6 +10,7 @@ use weir_solver::{Id, OutputSelection};
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::Node;
+use crate::policy::names::Binding;
 use crate::policy::residuals::ResidualHistory;
 use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::status::SessionStatus;
@@ -216,6 +217,15 @@ impl Node {
                 .await
             }
         }
+    }
+
+    /// Sends a query about a session's name to its owner.
+    pub(super) async fn query_binding(
+        &self,
+        session: SessionId,
+        query: Query,
+    ) -> Result<Option<Binding>, NodeError> {
+        Ok(response!(self, session, query => Binding))
     }
 
     /// Stops a session if it is running, and deletes it.

@@ -116,6 +116,8 @@ impl Node {
             | Query::Certificate(_)
             | Query::Labels(_)
             | Query::Picture
+            | Query::BindName
+            | Query::ConfirmName(_)
             | Query::Delete => 0,
         };
         Ok(self.reserve(Purpose::Response, bytes)?)

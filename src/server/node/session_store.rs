@@ -1,28 +1,30 @@
 //! Session persistence. The store actor encodes sessions' writes as records, commits them in groups
 //! and acknowledges them. It runs on a dedicated thread because storage I/O blocks.
 //!
-//! With shared storage, it also verifies the node's sessions when a lease renewal calls for that.
+//! With shared storage, it also repairs what the store has lost (`repair`), and holds the names
+//! (`names`).
 
+mod names;
+mod repair;
 mod unwritten;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient};
+use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient, WrapFuture};
 
 use crate::ids::{SessionId, SessionName};
 use crate::node::lease::Lease;
 use crate::node::messages::{
-    AcquireSession, CanReportMissing, CloseStore, FlushStore, LeaseRenewed, ListAllStored,
-    ListOrphans, ListPersistent, ListStored, OfferSession, ReleaseAll, ReleaseSession,
-    StoredSessionChanged, SyncName, SyncRoster,
+    AcquireSession, CloseStore, FlushStore, ListAllStored, ListOrphans, ListPersistent, ListStored,
+    OfferSession, ReleaseAll, ReleaseSession, StoredSessionChanged, SyncRoster,
 };
-use crate::node::name_registry::{MaintainNames, Names};
+use crate::node::name_registry::Names;
 use crate::node::store_health::StoreHealth;
 use crate::policy::durability::{self, Durability, StoreActivity};
-use crate::policy::names::{Binding, NameChange};
-use crate::policy::ownership::{LeaseState, Ownership};
+use crate::policy::names::Binding;
+use crate::policy::ownership::{FINAL_TOKEN, LeaseState};
 use crate::policy::roster::Roster;
 use crate::protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
 use crate::runtime::environment::Environment;
@@ -86,8 +88,9 @@ pub struct SessionStore {
     /// Sessions that their owners have recently released for this node.
     offered: VecDeque<SessionId>,
     names: Weak<Names>,
-    /// Whether the next lease renewal must bind the names again.
-    are_names_due: bool,
+    /// Whether the data connection has changed since the last lease renewal by this actor, and so may
+    /// lead to a primary whose leases it has not seen.
+    is_connection_new: bool,
     /// Longest time between two verifications, which also postpone the expiry of stored names.
     verification_interval: Duration,
     verified_at: Duration,
@@ -133,7 +136,7 @@ impl SessionStore {
             fenced: VecDeque::new(),
             offered: VecDeque::new(),
             names: Weak::new(),
-            are_names_due: false,
+            is_connection_new: false,
             verification_interval: Duration::MAX,
             verified_at: Duration::ZERO,
             is_commit_due: false,
@@ -177,27 +180,21 @@ impl SessionStore {
         self.collect_writes();
         self.is_commit_due = false;
         self.check_verification_due();
-        let quarantine = self.quarantine_remaining();
-        let was_in_doubt = match quarantine.is_zero() {
-            true => std::mem::take(&mut self.in_doubt),
-            false => BTreeSet::new(),
+        let was_in_doubt = match self.is_quarantined() {
+            true => BTreeSet::new(),
+            false => std::mem::take(&mut self.in_doubt),
         };
         // The quarantine is over, so any takeover of these sessions is now visible in the storage.
         self.is_verify_due |= !was_in_doubt.is_empty();
-        if !quarantine.is_zero() && !std::mem::replace(&mut self.is_quarantine_timer_set, true) {
-            run_later(ctx, &self.environment.clock, quarantine, |store, ctx| {
-                store.is_quarantine_timer_set = false;
-                store.commit(ctx);
-            });
-        }
         if self.is_verify_due
-            && let Err(error) = self.verify_owned()
+            && let Err(error) = self.repair()
         {
             // Ownership is unverified, so the waiting writes cannot be acknowledged as durable.
             let was_in_doubt =
                 was_in_doubt.into_iter().filter(|it| self.pending_acks.contains_key(it));
             self.failed.extend(was_in_doubt.map(|session| (session, error.clone())));
         }
+        self.set_quarantine_timer(ctx);
         let is_update = |write: &StorageWrite| matches!(write, StorageWrite::Updates { .. });
         let writes = std::mem::take(&mut self.pending).into_iter();
         let (deferred, mut writes): (Vec<_>, Vec<_>) =
@@ -235,6 +232,10 @@ impl SessionStore {
             after => {
                 run_later(ctx, &self.environment.clock, after, |_, _| send_acks());
             }
+        }
+        let hang = self.environment.store_hang();
+        if !hang.is_zero() {
+            ctx.wait(self.environment.clock.sleep(hang).into_actor(self));
         }
         errors
     }
@@ -291,6 +292,7 @@ impl SessionStore {
             return WriteFailures::new();
         }
         let started = self.now();
+        let is_confirmed_owner = self.health.outdated_for(started).is_none();
         self.store_activity.begin(started);
         let mut errors = self.storage.commit(&writes).err().unwrap_or_default();
         self.store_activity.end();
@@ -316,8 +318,13 @@ impl SessionStore {
         for write in deletions {
             let session = write.session();
             match failed.remove(&session) {
-                // The request that would free the name may have failed before a retry succeeded.
-                None => self.names.upgrade().iter().for_each(|names| names.release(session)),
+                None => {
+                    if is_confirmed_owner {
+                        self.finalize_deletion(session);
+                    }
+                    // The request that would free the name may have failed before a retry succeeded.
+                    self.names.upgrade().iter().for_each(|names| names.release(session));
+                }
                 // The session was not deleted, because another node owns it.
                 Some(StorageError::Fenced) => self.deleted.retain(|it| it.0 != session),
                 Some(_) => self.pending.push(write),
@@ -327,70 +334,14 @@ impl SessionStore {
         errors
     }
 
-    /// Returns how much longer this node must wait, after losing its lease, before it may
-    /// acknowledge writes as durable again. By then any takeover of its sessions is visible in the
-    /// store.
-    fn quarantine_remaining(&self) -> Duration {
-        if self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease) {
-            return Duration::ZERO;
+    /// Makes the repetitions of a committed deletion outrank any takeover.
+    fn finalize_deletion(&mut self, session: SessionId) {
+        if self.environment.has_seeded_bug(SeededBug::DeletionYieldsToTakeover) {
+            return;
         }
-        self.health.with_lease(|it| it.quarantine_remaining(self.now())).unwrap_or_default()
-    }
-
-    /// Verifies the owned sessions against the storage, and notifies those that were taken over or
-    /// have lost data. A session with a pending write is notified through its acknowledgement.
-    ///
-    /// # Errors
-    /// Fails if the storage is unavailable. Verification is then retried at the next commit.
-    fn verify_owned(&mut self) -> Result<(), StorageError> {
-        let has_lease = self.health.with_lease(|it| it.has_expired(self.now())) != Some(true);
-        let ownership = match has_lease && self.quarantine_remaining().is_zero() {
-            true => Ownership::Confirmed,
-            false => Ownership::InDoubt,
-        };
-        let found = self.storage.verify_owned(ownership);
-        let mut found = found.map_err(|error| self.classify_error(error))?;
-        (self.is_verify_due, self.verified_at) = (false, self.now());
-        // This precedes the rewrites, so that no session is stored without its name.
-        self.rebind_names();
-
-        found.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
-        for (session, error) in found {
-            // A session must learn of a takeover before the node serves requests again.
-            if error == StorageError::Fenced {
-                self.pending_acks.remove(&session);
-            }
-            if self.notify_session(session, &error) {
-                self.failed.insert(session, error);
-            }
+        for (_, token) in self.deleted.iter_mut().filter(|(deleted, _)| *deleted == session) {
+            *token = token.map(|_| FINAL_TOKEN);
         }
-        if self.in_doubt.is_empty() {
-            self.health.with_lease(LeaseState::confirm_ownership);
-        }
-        // Repeat recent deletions, because the storage may have rolled them back.
-        let repeat = |&(session, token)| StorageWrite::DeleteAgain { session, token };
-        self.pending.retain(|write| !matches!(write, StorageWrite::DeleteAgain { .. }));
-        self.pending.extend(self.deleted.iter().map(repeat));
-        Ok(())
-    }
-
-    /// Binds the names of this node's sessions again. The store actor reads them itself, so that none
-    /// is bound after its release.
-    fn rebind_names(&mut self) {
-        let Some(names) = self.names.upgrade() else { return };
-        let (resets, changes) = (self.health.resets(), names.to_changes());
-        let Ok(bindings) = self.storage.names(&changes) else { return self.are_names_due = true };
-        let taken = changes.iter().zip(&bindings).filter_map(|((_, change), found)| match change {
-            Some(NameChange::Bind { binding, .. }) if Some(*binding) != *found => {
-                Some(binding.session)
-            }
-            _ => None,
-        });
-        // Other nodes have one lease period to release the names of the sessions that they deleted.
-        let is_final = self.health.with_lease(|it| it.can_take_over(self.now())) == Some(true);
-        self.are_names_due = !is_final && taken.clone().count() > 0;
-        taken.filter(|_| is_final).for_each(|session| names.disown(session));
-        names.refresh(changes.into_iter().map(|(key, _)| key).zip(bindings), resets);
     }
 
     /// Reclassifies a storage failure as a partition if another node could take over the session.
@@ -438,32 +389,6 @@ impl SessionStore {
         }
     }
 
-    /// Returns whether the owned sessions must be verified, and notes which of them are in doubt.
-    fn check_verification_due(&mut self) -> bool {
-        self.is_verify_due |=
-            self.health.with_lease(LeaseState::take_verification_due) == Some(true);
-        if self.is_verify_due && !self.quarantine_remaining().is_zero() {
-            self.in_doubt.extend(self.owned.keys());
-        }
-        self.is_verify_due
-    }
-
-    /// Has the sessions that could not reach the store write again, and verifies all if that is due.
-    fn on_lease_renewed(&mut self, ctx: &mut Context<Self>) {
-        self.collect_writes();
-        let partitioned = self.failed.iter().filter(|(_, error)| error.is_partitioned());
-        for (&session, _) in partitioned {
-            self.notify_session(session, &StorageError::DataLost);
-        }
-        self.is_verify_due |= self.now() - self.verified_at > self.verification_interval;
-        if self.check_verification_due() {
-            self.commit(ctx);
-        } else if self.are_names_due {
-            self.rebind_names();
-        }
-        self.retry_unwritten(ctx);
-    }
-
     /// Writes the rejected checkpoints of sessions that have left memory.
     fn retry_unwritten(&mut self, ctx: &mut Context<Self>) {
         self.collect_writes();
@@ -483,14 +408,6 @@ impl SessionStore {
 
 impl Actor for SessionStore {
     type Context = Context<Self>;
-}
-
-impl Handler<LeaseRenewed> for SessionStore {
-    type Result = ();
-
-    fn handle(&mut self, _: LeaseRenewed, ctx: &mut Self::Context) {
-        self.on_lease_renewed(ctx);
-    }
 }
 
 impl Handler<WritesQueued> for SessionStore {
@@ -556,6 +473,10 @@ impl Handler<DeleteStored> for SessionStore {
     type Result = ();
 
     fn handle(&mut self, message: DeleteStored, ctx: &mut Self::Context) {
+        // The storage has forgotten the token by now, and the first deletion is retried if it fails.
+        if self.is_deleted(message.0) {
+            return;
+        }
         self.collect_writes();
         self.failed.remove(&message.0);
         self.unwritten.forget(message.0);
@@ -597,6 +518,8 @@ impl Handler<ReleaseAll> for SessionStore {
 
     fn handle(&mut self, _: ReleaseAll, ctx: &mut Self::Context) {
         if self.storage.lease().is_some() {
+            // No later renewal would notice what the store has lost.
+            self.renew_lease(ctx);
             self.retry_unwritten(ctx);
             self.commit(ctx);
             self.close();
@@ -625,48 +548,12 @@ impl Handler<SyncRoster> for SessionStore {
     }
 }
 
-impl Handler<SyncName> for SessionStore {
-    type Result = Result<Option<Binding>, StorageError>;
-
-    fn handle(
-        &mut self,
-        SyncName { key, change }: SyncName,
-        ctx: &mut Self::Context,
-    ) -> Self::Result {
-        self.store_activity.begin(self.now());
-        let bindings = self.storage.names(&[(key, change)]);
-        self.store_activity.end();
-        let binding = bindings?.pop().flatten();
-        // The renewal tells the caller whether the binding may be an outdated one.
-        if self.storage.has_reconnected() && self.lease.as_ref().is_some_and(Lease::renew) {
-            self.on_lease_renewed(ctx);
-        }
-        Ok(binding)
-    }
-}
-
-impl Handler<MaintainNames> for SessionStore {
-    type Result = ();
-
-    fn handle(&mut self, message: MaintainNames, _: &mut Self::Context) {
-        (self.names, self.verification_interval) = (message.names, message.interval);
-    }
-}
-
 impl Handler<OfferSession> for SessionStore {
     type Result = ();
 
     fn handle(&mut self, OfferSession(session): OfferSession, _: &mut Self::Context) {
         self.offered.push_front(session);
         self.offered.truncate(MAX_TOMBSTONES);
-    }
-}
-
-impl Handler<CanReportMissing> for SessionStore {
-    type Result = bool;
-
-    fn handle(&mut self, _: CanReportMissing, ctx: &mut Self::Context) -> bool {
-        self.lease_permits(LeaseState::can_take_over, ctx)
     }
 }
 
@@ -699,7 +586,7 @@ impl Handler<ListOrphans> for SessionStore {
     type Result = Result<Vec<SessionId>, StorageError>;
 
     fn handle(&mut self, message: ListOrphans, ctx: &mut Self::Context) -> Self::Result {
-        if !self.lease_permits(LeaseState::can_take_over, ctx) {
+        if !self.lease_permits(LeaseState::is_store_complete, ctx) {
             return Ok(vec![]);
         }
         let Orphans { stored, lost } = self.storage.orphans(message.0)?;
@@ -730,25 +617,26 @@ impl Handler<AcquireSession> for SessionStore {
             return Ok(AcquireOutcome::Missing);
         }
         self.end_epoch(message.0, ctx)?;
+        let before = self.complete_period();
         let permission = match self.offered.contains(&message.0) {
             true => LeaseState::can_accept_offer,
-            false => LeaseState::can_take_over,
+            false => LeaseState::is_store_complete,
         };
         // After an expired lease, an evicted session may be running elsewhere.
         let is_in_doubt = self.health.outdated_for(self.now()).is_some()
             && self.storage.fencing_token(message.0).is_some();
-        if is_in_doubt && !self.lease_permits(LeaseState::can_take_over, ctx) {
+        if is_in_doubt && !self.lease_permits(LeaseState::is_store_complete, ctx) {
             return self.health.renewal_error().map_or(Ok(AcquireOutcome::RetryLater), Err);
         }
         let acquired = match self.acquire(message.0, false)? {
             AcquireOutcome::RetryLater if self.lease_permits(permission, ctx) => {
                 self.acquire(message.0, true)?
             }
-            AcquireOutcome::Missing if !self.lease_permits(LeaseState::can_take_over, ctx) => {
-                AcquireOutcome::RetryLater
-            }
             acquired => acquired,
         };
+        if acquired == AcquireOutcome::Missing && !self.has_been_complete(before, ctx) {
+            return Ok(AcquireOutcome::RetryLater);
+        }
         if matches!(acquired, AcquireOutcome::Acquired(_)) {
             self.fenced.retain(|session| *session != message.0);
         }
@@ -783,23 +671,5 @@ impl SessionStore {
             reply_to.do_send(PersistDone { ticket, result: Err(StorageError::Fenced) });
         }
         Ok(())
-    }
-
-    /// Renews the lease and evaluates `check` on it. The renewal detects whether the storage has
-    /// just lost all leases, which would make live owners look dead. Always `true` if the storage
-    /// is not shared.
-    fn lease_permits(
-        &mut self,
-        check: fn(&LeaseState, Duration) -> bool,
-        ctx: &mut Context<Self>,
-    ) -> bool {
-        let Some(lease) = &self.lease else { return true };
-        if self.environment.has_seeded_bug(SeededBug::TakesOverFromLiveOwner) {
-            return true;
-        }
-        if lease.renew() {
-            self.on_lease_renewed(ctx);
-        }
-        self.health.with_lease(|state| check(state, self.now())) == Some(true)
     }
 }

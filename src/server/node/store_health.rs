@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::ids::SessionId;
-use crate::policy::ownership::LeaseState;
+use crate::policy::ownership::{LeaseState, StoreView};
 use crate::runtime::environment::Environment;
 use crate::runtime::event::Event;
 use crate::runtime::moment::Moment;
@@ -141,7 +141,7 @@ impl StoreHealth {
         lease: Duration,
         during: Range<Moment>,
     ) {
-        let LeaseRenewal { local: own, peers: others, store_was_reset, was_erased, is_full } =
+        let LeaseRenewal { local: own, peers: others, run, store_was_reset, was_erased, is_full } =
             renewal;
         let [sent, received] = [during.start, during.end].map(|it| it.since(Moment::default()));
         // A new node has nothing that the store could have lost.
@@ -155,9 +155,20 @@ impl StoreHealth {
         let mut membership = self.lock();
         let (mut lease_state, previous) = match membership.take() {
             Some(Membership { lease_state, others, .. }) => (lease_state, others),
-            None => (LeaseState::new(lease, received), vec![]),
+            None => (LeaseState::new(lease, received, run), vec![]),
         };
-        lease_state.renew(sent..received, store_was_reset);
+        let has_repaired = |peer: &Peer| peer.repaired_run.is_none_or(|repaired| repaired == run);
+        let is_new_repair = |peer: &Peer| {
+            peer.repaired_run == Some(run)
+                && !previous.iter().any(|known| known.key == peer.key && has_repaired(known))
+        };
+        let view = StoreView {
+            run,
+            was_reset: store_was_reset,
+            have_peers_repaired: others.iter().all(has_repaired),
+            has_new_repair: others.iter().any(is_new_repair),
+        };
+        lease_state.renew(sent..received, view);
         *membership = Some(Membership { lease_state, own, others: others.clone() });
         drop(membership);
         self.record_peers(recorder, &previous, &others, during.end);

@@ -30,6 +30,8 @@ pub enum Invariant {
     MinoritiesAreSilent,
     StreamsContinue,
     NamesAreStable,
+    LatestSessionHasName,
+    DeletionsAreFinal,
     RequestsTakeOneHop,
     FalseReportsAreMasked,
     OutputsAreCorrect,
@@ -39,7 +41,7 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 31] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
@@ -63,6 +65,8 @@ impl Invariant {
         Self::MinoritiesAreSilent,
         Self::StreamsContinue,
         Self::NamesAreStable,
+        Self::LatestSessionHasName,
+        Self::DeletionsAreFinal,
         Self::RequestsTakeOneHop,
         Self::FalseReportsAreMasked,
         Self::OutputsAreCorrect,
@@ -98,6 +102,8 @@ impl Invariant {
             Self::MinoritiesAreSilent => "minorities-are-silent",
             Self::StreamsContinue => "streams-continue",
             Self::NamesAreStable => "names-are-stable",
+            Self::LatestSessionHasName => "latest-session-has-name",
+            Self::DeletionsAreFinal => "deletions-are-final",
             Self::RequestsTakeOneHop => "requests-take-one-hop",
             Self::FalseReportsAreMasked => "false-reports-are-masked",
             Self::OutputsAreCorrect => "outputs-are-correct",
@@ -188,6 +194,15 @@ impl Invariant {
             }
             Self::NamesAreStable => {
                 "Every node resolves a name to the session that was created with it."
+            }
+            Self::LatestSessionHasName => {
+                "No node resolves a name to an earlier session while the later one's binding \
+                 exists in the store or on a node with a lease; once that node returns, all \
+                 resolve it to the later one."
+            }
+            Self::DeletionsAreFinal => {
+                "A deleted session is not served while its deletion exists in the store or on a \
+                 node with a lease, nor once that node returns."
             }
             Self::RequestsTakeOneHop => "A relayed request is never relayed again.",
             Self::FalseReportsAreMasked => {

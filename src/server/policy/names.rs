@@ -1,7 +1,10 @@
 //! Session names. Within a tenant, a name is an alias for the internal ID of at most one session.
 //!
-//! A name is bound only while it is free, and released only for the session that it is bound to. A
-//! late or repeated change therefore cannot affect a later session of the same name.
+//! A new session gets a name only while it is free, and a name is released only for the session that
+//! it is bound to. A late or repeated change therefore cannot affect a later session of the same name.
+//!
+//! After the store has lost writes, two sessions can claim one name. The later binding wins, by the
+//! store's clock.
 
 use std::collections::BTreeMap;
 
@@ -19,22 +22,32 @@ pub struct NameKey {
 
 /// The session that a name stands for. A persistent session without a name is bound to its internal
 /// ID, so that it counts toward the limit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binding {
     pub session: SessionId,
     /// Digest of the request that created the session.
     pub request_digest: u128,
     pub is_persistent: bool,
+    /// Time at which the name was first bound to the session, in microseconds on the store's clock. It
+    /// is 0 if that is unknown, or has not happened.
+    pub token: u64,
 }
 
 /// An idempotent change to one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameChange {
-    /// Binds the name, unless it is bound already or the binding would exceed the tenant's limit on
-    /// persistent sessions.
+    /// Binds the name with a new token, unless it is bound already or the binding would exceed the
+    /// tenant's limit on persistent sessions.
     Bind { binding: Binding, max_persistent: usize },
+    /// Binds the name of an existing session again, unless it has a binding with at least this token.
+    Rebind(Binding),
     /// Frees the name if it is bound to this session.
     Release(SessionId),
+}
+
+/// Returns the name that a session gets if a later one has its own.
+pub fn displaced_name(session: SessionId) -> SessionName {
+    SessionName::new(&format!("displaced-{session}")).expect("the name has 46 valid characters")
 }
 
 /// Why a name could not be resolved, or a named or persistent session could not be created.
@@ -57,13 +70,23 @@ pub enum NameError {
 pub struct NameTable(pub BTreeMap<NameKey, Binding>);
 
 impl NameTable {
-    /// Applies `change`, if any, and returns the name's binding afterward. O(log names), or
-    /// O(names) to bind a persistent session.
-    pub fn apply(&mut self, key: &NameKey, change: Option<NameChange>) -> Option<Binding> {
+    /// Applies `change`, if any, and returns the name's binding afterward. A new binding gets `token`.
+    /// O(log names), or O(names) to bind a persistent session.
+    pub fn apply(
+        &mut self,
+        key: &NameKey,
+        change: Option<NameChange>,
+        token: u64,
+    ) -> Option<Binding> {
         match (change, self.0.get(key)) {
             (Some(NameChange::Bind { binding, max_persistent }), None)
                 if !binding.is_persistent
                     || self.persistent(&key.tenant).len() < max_persistent =>
+            {
+                self.0.insert(key.clone(), Binding { token, ..binding });
+            }
+            (Some(NameChange::Rebind(binding)), bound)
+                if bound.is_none_or(|bound| bound.token < binding.token) =>
             {
                 self.0.insert(key.clone(), binding);
             }

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use tokio::task::JoinError;
 use weir_solver::advanced::MemoryFault;
@@ -40,6 +41,11 @@ pub trait FaultInjector: fmt::Debug + Send + Sync {
     /// Returns whether every session's update queue should be treated as full at `now`.
     fn should_fill_queues(&self, _now: Moment) -> bool {
         false
+    }
+
+    /// Returns how much longer a call to the store blocks, because its connection is silent.
+    fn store_hang(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Returns the deliberate bug, if any, that this simulation enables to test that the invariant
@@ -113,6 +119,12 @@ impl Environment {
         self.fault_injector
             .as_ref()
             .is_some_and(|injector| injector.should_fill_queues(self.clock.now()))
+    }
+
+    /// Returns the time for which a simulated fault blocks the store's thread. A simulated store
+    /// cannot block by itself, because virtual time does not advance while code runs.
+    pub fn store_hang(&self) -> Duration {
+        self.fault_injector.as_ref().map_or(Duration::ZERO, |injector| injector.store_hang())
     }
 
     /// Returns whether the simulation has enabled the deliberate bug `bug` to test its invariant

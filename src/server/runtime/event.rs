@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use weir_solver::MethodName;
 use weir_solver::advanced::{Correction, Strategy};
 
-use crate::ids::{FeedName, SessionId, SubscriptionId, SystemVersion, WorkerId};
+use crate::ids::{FeedName, SessionId, SessionName, SubscriptionId, SystemVersion, WorkerId};
 use crate::policy::correction::DriftKind;
 use crate::protocol::frame::EndReason;
 use crate::protocol::problem::ProblemKind;
@@ -159,6 +159,12 @@ pub enum Event {
     SessionLost {
         session: SessionId,
     },
+    /// The store has lost the binding of `name` to `session`, and the later session `holder` has it.
+    NameLost {
+        session: SessionId,
+        name: SessionName,
+        holder: SessionId,
+    },
     /// An iteration took much longer than is `usual` for its session.
     SlowIteration {
         session: SessionId,
@@ -278,6 +284,7 @@ impl Event {
             | Self::QuorumMissed { session, .. }
             | Self::QuorumRecovered { session }
             | Self::SessionLost { session }
+            | Self::NameLost { session, .. }
             | Self::SlowIteration { session, .. }
             | Self::FeedGap { session, .. }
             | Self::ValidatorsMissing { session }
@@ -396,6 +403,7 @@ impl fmt::Display for Event {
             Self::StoreErased => write!(f, "store_erased"),
             Self::LeaseRegained => write!(f, "lease_regained"),
             Self::SessionLost { session } => write!(f, "session_lost {session}"),
+            Self::NameLost { session, name, .. } => write!(f, "name_lost {session} {name}"),
             Self::SlowIteration { session, elapsed, usual } => {
                 write!(f, "slow_iteration {session} took {elapsed:?} instead of {usual:?}")
             }

@@ -91,10 +91,18 @@ pub enum SeededBug {
     MislabelsSystem,
     /// A watch reads the outputs only after solved states.
     WatchIgnoresErrors,
+    /// A repeated deletion does not outrank a takeover of the state that it deleted.
+    DeletionYieldsToTakeover,
+    /// A name is bound again only if it is free, so that an earlier binding wins.
+    EarlierBindingWins,
+    /// The store counts as complete one lease period after a loss, whether or not it is repaired.
+    IgnoresUnrepairedPeers,
+    /// A restored session ends if its first solve fails in a way that ends a new session.
+    EndsRestoredSession,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 40] = [
         Self::AcknowledgesTooEarly,
         Self::SkipsDeduplication,
         Self::ResumesOneTooLate,
@@ -131,5 +139,9 @@ impl SeededBug {
         Self::MislabelsOutputs,
         Self::MislabelsSystem,
         Self::WatchIgnoresErrors,
+        Self::DeletionYieldsToTakeover,
+        Self::EarlierBindingWins,
+        Self::IgnoresUnrepairedPeers,
+        Self::EndsRestoredSession,
     ];
 }

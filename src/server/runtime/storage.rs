@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey};
-use crate::policy::ownership::Ownership;
+use crate::policy::ownership::{Ownership, StoreRun};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::protocol::record::FORMAT_VERSION;
 use crate::runtime::clock::Clock;
@@ -34,8 +34,8 @@ pub enum StorageWrite {
     Updates { session: SessionId, number: u64, record: Vec<u8> },
     /// Deletes all records of the session.
     Delete(SessionId),
-    /// Deletes a session again that this process has deleted with this fencing token. The store may
-    /// have lost not only the deletion, but also the takeover before it.
+    /// Deletes a session again that this process has deleted. The store may have lost not only the
+    /// deletion, but also the takeover before it. `token` outranks all smaller fencing tokens.
     DeleteAgain { session: SessionId, token: Option<u64> },
 }
 
@@ -137,6 +137,8 @@ pub struct Peer {
     /// The public key that authenticates connections to this node from other nodes, or `None` if it
     /// runs a version of weir that predates such connections.
     pub key: Option<PublicKey>,
+    /// The run of the store that the node has repaired, or `None` if it has just started.
+    pub repaired_run: Option<StoreRun>,
 }
 
 impl Peer {
@@ -160,6 +162,7 @@ pub struct LeaseRenewal {
     /// and key), as other nodes see it.
     pub local: Peer,
     pub peers: Vec<Peer>,
+    pub run: StoreRun,
     /// Whether the store may have lost data, because the lease was missing or the connection was
     /// reestablished.
     pub store_was_reset: bool,
@@ -171,11 +174,11 @@ pub struct LeaseRenewal {
 
 /// The leases in a shared store, reached independently of its data. Calls block on network I/O.
 pub trait LeaseStore: Send {
-    /// Renews this node's lease and returns the current cluster membership.
+    /// Renews this node's lease, which then states `repaired_run`, and returns the current cluster membership.
     ///
     /// # Errors
     /// Fails if the store is unreachable.
-    fn renew(&mut self) -> Result<LeaseRenewal, StorageError>;
+    fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError>;
 
     /// Ends the lease of the node at `address` early, provided that the lease still contains `key`.
     ///

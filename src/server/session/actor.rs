@@ -21,6 +21,7 @@ use crate::protocol::system::SystemSnapshot;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
+use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::stopwatch::WorkCost;
 use crate::session::effect::{Effect, Input, QueryReply, ReadReply, ResidualSamples, Timer};
 use crate::session::labels;
@@ -120,6 +121,8 @@ impl Session {
                 .and(environment.keys.as_ref())
                 .map(|keys| keys.validators.all().len()),
             rng: environment.entropy.stream(&format!("checks of {id}")),
+            was_live: (seed.restored.is_some() || seed.imported.is_some())
+                && !environment.has_seeded_bug(SeededBug::EndsRestoredSession),
         };
         Self {
             id,

@@ -11,7 +11,7 @@ pub mod messages;
 pub mod prepared;
 pub(crate) mod quantum_run;
 pub mod query;
-pub(crate) mod restore;
+pub mod restore;
 mod seeded_bugs;
 pub(crate) mod session_index;
 pub mod solve;

@@ -59,7 +59,7 @@ pub struct Solve {
     /// Whether the final `x` is checked against every row of `A x = b` before it is published.
     verifies_result: bool,
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
-    is_persistent: bool,
+    outlives_failures: bool,
     unfinished: Option<Unfinished>,
     changes: ChangeTracker,
     estimator: Estimator,
@@ -123,7 +123,7 @@ impl Solve {
             reports: Reports::default(),
             stored: Weak::new(),
             verifies_result: false,
-            is_persistent: false,
+            outlives_failures: false,
             unfinished: None,
             estimator: Estimator::default(),
             changes: ChangeTracker::new(initial_x, x_partial),
@@ -171,8 +171,8 @@ impl Solve {
     }
 
     /// Makes a failed solve wait for an update instead of ending, unless its memory is corrupted.
-    pub fn persistent(self) -> Self {
-        Self { is_persistent: true, ..self }
+    pub fn outliving_failures(self) -> Self {
+        Self { outlives_failures: true, ..self }
     }
 
     pub fn solver(&self) -> &Solver {
@@ -521,12 +521,7 @@ impl Solve {
 
     fn waits_for_update(&self, reason: &StopReason) -> bool {
         let is_corrupted = matches!(reason, StopReason::Corrupted { .. });
-        // Ending would delete a durable session only because it was restored with less memory.
-        let is_restored_short_of_memory = self.solver.state().mode == Mode::Restored
-            && matches!(reason, StopReason::OutOfMemoryBudget { .. });
-        reason.is_fixable_by_update()
-            || self.is_persistent && !is_corrupted
-            || is_restored_short_of_memory
+        reason.is_fixable_by_update() || self.outlives_failures && !is_corrupted
     }
 
     /// Verifies (if enabled) and publishes the result of the initial solve, and returns its

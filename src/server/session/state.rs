@@ -190,12 +190,23 @@ pub struct SessionContext<'a> {
     pub validators: Option<usize>,
     /// The source of randomness for the session's verifications.
     pub rng: ChaCha8Rng,
+    /// Whether the session was live before it was restored or imported. It then waits for an update
+    /// after any failure of its first solve, as it would have before.
+    pub was_live: bool,
 }
 
 impl State {
     pub fn new(seed: SessionSeed, context: SessionContext<'_>) -> Self {
-        let SessionContext { now, wall, config, durability, store_activity, validators, rng } =
-            context;
+        let SessionContext {
+            now,
+            wall,
+            config,
+            durability,
+            store_activity,
+            validators,
+            rng,
+            was_live,
+        } = context;
         let epochs = seed.epochs();
         let SessionSeed {
             session,
@@ -222,7 +233,7 @@ impl State {
         let summary = Summary::new(solve.solver());
         let cancel = CancelToken::new();
         solve.solver_mut().set_cancel_token(cancel.clone());
-        let solve = if stream.persistent { solve.persistent() } else { solve };
+        let solve = if stream.persistent || was_live { solve.outliving_failures() } else { solve };
         let mut solve = if stream.verification_enabled { solve.with_verification() } else { solve };
         let (age, is_attached, opened_at) = match &restored {
             Some(restored) => (restored.age, restored.is_attached, restored.opened_at),

@@ -395,12 +395,6 @@ impl UpdateLog {
         &self.store.options
     }
 
-    /// Returns whether a persisted session must send a checkpoint before it can append updates: it
-    /// has sent none yet, or none since the store failed.
-    pub fn has_gap(&self) -> bool {
-        self.store.durability.is_some() && self.store.checkpoint_ticket.is_none()
-    }
-
     /// Sends a checkpoint to the store, which replaces all earlier records.
     pub fn persist_checkpoint(
         &mut self,

@@ -58,6 +58,7 @@ impl Labeled for Response {
             | Self::Outputs(_)
             | Self::Labels(_)
             | Self::Deleted
+            | Self::Binding(_)
             | Self::Sessions(_)
             | Self::FreeCapacity(_)
             | Self::Report(_)

@@ -13,9 +13,10 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use weir_solver::{Id, OutputSelection};
 
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
+use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use crate::policy::access::{Caller, Permission};
 use crate::policy::admission::FreeCapacity;
+use crate::policy::names::Binding;
 use crate::policy::residuals::ResidualHistory;
 use crate::protocol::certificate::ValidatorSignature;
 use crate::protocol::certification::{CertificateRequest, Certification};
@@ -152,6 +153,10 @@ pub enum Query {
     /// Looks up these unknowns, or all of them.
     Labels(Vec<Id>),
     Delete,
+    /// Binds the name of a new session. Its owner does that, because it must know the token.
+    BindName,
+    /// Requests the session's binding, if its owner can vouch that it has this name.
+    ConfirmName(SessionName),
 }
 
 pub type Reply = Result<Response, NodeError>;
@@ -173,6 +178,7 @@ pub enum Response {
     Outputs(OutputsResult),
     Labels(Vec<u32>),
     Deleted,
+    Binding(Option<Binding>),
     /// Confirms that the responding node has this session.
     Session(SessionId),
     Frames(Vec<Arc<Frame>>),
@@ -209,6 +215,7 @@ impl Operation {
             Self::Query(_, Query::Outputs(_)) => "outputs",
             Self::Query(_, Query::Labels(_)) => "labels",
             Self::Query(_, Query::Delete) => "delete",
+            Self::Query(_, Query::BindName | Query::ConfirmName(_)) => "name",
             Self::Subscribe(_) => "subscribe",
             Self::Open { .. } => "open",
             Self::TakeOver(_)
@@ -242,7 +249,7 @@ impl Query {
     pub fn required_permission(&self) -> Permission {
         match self {
             Self::Update(_) => Permission::Change,
-            Self::Export | Self::Delete => Permission::Solve,
+            Self::Export | Self::Delete | Self::BindName => Permission::Solve,
             Self::Status
             | Self::CatchUp
             | Self::Residuals
@@ -253,6 +260,7 @@ impl Query {
             | Self::Picture
             | Self::Outputs(_)
             | Self::Labels(_)
+            | Self::ConfirmName(_)
             | Self::System => Permission::Read,
         }
     }
@@ -274,13 +282,17 @@ impl Query {
             | Self::Labels(_)
             | Self::Certificate(_)
             | Self::Update(_)
-            | Self::Delete => false,
+            | Self::Delete
+            | Self::BindName
+            | Self::ConfirmName(_) => false,
         }
     }
 
     fn is_short(&self) -> bool {
         match self {
-            Self::Status | Self::CatchUp | Self::Delete => true,
+            Self::Status | Self::CatchUp | Self::Delete | Self::BindName | Self::ConfirmName(_) => {
+                true
+            }
             Self::Certificate(request) => !request.include_solution,
             Self::Update(updates) => {
                 updates.iter().map(|it| 1 + it.edits()).sum::<usize>() <= MAX_SHORT_ITEMS

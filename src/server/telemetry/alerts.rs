@@ -115,7 +115,7 @@ impl Alerts {
             | Event::ReplicaMismatch { .. } => raise(CORRUPTION),
             Event::RestoreFailed { .. } => raise(RESTORE_FAILED),
             Event::StoreErased => raise(STORE_ERASED),
-            Event::SessionLost { .. } => raise(SESSION_LOST),
+            Event::SessionLost { .. } | Event::NameLost { .. } => raise(SESSION_LOST),
             Event::SlowIteration { .. } => raise(SLOW_ITERATION),
             Event::StoreFailing { .. } => raise(STORE_FAILING),
             Event::StoreRecovered => resolve(STORE_FAILING),

@@ -3,6 +3,7 @@
 use tracing::Level;
 
 use crate::policy::correction::DriftKind;
+use crate::policy::names::displaced_name;
 use crate::protocol::frame::EndReason;
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::event::{Event, LeaveReason, RemovalReason, ServedRequest};
@@ -26,6 +27,7 @@ pub fn classify(event: &Event) -> Option<(Level, &'static str)> {
         Event::StoreErased => (Level::ERROR, "store_erased"),
         Event::LeaseRegained => (Level::INFO, "lease_regained"),
         Event::SessionLost { .. } => (Level::ERROR, "session_lost"),
+        Event::NameLost { .. } => (Level::ERROR, "name_lost"),
         Event::MessageDenied(..) => (Level::WARN, "request_denied"),
 
         Event::SubscriberLeft { cause: LeaveReason::Stalled, .. } => {
@@ -167,6 +169,10 @@ pub fn message(event: &Event) -> String {
         Event::SessionLost { .. } => {
             "the store has lost a session that is not in memory, or its latest updates".to_owned()
         }
+        Event::NameLost { session, name, holder } => format!(
+            "the name `{name}` belongs to session {holder}, so this session is now `{}`",
+            displaced_name(*session)
+        ),
         Event::MessageDenied(problem, _) => format!("message denied: {}", problem.title()),
         Event::RequestServed(request) => {
             let ServedRequest { method, route, status, problem, elapsed, .. } = &**request;
@@ -193,6 +199,7 @@ pub fn hint(event: &Event) -> Option<&'static str> {
         Event::SessionLost { .. } => {
             "have its client check or recreate it, and make Redis persist its data"
         }
+        Event::NameLost { .. } => "export the session if its updates are needed, and delete it",
         Event::StoreErased => "have clients check their sessions, and make Redis persist its data",
         Event::LedgerFailed { .. } => "check the disk that holds the validator's key",
         Event::ReplicaMismatch { .. }

@@ -74,7 +74,7 @@ impl Metrics {
                 metrics.takeovers.inc_by((*is_takeover).into());
             }
             Event::StoreErased => metrics.store_erasures.inc(),
-            Event::SessionLost { .. } => metrics.sessions_lost.inc(),
+            Event::SessionLost { .. } | Event::NameLost { .. } => metrics.sessions_lost.inc(),
             Event::RestoreFailed { .. } => metrics.restore_failures.inc(),
             Event::SlowIteration { .. } => metrics.slow_iterations.inc(),
             Event::DriftDetected { kind, .. } => count(&metrics.drift, kind.as_str()),

@@ -75,6 +75,12 @@ impl Machine {
             (FaultKind::LostReplies, _) => network.drop_replies(node, peer, duration),
             (FaultKind::SlowPeer, _) => network.slow_down(node, duration),
             (FaultKind::StoreDown, Some(store)) => store.fail_for(node, duration),
+            (FaultKind::StoreHangs, Some(store)) => store.hang_for(node, duration),
+            (FaultKind::LeaseDown, Some(store)) => store.fail_leases_for(node, duration),
+            (FaultKind::StoreFailsOver, Some(store)) => {
+                store.lose_latest();
+                store.disconnect_for(node, duration);
+            }
             (FaultKind::StoreSlow, Some(store)) => {
                 store.slow_down_for(node, duration, SLOW_COMMIT_DELAY)
             }
@@ -124,6 +130,7 @@ impl Machine {
     async fn restart(&self, duration: Duration) {
         let process = self.process().await;
         process.is_draining.set(true);
+        self.0.store.iter().for_each(|store| store.record_shutdown(self.0.environment.node));
         process.node.drain().await;
         process.is_alive.store(false, Ordering::Relaxed);
         self.0.running.replace(None);

@@ -56,6 +56,7 @@ impl NetworkSession<'_> {
             while let Some(Some(batch)) = machines.call(&process, frames.next()).await {
                 for frame in batch.frames() {
                     machines.trace_frame(&process, frame);
+                    checker.allow_restart(frame, machines.rollbacks(session).len());
                     self.record(Invariant::FramesAreNumbered, {
                         checker.check_frame(frame).map_or(Ok(()), |(_, detail)| Err(detail))
                     });

@@ -23,11 +23,11 @@ impl SessionPlan {
 
     fn unmet_script_requirement(&self, time_limit: ScenarioDuration) -> Option<&'static str> {
         let Some((first, rest)) = self.script.split_first() else {
-            let is_sender = self.costs.is_some() && !self.is_network();
+            let is_sender = self.costs.is_some() && !self.is_network() || self.reuse.is_some();
             return Some(match () {
                 () if self.feed.is_some() => "`feed` requires a `script`",
                 () if (self.named || self.persistent) && !is_sender => {
-                    "`named` and `persistent` require a `script`, or `costs` without a network"
+                    "`named` and `persistent` require a `script`, `reuse`, or `costs` without a network"
                 }
                 () if self.named && SessionName::new(&self.name).is_none() => {
                     "`named` requires a `name` that is a valid session name"

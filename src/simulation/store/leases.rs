@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 
 use weir_server::ids::{NodeId, PublicKey};
+use weir_server::policy::ownership::StoreRun;
 use weir_server::runtime::seeded_bug::SeededBug;
 use weir_server::runtime::storage::{LeaseRenewal, LeaseStore, Peer, StorageError};
 
-use super::{Lease, Store, Writer, node_address, socket_address};
+use super::{Connection, Lease, Store, Writer, node_address, socket_address};
 
 /// One node process's access to the leases in the simulated store.
 pub(super) struct MountedLeases {
@@ -16,9 +17,9 @@ pub(super) struct MountedLeases {
 }
 
 impl LeaseStore for MountedLeases {
-    fn renew(&mut self) -> Result<LeaseRenewal, StorageError> {
+    fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Lease)?;
         let (now, length) = (contents.clock.now(), contents.lease.unwrap_or_default());
         let Writer { node, process } = self.writer;
         if contents.bug == Some(SeededBug::RenewsLeaseBehindData)
@@ -29,7 +30,9 @@ impl LeaseStore for MountedLeases {
         contents.reject_if_full_with(SeededBug::FullStoreRejectsRenewals)?;
         let owned =
             contents.sessions.values().filter(|it| it.owner == self.writer && !it.has_ended);
-        let lease = Lease { process, until: now.after(length), sessions: owned.count() };
+        let lease =
+            Lease { process, until: now.after(length), sessions: owned.count(), repaired_run };
+        contents.note_expired_lease(self.writer);
         contents.renewed_at.insert(self.writer, now);
         let previous = contents.leases.insert(node, lease);
         let was_held = previous.is_some_and(|it| it.process == process && it.until > now);
@@ -41,12 +44,14 @@ impl LeaseStore for MountedLeases {
             sessions: lease.sessions,
             lease_remaining: lease.until.since(now),
             key: Some(Writer { node: *node, process: lease.process }.key()),
+            repaired_run: lease.repaired_run,
         };
         let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
         let (local, peers): (_, Vec<_>) = (peer((&node, &lease)), others.map(peer).collect());
         Ok(LeaseRenewal {
             local,
             peers,
+            run: StoreRun(contents.loss_count),
             store_was_reset: is_new || !was_held,
             was_erased: is_new && previous.is_none(),
             is_full: contents.is_full(),
@@ -55,11 +60,11 @@ impl LeaseStore for MountedLeases {
 
     fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Lease)?;
         if key == self.writer.key() {
             // A real commit blocks, so a node releases its lease only after its last one.
             contents.complete_commits(self.writer.node);
-            contents.renewed_at.remove(&self.writer);
+            contents.finish_shutdown(self.writer);
         }
         contents.leases.retain(|&node, &mut Lease { process, .. }| {
             (socket_address(node), Writer { node, process }.key()) != (address, key)

@@ -64,6 +64,15 @@ impl Store {
         self.contents().rollbacks.get(&session).cloned().unwrap_or_default()
     }
 
+    /// Returns the first epoch of a session that the store has issued twice, after a rollback.
+    pub fn first_reissued_epoch(&self, session: SessionId) -> Option<u64> {
+        let contents = self.contents();
+        contents.rollbacks.get(&session)?.first()?;
+        let epochs = contents.issued_epochs.get(&session)?;
+        let repeated = epochs.windows(2).filter(|pair| pair[1] <= pair[0]);
+        repeated.map(|pair| pair[1]).min()
+    }
+
     /// Returns why a node may report the session as missing, or `None` if no node may.
     pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
         let contents = self.contents();
@@ -83,10 +92,15 @@ impl Contents {
     ) {
         self.loss_count += 1;
         self.losses.iter_mut().for_each(|loss| loss.first_reply_at = None);
-        for (session, entry) in before.into_iter().filter(|(_, entry)| !entry.has_ended) {
+        self.sessions.values_mut().for_each(|entry| entry.is_checkpoint_due = false);
+        for (session, entry) in before {
+            if entry.has_ended {
+                self.record_lost_deletion(session);
+                continue;
+            }
             let surviving = self.sessions.get(&session).filter(|it| !it.snapshot.is_empty());
             // An earlier loss may have removed the close marker.
-            let was_closed = entry.updates.contains_key(&u64::MAX)
+            let was_closed = entry.is_closed()
                 || self
                     .losses
                     .iter()
@@ -104,23 +118,44 @@ impl Contents {
         }
     }
 
+    /// Records that the store has replied to a process whose connections both work.
+    pub(super) fn record_reply(&mut self, writer: Writer) {
+        let now = self.clock.now();
+        self.last_reply_at.insert(writer, now);
+        for loss in self.losses.iter_mut().filter(|loss| loss.owner == writer) {
+            loss.first_reply_at.get_or_insert(now);
+        }
+    }
+
     /// Returns why the owner cannot be expected to repair `loss`.
     fn excuse(&self, loss: &Loss) -> Option<LossCause> {
         let Loss { session, owner, first_reply_at, was_rejected, was_closed, .. } = *loss;
         let last_reply_at = self.last_reply_at.get(&owner).copied().unwrap_or_default();
         let had_time = first_reply_at.is_some_and(|it| last_reply_at >= it.after(REWRITE_TIME));
-        let renewed_at = self.renewed_at.get(&owner).copied().unwrap_or_default();
-        let has_expired = self.clock.now() >= renewed_at.after(self.lease.unwrap_or_default());
-        let has_exited = self.processes.get(&owner.node) != Some(&owner.process)
-            || !self.renewed_at.contains_key(&owner);
-        match () {
-            () if was_closed || self.dropped.contains(&(owner.node, session)) => {
-                Some(LossCause::NotInMemory)
-            }
-            () if had_time && !was_rejected => None,
-            () if has_exited => Some(LossCause::OwnerFailed),
-            () => has_expired.then_some(LossCause::OwnerCutOff),
+        if was_closed || self.dropped.contains(&(owner.node, session)) {
+            return Some(LossCause::NotInMemory);
         }
+        self.absence(owner, loss.at).filter(|_| was_rejected || !had_time)
+    }
+
+    /// Returns why other nodes no longer wait for `writer` to repair what was lost at `lost_at`, unless
+    /// it has shut down without a repair that it could have made.
+    pub(super) fn absence(&self, writer: Writer, lost_at: Moment) -> Option<LossCause> {
+        let has_exited = self.processes.get(&writer.node) != Some(&writer.process);
+        let shutdown = self.shutdowns.get(&writer);
+        match shutdown.filter(|shutdown| has_exited || shutdown.finished_at.is_some()) {
+            Some(shutdown) if shutdown.was_hindered => Some(LossCause::UnavailableAtShutdown),
+            Some(shutdown) => {
+                (shutdown.finished_at <= Some(lost_at)).then_some(LossCause::NotInMemory)
+            }
+            None if has_exited => Some(LossCause::OwnerFailed),
+            None => self.has_lease_expired(writer).then_some(LossCause::OwnerCutOff),
+        }
+    }
+
+    pub(super) fn has_lease_expired(&self, writer: Writer) -> bool {
+        let renewed_at = self.renewed_at.get(&writer).copied().unwrap_or_default();
+        self.clock.now() >= renewed_at.after(self.lease.unwrap_or_default())
     }
 
     /// Records that a node has looked for a session or its name in vain.

@@ -480,3 +480,34 @@ fn corrupt_records_are_reported_and_never_served() {
     let mut storage = FolderStorage::open(&file).unwrap();
     assert_eq!(storage.sessions().unwrap().len(), 4, "unreadable sessions must stay in the store");
 }
+
+#[test]
+fn session_with_an_unsuitable_preconditioner_still_waits_for_an_update_after_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let flags = ["--store", directory.path().to_str().unwrap(), "--durability", "sync"];
+    let set_diagonal = |server: &Process, value: f64| {
+        let update = json!({"matrix_updates": [{"row": 0, "col": 0, "new_value": value}]});
+        let path = "/api/v1/sessions/plate/costs";
+        assert_eq!(post_json(server.address, path, &update.to_string()).status, 200);
+    };
+    let solution =
+        |server: &Process| get(server.address, "/api/v1/sessions/plate/solution?settled=1").json();
+    let mut server = Process::start(&flags);
+    let request = json!({
+        "session_id": "plate",
+        "matrix": [[2, -1], [-1, 2]],
+        "vector": [3, 0],
+        "method": "bicgstab",
+        "options": {"live": true, "preconditioner": "amg"},
+    });
+    assert_eq!(post_json(server.address, "/api/v1/sessions", &request.to_string()).status, 201);
+    assert_eq!(solution(&server)["settled"], true);
+    set_diagonal(&server, -2.0);
+    server.kill();
+
+    let server = Process::start(&flags);
+    assert_ne!(solution(&server)["settled"], true);
+    set_diagonal(&server, 3.5);
+    let x: Vec<f64> = serde_json::from_value(solution(&server)["x"].clone()).unwrap();
+    assert!((x[0] - 1.0).abs() < 1e-6 && (x[1] - 0.5).abs() < 1e-6, "{x:?}");
+}

@@ -18,6 +18,7 @@ mod redis;
 mod relay;
 mod replacements;
 mod reports;
+mod sentinel;
 
 use std::process::Command;
 use std::time::Duration;

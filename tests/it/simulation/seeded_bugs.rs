@@ -40,6 +40,7 @@ const NO_FAULTS: &str = include_str!("../../../scenarios/no_faults.yaml");
 const LOST_LEASE: &str = include_str!("../../../scenarios/lost_lease.yaml");
 const LARGE_WRITE: &str = include_str!("../../../scenarios/large_write.yaml");
 const FULL_STORE: &str = include_str!("../../../scenarios/full_store.yaml");
+const REUSED_NAMES: &str = include_str!("../../../scenarios/reused_names.yaml");
 const LONE_NODE: &str = include_str!("../../../scenarios/lone_node.yaml");
 
 /// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known
@@ -95,6 +96,10 @@ seeded_bugs! {
     mislabels_outputs: MislabelsOutputs breaks OutputsAreCorrect in NETWORK at 2;
     mislabels_system: MislabelsSystem breaks WhatIfsAreCorrect in NETWORK at 1;
     watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 4;
+    deletion_yields_to_takeover: DeletionYieldsToTakeover breaks DeletionsAreFinal in REUSED_NAMES at 1;
+    earlier_binding_wins: EarlierBindingWins breaks LatestSessionHasName in REUSED_NAMES at 1;
+    ignores_unrepaired_peers: IgnoresUnrepairedPeers breaks NamesAreStable in REUSED_NAMES at 1;
+    ends_restored_session: EndsRestoredSession breaks AcknowledgedUpdatesSurvive in REUSED_NAMES at 1;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for

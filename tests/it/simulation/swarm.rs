@@ -101,6 +101,18 @@ fn cluster_invariants_hold_while_systems_are_replaced() {
 }
 
 #[test]
+fn reused_name_stands_for_its_latest_session_under_random_faults() {
+    let mut checked = BTreeSet::new();
+    for seed in 1..=sample_or_full(16, 200) {
+        let findings = run(include_str!("../../../scenarios/reused_names.yaml"), seed).findings;
+        assert_eq!(findings.violations, [], "seed {seed}");
+        checked.extend(findings.check_counts.into_keys());
+    }
+    let expected = [Invariant::LatestSessionHasName, Invariant::DeletionsAreFinal];
+    assert!(checked.is_superset(&expected.into()));
+}
+
+#[test]
 fn growing_sessions_survive_faults_without_thrashing() {
     let mut total_evictions = 0;
     for seed in (1..=30).chain([196, 269, 389]) {

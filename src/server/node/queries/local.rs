@@ -109,6 +109,14 @@ impl Node {
                 Response::Labels(resolved.map_err(|it| NetworkQueryError::Selection(it.into()))?)
             }
             Query::Delete => self.delete_local(session).await.map(|()| Response::Deleted)?,
+            Query::BindName => {
+                Box::pin(self.status_local(session)).await?;
+                Response::Binding(Box::pin(self.bind_local(session)).await?)
+            }
+            Query::ConfirmName(name) => {
+                Box::pin(self.status_local(session)).await?;
+                Response::Binding(self.confirm_local(session, name))
+            }
         })
     }
 
@@ -280,6 +288,12 @@ impl Node {
     async fn delete_local(&self, session: SessionId) -> Result<(), NodeError> {
         if !self.caller.can_access_all() {
             self.find_to_delete(session).await?;
+        }
+        // Another node may own the session, and an acknowledged deletion must be final. No client
+        // knows a session that is still being created.
+        let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
+        if is_persisted && self.outdated_ms().is_some() && !self.inner.names.is_new(session) {
+            return Err(SessionError::LeaseExpired.into());
         }
         // A restart must not revive a session that has a name or is persistent.
         let is_named = self.inner.names.is_owned(session);

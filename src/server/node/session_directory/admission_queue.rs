@@ -12,6 +12,7 @@ use weir_solver::MethodName;
 
 use crate::ids::SessionId;
 use crate::node::messages::{OpenFailure, OpenSession};
+use crate::node::name_registry::NameState;
 use crate::node::session_directory::{Entry, Pool, SessionDirectory};
 use crate::policy::admission::{self, Admission, Overload, SESSION_VECTORS};
 use crate::policy::stored_bytes::StoredBytes;
@@ -146,7 +147,7 @@ impl SessionDirectory {
             Some(restored) => restored.session,
             None => SessionId::from_random_bits(self.session_ids.random()),
         };
-        self.names.adopt(session, &tenant, &stream);
+        self.names.adopt(session, &tenant, &stream, NameState::New);
         let seed = SessionSeed {
             session,
             tenant,

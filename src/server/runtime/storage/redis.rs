@@ -104,7 +104,7 @@ impl RedisStorage {
         let published = Arc::<Published>::default();
         let mut leases =
             RedisLeases::new(connection.duplicate(), identity.clone(), published.clone());
-        leases.renew()?;
+        leases.renew(None)?;
         let (owned, leases) = (BTreeMap::new(), Some(leases));
         Ok(Self {
             connects: connection.connects,
@@ -132,7 +132,7 @@ impl RedisStorage {
         for write in writes {
             match write {
                 StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
-                    let token = self.fencing_token(session).or(write.deleted_token());
+                    let token = self.fencing_token(session).max(write.deleted_token());
                     return Ok(vec![records::delete_command(
                         session,
                         token,
@@ -299,6 +299,10 @@ impl Storage for RedisStorage {
         writes.iter().for_each(|write| by_session.entry(write.session()).or_default().push(write));
         let (mut failures, mut commands, mut counts) = (WriteFailures::new(), vec![], vec![]);
         let (mut replies, fail) = (vec![], |error| fail_all(writes, &error));
+        // A repair must not depend on replicas. It is repeated if Redis loses it.
+        let is_repair =
+            writes.iter().all(|write| matches!(write, StorageWrite::DeleteAgain { .. }));
+        let send = if is_repair { RedisConnection::query_all } else { RedisConnection::write_all };
         for (&session, writes) in &by_session {
             let mut has_staged = false;
             match self.prepare(session, writes, &mut has_staged) {
@@ -311,11 +315,11 @@ impl Storage for RedisStorage {
             // Staged parts would expire behind the large records of other sessions.
             if has_staged || commands.len() >= MAX_COMMANDS {
                 replies.extend(
-                    self.connection.write_all(&std::mem::take(&mut commands)).map_err(fail)?,
+                    send(&mut self.connection, &std::mem::take(&mut commands)).map_err(fail)?,
                 );
             }
         }
-        replies.extend(self.connection.write_all(&commands).map_err(fail)?);
+        replies.extend(send(&mut self.connection, &commands).map_err(fail)?);
         let (mut replies, mut gone) = (replies.into_iter(), vec![]);
         for (session, count) in counts {
             let outcome = records::parse_outcome(replies.next().expect("each command has a reply"));
@@ -359,11 +363,14 @@ impl Storage for RedisStorage {
         allow_takeover: bool,
     ) -> Result<AcquireOutcome, StorageError> {
         let own = self.identity.owner();
+        let connects = self.connection.connects;
         loop {
             let commands = [StoredState::command(session), Nodes::read_command()];
             let mut replies = self.connection.query_all(&commands)?;
             let (nodes, state) = (Nodes::parse(replies.remove(1))?, replies.remove(0));
             let state = StoredState::parse(state)?;
+            // The caller has not seen the leases of a primary that this call has moved to.
+            let allow_takeover = allow_takeover && connects == self.connection.connects;
             let refusal =
                 state.and_then(|it| self.check_owner(session, it, &nodes, allow_takeover));
             if let Some(outcome) = refusal {

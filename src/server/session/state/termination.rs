@@ -100,15 +100,11 @@ impl State {
         }
     }
 
-    /// Evicts the session immediately. If the session holds the solve, it writes a checkpoint
-    /// first, because the store may have lost data without that being detected yet.
+    /// Evicts the session immediately.
     pub(super) fn evict_now(&mut self) {
         self.effects.insert(0, Effect::MarkDeparted);
         self.cancel_eviction();
-        if let Lifecycle::Local(solve) = &mut self.lifecycle {
-            let checkpoint = solve.checkpoint();
-            self.persist_checkpoint(checkpoint);
-        }
+        self.persist_final_checkpoint();
         let last = self.published.sequence.next();
         self.log.persist_close(last, self.now, &mut self.effects);
         // None of the in-flight updates was persisted, so they can be retried safely.
@@ -172,7 +168,7 @@ impl State {
             flops: self.progress.flops,
         }));
         if reason == EndReason::Draining {
-            self.persist_after_gap();
+            self.persist_final_checkpoint();
         }
         let last_frame = FrameSequence(self.published.sequence.0 + bodies.len() as u64);
         // The store must get the close marker before the directory is notified of the end.
@@ -283,11 +279,13 @@ impl State {
         self.stop_waiters.push(reply_to);
         // Evict a persisted session instead of ending it when memory runs out: another node, or
         // this one later, may have capacity.
-        match reason == EndReason::MemoryBudget && self.is_running() && self.log.is_stored() {
+        let may_resume = matches!(reason, EndReason::MemoryBudget | EndReason::Evicted);
+        match may_resume && self.is_running() && self.log.is_stored() {
             true if matches!(self.lifecycle, Lifecycle::OnWorker(WorkerTask::Iterations)) => {
                 self.must_evict = true
             }
             true => self.evict_now(),
+            false if reason == EndReason::Evicted => {}
             false => self.request_end(reason),
         }
         self.notify_stop_waiters();

@@ -124,11 +124,11 @@ impl State {
         }
     }
 
-    /// Writes a final checkpoint if the store has missed records. The store may have recovered, and
-    /// there will be no later retry.
-    pub(super) fn persist_after_gap(&mut self) {
+    /// Writes a checkpoint before a persisted session leaves memory, if it holds the solve. The store
+    /// may have missed, lost or damaged records, even without that being detected.
+    pub(super) fn persist_final_checkpoint(&mut self) {
         if let Lifecycle::Local(solve) = &mut self.lifecycle
-            && self.log.has_gap()
+            && self.log.durability().is_some()
         {
             let checkpoint = solve.checkpoint();
             self.persist_checkpoint(checkpoint);

@@ -87,7 +87,7 @@ catalog! {
     restore_failures: IntCounter = counter("weir_restore_failures_total",
         "Attempts to restore a stored session that found it unreadable.");
     sessions_lost: IntCounter = counter("weir_sessions_lost_total",
-        "Evicted or orphaned sessions whose data, or latest updates, the store has lost.");
+        "Evicted or orphaned sessions whose data, or latest updates, the store has lost, and sessions that have lost their name.");
     store_erasures: IntCounter = counter("weir_store_erasures_total",
         "Times that Redis has lost all of its data.");
     solves: IntCounterVec = counters("weir_solves_total", &["method", "outcome"],

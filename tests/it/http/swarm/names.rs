@@ -82,7 +82,7 @@ fn name_without_a_session_does_not_use_up_the_limit() {
     let key = redis.command(&["KEYS", "weir:names:*"]);
     assert_eq!(delete(node.address, "old"), 204);
     // A command that timed out during an outage can have this effect.
-    let binding = format!("{} 0", created["internal_id"].as_str().unwrap());
+    let binding = format!("{} 1 0", created["internal_id"].as_str().unwrap());
     redis.command(&["HSET", key.trim(), "stale", &binding]);
     assert_eq!(node.retry_on_503(|| create(node.address, "new", 5, persistent())).status, 201);
     assert_eq!(create(node.address, "more", 5, persistent()).status, 409);

@@ -9,15 +9,17 @@ use std::time::Duration;
 
 use ::redis::cluster_routing::{MultipleNodeRoutingInfo, RoutingInfo};
 use ::redis::{Arg, Cmd, FromRedisValue, Pipeline, RedisError, RedisResult, Value, cmd};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::runtime::{Builder, Handle};
 
-use super::endpoint::{Endpoint, Link};
+use super::endpoint::{Endpoint, Link, Transport};
 use super::server_info::ServerInfo;
 use super::url::RedisUrl;
 use crate::runtime::clock::Clock;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::StorageError;
+use crate::runtime::tasks::race;
 
 /// Timeout for a small request. It leaves time for a second attempt within the 10 s for which an
 /// update may wait.
@@ -106,11 +108,11 @@ impl RedisConnection {
     pub fn primaries(&mut self, timeout: Duration) -> Option<Vec<ServerInfo>> {
         let link = self.link.clone()?;
         let infos = block_on(within(timeout, async move {
-            match link {
-                Link::Primary { mut connection, .. } => {
+            match link.transport {
+                Transport::Primary(mut connection) => {
                     Ok(vec![cmd("INFO").query_async(&mut connection).await?])
                 }
-                Link::Cluster(mut connection) => {
+                Transport::Cluster(mut connection) => {
                     let all = RoutingInfo::MultiNode((MultipleNodeRoutingInfo::AllMasters, None));
                     let reply = connection.route_command(cmd("INFO"), all).await?;
                     let by_address: Vec<(String, String)> = ::redis::from_redis_value(reply)?;
@@ -119,8 +121,20 @@ impl RedisConnection {
             }
         }));
         // A cluster link learns that a silent node was replaced only by starting again.
-        self.has_failed |= infos.is_err() && matches!(self.link, Some(Link::Cluster(_)));
+        self.has_failed |= infos.is_err() && self.is_cluster();
         Some(infos.ok()?.into_iter().map(ServerInfo).collect())
+    }
+
+    /// Aborts the requests of all connections to a Redis Cluster, one of whose primaries has changed.
+    /// Without a cluster, the first connection that reaches the new primary has done that.
+    pub fn report_new_primaries(&self) {
+        if self.is_cluster() {
+            self.endpoint.abandon_links();
+        }
+    }
+
+    fn is_cluster(&self) -> bool {
+        matches!(self.link, Some(Link { transport: Transport::Cluster(_), .. }))
     }
 
     fn run(&mut self, mut commands: &[Cmd], replicas: u32) -> Result<Vec<Reply>, StorageError> {
@@ -140,7 +154,7 @@ impl RedisConnection {
             (batch, commands) = commands.split_at(commands.iter().take_while(fits).count().max(1));
             let was_open = self.usable_link().is_some();
             let result = match self.round_trip(batch, replicas) {
-                // The connection may have been closed while it was idle.
+                // The connection may have been closed while it was idle, or the primary has changed.
                 Err(error) if was_open && !error.is_timeout() => self.round_trip(batch, replicas),
                 result => result,
             };
@@ -164,7 +178,12 @@ impl RedisConnection {
         let link = self.usable_link().map_or_else(|| self.reconnect(), Ok)?;
         let bytes: usize = batch.iter().map(command_bytes).sum();
         let timeout = REPLY_TIMEOUT * (1 + bytes / (2 * ROUND_TRIP_BYTES)) as u32;
-        let replies = block_on(within(timeout, send(link, batch.to_vec(), replicas)));
+        let aborted = self.endpoint.abandoned(&link).map(|()| {
+            let reason = "the Redis primary changed during the request";
+            Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason).into())
+        });
+        let request = race(aborted, send(link, batch.to_vec(), replicas));
+        let replies = block_on(within(timeout, request));
         self.has_failed = replies.is_err();
         replies
     }
@@ -184,8 +203,8 @@ async fn send(
     commands: Vec<Cmd>,
     replicas: u32,
 ) -> RedisResult<Vec<RedisResult<Value>>> {
-    let replies: Vec<RedisResult<Value>> = match link {
-        Link::Primary { mut connection, .. } => {
+    let replies: Vec<RedisResult<Value>> = match link.transport {
+        Transport::Primary(mut connection) => {
             let (mut pipeline, count) = (Pipeline::new(), commands.len());
             for command in commands {
                 pipeline.add_command(command);
@@ -200,7 +219,7 @@ async fn send(
             replies.drain(count..replies.len().min(count + 1));
             replies.into_iter().map(Value::extract_error).collect()
         }
-        Link::Cluster(connection) if replicas > 0 => {
+        Transport::Cluster(connection) if replicas > 0 => {
             // A pipeline goes to one primary as a whole, so `WAIT` covers its command.
             let query = async |command: Cmd| {
                 let (mut pipeline, key) = (Pipeline::new(), mark_key(&command));
@@ -213,7 +232,7 @@ async fn send(
             let replies = results.into_iter().map(|result| result.map(|it| it.0));
             replies.chain([Ok(Value::Int(fewest.into()))]).collect()
         }
-        Link::Cluster(connection) => {
+        Transport::Cluster(connection) => {
             let query = async |command: Cmd| command.query_async(&mut connection.clone()).await;
             join_all(commands.into_iter().map(query)).await
         }

@@ -16,6 +16,7 @@ use ::redis::{
     AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, RedisResult, TlsMode, Value,
     cmd, from_redis_value,
 };
+use tokio::sync::watch;
 
 use super::connection::{REPLY_TIMEOUT, within};
 use super::server_info::ServerInfo;
@@ -39,12 +40,21 @@ pub struct Endpoint {
 
     /// The address and run ID of the primary that the latest connection reached.
     primary: Mutex<Option<(ConnectionAddr, String)>>,
+    /// The number of times that a primary was found to be replaced.
+    generation: watch::Sender<u64>,
 }
 
 /// An open connection. Clones share its socket.
 #[derive(Clone)]
-pub enum Link {
-    Primary { connection: MultiplexedConnection, run_id: String },
+pub struct Link {
+    pub transport: Transport,
+    /// The endpoint's generation when the connection was opened.
+    generation: u64,
+}
+
+#[derive(Clone)]
+pub enum Transport {
+    Primary(MultiplexedConnection),
     Cluster(ClusterConnection),
 }
 
@@ -52,8 +62,9 @@ impl Endpoint {
     /// Reaches any of the hosts to find out what kind of deployment it belongs to.
     pub async fn discover(url: RedisUrl) -> RedisResult<(Arc<Self>, ServerInfo)> {
         let (_, _, info) = find_primary(&url.hosts, url.sentinel.as_ref()).await?;
-        let (learned, primary) = Default::default();
-        let endpoint = Arc::new(Self { url, is_cluster: info.is_cluster(), learned, primary });
+        let (learned, primary, generation) = Default::default();
+        let endpoint =
+            Arc::new(Self { url, is_cluster: info.is_cluster(), learned, primary, generation });
         if endpoint.url.sentinel.is_some() {
             tokio::spawn(watch_sentinels(Arc::downgrade(&endpoint)));
         }
@@ -63,27 +74,38 @@ impl Endpoint {
     pub async fn connect(&self) -> RedisResult<Link> {
         let hosts = [self.url.hosts.clone(), self.learned().clone()].concat();
         if self.is_cluster {
+            let generation = *self.generation.borrow();
             let (connection, nodes) = within(REPLY_TIMEOUT, open_cluster(hosts)).await?;
             self.learn(nodes);
-            return Ok(Link::Cluster(connection));
+            return Ok(Link { transport: Transport::Cluster(connection), generation });
         }
         let (connection, address, info) = find_primary(&hosts, self.url.sentinel.as_ref()).await?;
         if self.url.sentinel.is_none() {
             self.learn(vec![address.clone()]);
         }
-        let run_id = info.run_id().to_owned();
-        *self.primary() = Some((address, run_id.clone()));
-        Ok(Link::Primary { connection, run_id })
+        let mut primary = self.primary();
+        let previous = primary.replace((address, info.run_id().to_owned()));
+        if previous.is_some_and(|(_, run_id)| run_id != info.run_id()) {
+            self.abandon_links();
+        }
+        let generation = *self.generation.borrow();
+        Ok(Link { transport: Transport::Primary(connection), generation })
     }
 
     /// Returns whether `link` leads to the primary, as far as this node knows.
     pub fn is_current(&self, link: &Link) -> bool {
-        match link {
-            Link::Primary { run_id, .. } => {
-                self.primary().as_ref().is_some_and(|it| it.1 == *run_id)
-            }
-            Link::Cluster(_) => true,
-        }
+        link.generation == *self.generation.borrow()
+    }
+
+    /// Returns a future that resolves once `link` is no longer current.
+    pub fn abandoned(&self, link: &Link) -> impl Future<Output = ()> + Send + use<> {
+        let (mut current, opened_in) = (self.generation.subscribe(), link.generation);
+        async move { drop(current.wait_for(|generation| *generation != opened_in).await) }
+    }
+
+    /// Makes all connections open a new link, and abort the requests on their old one.
+    pub fn abandon_links(&self) {
+        self.generation.send_modify(|generation| *generation += 1);
     }
 
     fn learn(&self, addresses: Vec<ConnectionAddr>) {
@@ -201,7 +223,10 @@ async fn watch_sentinels(endpoint: Weak<Endpoint>) {
         let Some(service) = &endpoint.url.sentinel else { return };
         for host in &endpoint.url.hosts {
             if let Ok(named) = ask_sentinel(host, service).await {
-                endpoint.primary().take_if(|(address, _)| address != named.addr());
+                let mut primary = endpoint.primary();
+                if primary.take_if(|(address, _)| address != named.addr()).is_some() {
+                    endpoint.abandon_links();
+                }
                 break;
             }
         }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::url::RedisUrl;
 use crate::ids::PublicKey;
+use crate::policy::ownership::StoreRun;
 use crate::runtime::storage::{NodeAddress, Peer};
 
 /// What a node publishes about itself in Redis so that other nodes can find it: its address, host
@@ -38,6 +39,7 @@ pub struct Lease {
 
     pub is_encrypted: bool,
     pub key: PublicKey,
+    pub repaired_run: Option<StoreRun>,
 }
 
 /// The server process that owns a session in Redis: the node's address and a random ID that changes
@@ -72,10 +74,10 @@ impl NodeIdentity {
         }
     }
 
-    pub fn to_lease(&self, sessions: usize) -> Lease {
+    pub fn to_lease(&self, sessions: usize, repaired_run: Option<StoreRun>) -> Lease {
         let lease_ms = self.lease.as_millis() as u64;
         let (run, host, is_encrypted) = (self.run, self.host.clone(), self.is_encrypted);
-        Lease { run, host, sessions, lease_ms, is_encrypted, key: self.key }
+        Lease { run, host, sessions, lease_ms, is_encrypted, key: self.key, repaired_run }
     }
 
     pub fn owner(&self) -> Owner {
@@ -87,7 +89,7 @@ impl Lease {
     pub fn to_peer(&self, socket: SocketAddr, lease_remaining: Duration) -> Peer {
         let address = NodeAddress { socket, is_encrypted: self.is_encrypted };
         let (host, sessions, key) = (self.host.clone(), self.sessions, Some(self.key));
-        Peer { address, host, sessions, lease_remaining, key }
+        Peer { address, host, sessions, lease_remaining, key, repaired_run: self.repaired_run }
     }
 }
 

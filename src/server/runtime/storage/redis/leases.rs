@@ -20,6 +20,7 @@ use super::connection::{RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
 use super::server_info::ServerInfo;
 use crate::ids::PublicKey;
+use crate::policy::ownership::StoreRun;
 use crate::runtime::storage::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
 
 const NODES_KEY: &str = "weir:{nodes}";
@@ -139,16 +140,32 @@ impl RedisLeases {
     /// Returns whether a primary may have restarted or been replaced since the last call.
     fn has_primary_changed(&mut self, primaries: Option<&[ServerInfo]>) -> bool {
         let run_ids = primaries.map(|all| all.iter().map(|it| it.run_id().to_owned()).collect());
+        let previous = run_ids.map(|run_ids| std::mem::replace(&mut self.run_ids, run_ids));
+        let previous = previous.filter(|previous| *previous != self.run_ids);
+        if previous.as_ref().is_some_and(|previous| !previous.is_empty()) {
+            self.connection.report_new_primaries();
+        }
         let connects = self.connection.connects;
-        (std::mem::replace(&mut self.connects, connects) != connects)
-            | run_ids.is_some_and(|ids| std::mem::replace(&mut self.run_ids, ids) != self.run_ids)
+        std::mem::replace(&mut self.connects, connects) != connects || previous.is_some()
+    }
+
+    /// Returns a digest of what changes when Redis loses data: the IDs of its processes in a restart or
+    /// a failover, and `created` in an erasure.
+    fn store_run(&self) -> StoreRun {
+        let mut hasher = blake3::Hasher::new();
+        for part in self.run_ids.iter().chain(&self.created) {
+            hasher.update(part.as_bytes());
+        }
+        let digest = hasher.finalize();
+        StoreRun(u64::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte])))
     }
 }
 
 impl LeaseStore for RedisLeases {
-    fn renew(&mut self) -> Result<LeaseRenewal, StorageError> {
+    fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
         let NodeIdentity { address, key, lease: duration, run, .. } = self.identity;
-        let own = self.identity.to_lease(self.published.sessions.load(Ordering::Relaxed));
+        let own =
+            self.identity.to_lease(self.published.sessions.load(Ordering::Relaxed), repaired_run);
         let json = serde_json::to_string(&own).expect("a lease is always serializable");
         let mut renew = action("renew", address);
         renew.arg(key_text(key)).arg(duration.as_millis() as u64).arg(json);
@@ -165,10 +182,12 @@ impl LeaseStore for RedisLeases {
         let created = std::mem::replace(&mut self.created, nodes.created);
         let is_peer = |it: &Peer| it.address.socket != address && !it.lease_remaining.is_zero();
         let peers = nodes.leases.into_iter().map(|(node, (lease, left))| lease.to_peer(node, left));
+        let store_was_reset = self.has_primary_changed(primaries.as_deref()) || !was_held;
         Ok(LeaseRenewal {
             local: own.to_peer(address, duration),
             peers: peers.filter(is_peer).collect(),
-            store_was_reset: self.has_primary_changed(primaries.as_deref()) || !was_held,
+            run: self.store_run(),
+            store_was_reset,
             was_erased: created.is_some() && created != self.created,
             is_full: primaries.iter().flatten().any(ServerInfo::is_full),
         })

@@ -5,7 +5,7 @@
 //! | `weir:names:{TENANT}` | hash: the bindings of a tenant's persistent sessions, by name |
 //! | `weir:names:{TENANT}:NAME` | the binding of any other session; it expires unless the session's node binds it again |
 //!
-//! A binding is the session's internal ID and the digest of the request that created it.
+//! A binding is the session's internal ID, its token, and the digest of the request that created it.
 
 use std::collections::BTreeMap;
 
@@ -22,24 +22,36 @@ use crate::runtime::storage::redis::{RedisStorage, hash_tag};
 /// Its first deletion lets it write although Redis is full, so that running sessions regain their names.
 const APPLY: &str = "
 local persistent, expiring = KEYS[1], KEYS[2]
-local name, action, value, limit = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+local name, action, session, token, digest, time_to_live, limit = unpack(ARGV)
 local function read()
   local bound = redis.call('HGET', persistent, name)
   if bound then return {bound, 1} end
   bound = redis.call('GET', expiring)
   return bound and {bound, 0}
 end
-local bound = read()
-if action ~= 'read' and not bound then redis.call('DEL', expiring) end
-if action == 'bind' and not bound then
-  redis.call('SET', expiring, value, 'PX', limit)
-elseif action == 'bind' and bound[1] == value then
-  redis.call('PEXPIRE', expiring, limit)
-elseif action == 'persist' and not bound and redis.call('HLEN', persistent) < tonumber(limit) then
-  redis.call('HSET', persistent, name, value)
-elseif action == 'release' and bound and bound[1]:sub(1, #value) == value then
+local function free()
   redis.call('HDEL', persistent, name)
   redis.call('DEL', expiring)
+end
+local function write(token)
+  free()
+  local value = session .. ' ' .. token .. ' ' .. digest
+  if time_to_live == '' then redis.call('HSET', persistent, name, value)
+  else redis.call('SET', expiring, value, 'PX', time_to_live) end
+end
+local bound = read()
+local holder, held = (bound and bound[1] or ''):match('^(%S+) (%d+) ')
+if action == 'bind' and not bound then
+  local time = redis.call('TIME')
+  if time_to_live ~= '' or redis.call('HLEN', persistent) < tonumber(limit) then
+    write(string.format('%.0f', time[1] * 1e6 + time[2]))
+  end
+elseif action == 'rebind' and (not bound or held and tonumber(held) < tonumber(token)) then
+  write(token)
+elseif action == 'rebind' and holder == session then
+  write(held)
+elseif action == 'release' and holder == session then
+  free()
 end
 return read()
 ";
@@ -51,7 +63,9 @@ impl RedisStorage {
     ) -> Result<Vec<Option<Binding>>, StorageError> {
         let commands: Vec<Cmd> =
             changes.iter().map(|(key, change)| self.name_command(key, *change)).collect();
-        let replies = match changes.iter().any(|(_, change)| change.is_some()) {
+        // The other changes are repeated if Redis loses them, and a repair must not depend on replicas.
+        let is_new = |change| matches!(change, Some(NameChange::Bind { .. }));
+        let replies = match changes.iter().any(|(_, change)| is_new(*change)) {
             true => self.connection.write_all(&commands)?,
             false => self.connection.query_all(&commands)?,
         };
@@ -71,17 +85,19 @@ impl RedisStorage {
         match change {
             None => script.arg("read"),
             Some(NameChange::Release(session)) => script.arg("release").arg(session.to_string()),
+            Some(NameChange::Rebind(binding)) => script.arg("rebind").arg(self.arguments(binding)),
             Some(NameChange::Bind { binding, max_persistent }) => {
-                let value = format!("{} {:x}", binding.session, binding.request_digest);
-                match binding.is_persistent {
-                    true => script.arg("persist").arg(value).arg(max_persistent),
-                    false => {
-                        script.arg("bind").arg(value).arg(self.time_to_live.as_millis() as u64)
-                    }
-                }
+                script.arg("bind").arg(self.arguments(binding)).arg(max_persistent)
             }
         };
         script
+    }
+
+    fn arguments(&self, binding: Binding) -> Vec<String> {
+        let Binding { session, request_digest, is_persistent, token } = binding;
+        let time_to_live =
+            if is_persistent { String::new() } else { self.time_to_live.as_millis().to_string() };
+        vec![session.to_string(), token.to_string(), format!("{request_digest:x}"), time_to_live]
     }
 
     pub(super) fn read_persistent_names(
@@ -103,9 +119,15 @@ fn names_key(tenant: &Tenant) -> String {
 }
 
 fn parse_binding(value: &str, is_persistent: bool) -> Option<Binding> {
-    let (session, digest) = value.split_once(' ')?;
+    let (session, rest) = value.split_once(' ')?;
+    let (token, digest) = rest.split_once(' ')?;
     let request_digest = u128::from_str_radix(digest, 16).ok()?;
-    Some(Binding { session: session.parse().ok()?, request_digest, is_persistent })
+    Some(Binding {
+        session: session.parse().ok()?,
+        request_digest,
+        is_persistent,
+        token: token.parse().ok()?,
+    })
 }
 
 fn malformed(key: &str) -> StorageError {

@@ -98,7 +98,7 @@ set_owner('', token, 0)
 /// Leaves a marker that keeps former owners from writing the session again. A `token` of -1 means
 /// that the caller has not acquired the session, but an earlier run at its address may have.
 const DELETE: &str = "
-if found[2] == 'ended' or token < 0 and stored < 0 then return 'ok' end
+if found[2] == 'ended' and stored_token >= token or token < 0 and stored < 0 then return 'ok' end
 local is_local = token < 0 and (found[2] == '' or found[2]:match('^%S+') == owner:match('^%S+'))
 if is_fenced and found[2] ~= owner and not is_local then return 'fenced' end
 redis.call('UNLINK', state, log)

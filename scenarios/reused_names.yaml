@@ -1,0 +1,23 @@
+# Clients delete their sessions and use the names again, by a new creation or by an export and an
+# import, while the store fails over and its connections hang one at a time. Every node must serve the
+# latest session of a name, and no deleted one. Run this over many seeds.
+name: names are reused during failovers
+time_limit: 120 s
+nodes: 3
+max_nodes: 4
+node:
+  workers: 1
+  picoseconds_per_nonzero: 100000
+  store: { durability: sync, latency: 500us, lease: 300 ms }
+sessions:
+  - name: grid
+    persistent: true
+    system: { kind: resistor_grid, side: 3 }
+    reuse: { steps: 20, every: 50 ms }
+  # A negative diagonal entry makes the preconditioner unsuitable until the next update.
+  - name: plate
+    system: { kind: poisson_2d, side: 4 }
+    method: bicgstab
+    preconditioner: amg
+    reuse: { steps: 12, every: 90 ms }
+random_faults: { max_count: 10, within: 1500 ms, duration: 1200 ms }

@@ -1,0 +1,99 @@
+//! Reads and changes of the names in a shared store. The store actor updates the node's registry
+//! itself, so that the registry sees the changes in the store's order.
+
+use actix::Handler;
+
+use super::SessionStore;
+use crate::node::messages::{NameLookup, SyncName};
+use crate::node::name_registry::MaintainNames;
+use crate::policy::names::{Binding, NameChange, NameKey};
+use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::storage::StorageError;
+
+impl SessionStore {
+    /// Repeats this node's recent releases, and binds the names of its sessions again.
+    pub(super) fn rebind_names(&mut self) -> Result<(), StorageError> {
+        let Some(names) = self.names.upgrade() else { return Ok(()) };
+        let resets = self.health.resets();
+        let changes = names.to_changes();
+        let bindings = self.apply_names(changes.clone())?;
+        for ((key, change), binding) in changes.iter().zip(bindings) {
+            names.observe(key, *change, binding);
+        }
+        names.record_verification(resets);
+        Ok(())
+    }
+
+    fn apply_names(
+        &mut self,
+        mut changes: Vec<(NameKey, Option<NameChange>)>,
+    ) -> Result<Vec<Option<Binding>>, StorageError> {
+        if self.environment.has_seeded_bug(SeededBug::EarlierBindingWins) {
+            for (_, change) in &mut changes {
+                if let Some(NameChange::Rebind(binding)) = change {
+                    binding.token = 0;
+                }
+            }
+        }
+        self.store_activity.begin(self.now());
+        let bindings = self.storage.names(&changes);
+        self.store_activity.end();
+        bindings
+    }
+
+    fn apply_name(
+        &mut self,
+        key: &NameKey,
+        change: Option<NameChange>,
+    ) -> Result<Option<Binding>, StorageError> {
+        Ok(self.apply_names(vec![(key.clone(), change)])?.pop().flatten())
+    }
+}
+
+impl Handler<SyncName> for SessionStore {
+    type Result = Result<NameLookup, StorageError>;
+
+    fn handle(&mut self, message: SyncName, ctx: &mut Self::Context) -> Self::Result {
+        let SyncName { key, change } = message;
+        let names =
+            self.names.upgrade().ok_or_else(|| StorageError::new("the node has stopped"))?;
+        let before = self.complete_period();
+        // No other session can have an internal ID as its name.
+        let is_unique = key.name.as_internal_id().is_some();
+        let mut change = change.filter(|change| match change {
+            // The name of a session that has left must not be bound after its release.
+            NameChange::Bind { binding, .. } => {
+                names.is_owned(binding.session) && (is_unique || before.is_some())
+            }
+            NameChange::Rebind(binding) => names.is_owned(binding.session),
+            NameChange::Release(_) => true,
+        });
+        let mut binding = self.apply_name(&key, change)?;
+        // A binding that was found or repeated needs no renewal: an erasure would have removed it, and a
+        // failover changes the connection.
+        let is_found = binding.is_some() && !matches!(change, Some(NameChange::Bind { .. }));
+        let is_final = match () {
+            () if is_unique => true,
+            () if is_found && !self.note_new_connection() => {
+                before.is_some() && self.complete_period() == before
+            }
+            () => self.has_been_complete(before, ctx),
+        };
+        // The name may have been free only because the store has just lost it.
+        if let Some(NameChange::Bind { binding: new, .. }) = change.filter(|_| !is_final) {
+            change = Some(NameChange::Release(new.session));
+            binding = self.apply_name(&key, change)?;
+        }
+        names.observe(&key, change, binding);
+        Ok(NameLookup { binding, is_final })
+    }
+}
+
+impl Handler<MaintainNames> for SessionStore {
+    type Result = ();
+
+    fn handle(&mut self, message: MaintainNames, _: &mut Self::Context) {
+        self.names = message.names;
+        self.verification_interval = message.interval;
+    }
+}

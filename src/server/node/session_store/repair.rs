@@ -1,0 +1,191 @@
+//! The repair of a shared store that may have lost data, and the checks of whether all nodes have
+//! finished theirs. `policy::ownership` has the rules.
+
+use std::time::Duration;
+
+use actix::{Context, Handler};
+
+use super::SessionStore;
+use crate::node::lease::Lease;
+use crate::node::messages::{CheckStore, IsStoreComplete};
+use crate::policy::ownership::{LeaseState, Ownership};
+use crate::runtime::seeded_bug::SeededBug;
+use crate::runtime::storage::{StorageError, StorageWrite, WriteFailures};
+use crate::session::timer::run_later;
+
+/// Identifies a period during which the store is complete, by the number of resets before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct CompletePeriod(u64);
+
+impl SessionStore {
+    /// Claims this node's sessions, and repeats its deletions and the bindings of its names. The
+    /// sessions then rewrite their own data.
+    ///
+    /// # Errors
+    /// Fails if the storage is unavailable. The repair is then retried at the next commit.
+    pub(super) fn repair(&mut self) -> Result<(), StorageError> {
+        let run = self.health.with_lease(|state| state.run());
+        let has_lease = self.health.with_lease(|state| state.has_expired(self.now())) != Some(true);
+        let ownership = match has_lease && !self.is_quarantined() {
+            true => Ownership::Confirmed,
+            false => Ownership::InDoubt,
+        };
+        let changed = self.storage.verify_owned(ownership);
+        let changed = changed.map_err(|error| self.classify_error(error))?;
+        // This precedes the rewrites, so that no session is stored without its name.
+        let repeated = self.repeat_deletions().and_then(|()| self.rebind_names());
+        self.report_changes(changed);
+        repeated.map_err(|error| self.classify_error(error))?;
+        self.is_verify_due = false;
+        self.verified_at = self.now();
+        if self.in_doubt.is_empty() {
+            self.health.with_lease(LeaseState::confirm_ownership);
+        }
+        let is_news = run.and_then(|run| self.health.with_lease(|state| state.record_repair(run)));
+        // The other nodes are waiting for this renewal.
+        if is_news == Some(true) && self.lease.as_ref().is_some_and(Lease::renew) {
+            self.check_verification_due();
+        }
+        Ok(())
+    }
+
+    /// Notifies the sessions that were taken over or have lost data.
+    fn report_changes(&mut self, mut changed: WriteFailures) {
+        changed.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
+        for (session, error) in changed {
+            // A session must learn of a takeover before the node serves requests again.
+            if error == StorageError::Fenced {
+                self.pending_acks.remove(&session);
+            }
+            if self.notify_session(session, &error) {
+                self.failed.insert(session, error);
+            }
+        }
+    }
+
+    /// Repeats the recent deletions that are not waiting for their first commit.
+    fn repeat_deletions(&mut self) -> Result<(), StorageError> {
+        self.pending.retain(|write| !matches!(write, StorageWrite::DeleteAgain { .. }));
+        let committed = self
+            .deleted
+            .iter()
+            .filter(|(session, _)| !self.pending.contains(&StorageWrite::Delete(*session)));
+        let deletions =
+            committed.map(|&(session, token)| StorageWrite::DeleteAgain { session, token });
+        let mut errors = self.write(deletions.collect()).into_values();
+        errors.find(|error| *error != StorageError::Fenced).map_or(Ok(()), Err)
+    }
+
+    /// Returns whether the owned sessions must be verified, and notes which of them are in doubt.
+    pub(super) fn check_verification_due(&mut self) -> bool {
+        self.is_verify_due |=
+            self.health.with_lease(LeaseState::take_verification_due) == Some(true);
+        if self.is_verify_due && self.is_quarantined() {
+            self.in_doubt.extend(self.owned.keys());
+        }
+        self.is_verify_due
+    }
+
+    pub(super) fn is_quarantined(&self) -> bool {
+        !self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
+            && self.health.with_lease(|state| state.is_quarantined(self.now())) == Some(true)
+    }
+
+    /// Schedules a commit for the earliest end of the quarantine. After that, each renewal commits.
+    pub(super) fn set_quarantine_timer(&mut self, ctx: &mut Context<Self>) {
+        let remaining = self.health.with_lease(|state| state.quarantine_remaining(self.now()));
+        let Some(remaining) = remaining.filter(|remaining| !remaining.is_zero()) else { return };
+        if !std::mem::replace(&mut self.is_quarantine_timer_set, true) {
+            run_later(ctx, &self.environment.clock, remaining, |store, ctx| {
+                store.is_quarantine_timer_set = false;
+                store.commit(ctx);
+            });
+        }
+    }
+
+    /// Has the sessions that could not reach the store write again, and repairs it if that is due.
+    fn check_store(&mut self, ctx: &mut Context<Self>) {
+        self.collect_writes();
+        let partitioned = self.failed.iter().filter(|(_, error)| error.is_partitioned());
+        for (&session, _) in partitioned {
+            self.notify_session(session, &StorageError::DataLost);
+        }
+        self.is_verify_due |= self.now() - self.verified_at > self.verification_interval;
+        let has_quarantine_ended = !self.in_doubt.is_empty() && !self.is_quarantined();
+        if self.check_verification_due() || has_quarantine_ended {
+            self.commit(ctx);
+        }
+        self.retry_unwritten(ctx);
+    }
+
+    /// Renews the lease, which detects whether the store has just lost data. Returns whether that
+    /// succeeded.
+    pub(super) fn renew_lease(&mut self, ctx: &mut Context<Self>) -> bool {
+        self.note_new_connection();
+        let is_renewed = self.lease.as_ref().is_some_and(Lease::renew);
+        if is_renewed {
+            self.is_connection_new = false;
+            self.check_store(ctx);
+        }
+        is_renewed
+    }
+
+    /// Returns whether the data connection has changed since the last renewal by this actor.
+    pub(super) fn note_new_connection(&mut self) -> bool {
+        self.is_connection_new |= self.storage.has_reconnected();
+        self.is_connection_new
+    }
+
+    /// Renews the lease and evaluates `check` on it. Always `true` if the storage is not shared.
+    pub(super) fn lease_permits(
+        &mut self,
+        check: fn(&LeaseState, Duration) -> bool,
+        ctx: &mut Context<Self>,
+    ) -> bool {
+        self.ignores_leases() || self.renew_lease(ctx) && self.lease_satisfies(check)
+    }
+
+    fn lease_satisfies(&mut self, check: fn(&LeaseState, Duration) -> bool) -> bool {
+        !self.note_new_connection()
+            && self.health.with_lease(|state| check(state, self.now())) == Some(true)
+    }
+
+    fn ignores_leases(&self) -> bool {
+        self.lease.is_none() || self.environment.has_seeded_bug(SeededBug::TakesOverFromLiveOwner)
+    }
+
+    /// Returns the current period if the store is complete, as of the last renewal.
+    pub(super) fn complete_period(&mut self) -> Option<CompletePeriod> {
+        let period = CompletePeriod(self.health.resets());
+        (self.ignores_leases() || self.lease_satisfies(LeaseState::is_store_complete))
+            .then_some(period)
+    }
+
+    /// Renews the lease, and returns whether the store has been complete since the period was `before`.
+    /// Only then is what a call in between has not found really missing.
+    pub(super) fn has_been_complete(
+        &mut self,
+        before: Option<CompletePeriod>,
+        ctx: &mut Context<Self>,
+    ) -> bool {
+        self.lease_permits(LeaseState::is_store_complete, ctx)
+            && self.complete_period() == before
+            && before.is_some()
+    }
+}
+
+impl Handler<CheckStore> for SessionStore {
+    type Result = ();
+
+    fn handle(&mut self, _: CheckStore, ctx: &mut Self::Context) {
+        self.check_store(ctx);
+    }
+}
+
+impl Handler<IsStoreComplete> for SessionStore {
+    type Result = bool;
+
+    fn handle(&mut self, _: IsStoreComplete, ctx: &mut Self::Context) -> bool {
+        self.lease_permits(LeaseState::is_store_complete, ctx)
+    }
+}

@@ -1,0 +1,56 @@
+//! Clean shutdowns. One excuses a loss only if the store has rejected a call during it.
+
+use weir_server::ids::{NodeId, SessionId};
+use weir_server::runtime::moment::Moment;
+
+use super::{Contents, SessionEntry, Store, Writer};
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Shutdown {
+    /// Whether the store was unreachable or full for any call since the shutdown began.
+    pub was_hindered: bool,
+    /// Time at which the process released its lease.
+    pub finished_at: Option<Moment>,
+}
+
+impl Store {
+    /// Records that `node` begins to shut down, and so must replace any damaged records of the
+    /// sessions in its memory.
+    pub fn record_shutdown(&self, node: NodeId) {
+        let mut contents = self.contents();
+        let writer = Writer { node, process: contents.processes[&node] };
+        contents.shutdowns.insert(writer, Shutdown::default());
+        for entry in contents.sessions.values_mut().filter(|entry| entry.owner == writer) {
+            let is_open = entry.writes > Some(0) && !entry.is_closed();
+            entry.is_checkpoint_due = entry.is_damaged && is_open;
+        }
+    }
+}
+
+impl Contents {
+    pub(super) fn hinder_shutdown(&mut self, writer: Writer) {
+        self.shutdowns.entry(writer).and_modify(|shutdown| shutdown.was_hindered = true);
+    }
+
+    pub(super) fn finish_shutdown(&mut self, writer: Writer) {
+        let now = self.clock.now();
+        self.shutdowns.entry(writer).and_modify(|shutdown| shutdown.finished_at = Some(now));
+    }
+
+    /// Returns whether the owner of a damaged `entry` has shut down without replacing it, although
+    /// it could have.
+    pub(super) fn has_omitted_checkpoint(&self, session: SessionId, entry: &SessionEntry) -> bool {
+        let shutdown = self.shutdowns.get(&entry.owner);
+        entry.is_checkpoint_due
+            && entry.is_closed()
+            && shutdown.is_some_and(|shutdown| !shutdown.was_hindered)
+            && !self.dropped.contains(&(entry.owner.node, session))
+    }
+}
+
+impl SessionEntry {
+    /// Returns whether the records end with a close marker.
+    pub(super) fn is_closed(&self) -> bool {
+        self.updates.contains_key(&u64::MAX)
+    }
+}
