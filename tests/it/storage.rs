@@ -910,3 +910,13 @@ fn errors_never_print_the_store_password() {
         assert!(!stderr.is_empty() && !stderr.contains("secret"), "{stderr}");
     }
 }
+
+#[test]
+fn missing_or_wrong_redis_password_is_named_as_the_cause() {
+    let redis = Redis::with_settings(vec!["--requirepass".to_owned(), "secret".to_owned()]);
+    for credentials in ["", ":wrong@"] {
+        let url = format!("redis://{credentials}{}", redis.socket());
+        let error = RedisStorage::open(&url, HOUR, identity(1, 1)).err().unwrap().to_string();
+        assert!(error.contains(":PASSWORD@"), "{error}");
+    }
+}

@@ -41,6 +41,13 @@ fn health_command_needs_no_key_and_follows_tls() {
 }
 
 #[test]
+fn health_command_takes_the_port_as_the_server_does() {
+    let server = Process::start(&[]);
+    let port = server.address.port().to_string();
+    assert!(weir().args(["health", "--port", &port]).output().unwrap().status.success());
+}
+
+#[test]
 fn server_without_a_key_names_the_variable() {
     let output = weir().args(["serve", "--bind", "0.0.0.0:0"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));

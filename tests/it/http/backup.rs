@@ -1,5 +1,8 @@
 //! Tests of `weir backup` and `weir restore`, and of exporting and importing a session.
 
+mod completeness;
+mod pipes;
+
 use std::fs;
 use std::io::BufRead;
 use std::net::SocketAddr;
@@ -69,6 +72,20 @@ fn report(agent: &str, value: f64) -> Value {
 
 fn session_count(server: SocketAddr) -> usize {
     read(server, "").json()["sessions"].as_array().unwrap().len()
+}
+
+/// Returns the rows that `weir restore --list` prints for the sessions, split into words.
+fn list(file: &Path) -> Vec<Vec<String>> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+    let output = command.args(["restore", "--list"]).arg(file).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let rows = text.lines().filter(|line| line.contains('/'));
+    rows.map(|row| row.split_whitespace().map(str::to_owned).collect()).collect()
+}
+
+fn listed_names(file: &Path) -> Vec<String> {
+    list(file).into_iter().map(|mut row| row.remove(0)).collect()
 }
 
 #[test]

@@ -72,6 +72,27 @@ fn server_marks_its_store_and_refuses_one_of_another_format() {
 }
 
 #[test]
+fn folder_with_sessions_but_no_format_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join(SessionId::from_bits(1).to_string()), "unknown layout").unwrap();
+    assert!(FolderStorage::open(folder.path()).is_err());
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+}
+
+#[test]
+fn folder_that_is_recreated_while_in_use_is_marked_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    fs::remove_dir_all(&folder).unwrap();
+    fs::create_dir(&folder).unwrap();
+    let session = SessionId::from_bits(1);
+    let record = vec![1];
+    let write = StorageWrite::Checkpoint { session, epoch: 0, is_persistent: false, record };
+    storage.commit(&[write]).unwrap();
+    assert!(folder.path().join("format").exists());
+}
+
+#[test]
 fn session_of_another_format_keeps_its_name_and_records() {
     let redis = Redis::start();
     let mut node = Node::start(&redis, LONG_LEASE);

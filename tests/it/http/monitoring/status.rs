@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::{ADD_ONE, WEIR, await_metric, open, start};
 use crate::http::access::{ApiKey, AuthServer, UNLIMITED};
-use crate::http::client::post_json;
+use crate::http::client::{post_json, request};
 use crate::http::swarm::certificates::ValidatorDir;
-use crate::http::swarm::node::{LONG_LEASE, eventually};
+use crate::http::swarm::node::{IDENTITY, LONG_LEASE, eventually};
 use crate::storage::Redis;
 
 /// Runs `weir status`, and returns its exit code and output.
@@ -73,4 +73,25 @@ fn status_explains_an_alert_a_missing_permission_and_a_missing_server() {
     assert!(code == 2 && text.contains("set WEIR_KEY"), "{text}");
     let (code, text) = status(&[&server.inner.url("")], &key.secret);
     assert!(code == 0 && text.contains("Sessions cannot be listed"), "{text}");
+}
+
+#[test]
+fn administrator_is_shown_how_to_read_another_tenants_session() {
+    let [owner, stranger, admin] = [("grid", "solve"), ("heat", "solve"), ("ops", "admin")]
+        .map(|(tenant, permission)| ApiKey::new("user", tenant, permission));
+    let server = AuthServer::start(&[&owner, &stranger, &admin], UNLIMITED);
+    let send = |key: &ApiKey, line: &str, body: &str| {
+        let headers = [("content-type", "application/json"), ("authorization", &key.header())];
+        request(server.inner.address, line, &headers, body.as_bytes()).json()
+    };
+    let read = |key, name: &str| send(key, &format!("GET /api/v1/sessions/{name}"), "");
+    let before = read(&stranger, "pump");
+    let created = send(&owner, "POST /api/v1/sessions?session_id=pump", IDENTITY);
+    let internal_id = created["internal_id"].as_str().unwrap();
+    assert_eq!(read(&stranger, "pump"), before);
+    let problem = read(&admin, "pump");
+    assert!(problem["hint"].as_str().is_some_and(|hint| hint.contains("internal ID")), "{problem}");
+    let (_, text) = status(&[&server.inner.url("")], &admin.secret);
+    assert!(text.contains(internal_id), "{text}");
+    assert_eq!(read(&admin, internal_id)["session_id"], "pump");
 }
