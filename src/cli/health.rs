@@ -26,12 +26,16 @@ pub struct HealthArguments {
     /// Address on which the server listens
     #[arg(short, long, value_name = "ADDRESS", default_value = "127.0.0.1:3000", env = "WEIR_BIND", value_parser = parse_address)]
     bind: SocketAddr,
+    /// Port on which the server listens; short for --bind 127.0.0.1:PORT
+    #[arg(short, long, value_name = "PORT", conflicts_with = "bind")]
+    port: Option<u16>,
     /// Use HTTPS
     #[arg(long)]
     tls: bool,
 }
 
-pub fn run(&HealthArguments { mut bind, tls }: &HealthArguments) -> ExitCode {
+pub fn run(&HealthArguments { bind, port, tls }: &HealthArguments) -> ExitCode {
+    let mut bind = port.map_or(bind, |port| (Ipv4Addr::LOCALHOST, port).into());
     if bind.ip().is_unspecified() {
         let is_v4 = bind.is_ipv4();
         bind.set_ip(if is_v4 { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
@@ -45,7 +49,7 @@ pub fn run(&HealthArguments { mut bind, tls }: &HealthArguments) -> ExitCode {
         }
         Err(error) => {
             errln!("error: cannot read {url}: {error}");
-            errln!("hint: check that the server is running, and pass its --bind or --tls");
+            errln!("hint: check that the server is running, and pass its --port, --bind or --tls");
             ExitCode::FAILURE
         }
     }
