@@ -323,5 +323,13 @@ fn has_code(error: &RedisError, code: &str) -> bool {
 }
 
 fn to_storage_error(error: RedisError) -> StorageError {
+    if error.kind() == ::redis::ErrorKind::AuthenticationFailed
+        || ["NOAUTH", "WRONGPASS"].iter().any(|code| has_code(&error, code))
+    {
+        return StorageError::new(
+            "the password is missing or wrong; put it in the URL, as in redis://:PASSWORD@HOST or \
+             redis://USER:PASSWORD@HOST",
+        );
+    }
     if has_code(&error, "OOM") { StorageError::Full } else { StorageError::new(error) }
 }
