@@ -214,6 +214,10 @@ fn sessions_table(page: &Value) -> Table {
         ("last activity", "last_activity"),
         ("owner", "owner"),
     ];
+    // An administrator needs it for a named session of another tenant.
+    if sessions.iter().any(|session| session["session_id"] != session["internal_id"]) {
+        columns.push(("internal ID", "internal_id"));
+    }
     columns.retain(|(_, field)| sessions.iter().any(|session| !session[field].is_null()));
     let mut table = table(columns.iter().map(|(heading, _)| *heading));
     table.column_iter_mut().take(2).for_each(|it| it.set_cell_alignment(CellAlignment::Left));

@@ -39,6 +39,7 @@ use crate::http::transport::connection::Connection;
 use crate::ids::{SessionId, SessionName, SystemVersion};
 use crate::node::{Node, NodeError};
 use crate::policy::access::{Caller, Permission, Tenant};
+use crate::policy::names::NameError;
 use crate::policy::quota::{QuotaState, Subject};
 use crate::protocol::costs::CurrentValues;
 use crate::protocol::frame::{End, EndReason};
@@ -189,8 +190,16 @@ impl Access {
     /// # Errors
     /// 403 if the caller lacks the permission, 404 if there is no such name, 503 if the store is
     /// unavailable.
-    pub async fn authorize_session(&self, name: SessionName) -> Result<SessionId, NodeError> {
-        self.node.resolve(self.rule.permission.unwrap_or(Permission::Read), name).await
+    pub async fn authorize_session(&self, name: SessionName) -> Result<SessionId, HttpProblem> {
+        let permission = self.rule.permission.unwrap_or(Permission::Read);
+        self.node.resolve(permission, name).await.map_err(|error| {
+            let caller = self.auth.as_ref().map(|auth| &auth.identity.caller);
+            let administrator = caller.filter(|caller| caller.can_access_all());
+            match administrator.filter(|_| error == NameError::Unknown(name).into()) {
+                Some(caller) => not_in_own_tenant(name, &caller.tenant).into(),
+                None => error.into(),
+            }
+        })
     }
 
     /// Returns whether the caller has presented a signed link.
@@ -487,6 +496,15 @@ impl Access {
 
 fn decoder_for(node: &Node, state: &AppState) -> Rc<RequestDecoder> {
     Rc::new(RequestDecoder::new(Arc::clone(&state.decoder_pools), node.clone()))
+}
+
+/// Returns the error for an administrator, who may have seen `name` among another tenant's sessions.
+fn not_in_own_tenant(name: SessionName, tenant: &Tenant) -> Problem {
+    let detail = format!("session `{name}` not found in the caller's tenant `{}`", tenant.as_str());
+    Problem::new(ProblemKind::UnknownSession, detail).with_hint(
+        "for another tenant's session, use its internal ID in place of the name; `weir status` and \
+         `GET /api/v1/sessions` list it",
+    )
 }
 
 fn permissions_changed() -> Problem {
