@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-const MAX_JSON_BYTES: usize = 16 << 20;
+const MAX_JSON_BYTES: usize = 64 << 20;
 
 pub struct ApiClient {
     client: Client,

@@ -653,6 +653,26 @@ impl Storage for MountedStore {
         }))
     }
 
+    fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
+        let mut contents = self.store.contents();
+        contents.check_access(self.writer)?;
+        let node = self.writer.node;
+        let Some(entry) = contents.restorable(session, node).cloned() else { return Ok(None) };
+        let lease = contents.leases.get(&entry.owner.node).filter(|_| entry.owner.node != node);
+        let now = contents.clock.now();
+        if lease.is_some_and(|lease| lease.process == entry.owner.process && lease.until > now) {
+            return Ok(None);
+        }
+        contents.corrupted.extend(entry.is_damaged.then_some(session));
+        Ok(Some(StoredSession {
+            epoch: entry.epoch,
+            checkpoint: entry.snapshot.to_vec(),
+            updates: entry.updates.values().map(|record| record.to_vec()).collect(),
+            is_truncated: false,
+            is_takeover: false,
+        }))
+    }
+
     fn roster(
         &mut self,
         tenant: &Tenant,

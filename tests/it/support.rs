@@ -13,7 +13,7 @@ use weir_server::policy::access::Tenant;
 use weir_server::policy::roster::{Roster, RosterChange};
 use weir_server::runtime::storage::folder::FolderStorage;
 use weir_server::runtime::storage::{
-    AcquireOutcome, Storage, StorageError, StorageWrite, WriteFailures, fail_all,
+    AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
 };
 
 pub use oracle::*;
@@ -51,6 +51,10 @@ impl Storage for SharedStorage {
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         self.inner.lock().unwrap().sessions()
+    }
+
+    fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
+        self.inner.lock().unwrap().read(session)
     }
 
     fn acquire(

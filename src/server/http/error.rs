@@ -134,9 +134,13 @@ impl From<NodeError> for HttpProblem {
                     .with_hint("delete a feed, or ask the operator about the `stored_bytes` quota")
             }
             NodeError::Feed(FeedError::Full) => SessionError::StoreFull.into(),
-            NodeError::Store(StorageError::Full) => SessionError::StoreFull.into(),
-            NodeError::Store(_) => Problem::new(ProblemKind::StoreUnavailable, detail)
-                .with_retry_after(OVERLOAD_RETRY_AFTER),
+            NodeError::Store(StorageError::Full) | NodeError::ImportFailed(StorageError::Full) => {
+                SessionError::StoreFull.into()
+            }
+            NodeError::Store(_) | NodeError::ImportFailed(_) => {
+                Problem::new(ProblemKind::StoreUnavailable, detail)
+                    .with_retry_after(OVERLOAD_RETRY_AFTER)
+            }
             NodeError::Feed(FeedError::Store(_)) => {
                 Problem::new(ProblemKind::StoreUnavailable, detail)
                     .with_retry_after(OVERLOAD_RETRY_AFTER)
@@ -160,7 +164,9 @@ impl From<NodeError> for HttpProblem {
                 Problem::new(kind, detail)
             }
             NodeError::RelayFailed => Problem::new(ProblemKind::Internal, detail),
-            NodeError::RestoreFailed { .. } => Problem::new(ProblemKind::UnknownSession, detail),
+            NodeError::RestoreFailed { .. } | NodeError::ExportFailed { .. } => {
+                Problem::new(ProblemKind::UnknownSession, detail)
+            }
             NodeError::Forbidden(permission) => Problem::forbidden(permission),
             NodeError::UnknownSession(_) => Problem::new(ProblemKind::UnknownSession, detail),
             NodeError::SolutionUnavailable(

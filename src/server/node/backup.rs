@@ -1,57 +1,120 @@
-//! Listing the sessions for a backup, and importing a session.
+//! Listing the sessions for a backup, and exporting and importing a session.
 
-use std::collections::BTreeSet;
+mod stored;
+
+use std::collections::BTreeMap;
 
 use crate::ids::SessionId;
-use crate::node::messages::ListAllStored;
-use crate::node::{Creation, NewSession, Node, NodeError};
-use crate::policy::access::{Permission, Tenant};
+use crate::node::messages::{ConfirmStored, ListAllStored};
+use crate::node::{Creation, NewSession, Node, NodeError, SessionList};
+use crate::policy::access::Permission;
 use crate::policy::names::NameError;
-use crate::protocol::status::{BackupManifest, SessionState};
-use crate::session::messages::ImportedState;
+use crate::policy::request_memory::{MemoryError, Reservation};
+use crate::protocol::backup::{
+    BackupHeader, BackupManifest, ManifestEntry, encode_session, qualified_name, to_export,
+};
+use crate::protocol::record::SessionRecord;
+use crate::protocol::status::{SessionState, SessionStatus};
+use crate::session::import::ImportedSession;
 use crate::session::prepared::PreparedSession;
+use crate::swarm::message::{Query, Response};
 
 impl Node {
     /// Lists the live sessions of all tenants, whether they are in the store, in memory, or both.
     ///
     /// # Errors
-    /// [`NodeError::Forbidden`], [`NodeError::Store`].
+    /// [`NodeError::Forbidden`], [`NodeError::Store`]; [`NodeError::Unreachable`] if a node does not
+    /// respond, because it may have sessions that the store lacks.
     pub async fn backup_manifest(&self) -> Result<BackupManifest, NodeError> {
-        const PAGE_SIZE: usize = 1_000;
         self.require(Permission::Admin)?;
         self.await_complete_store().await?;
-        let (mut sessions, mut after) = (BTreeSet::new(), None);
+        let mut names = BTreeMap::new();
         if let Some(store) = &self.inner.store {
-            sessions.extend(store.address.send(ListAllStored).await??);
+            let stored = store.address.send(ListAllStored).await??;
+            names.extend(stored.into_iter().map(|session| (session, None)));
         }
+        names.extend(self.list_live().await?.into_iter().map(|(id, name)| (id, Some(name))));
+        let entries =
+            names.into_iter().map(|(internal_id, name)| ManifestEntry { internal_id, name });
+        Ok(BackupManifest { sessions: entries.collect() })
+    }
+
+    /// Returns the qualified names of the live sessions that any node knows.
+    async fn list_live(&self) -> Result<BTreeMap<SessionId, String>, NodeError> {
+        const PAGE_SIZE: usize = 1_000;
+        let mut names = BTreeMap::new();
+        let mut after = None;
         loop {
-            let page = self.list_after(after, PAGE_SIZE).await?.sessions;
-            let live = page.iter().filter(|it| it.live && it.state != SessionState::Ended);
-            sessions.extend(live.map(|status| status.internal_id));
-            match page.get(PAGE_SIZE - 1) {
-                Some(last) => after = Some(last.position()),
-                None => return Ok(BackupManifest { sessions }),
+            let SessionList { sessions, unreachable_nodes } =
+                self.list_after(after, PAGE_SIZE).await?;
+            if let Some(&owner) = unreachable_nodes.first() {
+                return Err(NodeError::Unreachable { owner });
+            }
+            for status in &sessions {
+                if status.live && status.state != SessionState::Ended {
+                    let name = qualified_name(&status.tenant, status.session_id);
+                    names.insert(status.internal_id, name);
+                }
+            }
+            after = sessions.get(PAGE_SIZE - 1).map(SessionStatus::position);
+            if after.is_none() {
+                return Ok(names);
             }
         }
     }
 
-    /// Creates a session of `tenant` from an exported one.
+    /// Returns a backup of one live session, with all updates that it or its feeds have accepted,
+    /// and the reservation for it. A session that no node has in memory is read from the store.
+    ///
+    /// # Errors
+    /// Fails if the session does not exist, is not live, has ended, is unreadable or is in a long
+    /// setup, or if the result does not fit into the request memory.
+    pub async fn export(&self, session: SessionId) -> Result<(Vec<u8>, Reservation), NodeError> {
+        self.require(Permission::Solve)?;
+        if let Some(export) = self.export_stored(session).await? {
+            return Ok(export);
+        }
+        let mut memory = self.reserve_export_of(self.status(session).await)?;
+        let Response::Export(export) = self.query(session, Query::Export).await? else {
+            return Err(NodeError::RelayFailed);
+        };
+        memory.resize(export.len() as u64)?;
+        Ok((export.into_vec(), memory))
+    }
+
+    /// Encodes a session on the blocking pool, and returns it with its reservation.
+    pub(super) async fn encode_export(
+        &self,
+        record: SessionRecord,
+    ) -> Result<(Vec<u8>, Reservation), NodeError> {
+        let environment = &self.inner.environment;
+        let header = BackupHeader::new(environment.clock.wall());
+        let mut memory = self.reserve_for_export(record.checkpoint.encoding_bytes())?;
+        let encode = move || -> Result<_, MemoryError> {
+            let line = encode_session(record, &mut memory)?;
+            memory.resize(2 * line.len() as u64)?;
+            let export = to_export(&header, &line);
+            memory.resize(export.len() as u64)?;
+            Ok((export, memory))
+        };
+        Ok(environment.spawn_blocking(encode).await.map_err(|_| NodeError::Stopped)??)
+    }
+
+    /// Creates a session from an exported one. If the node has a store, resolves only once the
+    /// session is durable.
     ///
     /// # Errors
     /// Any error of [`create`](Self::create); [`NameError::Taken`] if any session has its name;
-    /// [`NodeError::Forbidden`] for another tenant, unless the caller is an administrator.
-    pub async fn import(
-        &self,
-        tenant: Tenant,
-        prepared: PreparedSession,
-        imported: Box<ImportedState>,
-    ) -> Result<SessionId, NodeError> {
+    /// [`NodeError::Forbidden`] for another tenant, unless the caller is an administrator;
+    /// [`NodeError::ImportFailed`].
+    pub async fn import(&self, imported: ImportedSession) -> Result<SessionId, NodeError> {
+        let ImportedSession { tenant, prepared, state } = imported;
         let node =
             if tenant == self.caller.tenant { self.clone() } else { self.for_tenant(tenant)? };
         let PreparedSession { solver, stream, warnings } = prepared;
         let name = stream.name;
         let request = NewSession { solver, stream, warnings, subscriber: None };
-        let (opened, creation) = node.create_with(request, Some(imported)).await?;
+        let (opened, creation) = node.create_with(request, Some(state)).await?;
         match creation {
             Creation::New => Ok(opened.session),
             // The same request created both sessions, but their updates may differ.
@@ -59,5 +122,22 @@ impl Node {
                 Err(NameError::Taken(name.unwrap_or(opened.session.into())).into())
             }
         }
+    }
+
+    /// Waits until a session that was just imported on this node is durable, or else deletes it.
+    pub(super) async fn persist_import(&self, session: SessionId) -> Result<(), NodeError> {
+        let Some(store) = &self.inner.store else { return Ok(()) };
+        // Once the session replies, it has sent its first checkpoint to the store.
+        let _ = self.status_local(session).await;
+        match store.address.send(ConfirmStored(session)).await? {
+            Ok(latency) if latency.is_zero() => {}
+            Ok(latency) => self.inner.environment.clock.sleep(latency).await,
+            Err(error) => {
+                // If the store is unavailable, its actor retries the deletion.
+                let _ = self.query_local(session, Query::Delete).await;
+                return Err(NodeError::ImportFailed(error));
+            }
+        }
+        Ok(())
     }
 }

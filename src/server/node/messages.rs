@@ -23,7 +23,7 @@ use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Origin;
-use crate::runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError};
+use crate::runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError, StoredSession};
 use crate::session::messages::{
     ImportedState, OpenError, RestoredState, RunQuantum, RunSetup, SessionHandle,
 };
@@ -223,6 +223,11 @@ pub struct RegisterEvicted {
 #[rtype(result = "Option<Box<SessionStatus>>")]
 pub struct GetEvictedStatus(pub SessionId);
 
+/// Node → SessionDirectory: asks whether a session is in this node's memory, and not being evicted.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "bool")]
+pub struct IsInMemory(pub SessionId);
+
 /// Node → SessionDirectory: requests the handles of all resident sessions, and the last
 /// statuses of evicted sessions.
 #[derive(Debug, Clone, Copy, Message)]
@@ -350,6 +355,18 @@ pub struct OfferSession(pub SessionId);
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
 pub struct ListAllStored;
+
+/// Node → SessionStore: commits the pending writes, and reads a session's records without acquiring
+/// it. The reply is `None` if it is not stored, or another node owns it.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "Result<Option<StoredSession>, StorageError>")]
+pub struct ReadStored(pub SessionId);
+
+/// Node → SessionStore: commits the pending writes, and checks that none of this session's has
+/// failed or is held back. The reply is the simulated time until they are durable.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "Result<Duration, StorageError>")]
+pub struct ConfirmStored(pub SessionId);
 
 /// FailoverSupervisor → SessionStore: lists sessions without a live owner, up to the given limit.
 #[derive(Debug, Clone, Copy, Message)]

@@ -34,8 +34,9 @@ mod verifier;
 mod watch;
 mod work_queue;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::thread::ThreadId;
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ use crate::node::messages::{
     FindSession, FlushStore, GetEvictedStatus, ListStored, OpenSession, RegisterEvicted,
     ReleaseSession, RestoreError, RestoreFailed, SessionLookup,
 };
-use crate::node::name_registry::Names;
+use crate::node::name_registry::{Names, lock};
 use crate::runtime::measurement::Measurement;
 
 use crate::node::relay::Relay;
@@ -256,13 +257,18 @@ struct StoreHandle {
     store_activity: StoreActivity,
     health: Arc<StoreHealth>,
     restored: Arc<AtomicUsize>,
-    unreadable: Arc<AtomicUsize>,
+    /// The sessions that this node has failed to restore, and not deleted since.
+    unreadable: Arc<Mutex<BTreeSet<SessionId>>>,
     /// Whether other nodes use the same store.
     is_shared: bool,
     warnings: Arc<Vec<String>>,
 }
 
 impl StoreHandle {
+    fn unreadable(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+        lock(&self.unreadable)
+    }
+
     /// Returns whether writes must be durable before they are acknowledged.
     fn is_sync(&self) -> bool {
         self.durability == Durability::Sync
@@ -615,6 +621,7 @@ impl Node {
             }
             false => (solver, imported, None),
         };
+        let is_import = imported.is_some();
         let restored = None;
         let tenant = self.caller.tenant.clone();
         let origin = self.origin.clone();
@@ -643,7 +650,9 @@ impl Node {
                 return Ok(OpenedSession { session: opened?, frames });
             }
         };
-        if let Some(store) = self
+        if is_import {
+            Box::pin(self.persist_import(session)).await?;
+        } else if let Some(store) = self
             .inner
             .store
             .as_ref()
@@ -735,7 +744,7 @@ impl Node {
         let event = Event::RestoreFailed { session, error: error.to_owned() };
         // The session's tenant is in the records that cannot be read.
         self.record(&Scope { tenant: None, ..self.scope() }, event);
-        store.unreadable.fetch_add(1, Ordering::Relaxed);
+        store.unreadable().insert(session);
         store.address.do_send(ReleaseSession(session));
     }
 

@@ -181,14 +181,6 @@ impl Node {
         Ok(*response!(self, session, Query::System => System))
     }
 
-    /// Returns a live session's encoded record, with all updates that it or its feeds have accepted.
-    ///
-    /// # Errors
-    /// Fails if the session does not exist, is not live, has ended, or is in a long setup.
-    pub async fn export(&self, session: SessionId) -> Result<Vec<u8>, NodeError> {
-        Ok(response!(self, session, Query::Export => Export).into_vec())
-    }
-
     /// Returns the values of a session's outputs for its current `x`, after all updates accepted so
     /// far.
     ///

@@ -345,12 +345,20 @@ impl Node {
         let error = loop {
             let result = match lookup.owner().await {
                 Ok(owner) => self.query_owner(relay, owner, session, query.clone()).await,
-                // Delete anyway: an ended session may still be in the store, and deleting needs no
-                // capacity.
+                // Delete anyway: an ended or unreadable session may still be in the store, and
+                // deleting needs no capacity.
                 Err(RelayError::Local(
-                    NodeError::UnknownSession(_) | NodeError::Rejected(OpenError::Overloaded(_)),
+                    NodeError::UnknownSession(_)
+                    | NodeError::Rejected(OpenError::Overloaded(_))
+                    | NodeError::RestoreFailed { .. },
                 )) if is_delete => {
                     self.query_owner(relay, Owner::ThisNode, session, Query::Delete).await
+                }
+                // An export reads the stored records instead.
+                Err(RelayError::Local(NodeError::Rejected(OpenError::Overloaded(_))))
+                    if query == Query::Export =>
+                {
+                    self.query_owner(relay, Owner::ThisNode, session, Query::Export).await
                 }
                 Err(failure) => Err(failure),
             };

@@ -10,7 +10,7 @@ use crate::policy::stored_bytes::checkpoint_bytes;
 use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::status::SessionStatus;
 use crate::protocol::system::SystemSnapshot;
-use crate::session::messages::Unknowns;
+use crate::session::messages::{OpenError, Unknowns};
 use crate::session::query::OutputsResult;
 use crate::swarm::message::Query;
 
@@ -70,18 +70,18 @@ impl Node {
         Ok((result, memory))
     }
 
-    /// Returns the result of [`export`](Self::export) with its reservation.
-    ///
-    /// # Errors
-    /// Also fails if the record does not fit into the budget.
-    pub async fn reserved_export(
+    /// Reserves the copy that an export makes of the session with this `status`.
+    pub(super) fn reserve_export_of(
         &self,
-        session: SessionId,
-    ) -> Result<(Vec<u8>, Reservation), NodeError> {
-        let mut memory = self.reserve_for_export(copy_bytes(&self.status(session).await?))?;
-        let record = self.export(session).await?;
-        memory.resize(record.len() as u64)?;
-        Ok((record, memory))
+        status: Result<SessionStatus, NodeError>,
+    ) -> Result<Reservation, NodeError> {
+        let bytes = match status {
+            Ok(status) => copy_bytes(&status),
+            // The session stays in the store, and reading it there makes its own reservation.
+            Err(NodeError::Rejected(OpenError::Overloaded(_))) => 0,
+            Err(error) => return Err(error),
+        };
+        Ok(self.reserve_for_export(bytes)?)
     }
 
     /// Reserves `bytes`. A backup may use the whole budget, whatever its administrator's quota.
@@ -98,7 +98,7 @@ impl Node {
     ) -> Result<Reservation, NodeError> {
         let status = || Box::pin(self.status_local(session));
         let bytes = match query {
-            Query::Export => return Ok(self.reserve_for_export(copy_bytes(&status().await?))?),
+            Query::Export => return self.reserve_export_of(status().await),
             Query::System => copy_bytes(&status().await?),
             Query::Outputs(OutputSelection::Listed(ids)) => listed_bytes(ids),
             Query::Outputs(_) => outputs_bytes(&status().await?),

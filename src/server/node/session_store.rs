@@ -6,6 +6,7 @@
 
 mod names;
 mod repair;
+mod backup;
 mod unwritten;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -50,18 +50,18 @@ pub struct IdempotencyTable {
 /// once.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct RecentIds {
-    newer: IdGeneration,
-    older: IdGeneration,
+    pub(crate) newer: IdGeneration,
+    pub(crate) older: IdGeneration,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-struct IdGeneration {
+pub(crate) struct IdGeneration {
     /// The version and content digest of each update applied with an ID, for detecting retries.
     /// Keyed by [`id_digest`].
-    applied: BTreeMap<u128, AppliedUpdate>,
+    pub applied: BTreeMap<u128, AppliedUpdate>,
     /// Each sender's latest [`UpdateSource::sent_at`] among this generation of update IDs. Once the
     /// IDs expire, updates sent no later than that are rejected as too old.
-    latest: BTreeMap<Box<str>, i64>,
+    pub latest: BTreeMap<Box<str>, i64>,
 }
 
 /// What is remembered about one sender to detect duplicate updates: its recent sequence numbers,
@@ -78,7 +78,7 @@ struct SenderState {
 pub struct AppliedUpdate {
     pub version: SystemVersion,
     /// Digest of the update, to detect a key that is reused with different content.
-    content_digest: u64,
+    pub(crate) content_digest: u64,
 }
 
 /// The highest expired sequence number and timestamp of a sender. Whether an update at or below
@@ -115,7 +115,8 @@ impl AppliedUpdate {
 
 /// What an idempotency key stands for: an update, or the system in a replacement.
 pub trait Content {
-    /// Returns a platform-independent digest of the content.
+    /// Returns a platform-independent digest of the content. Backups contain it, so it must not
+    /// change for existing content.
     fn digest(&self) -> u64;
 }
 
@@ -307,13 +308,6 @@ impl IdempotencyTable {
             self.senders_with_watermark -= 1;
             self.senders.remove(&node);
         }
-    }
-
-    /// Attributes all remembered updates to version 0, for a new session that starts with them.
-    pub fn reset_versions(&mut self) {
-        let ids = self.ids.newer.applied.values_mut().chain(self.ids.older.applied.values_mut());
-        let sequences = self.senders.values_mut().flat_map(|it| it.sequences.values_mut());
-        ids.chain(sequences).for_each(|applied| applied.version = SystemVersion(0));
     }
 
     /// Returns the names of all remembered senders, possibly repeated.

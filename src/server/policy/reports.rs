@@ -131,35 +131,35 @@ pub struct ReportedEntry {
 pub struct Reports {
     /// The values that agents have reported for each row of `b`, in arrival order. No list is
     /// empty.
-    rows: BTreeMap<usize, Vec<StoredValue>>,
+    pub(crate) rows: BTreeMap<usize, Vec<StoredValue>>,
     /// For each agent with reported values, by name: its public key, its number of values, and the
     /// small index that tags them.
-    slots: BTreeMap<String, AgentSlot>,
+    pub(crate) slots: BTreeMap<String, AgentSlot>,
     /// Each agent's latest timestamped report. It survives a withdrawal, so that a replayed report
     /// cannot restore a value.
-    latest: BTreeMap<String, LatestReport>,
+    pub(crate) latest: BTreeMap<String, LatestReport>,
 }
 
 /// One agent's value for one entry of `b`, as the agent's index, the value and its confidence. The
 /// fields are unnamed to keep stored records small.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct StoredValue(u8, f64, f64);
+pub(crate) struct StoredValue(pub u8, pub f64, pub f64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct AgentSlot {
-    index: u8,
+pub(crate) struct AgentSlot {
+    pub index: u8,
     /// The key that signed the agent's latest values, if they were signed.
-    key: Option<PublicKey>,
-    values: usize,
+    pub key: Option<PublicKey>,
+    pub values: usize,
 }
 
 /// The timestamp, digest and resulting version of an agent's most recent timestamped report, for
 /// detecting duplicate and outdated reports.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct LatestReport {
-    sent_at: i64,
-    digest: [u8; 32],
-    version: SystemVersion,
+pub(crate) struct LatestReport {
+    pub sent_at: i64,
+    pub digest: [u8; 32],
+    pub version: SystemVersion,
 }
 
 impl CostReport {
@@ -324,11 +324,6 @@ impl Reports {
         }
         changed.extend(report.costs.iter().map(|(row, _)| *row as usize));
         changed
-    }
-
-    /// Attributes all reports to version 0, for a new session that starts with them.
-    pub fn reset_versions(&mut self) {
-        self.latest.values_mut().for_each(|latest| latest.version = SystemVersion(0));
     }
 
     /// Returns whether valid reports for a system with `order` unknowns can produce this state.

@@ -4,6 +4,7 @@
 pub mod access_file;
 pub mod accuracy;
 pub mod agents;
+pub mod backup;
 pub mod block;
 pub mod byte_size;
 pub mod certificate;

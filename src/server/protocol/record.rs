@@ -5,19 +5,16 @@
 //! truncated or misplaced records are detected.
 
 mod feeds;
-mod import;
 
 pub use feeds::{
     feed_update_from_bytes, feed_update_to_bytes, journal_from_bytes, journal_to_bytes,
     split_cursors, with_cursors,
 };
-pub use import::{EXPORT_MEDIA_TYPE, MAX_IMPORT_EXPANSION, USUAL_IMPORT_EXPANSION};
 
 use std::borrow::Cow;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use postcard::de_flavors::{Flavor, Slice};
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{Change, CsrMatrix, Network, NetworkEdits, Options, Solver, Update};
@@ -27,6 +24,7 @@ use crate::policy::access::Tenant;
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::epochs::EpochHistory;
 use crate::policy::idempotency::{AppliedUpdate, IdempotencyTable, RecentIds, Watermark};
+use crate::policy::names::NameKey;
 use crate::policy::publish_interval::UpdateEvery;
 use crate::policy::reports::{CostReport, Reports};
 use crate::policy::roster::Roster;
@@ -107,8 +105,8 @@ pub enum RecordError {
     Malformed(String),
 }
 
-/// Version of everything that is stored. Increment it whenever the layout of a record, a store or a
-/// backup changes. The header of a record must stay as it is, so that any version of weir can tell
+/// Version of everything that is stored. Increment it whenever the layout of a record or a store
+/// changes. The header of a record must stay as it is, so that any version of weir can tell
 /// an unknown format from corruption.
 pub const FORMAT_VERSION: u8 = 10;
 const KIND_SESSION: u8 = b's';
@@ -139,6 +137,18 @@ struct EncodedSession<'a> {
     ids: Cow<'a, RecentIds>,
     reports: Cow<'a, Reports>,
     epochs: Cow<'a, EpochHistory>,
+}
+
+/// The fields of an [`EncodedSession`] up to its name.
+#[derive(Deserialize)]
+struct EncodedHead<'a> {
+    session: u128,
+    tenant: Cow<'a, str>,
+    _opened_at: i64,
+    _last_activity: i64,
+    _is_attached: bool,
+    _options: EncodedOptions<'a>,
+    name: Option<SessionName>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -207,7 +217,8 @@ enum EncodedChange {
 }
 
 impl Checkpoint {
-    /// Estimates the memory for encoding this. A network is first converted to its definition.
+    /// Estimates the memory for exporting this, apart from the text. A network is first converted
+    /// to its definition.
     pub fn encoding_bytes(&self) -> u64 {
         let history_bytes = self.accepted.memory_bytes() + self.reports.memory_bytes();
         checkpoint_bytes(self.b.len(), self.matrix.nnz())
@@ -288,6 +299,16 @@ impl SessionRecord {
         Self::decode(encoded)
     }
 
+    /// Returns the tenant and the name, or else the internal ID, in a record that may be damaged.
+    /// The checksum is ignored, so the result may be wrong.
+    pub fn peek_name(session: SessionId, bytes: &[u8]) -> Option<NameKey> {
+        let payload = bytes.get(HEADER_BYTES..).filter(|_| bytes[0] == FORMAT_VERSION)?;
+        let (head, _) = postcard::take_from_bytes::<EncodedHead<'_>>(payload).ok()?;
+        let name = head.name.unwrap_or(session.into());
+        (head.session == session.bits())
+            .then(|| NameKey { tenant: Tenant::new(&head.tenant), name })
+    }
+
     fn decode(encoded: EncodedSession<'_>) -> Result<Self, RecordError> {
         // `CsrMatrix` allows an offset, which the solver's kernels do not expect.
         if encoded.pointers.first() != Some(&0) {
@@ -334,6 +355,8 @@ impl SessionRecord {
 
 /// Returns a digest of the system and options with which a session is created. Options that concern
 /// only the creator's own stream are left out, and so is the initial guess. O(nnz).
+///
+/// Backups contain the result, so it must not change for an existing request.
 pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
     let (matrix, options) = (solver.matrix(), EncodedOptions::encode(solver.options()));
     let system = (matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data(), solver.b());
@@ -418,7 +441,11 @@ fn encode_record(kind: u8, payload: &impl Serialize, size_hint: usize) -> Vec<u8
 
 /// Checks the format, digest and kind of a record, and decodes its payload.
 fn decode_record<'a, T: Deserialize<'a>>(kind: u8, record: &'a [u8]) -> Result<T, RecordError> {
-    decode_payload(Slice::new(checked_payload(kind, record)?))
+    let decoded = postcard::take_from_bytes(checked_payload(kind, record)?);
+    match decoded.map_err(|error| RecordError::Malformed(error.to_string()))? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(RecordError::Malformed(format!("trailing bytes: {}", rest.len()))),
+    }
 }
 
 fn checked_payload(kind: u8, record: &[u8]) -> Result<&[u8], RecordError> {
@@ -438,19 +465,6 @@ fn checked_payload(kind: u8, record: &[u8]) -> Result<&[u8], RecordError> {
         return Err(RecordError::WrongKindOrSession);
     }
     Ok(&record[HEADER_BYTES..])
-}
-
-fn decode_payload<'a, T: Deserialize<'a>>(
-    payload: impl Flavor<'a, Remainder = &'a [u8]>,
-) -> Result<T, RecordError> {
-    let malformed = |error: postcard::Error| RecordError::Malformed(error.to_string());
-    let mut reader = postcard::Deserializer::from_flavor(payload);
-    let value = T::deserialize(&mut reader).map_err(malformed)?;
-    let rest = reader.finalize().map_err(malformed)?;
-    match rest.is_empty() {
-        true => Ok(value),
-        false => Err(RecordError::Malformed(format!("trailing bytes: {}", rest.len()))),
-    }
 }
 
 /// Returns the digest of a record, computed over all bytes except the digest field.

@@ -1,7 +1,5 @@
 //! Status and health responses for sessions, servers and the cluster.
 
-use std::collections::BTreeSet;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::{MethodName, Network, PreconditionerName};
@@ -297,13 +295,6 @@ pub struct StoredSessionStatus {
     pub persistent: bool,
     /// Always `evicted`.
     pub state: SessionState,
-}
-
-/// The sessions that a complete backup contains.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct BackupManifest {
-    /// The internal IDs of the live sessions of all tenants.
-    pub sessions: BTreeSet<SessionId>,
 }
 
 /// A position in the list of sessions. The internal ID orders the equal names of different tenants.

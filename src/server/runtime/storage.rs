@@ -271,6 +271,13 @@ pub trait Storage: Send {
         allow_takeover: bool,
     ) -> Result<AcquireOutcome, StorageError>;
 
+    /// Returns the records of `session` with its current epoch, and changes nothing. Returns `None`
+    /// if it is missing, or belongs to another node that has a lease.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError>;
+
     /// Applies `change`, if any, and returns the tenant's roster. If two nodes add the same name,
     /// the first wins. O(agents).
     ///

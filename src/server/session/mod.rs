@@ -6,6 +6,8 @@
 
 pub(crate) mod actor;
 mod effect;
+pub(crate) mod feed_backlog;
+pub mod import;
 pub mod labels;
 pub mod messages;
 pub mod prepared;

@@ -69,13 +69,7 @@ pub fn restore(
     stored: &StoredSession,
     now: Timestamp,
 ) -> Result<RestoredSession, RecoveryError> {
-    let mut record =
-        SessionRecord::from_bytes(session, &stored.checkpoint).map_err(RecoveryError::Session)?;
-    let final_sequence =
-        stored.updates.last().and_then(|last| close_marker_from_bytes(session, last).ok());
-    let updates = &stored.updates[..stored.updates.len() - usize::from(final_sequence.is_some())];
-    let updates =
-        decode_updates(session, record.checkpoint.version, updates, &mut record.stream.feeds)?;
+    let ReplayedRecords { record, has_updates, final_sequence } = replay_records(session, stored)?;
     let SessionRecord {
         tenant,
         opened_at,
@@ -87,25 +81,12 @@ pub fn restore(
         checkpoint,
         ..
     } = record;
-    let Checkpoint { matrix, b, mut network, x, version, mut accepted, mut reports } = checkpoint;
+    let Checkpoint { matrix, b, network, x, version: durable_version, accepted, reports } =
+        checkpoint;
     let system = LinearSystem::new(matrix, b)?;
-    let system = match updates.is_empty() {
-        true => system,
-        false => replay(system, &mut network, updates.iter().map(|entry| &entry.delta))
-            .map_err(|error| RecoveryError::System(error.to_string()))?,
-    };
     // Updates carry no time, so the restore stands in for the latest one.
-    let last_activity = if updates.is_empty() { last_activity } else { now };
-    let durable_version = updates.last().map_or(version, |entry| entry.version);
+    let last_activity = if has_updates { now } else { last_activity };
     epochs.begin(stored.epoch, durable_version);
-    for UpdateRecord { source, version, delta, report, .. } in updates {
-        if let Some(report) = report {
-            reports.record(&report, version);
-        }
-        if let Some(source) = source {
-            accepted.insert(source, AppliedUpdate::new(&delta, version));
-        }
-    }
     let checkpoint = Box::new(Checkpoint {
         matrix: system.matrix().clone(),
         b: system.b().to_vec(),
@@ -144,6 +125,56 @@ pub fn restore(
         is_attached,
     };
     Ok(RestoredSession { prepared, restored: Box::new(restored), checkpoint })
+}
+
+/// A stored session after its stored updates.
+pub struct ReplayedRecords {
+    pub record: SessionRecord,
+    has_updates: bool,
+    /// The last frame, if the session was closed cleanly.
+    final_sequence: Option<FrameSequence>,
+}
+
+/// Decodes a session's checkpoint and applies its update log, without a solver. O(nnz + edits).
+///
+/// # Errors
+/// Fails if the records are incomplete, corrupt or inconsistent.
+pub fn replay_records(
+    session: SessionId,
+    stored: &StoredSession,
+) -> Result<ReplayedRecords, RecoveryError> {
+    let mut record =
+        SessionRecord::from_bytes(session, &stored.checkpoint).map_err(RecoveryError::Session)?;
+    let final_sequence =
+        stored.updates.last().and_then(|last| close_marker_from_bytes(session, last).ok());
+    let updates = &stored.updates[..stored.updates.len() - usize::from(final_sequence.is_some())];
+    let updates =
+        decode_updates(session, record.checkpoint.version, updates, &mut record.stream.feeds)?;
+    let has_updates = !updates.is_empty();
+    if has_updates {
+        record.checkpoint = apply_updates(record.checkpoint, updates)?;
+    }
+    Ok(ReplayedRecords { record, has_updates, final_sequence })
+}
+
+fn apply_updates(
+    mut checkpoint: Checkpoint,
+    updates: Vec<UpdateRecord>,
+) -> Result<Checkpoint, RecoveryError> {
+    let system = LinearSystem::new(checkpoint.matrix, checkpoint.b)?;
+    let system = replay(system, &mut checkpoint.network, updates.iter().map(|entry| &entry.delta))
+        .map_err(|error| RecoveryError::System(error.to_string()))?;
+    (checkpoint.matrix, checkpoint.b) = system.into_parts();
+    for UpdateRecord { source, version, delta, report, .. } in updates {
+        if let Some(report) = report {
+            checkpoint.reports.record(&report, version);
+        }
+        if let Some(source) = source {
+            checkpoint.accepted.insert(source, AppliedUpdate::new(&delta, version));
+        }
+        checkpoint.version = version;
+    }
+    Ok(checkpoint)
 }
 
 /// Builds a new session from an exported one. As in a restore, its system may be unsolvable until

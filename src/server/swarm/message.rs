@@ -173,7 +173,7 @@ pub enum Response {
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
     System(Box<SystemSnapshot>),
-    /// An encoded [`SessionRecord`](crate::protocol::record::SessionRecord).
+    /// A [backup](crate::protocol::backup) with one session.
     Export(ByteBuf),
     Outputs(OutputsResult),
     Labels(Vec<u32>),

@@ -31,6 +31,22 @@ pub enum NodeError {
     Store(#[from] StorageError),
     #[error("session {session} cannot be restored from the store ({error}); open a new session")]
     RestoreFailed { session: SessionId, error: String },
+    #[error(
+        "session {} is unreadable in the store ({error}); an administrator can delete it with \
+         `DELETE /api/v1/sessions/{session}`, and restore it from an earlier backup",
+        name.clone().unwrap_or_else(|| session.to_string())
+    )]
+    ExportFailed {
+        session: SessionId,
+        /// `TENANT/NAME`, if that part of the records can be read.
+        name: Option<String>,
+        error: String,
+    },
+    #[error(
+        "the session was not imported, because it could not be made durable ({0}); check the \
+         server's store, and retry"
+    )]
+    ImportFailed(StorageError),
     #[error("session {session} has ended but could not be deleted from the store: {error}")]
     DeleteFailed { session: SessionId, error: StorageError },
     #[error("session {session} is owned by node {owner}; send the request to that node")]
@@ -118,12 +134,17 @@ impl From<NodeError> for SessionError {
             NodeError::Rejected(error) => Self::Rejected(error),
             NodeError::UnknownSession(session) => Self::UnknownSession(session),
             NodeError::Forbidden(permission) => Self::Forbidden(permission),
-            NodeError::RestoreFailed { session, .. } => Self::Unreadable(session),
-            NodeError::OwnedElsewhere { session, owner } => Self::OwnedElsewhere(session, owner),
-            NodeError::Store(StorageError::Full) => Self::StoreFull,
-            NodeError::Store(_) | NodeError::Feed(_) | NodeError::DeleteFailed { .. } => {
-                Self::StoreUnavailable
+            NodeError::RestoreFailed { session, .. } | NodeError::ExportFailed { session, .. } => {
+                Self::Unreadable(session)
             }
+            NodeError::OwnedElsewhere { session, owner } => Self::OwnedElsewhere(session, owner),
+            NodeError::Store(StorageError::Full) | NodeError::ImportFailed(StorageError::Full) => {
+                Self::StoreFull
+            }
+            NodeError::Store(_)
+            | NodeError::ImportFailed(_)
+            | NodeError::Feed(_)
+            | NodeError::DeleteFailed { .. } => Self::StoreUnavailable,
             NodeError::Unreachable { owner } => Self::Unreachable(owner),
             NodeError::Unavailable(QueryError::Session(inner)) => inner,
             NodeError::Unavailable(_)

@@ -1,25 +1,26 @@
 //! Tests of `weir backup` and `weir restore`, and of exporting and importing a session.
 
+mod compatibility;
 mod completeness;
 mod pipes;
 
 use std::fs;
-use std::io::BufRead;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
 use serde_json::{Value, json};
-use weir_server::protocol::record::{EXPORT_MEDIA_TYPE, SessionRecord};
-use weir_solver::CsrMatrix;
+use weir_server::protocol::backup::{
+    BACKUP_VERSION, BackupHeader, EXPORT_MEDIA_TYPE, MAX_BYTES_PER_VALUE, from_export,
+    import_bytes, to_export,
+};
+use weir_server::protocol::timestamp::Timestamp;
 
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
 use crate::http::client::{Response, get, post_json, request};
 use crate::http::process::{Process, peak_bytes};
 use crate::http::server::TestServer;
 use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node};
-use crate::http::upgrades::{assert_names_both_formats, future_record, seal};
 use crate::storage::Redis;
 
 const GRID: &str = r#"{"session_id": "grid", "labels": ["north", "south"], "vector": [1, -0.5],
@@ -136,7 +137,7 @@ fn sessions_move_to_a_cluster_and_back_with_their_state() {
 }
 
 #[test]
-fn backup_waits_for_another_tenants_session_that_no_node_has_loaded() {
+fn backup_has_another_tenants_session_that_no_node_has_loaded() {
     let (dir, redis, target) = (tempfile::tempdir().unwrap(), Redis::start(), TestServer::start());
     let file = dir.path().join("backup");
     let mut owner = Node::start(&redis, LONG_LEASE);
@@ -146,15 +147,8 @@ fn backup_waits_for_another_tenants_session_that_no_node_has_loaded() {
     let record = read(target.address, "/grid/export").bytes();
     assert_eq!(import(owner.address, "?tenant=heat", &record).status, 201);
     owner.drain();
-    let blocker = survivor.open(IDENTITY);
-    let mut backup = Process::from_child(
-        command("backup", &file, survivor.address).stderr(Stdio::piped()).spawn().unwrap(),
-    );
-    let mut lines = backup.stderr().lines();
-    let line = lines.next().unwrap().unwrap();
-    assert!(line.starts_with("waiting"), "{line}");
-    request(survivor.address, &format!("DELETE {blocker}"), &[], b"");
-    assert!(backup.wait().unwrap().success(), "{:?}", Vec::from_iter(lines));
+    survivor.open(IDENTITY);
+    run("backup", &file, survivor.address, 0);
     run("restore", &file, target.address, 0);
     let page = read(target.address, "").json();
     let mut sessions = page["sessions"].as_array().unwrap().iter();
@@ -174,21 +168,22 @@ fn damaged_backup_is_rejected_before_anything_changes() {
         fs::write(&file, bytes).unwrap();
         run("restore", &file, target.address, code)
     };
-    let (second, end) =
-        (21 + usize::from_le_bytes(intact[13..21].try_into().unwrap()), intact.len());
-    for position in [0, 13, 20, 60, second, second + 60, end - 40, end - 1] {
+    let starts = Vec::from_iter(memchr::memchr_iter(b'\n', &intact).map(|end| end + 1));
+    let [first, second, checksum, end] = starts[..] else { panic!("{starts:?}") };
+    for position in [0, first - 5, first, first + 60, second - 1, second, checksum, end - 1] {
         restore(&intact[..position], 2);
         restore(
             &[&intact[..position], &[intact[position] ^ 1], &intact[position + 1..]].concat(),
             2,
         );
     }
-    restore(&[&intact[..13], &intact[second..]].concat(), 2);
+    restore(&[&intact[..first], &intact[second..]].concat(), 2);
     restore(&intact.repeat(2), 2);
-    assert_names_both_formats(&restore(
-        &[&intact[..12], &[intact[12] + 1], &intact[13..]].concat(),
-        2,
-    ));
+    let mut future = BackupHeader::new(Timestamp::default());
+    future.version += 1;
+    let versions = format!("expected {BACKUP_VERSION}, found {}", future.version);
+    assert!(restore(&to_export(&future, b"unknown layout"), 2).contains(&versions));
+    assert_eq!(import(target.address, "", &intact).status, 400);
     assert_eq!(session_count(target.address), 0);
     // An existing session is reported and left alone, and the other one is restored.
     let existing = create(target.address, "", GRID);
@@ -202,8 +197,8 @@ fn incomplete_backup_does_not_replace_the_previous_one() {
     let (dir, unreadable) = (tempfile::tempdir().unwrap(), "00000000-0000-8000-8000-000000000001");
     let file = dir.path().join("backup");
     fs::write(&file, "previous").unwrap();
-    fs::write(dir.path().join(unreadable), [1; 100]).unwrap();
     let server = Process::start(&["--store", dir.path().to_str().unwrap()]);
+    fs::write(dir.path().join(unreadable), [1; 100]).unwrap();
     create(server.address, "", IDENTITY);
     assert!(run("backup", &file, server.address, 1).contains(unreadable));
     assert_eq!(fs::read(&file).unwrap(), b"previous");
@@ -236,7 +231,8 @@ fn manifest_waits_for_the_sessions_that_redis_has_just_lost() {
     let session = create(owner.address, "", IDENTITY);
     redis.command(&["FLUSHALL"]);
     let other = Node::start(&redis, "--lease 3s");
-    assert_eq!(get(other.address, "/api/v1/backup-manifest").json()["sessions"], json!([session]));
+    let manifest = get(other.address, "/api/v1/backup-manifest").json();
+    assert_eq!(manifest["sessions"][0]["internal_id"], session);
 }
 
 #[test]
@@ -273,77 +269,101 @@ fn import_respects_tenants_and_their_quotas() {
     assert_eq!(problem_code(&import(&admin, "?tenant=heat")), "tenant-over-quota");
 }
 
-#[test]
-fn forged_record_with_a_valid_checksum_is_rejected() {
-    let server = TestServer::start();
-    create(server.address, "", GRID);
-    let record = SessionRecord::from_export(&read(server.address, "/grid/export").bytes()).unwrap();
-    let forgeries: [fn(&mut SessionRecord); _] = [
-        |it| it.options.restart = usize::MAX,
-        |it| it.stream.live = false,
-        |it| it.stream.name = Some(it.session.into()),
-        |it| it.stream.time_budget = Some(Duration::MAX),
-        |it| it.stream.swarm_agreement = Some(f64::NAN),
-        |it| it.stream.feeds.extend(it.stream.feeds.clone()),
-        |it| it.stream.feeds[0].feed = serde_json::from_value(json!("a}:b")).unwrap(),
-        |it| it.checkpoint.x[0] = f64::NAN,
-        |it| it.checkpoint.b[0] += 1.0,
-        |it| it.checkpoint.matrix.data_mut()[0] = f64::INFINITY,
-        |it| {
-            it.checkpoint.network = None;
-            it.checkpoint.matrix = CsrMatrix::new((2, 2), vec![7, 8, 9], vec![0, 1], vec![1.0; 2]);
-        },
-        |it| {
-            let reports = json!({"rows": {"0": [[0, 1, 1]]}, "slots": {}, "latest": {}});
-            it.checkpoint.reports = serde_json::from_value(reports).unwrap();
-        },
-    ];
-    for (index, forge) in forgeries.into_iter().enumerate() {
-        let mut forged = record.clone();
-        forge(&mut forged);
-        let response = import(server.address, "", &forged.to_bytes());
-        assert!([400, 422].contains(&response.status), "{index}: {}", response.text());
-    }
-    assert_names_both_formats(&import(server.address, "", &future_record()).text());
-    assert_eq!(session_count(server.address), 1);
+/// Returns the exported session `grid`, without its name.
+fn unnamed_grid(server: SocketAddr) -> Value {
+    create(server, "", GRID);
+    update(server, &report("east", 5.0));
+    let export = read(server, "/grid/export").bytes();
+    let mut session: Value = serde_json::from_slice(from_export(&export).unwrap()).unwrap();
+    session["name"].take();
+    session
+}
+
+/// Imports a session with a valid checksum.
+fn import_forged(server: SocketAddr, session: &str) -> Response {
+    import(server, "", &to_export(&BackupHeader::new(Timestamp::default()), session.as_bytes()))
 }
 
 #[test]
-fn no_edited_byte_of_a_record_causes_a_panic() {
+fn forged_session_with_a_valid_checksum_is_rejected() {
     let server = TestServer::start();
-    create(server.address, "", GRID);
-    update(server.address, &report("east", 5.0));
-    let mut record =
-        SessionRecord::from_export(&read(server.address, "/grid/export").bytes()).unwrap();
-    record.stream.name = None;
-    let record = record.to_bytes();
-    for (position, mask) in (18..record.len()).flat_map(|it| [(it, 1), (it, 0xc0)]) {
-        let mut edited = record.clone();
-        edited[position] ^= mask;
-        seal(&mut edited);
-        let response = import(server.address, "", &edited);
-        assert!(response.status < 500, "{position}: {}", response.text());
-        if let Some(path) = response.header("location") {
-            get(server.address, &format!("{path}/solution"));
-            request(server.address, &format!("DELETE {path}"), &[], b"");
+    let session = unnamed_grid(server.address);
+    let feed = &session["feeds"][0];
+    let forgeries = [
+        ("/options/restart", json!(u64::MAX)),
+        ("/options/method", json!("guess")),
+        ("/options/time_budget_ms", json!(u64::MAX)),
+        ("/options/swarm_agreement", json!(2)),
+        ("/name", session["internal_id"].clone()),
+        ("/feeds", json!([feed, feed])),
+        ("/feeds/0/name", json!("a}:b")),
+        ("/feeds/0", json!({"name": "prices", "missed_updates": false, "unknown_field": 1})),
+        ("/x", json!([0])),
+        ("/x/0", json!(null)),
+        ("/b/0", json!(9)),
+        ("/matrix/values/0", json!(1e300)),
+        ("/matrix/row_pointers", json!([7, 9, 11])),
+        ("/network/edges/0/from", json!(2)),
+        ("/reports/agents", json!([])),
+        ("/reports/values/0/row", json!(2)),
+    ];
+    for (pointer, value) in forgeries {
+        let mut forged = session.clone();
+        *forged.pointer_mut(pointer).unwrap() = value;
+        let response = import_forged(server.address, &forged.to_string());
+        assert!([400, 422].contains(&response.status), "{pointer}: {}", response.text());
+    }
+    assert_eq!(session_count(server.address), 1);
+    assert_eq!(import_forged(server.address, &session.to_string()).status, 201);
+}
+
+/// Returns the JSON pointers of `value` and of everything in it.
+fn pointers(value: &Value) -> Vec<String> {
+    let children: Vec<(String, &Value)> = match value {
+        Value::Object(fields) => fields.iter().map(|(key, field)| (key.clone(), field)).collect(),
+        Value::Array(items) => (0..).map(|index: u32| index.to_string()).zip(items).collect(),
+        _ => vec![],
+    };
+    let nested = children.into_iter().flat_map(|(key, child)| {
+        pointers(child).into_iter().map(move |pointer| format!("/{key}{pointer}"))
+    });
+    nested.chain([String::new()]).collect()
+}
+
+#[test]
+fn no_edited_value_of_a_session_causes_a_panic() {
+    let server = TestServer::start();
+    let session = unnamed_grid(server.address);
+    let values = json!([null, 0, 3, 255, u32::MAX, u64::MAX, -1e300, "", []]);
+    for pointer in pointers(&session) {
+        for value in values.as_array().unwrap() {
+            let mut edited = session.clone();
+            *edited.pointer_mut(&pointer).unwrap() = value.clone();
+            let response = import_forged(server.address, &edited.to_string());
+            assert!(response.status < 500, "{pointer} = {value}: {}", response.text());
+            if let Some(path) = response.header("location") {
+                get(server.address, &format!("{path}/solution"));
+                request(server.address, &format!("DELETE {path}"), &[], b"");
+            }
         }
     }
 }
 
 #[test]
-fn record_of_empty_labels_stays_within_the_maximum_expansion() {
-    const LABELS: usize = 8 << 20;
-    let server = Process::start(&[]);
-    create(server.address, "", GRID);
-    let mut record = read(server.address, "/grid/export").bytes();
-    record.truncate(record.windows(7).position(|it| it == b"\x02\x05north").unwrap());
-    record.extend(postcard::to_stdvec(&LABELS).unwrap());
-    record.resize(record.len() + LABELS, 0);
-    seal(&mut record);
-    let before = peak_bytes(server.id());
-    assert_eq!(import(server.address, "", &record).status, 400);
-    let growth = peak_bytes(server.id()) - before;
-    assert!(growth < 16 * LABELS as u64, "{growth}");
+fn forged_session_stays_within_the_memory_that_it_reserves() {
+    let edge = r#"{"name":"a","from":0,"to":0,"weight":0}"#;
+    for (list, item) in [("labels", r#""""#), ("edges", edge)] {
+        let server = Process::start(&[]);
+        let items = format!("{item},").repeat((4 << 20) / item.len());
+        let start = format!(r#""{list}":["#);
+        let forged =
+            unnamed_grid(server.address).to_string().replace(&start, &(start.clone() + &items));
+        let before = peak_bytes(server.id());
+        assert_eq!(import_forged(server.address, &forged).status, 400);
+        let growth = peak_bytes(server.id()) - before;
+        let reserved = forged.len() as u64 + import_bytes(forged.as_bytes(), MAX_BYTES_PER_VALUE);
+        assert!(growth < reserved, "{list}: {growth} of {reserved}");
+    }
 }
 
 #[test]

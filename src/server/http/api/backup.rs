@@ -15,13 +15,11 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{at_least_param, parse_session_name};
-use crate::policy::access::{Permission, Tenant};
+use crate::policy::access::Permission;
+use crate::protocol::backup::{BackupManifest, EXPORT_MEDIA_TYPE};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::record::{EXPORT_MEDIA_TYPE, SessionRecord};
-use crate::protocol::status::{BackupManifest, SessionStatus};
-use crate::session::messages::ImportedState;
-use crate::session::prepared::PreparedSession;
-use crate::session::restore;
+use crate::protocol::status::SessionStatus;
+use crate::session::import::ImportedSession;
 
 pub const EXPORT_SESSION: Endpoint = Endpoint {
     method: Method::GET,
@@ -33,7 +31,10 @@ pub const EXPORT_SESSION: Endpoint = Endpoint {
         use ProblemKind::*;
         operation
             .named("exportSession", Tag::Sessions, "Export a session")
-            .description("Returns a live session as a file for `POST /api/v1/import`.")
+            .description(
+                "Returns a backup of one live session, for `POST /api/v1/import` or `weir \
+                 restore`. An evicted session stays in the store.",
+            )
             .reads_your_writes()
             .response(200, "The exported session")
             .content(200, EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))
@@ -51,11 +52,11 @@ async fn export(
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(parse_session_name(&path)?).await?;
     let slot = download_slot(&access).await?;
-    let (record, memory) = access.node.reserved_export(session).await?;
+    let (export, memory) = access.node.export(session).await?;
     access.revalidate().await?;
     let mut head = HttpResponse::Ok();
     head.content_type(EXPORT_MEDIA_TYPE).insert_header(("cache-control", "no-store"));
-    Ok(reserved_response(&access, head, record, memory, slot))
+    Ok(reserved_response(&access, head, export, memory, slot))
 }
 
 pub const IMPORT_SESSION: Endpoint = Endpoint {
@@ -69,8 +70,9 @@ pub const IMPORT_SESSION: Endpoint = Endpoint {
             .named("importSession", Tag::Sessions, "Import a session")
             .description(
                 "Creates a live session from an exported one, with the same name and tenant and a \
-                 new internal ID. It never replaces a session. A tenant other than the caller's \
-                 requires the `admin` permission.",
+                 new internal ID. It never replaces a session. If the server has a store, the \
+                 import succeeds only once the session is durable. A tenant other than the \
+                 caller's requires the `admin` permission.",
             )
             .query(
                 "tenant",
@@ -98,10 +100,11 @@ async fn import(
     negotiate(&request, &["application/json"])?;
     let tenant = tenant_param(&request)?;
     access.authorize()?;
-    let ((exported_tenant, prepared, imported), _memory) =
-        access.decoder.read_export(&request, payload, prepare).await?;
+    let (mut imported, _memory) =
+        access.decoder.read_export(&request, payload, ImportedSession::from_export).await?;
     access.revalidate().await?;
-    let session = access.node.import(tenant.unwrap_or(exported_tenant), prepared, imported).await;
+    imported.tenant = tenant.unwrap_or(imported.tenant);
+    let session = access.node.import(imported).await;
     let session = session.map_err(|error| explain_import_error(*HttpProblem::from(error).0))?;
     let status = access.node.status(session).await?;
     // The name would be looked up in the caller's tenant, which may be another one.
@@ -119,17 +122,6 @@ fn explain_import_error(problem: Problem) -> Problem {
     }
 }
 
-fn prepare(bytes: &[u8]) -> Result<(Tenant, PreparedSession, Box<ImportedState>), Problem> {
-    let record = SessionRecord::from_export(bytes).map_err(|error| {
-        Problem::new(ProblemKind::MalformedBody, error.to_string())
-            .with_hint("send an exported session unchanged, as with `curl --data-binary`, or load a backup with `weir restore`")
-    })?;
-    let tenant = record.tenant.clone();
-    let (prepared, imported) = restore::import(record)
-        .map_err(|error| Problem::new(ProblemKind::InvalidSystem, error.to_string()))?;
-    Ok((tenant, prepared, imported))
-}
-
 pub const GET_MANIFEST: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/backup-manifest",
@@ -141,6 +133,7 @@ pub const GET_MANIFEST: Endpoint = Endpoint {
             .description("Lists the live sessions of all tenants, even if no node has loaded them.")
             .json::<BackupManifest>(200, "The sessions")
             .problems(&[ProblemKind::NotAcceptable, ProblemKind::InsufficientMemory])
+            .problems(&[ProblemKind::OwnerUnreachable])
     },
 };
 

@@ -19,7 +19,8 @@ use crate::protocol::feeds::FeedList;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-const TENANT: &str = "The tenant to use instead of the caller's. Requires the `admin` permission.";
+pub const TENANT: &str =
+    "The tenant to use instead of the caller's. Requires the `admin` permission.";
 
 pub const LIST_FEEDS: Endpoint = Endpoint {
     method: Method::GET,
@@ -85,7 +86,7 @@ async fn delete(
 }
 
 /// Authorizes the request, and returns the node for the tenant that it names, or else the caller's.
-fn authorize_tenant(request: &HttpRequest, access: &Access) -> Result<Node, HttpProblem> {
+pub fn authorize_tenant(request: &HttpRequest, access: &Access) -> Result<Node, HttpProblem> {
     let tenant = tenant_param(request)?;
     access.authorize()?;
     Ok(tenant.map_or(Ok(access.node.clone()), |tenant| access.node.for_tenant(tenant))?)

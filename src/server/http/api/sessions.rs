@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::download::reserved_json;
+use crate::http::api::feeds::{TENANT, authorize_tenant};
 use crate::http::api::solve_stream::{describe_system, open_session};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
@@ -187,16 +188,27 @@ pub const DELETE_SESSION: Endpoint = Endpoint {
     operation: |operation| {
         operation
             .named("deleteSession", Tag::Sessions, "Delete a session")
-            .description("Ends and deletes the session. Its subscribers receive an `end` frame.")
+            .description(
+                "Ends and deletes the session. Its subscribers receive an `end` frame. Deleting a \
+                 session whose stored records are damaged requires the `admin` permission.",
+            )
+            .query("tenant", TENANT, json!({ "type": "string" }))
             .response(204, "The session no longer exists")
-            .problems(&[ProblemKind::UnknownSession, ProblemKind::OriginNotAllowed])
+            .problems(&[
+                ProblemKind::UnknownSession,
+                ProblemKind::InvalidQuery,
+                ProblemKind::OriginNotAllowed,
+            ])
     },
 };
 
-async fn delete(path: Path<String>, access: Access) -> Result<HttpResponse, HttpProblem> {
+async fn delete(
+    request: HttpRequest,
+    path: Path<String>,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
     let name = parse_session_name(&path)?;
-    access.authorize()?;
-    access.node.delete_named(name).await?;
+    authorize_tenant(&request, &access)?.delete_named(name).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 

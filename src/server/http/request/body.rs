@@ -16,8 +16,8 @@ use weir_solver::advanced::ByteSize;
 use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
 use crate::node::{Node, Slot};
 use crate::policy::request_memory::{Reservation, UNCHARGED_BYTES};
+use crate::protocol::backup::EXPORT_MEDIA_TYPE;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::record::EXPORT_MEDIA_TYPE;
 use crate::runtime::clock::Clock;
 
 /// Bodies up to this size bypass the memory budget and the `uploads` quota, so that small requests

@@ -22,9 +22,9 @@ use crate::http::request::raw::RawRequest;
 use crate::node::Node;
 use crate::policy::access::Permission;
 use crate::policy::request_memory::{Purpose, Reservation};
+use crate::protocol::backup::{MAX_BYTES_PER_VALUE, USUAL_BYTES_PER_VALUE, import_bytes};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::record::{MAX_IMPORT_EXPANSION, USUAL_IMPORT_EXPANSION};
 use crate::protocol::system::ReplacementRequest;
 use crate::session::prepared::PreparedSession;
 
@@ -128,7 +128,7 @@ impl RequestDecoder {
     /// the session is admitted or rejected.
     ///
     /// A session can be much larger than the request that created it. So that a backup can be
-    /// restored, an administrator's record is limited only by its usual need for request memory.
+    /// restored, an administrator's export is limited only by its usual need for request memory.
     ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
@@ -139,10 +139,11 @@ impl RequestDecoder {
         prepare: fn(&[u8]) -> Result<T, Problem>,
     ) -> Result<(T, Reservation), Problem> {
         body::content_format(request, &[BodyKind::Export])?;
-        let (mut limits, mut expansion) = (self.pools.limits.clone(), MAX_IMPORT_EXPANSION);
+        let mut limits = self.pools.limits.clone();
+        let mut bytes_per_value = MAX_BYTES_PER_VALUE;
         let mut body_memory = self.node.reservation(Purpose::Input);
         if self.node.require(Permission::Admin).is_ok() {
-            expansion = USUAL_IMPORT_EXPANSION;
+            bytes_per_value = USUAL_BYTES_PER_VALUE;
             if let Some(length) = body::content_length(request).filter(|it| *it > limits.max_bytes)
             {
                 body_memory.grow(length as u64)?;
@@ -153,13 +154,15 @@ impl RequestDecoder {
         }
         let mut meter = BodyMeter::new(request, &limits, &self.node)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
-        let estimate = body_memory.bytes() + expansion * bytes.len() as u64;
+        let body_bytes = body_memory.bytes();
         // With one reservation for both, an error says correctly whether a retry can succeed.
         let unpack = move |_: &mut Reservation| {
             drop(body_memory);
             Ok(bytes)
         };
-        self.decode_with(meter, unpack, move |_| estimate, move |bytes| prepare(&bytes)).await
+        let estimate =
+            move |bytes: &_| body_bytes + import_bytes(AsRef::as_ref(bytes), bytes_per_value);
+        self.decode_with(meter, unpack, estimate, move |bytes| prepare(&bytes)).await
     }
 
     /// Reads a body that holds a system in any format, and runs `prepare` on the blocking pool.

@@ -9,16 +9,19 @@ use tokio::sync::oneshot;
 use crate::ids::{SessionId, SystemVersion};
 use crate::layout::picture::{self, Picture};
 use crate::node::messages::{
-    DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus, GetMemoryAllowance, ListSessions,
+    AcquireSession, DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus, GetMemoryAllowance,
+    ListSessions,
 };
 use crate::node::{Node, StoreHandle};
 use crate::policy::access::{Permission, Tenant};
+use crate::policy::names::NameChange;
 use crate::policy::request_memory::Purpose;
 use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
+use crate::protocol::record::SessionRecord;
 use crate::protocol::status::{ListPosition, SessionStatus};
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::StorageError;
+use crate::runtime::storage::{AcquireOutcome, StorageError};
 use crate::runtime::traced_message::{Label, Role};
 use crate::session::labels::Labeled;
 use crate::session::messages::{
@@ -246,6 +249,9 @@ impl Node {
     }
 
     async fn export_local(&self, session: SessionId) -> Result<Vec<u8>, NodeError> {
+        if let Some((export, _memory)) = self.export_stored(session).await? {
+            return Ok(export);
+        }
         let environment = &self.inner.environment;
         let copy = async {
             self.catch_up_local(session).await?;
@@ -253,12 +259,8 @@ impl Node {
         };
         let record =
             environment.clock.timeout(COPY_TIMEOUT, copy).await.ok_or(QueryError::InSetup)??;
-        let memory = self.reserve_for_export(record.checkpoint.encoding_bytes())?;
-        let encode = move || {
-            let _memory = memory;
-            record.to_bytes()
-        };
-        environment.spawn_blocking(encode).await.map_err(|_| NodeError::Stopped)
+        let (export, _memory) = self.encode_export(*record).await?;
+        Ok(export)
     }
 
     async fn picture_local(&self, session: SessionId) -> Result<SessionPicture, NodeError> {
@@ -299,7 +301,17 @@ impl Node {
         let is_named = self.inner.names.is_owned(session);
         let store = self.inner.store.as_ref().filter(|store| is_named || store.flushes_deletes());
         loop {
+            let is_unreadable = |store: &&StoreHandle| store.unreadable().contains(&session);
+            let unreadable = self.inner.store.as_ref().filter(is_unreadable);
             match self.inner.directory.send(DeleteSession(session)).await? {
+                // Its tenant is unknown, so only an administrator may delete it.
+                DeleteOutcome::NotFound
+                    if let Some(store) = unreadable.filter(|_| self.caller.can_access_all()) =>
+                {
+                    if Box::pin(self.delete_unreadable(store, session)).await? {
+                        return Ok(());
+                    }
+                }
                 DeleteOutcome::Deleted => {
                     // Delete the records now, because the session may take a while to do so itself.
                     let deletes = !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords);
@@ -327,12 +339,46 @@ impl Node {
     }
 
     /// Checks that the caller can access the session and that this node owns it. Succeeds even if
-    /// there is no capacity to restore it.
+    /// there is no capacity to restore it, and for an administrator also if it is unreadable.
     async fn find_to_delete(&self, session: SessionId) -> Result<(), NodeError> {
         match self.find(Permission::Solve, session).await {
             Ok(_) | Err(NodeError::Rejected(OpenError::Overloaded(_))) => Ok(()),
+            Err(NodeError::RestoreFailed { .. }) if self.caller.can_access_all() => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    /// Deletes the records of a session that this node has failed to restore. Returns `false` if
+    /// another node has acquired it in the meantime.
+    async fn delete_unreadable(
+        &self,
+        store: &StoreHandle,
+        session: SessionId,
+    ) -> Result<bool, NodeError> {
+        let key = match store.address.send(AcquireSession(session)).await?? {
+            AcquireOutcome::Acquired(stored) => {
+                SessionRecord::peek_name(session, &stored.checkpoint)
+            }
+            AcquireOutcome::Missing => {
+                store.unreadable().remove(&session);
+                return Err(NodeError::UnknownSession(session));
+            }
+            AcquireOutcome::OwnedBy(owner) => {
+                return Err(NodeError::OwnedElsewhere { session, owner });
+            }
+            AcquireOutcome::RetryLater => {
+                return Err(StorageError::new("the session cannot be taken over yet").into());
+            }
+        };
+        if !self.flush_deletion(Some(store), FlushStore { session, deletes: true }).await? {
+            return Ok(false);
+        }
+        store.unreadable().remove(&session);
+        if let Some(key) = key {
+            // If this fails, the next client that creates or deletes the name frees it.
+            let _ = self.inner.names.apply(&key, Some(NameChange::Release(session))).await;
+        }
+        Ok(true)
     }
 
     /// Makes `store`, if any, commit a session's deletion now, and then frees its name. Returns

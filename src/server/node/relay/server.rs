@@ -181,10 +181,14 @@ impl Node {
         }
         let is_read_only = query.required_permission() == Permission::Read;
         let reply = async {
-            *memory = Some(self.reserve_for_peer(session, &query).await?);
-            self.query_local(session, query).await
+            let memory = memory.insert(self.reserve_for_peer(session, &query).await?);
+            let response = self.query_local(session, query).await?;
+            if let Response::Export(export) = &response {
+                memory.resize(export.len() as u64)?;
+            }
+            Ok(response)
         };
-        let reply = reply.await;
+        let reply: Reply = reply.await;
         // During a drain the session may report that it has ended, although it continues on another
         // node.
         if is_read_only && relay.is_draining() { Err(OpenError::Draining.into()) } else { reply }

@@ -131,6 +131,9 @@ impl Node {
                 Err(RelayError::Remote(_, NodeError::Rejected(quota))) if quota.is_quota() => {
                     error = quota;
                 }
+                Err(RelayError::Remote(_, error @ NodeError::ImportFailed(_))) => {
+                    return Err(error);
+                }
                 Err(RelayError::Local(_) | RelayError::Remote(..) | RelayError::NotSent(..)) => {}
             }
         }

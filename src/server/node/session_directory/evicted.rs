@@ -10,9 +10,9 @@ use tokio::sync::oneshot;
 
 use crate::ids::SessionId;
 use crate::node::messages::{
-    CapacityShortfall, DeleteOutcome, GetEvictedStatus, RegisterEvicted, RestoreAbandoned,
-    RestoreClaim, RestoreError, RestoreFailed, SessionLookup, StoredSessionChanged,
-    TransitReceiver,
+    CapacityShortfall, DeleteOutcome, GetEvictedStatus, IsInMemory, RegisterEvicted,
+    RestoreAbandoned, RestoreClaim, RestoreError, RestoreFailed, SessionLookup,
+    StoredSessionChanged, TransitReceiver,
 };
 use crate::node::session_directory::{Entry, Pool, SessionDirectory};
 use crate::policy::admission::Overload;
@@ -301,6 +301,14 @@ impl Handler<GetEvictedStatus> for SessionDirectory {
 
     fn handle(&mut self, message: GetEvictedStatus, _: &mut Self::Context) -> Self::Result {
         MessageResult(self.evicted.get(&message.0).and_then(|evicted| evicted.status.clone()))
+    }
+}
+
+impl Handler<IsInMemory> for SessionDirectory {
+    type Result = bool;
+
+    fn handle(&mut self, IsInMemory(session): IsInMemory, _: &mut Self::Context) -> bool {
+        self.sessions.get(&session).is_some_and(|entry| entry.eviction_waiters.is_none())
     }
 }
 

@@ -273,8 +273,9 @@ impl ProblemKind {
                 "unknown-session",
                 404,
                 "Session not found",
-                "The session never existed, was deleted, or ended and has since been purged. \
-                 Check the session ID, or open a new session.",
+                "The session never existed, was deleted, is unreadable in the store, or ended and \
+                 has since been purged. A name is looked up only in the caller's tenant. Check \
+                 the session ID, or open a new session.",
             ),
             Self::UnknownIndex => (
                 "unknown-index",
@@ -597,8 +598,8 @@ impl ProblemKind {
                 503,
                 "Store unavailable",
                 "The request needs the persistent store, for example to restore an evicted \
-                 session or to complete a deletion, but the store is not responding. Retry after \
-                 the `Retry-After` interval.",
+                 session or to complete an import or a deletion, but the store is not responding \
+                 or rejects the write. Retry after the `Retry-After` interval.",
             ),
             Self::StoreFull => (
                 "store-full",

@@ -39,6 +39,8 @@ const TEMP_EXTENSION: &str = "new";
 /// A store with one file per session. A lock file keeps other processes out.
 pub struct FolderStorage {
     path: PathBuf,
+    /// The file with the store's format version. The journal of feeds, inside a store, has none.
+    marker: Option<PathBuf>,
     /// The held lock file, or `None` while the store is closed. The next call reopens it.
     lock: Option<File>,
     /// The length of each file as this process last wrote or read it, to detect external
@@ -74,6 +76,22 @@ struct FileContents {
     is_corrupt: bool,
 }
 
+impl FileContents {
+    fn is_intact(&self) -> bool {
+        !self.is_corrupt && self.records.first().is_some_and(|(_, record)| !record.is_empty())
+    }
+
+    fn into_session(self) -> StoredSession {
+        let Self { epoch, records, is_truncated, is_corrupt, .. } = self;
+        let mut records = records.into_iter();
+        let checkpoint = records.next().map_or(vec![], |(_, record)| record);
+        // Sort and deduplicate by number. An empty record marks the session as corrupt.
+        let updates: BTreeMap<u64, Vec<u8>> = records.collect();
+        let updates = updates.into_values().chain(is_corrupt.then(Vec::new)).collect();
+        StoredSession { epoch, checkpoint, updates, is_truncated, is_takeover: false }
+    }
+}
+
 impl Header {
     const BYTES: usize = 24;
 
@@ -100,17 +118,25 @@ impl FolderStorage {
     /// # Errors
     /// Fails if the folder cannot be accessed, has another format, or is in use by another process.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
-        let mut storage = Self { path: path.to_owned(), lock: None, lengths: BTreeMap::new() };
-        let marker = path.join("format");
-        if marker.exists() {
-            check_format(&std::fs::read_to_string(&marker).map_err(StorageError::new)?)?;
-        }
+        let marker = Some(path.join("format"));
+        let mut storage =
+            Self { path: path.to_owned(), marker, lock: None, lengths: BTreeMap::new() };
         storage.ensure_locked()?;
-        if !marker.exists() {
-            write_atomic(&marker, format!("{FORMAT_VERSION}\n").as_bytes())
-                .map_err(StorageError::new)?;
-        }
         Ok(storage)
+    }
+
+    /// Checks that the folder has the current format, or no sessions and no format yet.
+    fn check_marker(&self) -> Result<(), StorageError> {
+        let Some(marker) = &self.marker else { return Ok(()) };
+        match std::fs::read_to_string(marker) {
+            Ok(found) => check_format(&found),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(StorageError::new(error)),
+            Err(_) if list_sessions(&self.path)?.is_empty() => Ok(()),
+            Err(_) => Err(StorageError::new(
+                "the store folder has sessions but no file `format`, so their format is unknown; \
+                 put that file back, use the version of weir that wrote them, or change `--store`",
+            )),
+        }
     }
 
     fn ensure_locked(&mut self) -> Result<&Path, StorageError> {
@@ -140,6 +166,7 @@ impl FolderStorage {
             .create(&self.path)
             .and_then(|()| File::open(self.path.join(".."))?.sync_all())
             .map_err(StorageError::new)?;
+        self.check_marker()?;
         let file = File::create(lock).map_err(StorageError::new)?;
         file.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => StorageError::new(
@@ -148,8 +175,20 @@ impl FolderStorage {
             TryLockError::Error(error) => StorageError::new(error),
         })?;
         self.remove_temp_files().map_err(StorageError::new)?;
+        if let Some(marker) = self.marker.as_ref().filter(|marker| !marker.exists()) {
+            write_atomic(marker, format!("{FORMAT_VERSION}\n").as_bytes())
+                .map_err(StorageError::new)?;
+        }
         self.lock = Some(file);
         Ok(&self.path)
+    }
+
+    /// Parses a session's file. It counts as corrupt if another process has changed its length.
+    fn read_file(&self, session: SessionId, file: &mut File) -> std::io::Result<FileContents> {
+        let length = file.metadata()?.len();
+        let mut contents = read_records(file)?;
+        contents.is_corrupt |= self.lengths.get(&session).is_some_and(|known| *known != length);
+        Ok(contents)
     }
 
     /// Removes temporary files left behind by a crashed process.
@@ -163,6 +202,15 @@ impl FolderStorage {
         }
         Ok(())
     }
+}
+
+fn list_sessions(folder: &Path) -> Result<Vec<SessionId>, StorageError> {
+    let names = std::fs::read_dir(folder).map_err(StorageError::new)?;
+    let session = |entry: std::fs::DirEntry| SessionId::from_str(entry.file_name().to_str()?).ok();
+    let found = names.filter_map(|entry| entry.map(session).transpose());
+    let mut found: Vec<_> = found.collect::<Result<_, _>>().map_err(StorageError::new)?;
+    found.sort_unstable();
+    Ok(found)
 }
 
 /// Appends the header, `record` and the end marker to `buffer`.
@@ -354,45 +402,37 @@ impl Storage for FolderStorage {
     }
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
-        let names = std::fs::read_dir(self.ensure_locked()?).map_err(StorageError::new)?;
-        let session =
-            |entry: std::fs::DirEntry| SessionId::from_str(entry.file_name().to_str()?).ok();
-        let found = names.filter_map(|entry| entry.map(session).transpose());
-        let mut found: Vec<_> = found.collect::<Result<_, _>>().map_err(StorageError::new)?;
-        found.sort_unstable();
-        Ok(found)
+        list_sessions(self.ensure_locked()?)
     }
 
     fn acquire(&mut self, session: SessionId, _: bool) -> Result<AcquireOutcome, StorageError> {
         let path = self.ensure_locked()?.join(session.to_string());
-        let lengths = &mut self.lengths;
-        let acquire = || -> std::io::Result<StoredSession> {
-            let mut file = OpenOptions::new().read(true).write(true).open(path)?;
-            let length = file.metadata()?.len();
-            let FileContents { epoch, records, end, is_truncated, is_corrupt } =
-                read_records(&mut file)?;
-            let is_corrupt = is_corrupt || lengths.get(&session).is_some_and(|it| *it != length);
-            let epoch = epoch + 1;
-            let mut records = records.into_iter();
-            let checkpoint = records.next().map_or(vec![], |(_, record)| record);
-            // Sort and deduplicate by number. An empty record, appended below, marks the session as
-            // corrupt.
-            let updates: BTreeMap<u64, Vec<u8>> = records.collect();
-            let mut updates: Vec<_> = updates.into_values().collect();
-            if is_corrupt {
-                updates.push(vec![]);
-            } else if !checkpoint.is_empty() {
+        let mut acquire = || -> std::io::Result<StoredSession> {
+            let mut file = OpenOptions::new().read(true).write(true).open(&path)?;
+            let mut contents = self.read_file(session, &mut file)?;
+            contents.epoch += 1;
+            if contents.is_intact() {
+                let FileContents { epoch, end, .. } = contents;
                 file.set_len(end)?;
                 file.rewind()?;
                 file.write_all(&Header { record_bytes: end, number: epoch }.to_bytes())?;
                 file.sync_data()?;
-                lengths.insert(session, end);
+                self.lengths.insert(session, end);
             }
-            Ok(StoredSession { epoch, checkpoint, updates, is_truncated, is_takeover: false })
+            Ok(contents.into_session())
         };
         match acquire() {
             Ok(stored) => Ok(AcquireOutcome::Acquired(stored)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(AcquireOutcome::Missing),
+            Err(error) => Err(StorageError::new(error)),
+        }
+    }
+
+    fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
+        let path = self.ensure_locked()?.join(session.to_string());
+        match File::open(path).and_then(|mut file| self.read_file(session, &mut file)) {
+            Ok(contents) => Ok(Some(contents.into_session())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(StorageError::new(error)),
         }
     }
@@ -437,7 +477,8 @@ impl Storage for FolderStorage {
     }
 
     fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
-        let journal = Self { path: self.path.join("feeds"), lock: None, lengths: BTreeMap::new() };
+        let path = self.path.join("feeds");
+        let journal = Self { path, marker: None, lock: None, lengths: BTreeMap::new() };
         Some(Box::new(LocalFeeds::new(clock.clone(), time_to_live, Some(Box::new(journal)))))
     }
 

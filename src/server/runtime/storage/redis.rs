@@ -20,6 +20,7 @@ mod feeds;
 mod identity;
 mod leases;
 mod names;
+mod read;
 mod records;
 mod server_info;
 mod url;
@@ -395,6 +396,10 @@ impl Storage for RedisStorage {
                 StoredSession { epoch, checkpoint, updates, is_truncated: false, is_takeover };
             return Ok(AcquireOutcome::Acquired(stored));
         }
+    }
+
+    fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
+        self.read_unowned(session)
     }
 
     fn roster(

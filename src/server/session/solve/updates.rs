@@ -121,7 +121,7 @@ impl Solve {
 
     /// Applies one update or agent report. Returns its record for the log, and the positions whose
     /// nodes it has changed. If it is a duplicate or is rejected, the error is its verdict.
-    fn apply_update(
+    pub(in crate::session) fn apply_update(
         &mut self,
         sourced: SourcedUpdate,
         aggregation: CostAggregation,

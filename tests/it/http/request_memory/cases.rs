@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
-use weir_server::protocol::record::EXPORT_MEDIA_TYPE;
+use weir_server::protocol::backup::EXPORT_MEDIA_TYPE;
 
 const OK: &str = "HTTP/1.1 200";
 const TOOL_OK: &str = r#""isError":false"#;
@@ -197,7 +197,7 @@ fn uploads() -> Vec<Case> {
         },
         Case {
             content_type: EXPORT_MEDIA_TYPE,
-            ..Case::new("POST /api/v1/import", "0".repeat(4 << 20), TOO_LARGE)
+            ..Case::new("POST /api/v1/import", "0,".repeat(2 << 20), TOO_LARGE)
         },
         Case::new("POST /api/v1/swarm/costs", array(&rejected, 3_000), TOO_LARGE),
         Case::new("POST /api/v1/sessions/{id}/solve", vectors(100), OK),

@@ -281,6 +281,6 @@ fn session_script(
 }
 
 /// The braces make Redis Cluster place a session's keys on one node.
-fn state_key(session: SessionId) -> String {
+pub fn state_key(session: SessionId) -> String {
     format!("weir:session:{{{session}}}")
 }

@@ -1,0 +1,150 @@
+//! `weir backup`.
+//!
+//! A session that cannot be exported is missing from the backup, unless it has ended in the
+//! meantime. If another session has its name by then, that one is exported in the next round.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::process::ExitCode;
+
+use bytes::Bytes;
+use weir_server::ids::SessionId;
+use weir_server::protocol::backup::{
+    BackupError, BackupHeader, BackupReader, BackupWriter, ManifestEntry, decode_session,
+    from_export,
+};
+use weir_server::runtime::clock::Clock;
+
+use super::server::Server;
+use super::{Error, name_of};
+
+const MAX_ROUNDS: usize = 10;
+
+/// A backup in progress.
+struct Backup<W> {
+    writer: BackupWriter<W>,
+    attempted: BTreeSet<SessionId>,
+    /// The name of each session that has been written.
+    names: Vec<String>,
+    failures: Vec<(ManifestEntry, Error)>,
+}
+
+pub async fn to_stdout(server: &Server) -> Result<ExitCode, Error> {
+    let sessions = server.sessions().await?;
+    let backup = Backup::write(server, sessions, io::stdout()).await?;
+    if !backup.failures.is_empty() {
+        backup.report_failures();
+        errln!("error: the backup is incomplete, and cannot be restored");
+        return Ok(ExitCode::FAILURE);
+    }
+    backup.writer.finish()?;
+    errln!("sessions backed up: {}", backup.names.len());
+    Ok(ExitCode::SUCCESS)
+}
+
+pub async fn to_file(server: &Server, path: &Path) -> Result<ExitCode, Error> {
+    if path.exists() && !path.is_file() {
+        return Err(io::Error::other("not a regular file (use - for a pipe)").into());
+    }
+    let sessions = server.sessions().await?;
+    if sessions.is_empty() && has_sessions(path).is_ok_and(|has_sessions| has_sessions) {
+        return Err(Error::WouldBeEmptied);
+    }
+    let partial = path.with_added_extension("partial");
+    let file = create_locked(&partial)?;
+    let backup = Backup::write(server, sessions, &file).await?;
+    backup.report_failures();
+    backup.writer.finish()?;
+    file.sync_all()?;
+    if !backup.failures.is_empty() {
+        errln!("error: the backup is incomplete; {} has the other sessions", partial.display());
+        return Ok(ExitCode::FAILURE);
+    }
+    fs::rename(partial, path)?;
+    File::open(path.with_file_name("."))?.sync_all()?;
+    errln!("sessions backed up: {}", backup.names.len());
+    Ok(ExitCode::SUCCESS)
+}
+
+fn has_sessions(path: &Path) -> Result<bool, BackupError> {
+    Ok(BackupReader::new(BufReader::new(File::open(path)?))?.next_session()?.is_some())
+}
+
+/// Creates or truncates a file that only its owner can read, and locks it.
+fn create_locked(path: &Path) -> io::Result<File> {
+    let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    file.try_lock().map_err(|_| io::Error::other("another backup is writing this file"))?;
+    file.set_len(0)?;
+    Ok(file)
+}
+
+impl<W: Write> Backup<W> {
+    /// Writes `sessions` or their successors, but not the checksum.
+    async fn write(
+        server: &Server,
+        sessions: Vec<ManifestEntry>,
+        output: W,
+    ) -> Result<Self, Error> {
+        let writer = BackupWriter::new(output, &BackupHeader::new(Clock::system().wall()))?;
+        let mut backup =
+            Self { writer, attempted: BTreeSet::new(), names: vec![], failures: vec![] };
+        let mut pending = sessions;
+        let mut listed = vec![];
+        for _ in 0..MAX_ROUNDS {
+            if pending.is_empty() {
+                break;
+            }
+            for entry in pending {
+                backup.add(server, entry).await?;
+            }
+            if backup.failures.is_empty() {
+                return Ok(backup);
+            }
+            listed = server.sessions().await?;
+            pending = listed.iter().filter(|entry| backup.is_successor(entry)).cloned().collect();
+        }
+        let remaining = BTreeSet::from_iter(listed.iter().map(|entry| entry.internal_id));
+        backup.failures.retain(|(entry, _)| remaining.contains(&entry.internal_id));
+        backup.failures.extend(pending.into_iter().map(|entry| (entry, Error::AlwaysReplaced)));
+        Ok(backup)
+    }
+
+    async fn add(&mut self, server: &Server, entry: ManifestEntry) -> io::Result<()> {
+        self.attempted.insert(entry.internal_id);
+        match download(server, entry.internal_id).await {
+            Ok((name, line)) => {
+                self.writer.append(&line)?;
+                self.names.push(name);
+            }
+            Err(error) => self.failures.push((entry, error)),
+        }
+        Ok(())
+    }
+
+    /// Returns whether a new session may have the name of one that could not be exported.
+    fn is_successor(&self, entry: &ManifestEntry) -> bool {
+        let may_share_name = |(failed, _): &(ManifestEntry, Error)| {
+            failed.name.is_none() || entry.name.is_none() || failed.name == entry.name
+        };
+        !self.attempted.contains(&entry.internal_id)
+            && self.failures.iter().any(may_share_name)
+            && entry.name.as_ref().is_none_or(|name| !self.names.contains(name))
+    }
+
+    fn report_failures(&self) {
+        for (ManifestEntry { internal_id, name }, error) in &self.failures {
+            let name = name.as_ref().map_or(String::new(), |name| format!(" ({name})"));
+            errln!("error: cannot export session {internal_id}{name}: {error}");
+        }
+    }
+}
+
+/// Returns the name and the line of a session, after checking it as `weir restore` will.
+async fn download(server: &Server, session: SessionId) -> Result<(String, Bytes), Error> {
+    let export = server.export(session).await?;
+    let line = from_export(&export)?;
+    Ok((name_of(&decode_session(line)?), export.slice_ref(line)))
+}

@@ -1,0 +1,118 @@
+//! The export of a session that no node has in memory. It is not acquired or admitted, so it needs
+//! no capacity and no quota of sessions.
+
+use crate::ids::SessionId;
+use crate::node::messages::{CanReportMissing, IsInMemory, ReadStored};
+use crate::node::{Node, NodeError};
+use crate::policy::request_memory::Reservation;
+use crate::protocol::backup::qualified_name;
+use crate::protocol::feeds::FeedCursor;
+use crate::protocol::record::SessionRecord;
+use crate::runtime::feed_log::FeedId;
+use crate::runtime::storage::{StorageError, StoredSession};
+use crate::session::feed_backlog::apply_backlog;
+use crate::session::messages::FeedStep;
+use crate::session::restore::{RecoveryError, replay_records};
+
+/// Memory for replaying the updates of a session, as a multiple of the size of its records.
+const REPLAY_EXPANSION: u64 = 5;
+/// Memory of a decoded feed update, and of each of its edits.
+const BYTES_PER_STEP: u64 = 512;
+const BYTES_PER_EDIT: u64 = 128;
+
+impl Node {
+    /// Exports a session from its stored records. Returns `None` if it must be requested from its
+    /// owner instead, or if the caller cannot see it there.
+    pub(in crate::node) async fn export_stored(
+        &self,
+        session: SessionId,
+    ) -> Result<Option<(Vec<u8>, Reservation)>, NodeError> {
+        let Some(stored) = self.read_stored(session).await? else { return Ok(None) };
+        let key = SessionRecord::peek_name(session, &stored.checkpoint);
+        let is_visible =
+            key.as_ref().is_some_and(|key| self.caller.can_access(session, &key.tenant));
+        if !is_visible && !self.caller.can_access_all() {
+            return Ok(None);
+        }
+        let record = self.current_record(session, stored).await?.map_err(|error| {
+            if error.is_unsupported_format() {
+                return StorageError::new(error).into();
+            }
+            let name = key.map(|key| qualified_name(&key.tenant, key.name));
+            NodeError::ExportFailed { session, name, error: error.to_string() }
+        })?;
+        self.encode_export(record).await.map(Some)
+    }
+
+    /// Returns the records of a session if they are its latest state.
+    async fn read_stored(&self, session: SessionId) -> Result<Option<StoredSession>, NodeError> {
+        // Only a running session can tell whether it has lost a version.
+        let store = self.inner.store.as_ref().filter(|_| self.at_least.is_none());
+        let Some(store) = store else { return Ok(None) };
+        if self.inner.directory.send(IsInMemory(session)).await? {
+            return Ok(None);
+        }
+        let is_complete = store.address.send(CanReportMissing).await?;
+        let stored = store.address.send(ReadStored(session)).await??;
+        if is_complete || stored.is_none() {
+            return Ok(stored);
+        }
+        // The store may have lost the lease or the takeover of a node that runs the session.
+        drop(stored);
+        self.await_complete_store().await?;
+        Ok(store.address.send(ReadStored(session)).await??)
+    }
+
+    /// Applies a session's stored updates, and those that it has yet to read from its feeds.
+    async fn current_record(
+        &self,
+        session: SessionId,
+        stored: StoredSession,
+    ) -> Result<Result<SessionRecord, RecoveryError>, NodeError> {
+        let environment = &self.inner.environment;
+        let bytes = stored.checkpoint.len() + stored.updates.iter().map(Vec::len).sum::<usize>();
+        let memory = self.reserve_for_export(REPLAY_EXPANSION * bytes as u64)?;
+        let replayed =
+            environment.spawn_blocking(move || (replay_records(session, &stored), memory));
+        let (replayed, mut memory) = replayed.await.map_err(|_| NodeError::Stopped)?;
+        let record = match replayed {
+            Ok(replayed) => replayed.record,
+            Err(error) => return Ok(Err(error)),
+        };
+        let mut backlog = vec![];
+        for cursor in &record.stream.feeds {
+            let feed = FeedId { tenant: record.tenant.clone(), name: cursor.feed.clone() };
+            backlog.push(self.read_backlog(&feed, cursor, &mut memory).await?);
+        }
+        if backlog.iter().all(Vec::is_empty) {
+            return Ok(Ok(record));
+        }
+        let now = environment.clock.now();
+        let apply = move || {
+            let _memory = memory;
+            apply_backlog(record, backlog, now)
+        };
+        environment.spawn_blocking(apply).await.map_err(|_| NodeError::Stopped)
+    }
+
+    /// Reads a feed from `cursor` to its current end.
+    async fn read_backlog(
+        &self,
+        feed: &FeedId,
+        cursor: &FeedCursor,
+        memory: &mut Reservation,
+    ) -> Result<Vec<FeedStep>, NodeError> {
+        let mut steps = vec![];
+        let mut position = cursor.position;
+        let head = self.inner.feeds.head(feed, position).await?;
+        while position < head {
+            let page = self.inner.feeds.read(feed, position).await?;
+            position = page.last().map_or(head, |step| step.position);
+            let updates = page.iter().flat_map(|step| &step.update);
+            let edits: usize = updates.map(|update| update.edits()).sum();
+            memory.grow(BYTES_PER_STEP * page.len() as u64 + BYTES_PER_EDIT * edits as u64)?;
+            steps.extend(page);
+        }
+        Ok(steps)
+    }
+}

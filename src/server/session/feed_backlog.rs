@@ -1,0 +1,44 @@
+//! Applies to a stored session the updates that its feeds have accepted since it was evicted,
+//! without running it. Nothing is solved, so `x` does not change.
+
+use weir_solver::advanced::{LinearSystem, NoSuggestions};
+
+use crate::protocol::record::{Checkpoint, SessionRecord};
+use crate::runtime::moment::Moment;
+use crate::session::messages::FeedStep;
+use crate::session::prepared::PreparedSession;
+use crate::session::restore::RecoveryError;
+use crate::session::solve::Solve;
+
+/// Returns `record` after the steps in `backlog`, which has one list for each of its feeds.
+/// O(nnz + edits), plus the matrix analysis.
+///
+/// # Errors
+/// Fails if no solver can be built for the stored system.
+pub fn apply_backlog(
+    mut record: SessionRecord,
+    backlog: Vec<Vec<FeedStep>>,
+    now: Moment,
+) -> Result<SessionRecord, RecoveryError> {
+    let Checkpoint { matrix, b, network, x, version, accepted, reports } = record.checkpoint;
+    let system = LinearSystem::new(matrix, b)?;
+    let PreparedSession { solver, stream, .. } =
+        PreparedSession::for_restore(system, x, record.options.clone(), record.stream.clone())
+            .and_then(|prepared| prepared.with_network(network))
+            .map_err(|error| RecoveryError::Solver(error.to_string()))?;
+    let mut solve = Solve::new(*solver, stream.max_x_partial_entries, stream.update_every);
+    solve.start_at_version(version, accepted, reports);
+    let _guard = NoSuggestions::begin();
+    for (cursor, steps) in record.stream.feeds.iter_mut().zip(backlog) {
+        for FeedStep { previous, position, update } in steps {
+            cursor.gaps += u64::from(previous != cursor.position || update.is_none());
+            cursor.position = position;
+            if let Some(update) = update {
+                // As in a running session, a rejected update is skipped.
+                let _ = solve.apply_update(update, stream.cost_aggregation, now);
+            }
+        }
+    }
+    record.checkpoint = solve.checkpoint();
+    Ok(record)
+}

@@ -1,0 +1,33 @@
+//! Builds a new session from an exported one.
+
+use crate::policy::access::Tenant;
+use crate::protocol::backup::{decode_session, from_export};
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::session::messages::ImportedState;
+use crate::session::prepared::PreparedSession;
+use crate::session::restore;
+
+/// An exported session with its solver, ready for `Node::import`.
+pub struct ImportedSession {
+    pub tenant: Tenant,
+    pub prepared: PreparedSession,
+    pub state: Box<ImportedState>,
+}
+
+impl ImportedSession {
+    /// Validates the result of `Node::export` as untrusted input, and builds its solver. O(bytes),
+    /// plus the matrix analysis.
+    ///
+    /// # Errors
+    /// Fails if the export is damaged, or its session is invalid.
+    pub fn from_export(export: &[u8]) -> Result<Self, Problem> {
+        let record = from_export(export).and_then(decode_session).map_err(|error| {
+            Problem::new(ProblemKind::MalformedBody, error.to_string())
+                .with_hint("send an exported session unchanged, as with `curl --data-binary`")
+        })?;
+        let tenant = record.tenant.clone();
+        let (prepared, state) = restore::import(record)
+            .map_err(|error| Problem::new(ProblemKind::InvalidSystem, error.to_string()))?;
+        Ok(Self { tenant, prepared, state })
+    }
+}
