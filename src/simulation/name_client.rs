@@ -13,11 +13,10 @@ use weir_server::node::{NewSession, Node, NodeError};
 use weir_server::policy::invariants::Invariant;
 use weir_server::policy::names::NameError;
 use weir_server::protocol::frame::EndReason;
-use weir_server::protocol::record::SessionRecord;
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::tasks::race;
+use weir_server::session::import::ImportedSession;
 use weir_server::session::prepared::PreparedSession;
-use weir_server::session::restore;
 use weir_server::session::solve::SourcedUpdate;
 use weir_solver::{Change, Update};
 
@@ -160,16 +159,14 @@ impl NameClient {
 
     async fn export_and_import(&self, state: DurableState) -> Option<DurableState> {
         let export = async |node: &Node| node.export(state.session).await.ok();
-        let exported = self.retry_on_session(state.session, export).await?;
+        let (exported, _) = self.retry_on_session(state.session, export).await?;
         // The store may have lost the last update before the export.
         self.check_state(state).await?;
         self.delete(state.session).await;
         let sent_at = self.clock.now();
         let import = async |node: &Node| {
-            let record = SessionRecord::from_export(&exported).expect("an export is valid");
-            let tenant = record.tenant.clone();
-            let (prepared, imported) = restore::import(record).expect("an export is valid");
-            match node.import(tenant, prepared, imported).await {
+            let imported = ImportedSession::from_export(&exported).expect("an export is valid");
+            match node.import(imported).await {
                 Ok(session) => Some(Some(session)),
                 // An attempt whose response was lost has succeeded, or a lost session has returned.
                 Err(error) => (error == NameError::Taken(self.name).into()).then_some(None),

@@ -655,7 +655,7 @@ impl Storage for MountedStore {
 
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
         let mut contents = self.store.contents();
-        contents.check_access(self.writer)?;
+        contents.check_access(self.writer, Connection::Data)?;
         let node = self.writer.node;
         let Some(entry) = contents.restorable(session, node).cloned() else { return Ok(None) };
         let lease = contents.leases.get(&entry.owner.node).filter(|_| entry.owner.node != node);

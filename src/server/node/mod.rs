@@ -17,7 +17,6 @@ mod lease;
 mod link_holders;
 pub mod messages;
 mod monitoring;
-mod name_conflicts;
 mod name_registry;
 mod names;
 mod queries;

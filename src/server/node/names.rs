@@ -1,5 +1,7 @@
 //! Resolving, listing and deleting sessions by name.
 
+mod conflicts;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -4,9 +4,9 @@
 //! With shared storage, it also repairs what the store has lost (`repair`), and holds the names
 //! (`names`).
 
+mod backup;
 mod names;
 mod repair;
-mod backup;
 mod unwritten;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -13,7 +13,7 @@ pub mod messages;
 pub mod prepared;
 pub(crate) mod quantum_run;
 pub mod query;
-pub mod restore;
+pub(crate) mod restore;
 mod seeded_bugs;
 pub(crate) mod session_index;
 pub mod solve;

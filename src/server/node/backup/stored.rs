@@ -2,7 +2,7 @@
 //! no capacity and no quota of sessions.
 
 use crate::ids::SessionId;
-use crate::node::messages::{CanReportMissing, IsInMemory, ReadStored};
+use crate::node::messages::{IsInMemory, IsStoreComplete, ReadStored};
 use crate::node::{Node, NodeError};
 use crate::policy::request_memory::Reservation;
 use crate::protocol::backup::qualified_name;
@@ -52,7 +52,7 @@ impl Node {
         if self.inner.directory.send(IsInMemory(session)).await? {
             return Ok(None);
         }
-        let is_complete = store.address.send(CanReportMissing).await?;
+        let is_complete = store.address.send(IsStoreComplete).await?;
         let stored = store.address.send(ReadStored(session)).await??;
         if is_complete || stored.is_none() {
             return Ok(stored);

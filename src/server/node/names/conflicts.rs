@@ -24,7 +24,7 @@ const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 impl Node {
     /// Binds the name of a session that is being restored. If this node has renamed the session, sets
     /// the new name in `stream`.
-    pub(super) async fn restore_name(
+    pub(in crate::node) async fn restore_name(
         &self,
         session: SessionId,
         tenant: &Tenant,
@@ -42,7 +42,7 @@ impl Node {
     }
 
     /// Periodically binds the unconfirmed names, or renames their sessions.
-    pub(super) fn settle_name_conflicts(&self, lease: Option<Duration>) {
+    pub(in crate::node) fn settle_name_conflicts(&self, lease: Option<Duration>) {
         let Some((relay, lease)) = self.inner.relay.as_ref().zip(lease) else { return };
         let node = self.clone();
         Arc::clone(relay).spawn_until_drain(move || async move {
