@@ -1,8 +1,8 @@
 //! The edges of a network: the system that they define, and the flows and residual of an `x`.
 
 use std::array::from_fn;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::cmp::{Ordering, Reverse};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -84,8 +84,8 @@ pub(crate) struct Topology {
     pub(super) terminals: Vec<Terminals>,
     /// The grounded nodes.
     pub(super) potentials: BTreeMap<u32, f64>,
-    /// For each node, its neighbors with the edges that lead to them, in ascending order. A list that
-    /// grows moves to the end, and leaves a gap.
+    /// For each node, its neighbors with the edges that lead to them, sorted by [`compare_items`].
+    /// A list that grows moves to the end, and leaves a gap.
     adjacent: Vec<(u32, u32)>,
     ranges: Vec<Range<u32>>,
     /// For each position and ground, whether it is vacant or grounded, and has a row of the identity.
@@ -112,22 +112,27 @@ impl Topology {
         if is_free { terminal } else { self.is_fixed.len() as u32 - 1 }
     }
 
-    /// Iterates over the edges that were given with `node` as an end. Some may repeat.
-    pub(super) fn incident(&self, node: u32) -> impl Iterator<Item = u32> {
-        let edges = self.adjacent(self.end(node)).iter().map(|&(_, edge)| edge);
-        edges.filter(move |&edge| self.terminals[edge as usize].nodes.contains(&node))
+    /// Iterates over the edges that were given with one of `nodes` as an end. Some may repeat.
+    pub(super) fn incident(&self, nodes: &BTreeSet<u32>) -> impl Iterator<Item = u32> {
+        // All grounded nodes share one list, which is scanned only once.
+        let ends = BTreeSet::from_iter(nodes.iter().map(|&node| self.end(node)));
+        let edges = ends.into_iter().flat_map(|end| self.adjacent(end)).map(|&(_, edge)| edge);
+        edges.filter(|&edge| {
+            self.terminals[edge as usize].nodes.iter().any(|node| nodes.contains(node))
+        })
     }
 
-    /// Returns the edges that were given from one of `nodes` to the other.
-    pub(super) fn between(&self, nodes: [u32; 2]) -> Vec<u32> {
-        let list = self.adjacent(self.end(nodes[0]));
-        let to = self.end(nodes[1]);
-        let first = list.partition_point(|&(neighbor, _)| neighbor < to);
-        let parallel = list[first..].iter().take_while(|&&(neighbor, _)| neighbor == to);
-        let mut edges = Vec::from_iter(parallel.map(|&(_, edge)| edge));
-        edges.retain(|&edge| self.terminals[edge as usize].nodes == nodes);
-        edges.dedup();
-        edges
+    /// Iterates over the edges that were given from one of `nodes` to the other. Finding and
+    /// counting them takes O(log degree).
+    pub(super) fn between(&self, nodes: [u32; 2]) -> impl ExactSizeIterator<Item = u32> {
+        let [from, to] = nodes.map(|node| self.end(node));
+        let list = self.adjacent(from);
+        let key = |&(neighbor, edge): &(u32, u32)| (neighbor, self.terminals[edge as usize].nodes);
+        let first = list.partition_point(|item| key(item) < (to, nodes));
+        let end = list.partition_point(|item| key(item) <= (to, nodes));
+        // A loop is in its list twice.
+        let step = if from == to { 2 } else { 1 };
+        list[first..end].iter().step_by(step).map(|&(_, edge)| edge)
     }
 
     /// Builds the lists of all nodes, without gaps.
@@ -148,7 +153,8 @@ impl Topology {
             self.ranges[node as usize].end += 1;
         }
         for range in &self.ranges {
-            self.adjacent[range.start as usize..range.end as usize].sort_unstable();
+            let list = &mut self.adjacent[range.start as usize..range.end as usize];
+            list.sort_unstable_by(|left, right| compare_items(&self.terminals, left, right));
         }
         self.max_degree = self.degrees().max().unwrap_or(0);
     }
@@ -163,8 +169,13 @@ impl Topology {
         &self.adjacent[range.start as usize..range.end as usize]
     }
 
-    /// Calls `edit` with the list of each end of `edges`, and the ascending items that they have in it.
-    fn edit_lists(&mut self, edges: &[u32], edit: impl Fn(&mut Vec<(u32, u32)>, Vec<(u32, u32)>)) {
+    /// Calls `edit` with the list of each end of `edges`, the ascending items that they have in it,
+    /// and the terminals of all edges.
+    fn edit_lists(
+        &mut self,
+        edges: &[u32],
+        edit: impl Fn(&mut Vec<(u32, u32)>, Vec<(u32, u32)>, &[Terminals]),
+    ) {
         let items = edges.iter().flat_map(|&edge| list_items(edge, self.ends[edge as usize]));
         let mut items = Vec::from_iter(items);
         items.sort_unstable();
@@ -172,7 +183,7 @@ impl Topology {
         for group in items.chunk_by(|(node, _), (next, _)| node == next) {
             let (node, _) = group[0];
             let mut list = self.adjacent(node).to_vec();
-            edit(&mut list, group.iter().map(|&(_, item)| item).collect());
+            edit(&mut list, group.iter().map(|&(_, item)| item).collect(), &self.terminals);
             let node = node as usize;
             let mut start = self.ranges[node].start as usize;
             let degree = self.ranges[node].len();
@@ -194,10 +205,10 @@ impl Topology {
 
     /// Enters `edges` in the lists of their ends. All other edges must be in them.
     pub(super) fn link(&mut self, edges: &[u32]) {
-        self.edit_lists(edges, |list, items| {
+        self.edit_lists(edges, |list, items, terminals| {
             list.extend(items);
-            // The stable sort merges the two runs in linear time.
-            list.sort();
+            // The stable sort takes linear time for the part that is already sorted.
+            list.sort_by(|left, right| compare_items(terminals, left, right));
         });
         if self.adjacent.len() > MAX_ITEMS_PER_EDGE * self.ends.len() + self.ranges.len() {
             self.build_lists();
@@ -206,10 +217,21 @@ impl Topology {
 
     /// Deletes `edges` from the lists of their ends.
     pub(super) fn unlink(&mut self, edges: &[u32]) {
-        self.edit_lists(edges, |list, items| {
+        self.edit_lists(edges, |list, items, _| {
             list.retain(|item| items.binary_search(item).is_err())
         });
     }
+}
+
+/// Orders the items of a list by neighbor, then by the ends that the edge was given with, and then
+/// by edge.
+fn compare_items(
+    terminals: &[Terminals],
+    &(left_neighbor, left): &(u32, u32),
+    &(right_neighbor, right): &(u32, u32),
+) -> Ordering {
+    let key = |edge: u32| (terminals[edge as usize].nodes, edge);
+    left_neighbor.cmp(&right_neighbor).then_with(|| key(left).cmp(&key(right)))
 }
 
 /// Returns each end of an edge, with the item that the edge has in its list.

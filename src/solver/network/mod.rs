@@ -326,7 +326,7 @@ impl Network {
         self.edge_names().is_some_and(|names| names.find(name).is_some())
     }
 
-    /// Returns the index of an edge.
+    /// Returns the index of an edge. O(log(n + edges)).
     fn edge(&self, id: &Id, direction: Direction) -> Result<usize, NetworkError> {
         let topology = &self.require_edges()?.topology;
         let Id::Pair(ends) = id else {
@@ -338,21 +338,18 @@ impl Network {
         });
         let from = from? as u32;
         let to = to? as u32;
-        let found = topology.between([from, to]);
-        let reversed = topology.between([to, from]);
-        let is_reversed = found.is_empty() && direction == Direction::Either;
-        let found = if is_reversed { &reversed } else { &found };
-        if let [edge] = found[..] {
+        let is_reversed = direction == Direction::Either && topology.between([from, to]).len() == 0;
+        let mut found = topology.between(if is_reversed { [to, from] } else { [from, to] });
+        let count = found.len();
+        let first = found.next();
+        if let (Some(edge), 1) = (first, count) {
             return Ok(edge as usize);
         }
-        let other = found.first().or(reversed.first());
+        let other = first.or_else(|| topology.between([to, from]).next());
         Err(NetworkError {
             is_unknown_name: true,
-            closest: other.map(|&edge| self.output_name(edge as usize).to_owned()),
-            ..NetworkError::new(
-                format!("one edge from `{}` to `{}`", ends[0], ends[1]),
-                found.len(),
-            )
+            closest: other.map(|edge| self.output_name(edge as usize).to_owned()),
+            ..NetworkError::new(format!("one edge from `{}` to `{}`", ends[0], ends[1]), count)
         })
     }
 

@@ -98,8 +98,8 @@ impl Network {
             self.grow(self.growth(count));
             positions = self.vacant_positions().take(count).collect();
         }
+        edges.extend(self.edges.iter().flat_map(|edges| edges.topology.incident(&nodes)));
         for node in nodes {
-            edges.extend(self.edges.iter().flat_map(|edges| edges.topology.incident(node)));
             journal.nodes.push(self.exchange_node(NodeRecord::new(node, String::new())));
         }
         for (index, (label, &node)) in edits.add_nodes.iter().zip(&positions).enumerate() {

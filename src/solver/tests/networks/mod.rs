@@ -4,6 +4,7 @@ mod bounds;
 mod definition;
 mod general;
 mod ground;
+mod high_degree;
 mod structure;
 mod what_if;
 
