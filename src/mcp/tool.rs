@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 use rmcp::model::{ProgressNotificationParam, ProgressToken, ToolAnnotations};
 use rmcp::{Peer, RoleServer};
+use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use weir_server::http::access::Access;
@@ -12,9 +13,11 @@ use weir_server::http::error::HttpProblem;
 use weir_server::ids::{SessionId, SessionName};
 use weir_server::policy::access::Permission;
 use weir_server::protocol::problem::{Problem, ProblemKind};
+use weir_server::protocol::spelling::closest;
 
 use crate::mcp::files::FileRoot;
 use crate::mcp::output::Output;
+use crate::mcp::schema;
 
 pub type Outcome = Result<Output, HttpProblem>;
 
@@ -74,11 +77,12 @@ impl Call {
     ///
     /// # Errors
     /// Names the argument that is missing, unknown or of the wrong type.
-    pub fn parse<T: DeserializeOwned>(&mut self) -> Result<T, Problem> {
+    pub fn parse<T: DeserializeOwned + JsonSchema>(&mut self) -> Result<T, Problem> {
         let mut arguments = std::mem::take(&mut self.arguments);
         arguments.retain(|_, value| !value.is_null());
         serde_path_to_error::deserialize(Value::Object(arguments)).map_err(|error| {
-            invalid_arguments(error.to_string()).with_hint("follow the tool's input schema")
+            let hint = argument_hint(&error.path().to_string(), &schema::input::<T>());
+            invalid_arguments(error.to_string()).with_hint(hint)
         })
     }
 
@@ -106,6 +110,17 @@ impl Call {
             // A client that has disconnected also cancels the call.
             let _ = peer.notify_progress(progress.with_message(message)).await;
         }
+    }
+}
+
+/// Returns the hint for the invalid argument at `path`, which may be a misspelled one of `schema`.
+fn argument_hint(path: &str, schema: &Map<String, Value>) -> String {
+    let properties = schema.get("properties").and_then(Value::as_object);
+    let known = Vec::from_iter(properties.into_iter().flat_map(Map::keys).map(String::as_str));
+    let argument = path.split(['.', '[']).next().unwrap_or_default();
+    match closest(argument, &known).filter(|suggestion| *suggestion != argument) {
+        Some(suggestion) => format!("did you mean `{suggestion}`?"),
+        None => "follow the tool's input schema".to_owned(),
     }
 }
 

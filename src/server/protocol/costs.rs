@@ -75,7 +75,7 @@ pub enum CostBody {
 pub fn read_body(body: &[u8], session: Option<SessionName>) -> Result<CostBody, Problem> {
     let mut reader = JsonReader::new(decode_utf8(body)?, "");
     if reader.peek()? != ValueKind::Array {
-        let parsed = CostUpdate::read(&mut reader, session)?;
+        let parsed = CostUpdate::read(&mut reader, session, &[])?;
         reader.finish()?;
         return parsed.map(CostBody::One).map_err(|invalid| invalid.problem);
     }
@@ -112,7 +112,7 @@ impl BatchReader {
             self.excess += 1;
             return reader.skip();
         }
-        let mut read = CostUpdate::read(reader, session)?;
+        let mut read = CostUpdate::read(reader, session, &[])?;
         match &mut read {
             Ok(update) => {
                 self.edits +=
@@ -155,9 +155,22 @@ impl BatchReader {
 /// # Errors
 /// Returns the update's receipt and a problem that lists the errors found.
 pub fn read_line(line: &[u8], session: Option<SessionName>) -> ParsedUpdate {
+    read_document(line, session, &[])
+}
+
+/// Parses a WebSocket message like [`read_line`], and skips the fields of its envelope.
+///
+/// # Errors
+/// Same as [`read_line`].
+pub fn read_message(message: &[u8]) -> ParsedUpdate {
+    read_document(message, None, &["request_id", "at_least"])
+}
+
+fn read_document(text: &[u8], session: Option<SessionName>, envelope: &[&str]) -> ParsedUpdate {
     let invalid = |problem| InvalidUpdate::boxed(Receipt::default(), problem);
-    let mut reader = JsonReader::new(decode_utf8(line).map_err(invalid)?, "");
-    let parsed = CostUpdate::read(&mut reader, session).map_err(|error| invalid(error.into()))?;
+    let mut reader = JsonReader::new(decode_utf8(text).map_err(invalid)?, "");
+    let parsed =
+        CostUpdate::read(&mut reader, session, envelope).map_err(|error| invalid(error.into()))?;
     reader.finish().map_err(|error| invalid(error.into()))?;
     parsed
 }

@@ -1,13 +1,40 @@
 //! Helpers for reading the fields of requests.
 
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
-use crate::protocol::matrix::unknown_field_warning;
+use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
 
 /// Maximum number of edits in one update, and in total in an array of updates.
 pub const MAX_EDITS: usize = 1 << 20;
-/// Maximum number of warnings, such as for unknown fields, that are returned for one update.
-pub const MAX_WARNINGS: usize = 16;
+/// Maximum number of warnings about unknown fields that are returned for one request.
+const MAX_WARNINGS: usize = 16;
+/// Maximum number of known fields that an error lists, which bounds its size.
+const MAX_LISTED_FIELDS: usize = 12;
+/// What the error for an unknown field has found.
+pub(super) const UNKNOWN_FIELD: &str = "an unknown field";
+
+/// Skips the field `name`, which is not in `known`, and records an error.
+///
+/// Use this wherever ignoring a misspelled field would change a system only in part.
+pub fn reject_unknown_field(
+    reader: &mut JsonReader<'_>,
+    name: &str,
+    known: &[&str],
+) -> Result<(), SyntaxError> {
+    let pointer = reader.pointer().to_owned();
+    reader.errors.push_with(|| unknown_field_error(pointer, name, known));
+    reader.skip()
+}
+
+/// Returns the error for the field `name`, with a suggestion if it is close to one in `known`.
+pub fn unknown_field_error(pointer: String, name: &str, known: &[&str]) -> FieldError {
+    let expected = match closest(name, known) {
+        Some(suggestion) => format!("a known field (did you mean `{suggestion}`?)"),
+        None if known.len() > MAX_LISTED_FIELDS => "a field of the API reference".to_owned(),
+        None => format!("one of the fields `{}`", known.join("`, `")),
+    };
+    FieldError { pointer, expected, found: UNKNOWN_FIELD.to_owned() }
+}
 
 /// Skips an unknown field and adds a warning, up to `MAX_WARNINGS` in total.
 pub fn skip_unknown_field(
@@ -20,6 +47,23 @@ pub fn skip_unknown_field(
         warnings.push(unknown_field_warning(reader, name, known));
     }
     reader.skip()
+}
+
+/// Returns the warning for an unknown field, with a suggestion if its name is close to one in
+/// `known`.
+pub fn unknown_field_warning(
+    reader: &JsonReader<'_>,
+    name: &str,
+    known: &[&'static str],
+) -> Warning {
+    let hint = match closest(name, known) {
+        Some(suggestion) => format!("; did you mean `{suggestion}`?"),
+        None => String::new(),
+    };
+    Warning {
+        pointer: reader.pointer().to_owned(),
+        detail: format!("unknown field, ignored{hint}"),
+    }
 }
 
 /// Reads an array of edits, and records an error if there are more than `MAX_EDITS`.

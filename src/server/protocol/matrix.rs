@@ -6,8 +6,8 @@
 
 use weir_solver::advanced::{MatrixArrays, SystemError, SystemField};
 
+use crate::protocol::fields::reject_unknown_field;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
-use crate::protocol::spelling::closest;
 use crate::protocol::warning::Warning;
 
 const FORMATS: [&str; 4] = ["csr", "csc", "coo", "dense"];
@@ -88,7 +88,7 @@ pub fn read_matrix(
         fields.read_dense(reader)?;
     } else {
         let is_object = reader.object("a matrix object or an array of rows", |reader, name| {
-            fields.read(reader, name, warnings)
+            fields.read(reader, name)
         })?;
         if !is_object {
             return Ok(None);
@@ -172,12 +172,7 @@ impl DenseRows {
 }
 
 impl Fields {
-    fn read(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        name: &str,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), SyntaxError> {
+    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         const DIMENSION_RANGE: std::ops::RangeInclusive<u64> = 0..=u32::MAX as u64;
         match name {
             "rows" => self.rows = reader.integer(DIMENSION_RANGE)?,
@@ -190,36 +185,25 @@ impl Fields {
             "data" => {
                 let is_object = reader.object(
                     "an object with the matrix arrays, or an array of values",
-                    |reader, name| self.read_array(reader, name, warnings),
+                    |reader, name| self.read_array(reader, name),
                 )?;
                 self.has_type_error |= !is_object;
             }
-            _ => {
-                warnings.push(unknown_field_warning(reader, name, &MATRIX_FIELDS));
-                reader.skip()?;
-            }
+            _ => reject_unknown_field(reader, name, &MATRIX_FIELDS)?,
         }
         self.has_type_error |= matches!(name, "rows" if self.rows.is_none());
         self.has_type_error |= matches!(name, "cols" if self.cols.is_none());
         Ok(())
     }
 
-    fn read_array(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        name: &str,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), SyntaxError> {
+    fn read_array(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         let slot = match name {
             "values" => return self.read_dense(reader),
             "row_indices" => &mut self.row_indices,
             "col_indices" => &mut self.col_indices,
             "row_pointers" => &mut self.row_pointers,
             "col_pointers" => &mut self.col_pointers,
-            _ => {
-                warnings.push(unknown_field_warning(reader, name, &ARRAY_FIELDS));
-                return reader.skip();
-            }
+            _ => return reject_unknown_field(reader, name, &ARRAY_FIELDS),
         };
         *slot = reader.indices()?;
         self.has_type_error |= slot.is_none();
@@ -428,22 +412,5 @@ fn describe_format(format: &str) -> &'static str {
         "csc" => "compressed columns (CSC)",
         "coo" => "coordinates (COO)",
         _ => "dense values in row-major order",
-    }
-}
-
-/// Returns the warning for an unknown field, with a suggestion if its name is close to one in
-/// `known`.
-pub fn unknown_field_warning(
-    reader: &JsonReader<'_>,
-    name: &str,
-    known: &[&'static str],
-) -> Warning {
-    let hint = match closest(name, known) {
-        Some(suggestion) => format!("; did you mean `{suggestion}`?"),
-        None => String::new(),
-    };
-    Warning {
-        pointer: reader.pointer().to_owned(),
-        detail: format!("unknown field, ignored{hint}"),
     }
 }

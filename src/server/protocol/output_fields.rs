@@ -3,12 +3,11 @@
 use weir_solver::{Limits, Network, Output, Update};
 
 use crate::protocol::fields::{
-    read_edits, read_optional_number, report_missing, skip_unknown_field,
+    read_edits, read_optional_number, reject_unknown_field, report_missing,
 };
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
 use crate::protocol::outputs::{Ids, read_edge_id, read_name};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
-use crate::protocol::warning::Warning;
 
 pub(super) const FIELDS: [&str; 2] = ["outputs", "limits"];
 pub(super) const OUTPUT_FIELDS: [&str; 7] =
@@ -19,7 +18,6 @@ pub(super) const LIMIT_FIELDS: [&str; 4] = ["output", "min", "max", "limit"];
 #[derive(Debug)]
 pub struct OutputsRequest {
     pub update: Update,
-    pub warnings: Vec<Warning>,
 }
 
 impl OutputsRequest {
@@ -30,15 +28,14 @@ impl OutputsRequest {
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
         const EXPECTED: &str = "an object with `outputs` or `limits`";
         let mut reader = JsonReader::new(decode_utf8(body)?, "");
-        let (mut update, mut warnings, mut is_present) = (Update::default(), vec![], false);
+        let mut update = Update::default();
+        let mut is_present = false;
         let is_object = reader.object(EXPECTED, |reader, name| {
             match name {
                 "outputs" | "limits" if reader.null()? => return Ok(()),
-                "outputs" => _ = update.replace_outputs(read_outputs(reader, &mut warnings)?),
-                "limits" => {
-                    read_edits(reader, |it| read_limit_edit(it, &mut update, &mut warnings))?
-                }
-                _ => return skip_unknown_field(&mut warnings, reader, name, &FIELDS),
+                "outputs" => _ = update.replace_outputs(read_outputs(reader)?),
+                "limits" => read_edits(reader, |reader| read_limit_edit(reader, &mut update))?,
+                _ => return reject_unknown_field(reader, name, &FIELDS),
             }
             is_present = true;
             Ok(())
@@ -48,7 +45,7 @@ impl OutputsRequest {
             reader.push_error(EXPECTED, "neither");
         }
         match reader.errors.is_empty() {
-            true => Ok(Self { update, warnings }),
+            true => Ok(Self { update }),
             false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors)),
         }
     }
@@ -87,17 +84,14 @@ impl LimitFields {
 }
 
 /// Reads an array of outputs. Invalid ones are recorded as field errors and left out.
-pub(super) fn read_outputs(
-    reader: &mut JsonReader<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Result<Vec<Output>, SyntaxError> {
+pub(super) fn read_outputs(reader: &mut JsonReader<'_>) -> Result<Vec<Output>, SyntaxError> {
     let (mut outputs, mut count) = (vec![], 0);
     reader.array("an array of outputs", |reader, _| {
         count += 1;
         if count > Network::MAX_OUTPUTS {
             return reader.skip();
         }
-        outputs.extend(read_output(reader, warnings)?);
+        outputs.extend(read_output(reader)?);
         Ok(())
     })?;
     if count > Network::MAX_OUTPUTS {
@@ -106,10 +100,7 @@ pub(super) fn read_outputs(
     Ok(outputs)
 }
 
-fn read_output(
-    reader: &mut JsonReader<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Result<Option<Output>, SyntaxError> {
+fn read_output(reader: &mut JsonReader<'_>) -> Result<Option<Output>, SyntaxError> {
     let (mut name, mut ids, mut values, mut offset) = (None, None, None, None);
     let mut limits = LimitFields::default();
     let is_object =
@@ -120,7 +111,7 @@ fn read_output(
                 "values" => values = reader.numbers()?,
                 "offset" => offset = read_optional_number(reader)?,
                 "min" | "max" | "limit" => limits.read(reader, field)?,
-                _ => skip_unknown_field(warnings, reader, field, &OUTPUT_FIELDS)?,
+                _ => reject_unknown_field(reader, field, &OUTPUT_FIELDS)?,
             }
             Ok(())
         })?;
@@ -142,13 +133,12 @@ fn read_output(
 pub(super) fn read_limit_edit(
     reader: &mut JsonReader<'_>,
     update: &mut Update,
-    warnings: &mut Vec<Warning>,
 ) -> Result<(), SyntaxError> {
     let (mut output, mut limits) = (None, LimitFields::default());
     let is_object = reader.object("an object with `output`", |reader, name| match name {
         "output" => read_edge_id(reader).map(|id| output = id),
         "min" | "max" | "limit" => limits.read(reader, name),
-        _ => skip_unknown_field(warnings, reader, name, &LIMIT_FIELDS),
+        _ => reject_unknown_field(reader, name, &LIMIT_FIELDS),
     })?;
     let limits = limits.finish(reader, format_args!(""));
     match output {

@@ -113,6 +113,8 @@ fn split_union(union: &Value, suffix: &str, derived: &Object, all: &mut Object) 
     for mut variant in variants(union, derived) {
         let tag = variant["properties"]["type"]["const"].as_str();
         let tag = tag.expect("every variant has a `type` tag").to_owned();
+        // A variant that has its own field `type` requires it a second time.
+        variant.get_mut("required").and_then(Value::as_array_mut).into_iter().for_each(Vec::dedup);
         let examples = variant.get_mut("examples").and_then(Value::as_array_mut);
         examples.into_iter().flatten().for_each(|example| example["type"] = tag.as_str().into());
         let capitalized = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];

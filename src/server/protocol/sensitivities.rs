@@ -5,11 +5,11 @@ use serde::Serialize;
 use weir_solver::{CancelToken, Id, Network, Sensitivities, WhatIf};
 
 use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::fields::report_missing;
+use crate::protocol::fields::{reject_unknown_field, report_missing};
 use crate::protocol::json::JsonReader;
 use crate::protocol::outputs::read_edge_id;
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
-use crate::protocol::what_if::{query_problem, reject_unknown_field};
+use crate::protocol::what_if::query_problem;
 
 pub const DEFAULT_LARGEST: usize = 10;
 /// Maximum length of each list of derivatives.
@@ -36,7 +36,7 @@ impl SensitivitiesRequest {
                 "output" => output = read_edge_id(reader)?,
                 "largest" if reader.null()? => {}
                 "largest" => largest = reader.integer(1..=MAX_LARGEST as u64)?,
-                _ => reject_unknown_field(reader, &FIELDS)?,
+                _ => reject_unknown_field(reader, name, &FIELDS)?,
             }
             Ok(())
         })?;

@@ -13,9 +13,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::ids::{FrameSequence, SessionName, SystemVersion};
+use crate::protocol::fields::unknown_field_warning;
 use crate::protocol::follow::Follow;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
-use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::options::read_session;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solve::missing_field;

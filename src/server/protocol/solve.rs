@@ -4,8 +4,9 @@
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError, matrix_errors};
 use weir_solver::{Network, Options};
 
+use crate::protocol::fields::unknown_field_warning;
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
-use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
+use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix};
 use crate::protocol::options::{RequestOptions, locate_option_error};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 use crate::protocol::stream_options::StreamOptions;

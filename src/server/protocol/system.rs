@@ -12,7 +12,7 @@ use weir_solver::{CsrMatrix, Network};
 
 use crate::ids::SystemVersion;
 use crate::policy::request_memory::{MemoryError, Reservation};
-use crate::protocol::fields::skip_unknown_field;
+use crate::protocol::fields::reject_unknown_field;
 use crate::protocol::json::{JsonReader, to_reserved_vec, write_f64, write_u64};
 use crate::protocol::matrix::MatrixRequest;
 use crate::protocol::options::RequestOptions;
@@ -24,6 +24,19 @@ use network::NetworkResponse;
 
 pub(super) const FIELDS: [&str; 7] =
     ["matrix", "edges", "vector", "labels", "ground", "outputs", "system_version"];
+/// The other fields of a solve request, so that one can be sent as a replacement. They are ignored
+/// with a warning.
+const SOLVE_FIELDS: [&str; 9] = [
+    "type",
+    "session_id",
+    "persistent",
+    "method",
+    "options",
+    "initial_guess",
+    "feeds",
+    "cost_aggregation",
+    "flow_nexus",
+];
 
 /// Number of array items per chunk of JSON text, which is then at most 200 KiB long.
 const ITEMS_PER_CHUNK: usize = 8_192;
@@ -163,11 +176,11 @@ impl ReplacementRequest {
                 _ if fields.read(reader, name, &mut warnings)? => {}
                 "system_version" if reader.null()? => {}
                 "system_version" => _ = reader.integer(0..=u64::MAX)?,
-                "method" | "options" | "initial_guess" => {
+                _ if SOLVE_FIELDS.contains(&name) => {
                     warnings.push(ignored_options(reader.pointer()));
                     reader.skip()?;
                 }
-                _ => skip_unknown_field(&mut warnings, reader, name, &FIELDS)?,
+                _ => reject_unknown_field(reader, name, &FIELDS)?,
             }
             Ok(())
         })?;

@@ -4,7 +4,7 @@
 use weir_solver::advanced::{Diagnosis, MatrixArrays};
 use weir_solver::{Edge, Error, Ground, Id, Network, NetworkDefinition};
 
-use crate::protocol::fields::{read_optional_number, report_missing, skip_unknown_field};
+use crate::protocol::fields::{read_optional_number, reject_unknown_field, report_missing};
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix};
 use crate::protocol::output_fields::{LimitFields, check_length, read_outputs};
@@ -73,10 +73,8 @@ impl SystemFields {
             "ground" => {
                 definition.ground.extend(reader.items(read_ground)?.into_iter().flatten().flatten())
             }
-            "edges" => {
-                definition.edges = Some(read_edges(reader, warnings, |index, _| index.to_string())?)
-            }
-            "outputs" => definition.outputs = read_outputs(reader, warnings)?,
+            "edges" => definition.edges = Some(read_edges(reader, |index, _| index.to_string())?),
+            "outputs" => definition.outputs = read_outputs(reader)?,
             _ => return Ok(false),
         }
         Ok(true)
@@ -146,7 +144,7 @@ pub(super) fn read_ground(reader: &mut JsonReader<'_>) -> Result<Option<Ground>,
     reader.object("an object", |reader, name| match name {
         "node" => read_id(reader).map(|id| node = id),
         "potential" => reader.number().map(|value| potential = value),
-        _ => reader.type_mismatch("only `node` and `potential`"),
+        _ => reject_unknown_field(reader, name, &["node", "potential"]),
     })?;
     report_missing(
         reader,
@@ -158,7 +156,6 @@ pub(super) fn read_ground(reader: &mut JsonReader<'_>) -> Result<Option<Ground>,
 /// Reads the columns of `edges`. The result is meaningful only if no field error was recorded.
 pub(super) fn read_edges(
     reader: &mut JsonReader<'_>,
-    warnings: &mut Vec<Warning>,
     default_name: fn(usize, [&Option<Id>; 2]) -> String,
 ) -> Result<Vec<Edge>, SyntaxError> {
     let (mut names, mut from, mut to, mut weight, mut offset) = (None, None, None, None, None);
@@ -175,7 +172,7 @@ pub(super) fn read_edges(
             "min" => min = reader.items(read_optional_number)?,
             "max" => max = reader.items(read_optional_number)?,
             "limit" => limit = reader.items(read_optional_number)?,
-            _ => skip_unknown_field(warnings, reader, name, &EDGE_FIELDS)?,
+            _ => reject_unknown_field(reader, name, &EDGE_FIELDS)?,
         }
         Ok(())
     })?;

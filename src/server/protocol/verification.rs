@@ -13,8 +13,8 @@ use crate::protocol::certificate::MAX_NONCE_CHARS;
 use crate::protocol::certification::{
     CertificateRequest, Certification, DEFAULT_TIMEOUT, Freshness, MAX_TIMEOUT,
 };
+use crate::protocol::fields::unknown_field_warning;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, finite};
-use crate::protocol::matrix::unknown_field_warning;
 use crate::protocol::options::read_session;
 use crate::protocol::outputs::read_id;
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};

@@ -6,9 +6,7 @@ mod response;
 mod screening;
 mod summary;
 
-pub use request::{
-    Cases, MAX_CASES, MAX_LISTED, MAX_REPORTED_VALUES, WhatIfRequest, reject_unknown_field,
-};
+pub use request::{Cases, MAX_CASES, MAX_LISTED, MAX_REPORTED_VALUES, WhatIfRequest};
 pub use response::{CaseError, CaseLine, Counts, Started, WhatIfLine};
 pub use screening::{Screening, query_problem};
 pub use summary::WorstCases;

@@ -45,6 +45,7 @@ pub mod swarm;
 pub mod systems;
 mod tenants;
 pub mod tls;
+mod unknown_fields;
 mod upgrades;
 mod waits;
 mod watches;

@@ -30,13 +30,13 @@ pub fn grid() -> Value {
 pub struct Session(pub SocketAddr, pub String);
 
 impl Session {
-    fn open(address: SocketAddr, body: &Value) -> Self {
+    pub fn open(address: SocketAddr, body: &Value) -> Self {
         let opened = post_json(address, "/api/v1/sessions", &body.to_string()).json();
         let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
         Self(address, format!("/api/v1/sessions/{id}"))
     }
 
-    fn id(&self) -> &str {
+    pub fn id(&self) -> &str {
         self.1.rsplit('/').next().unwrap()
     }
 

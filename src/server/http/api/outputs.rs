@@ -155,7 +155,7 @@ async fn replace_outputs(
     let put = PutRequest::authorize(&request, &path, access)?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let (decoder, decode) = (&put.access.decoder, OutputsRequest::from_json);
-    let (OutputsRequest { update, warnings }, memory) =
+    let (OutputsRequest { update }, memory) =
         decoder.read_and_decode(&request, payload, encoding, estimate_json_bytes, decode).await?;
-    put.apply(SourcedUpdate::new(update, None), warnings, memory).await
+    put.apply(SourcedUpdate::new(update, None), vec![], memory).await
 }

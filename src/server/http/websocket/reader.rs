@@ -41,7 +41,7 @@ use crate::node::OpenedSession;
 use crate::policy::access::Permission;
 use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::costs::CostOutcome;
-use crate::protocol::costs::{read_line, write_acknowledgement};
+use crate::protocol::costs::{read_message, write_acknowledgement};
 use crate::protocol::json::to_reserved_vec;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::socket::{
@@ -457,11 +457,11 @@ impl SocketReader {
         memory_permit: Option<BodyPermit>,
     ) -> Result<(), Disconnected> {
         let parsed = match text.len() <= MAX_INLINE_DECODE_BYTES {
-            true => read_line(text.as_bytes(), None),
+            true => read_message(text.as_bytes()),
             false => {
                 let decode = move |text: &[u8]| {
                     let _permit = memory_permit;
-                    read_line(text, None)
+                    read_message(text)
                 };
                 let decoder = self.ctx.access().decoder;
                 match decoder.decode_message(text.into_bytes(), estimate_update_bytes, decode).await
@@ -493,11 +493,10 @@ impl SocketReader {
             (std::mem::take(&mut self.costs), std::mem::take(&mut self.cost_envelopes));
         let access = self.ctx.access().at_least(envelopes.first().and_then(|first| first.at_least));
         let completed = costs.apply_all(&access, BACKPRESSURE_TIMEOUT).await;
-        for (envelope, (_, mut receipt, outcome)) in envelopes.into_iter().zip(completed) {
+        for (envelope, (_, receipt, outcome)) in envelopes.into_iter().zip(completed) {
             if let CostOutcome::Rejected(problem) = &outcome {
                 access.record_denial(problem.kind);
             }
-            receipt.warnings = drop_envelope_warnings(receipt.warnings);
             let mut text = Vec::with_capacity(160);
             write_acknowledgement(&mut text, None, &receipt, &outcome);
             append_envelope(&mut text, &envelope);

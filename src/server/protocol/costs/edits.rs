@@ -5,13 +5,12 @@ use weir_solver::{Change, Id, Update};
 
 use crate::policy::reports::CostReport;
 use crate::protocol::fields::{
-    MAX_EDITS, read_edits, read_optional_number, report_missing, skip_unknown_field,
+    MAX_EDITS, read_edits, read_optional_number, reject_unknown_field, report_missing,
 };
 use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
 use crate::protocol::output_fields::read_limit_edit;
 use crate::protocol::outputs::{Ids, read_edge_id, read_id, read_name};
 use crate::protocol::system_fields::{read_edges, read_ground};
-use crate::protocol::warning::Warning;
 
 /// The fields of an update or a what-if case that hold edits.
 pub const EDIT_FIELDS: [&str; 11] = [
@@ -99,37 +98,28 @@ impl Edits {
     }
 
     /// Reads `delta_costs`, the additions to entries of `b`.
-    pub fn read_additions(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), SyntaxError> {
+    pub fn read_additions(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         self.present = true;
-        ([self.indices], self.values) = read_arrays(reader, warnings, &DELTA_FIELDS)?;
+        ([self.indices], self.values) = read_arrays(reader, &DELTA_FIELDS)?;
         Ok(())
     }
 
     /// Reads the field `name`, which is one of [`EDIT_FIELDS`].
-    pub fn read(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        name: &str,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), SyntaxError> {
+    pub fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
         self.present = true;
         match name {
-            "delta_costs" => self.read_additions(reader, warnings),
-            "b_updates" => self.read_b_updates(reader, warnings),
-            "delta_matrix" => self.read_entry_additions(reader, warnings),
-            "matrix_updates" => self.read_matrix_updates(reader, warnings),
-            "edge_updates" => self.read_edge_updates(reader, warnings),
-            "limits" => read_edits(reader, |it| read_limit_edit(it, &mut self.delta, warnings)),
+            "delta_costs" => self.read_additions(reader),
+            "b_updates" => self.read_b_updates(reader),
+            "delta_matrix" => self.read_entry_additions(reader),
+            "matrix_updates" => self.read_matrix_updates(reader),
+            "edge_updates" => self.read_edge_updates(reader),
+            "limits" => read_edits(reader, |reader| read_limit_edit(reader, &mut self.delta)),
             "remove_edges" => self.read_items(reader, read_edge_id, Update::remove_edge),
             "remove_nodes" => self.read_items(reader, read_id, Update::remove_node),
             "add_nodes" => self.read_items(reader, read_name, Update::add_node),
             "ground" => self.read_items(reader, read_ground, Update::ground),
             _ => {
-                let edges = read_edges(reader, warnings, |_, ends| {
+                let edges = read_edges(reader, |_, ends| {
                     ends.map(|end| end.as_ref().map_or("ground".to_owned(), Id::to_string))
                         .join("-")
                 })?;
@@ -151,11 +141,7 @@ impl Edits {
     }
 
     /// Reads `edge_updates`, the new weights and offsets of edges.
-    fn read_edge_updates(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), SyntaxError> {
+    fn read_edge_updates(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         read_edits(reader, |reader| {
             let (mut edge, mut weight, mut offset) = (None, None, None);
             let is_object =
@@ -164,7 +150,7 @@ impl Edits {
                         "edge" => edge = read_edge_id(reader)?,
                         "weight" => weight = read_optional_number(reader)?,
                         "offset" => offset = read_optional_number(reader)?,
-                        _ => skip_unknown_field(warnings, reader, name, &EDGE_FIELDS)?,
+                        _ => reject_unknown_field(reader, name, &EDGE_FIELDS)?,
                     }
                     Ok(())
                 })?;
@@ -178,12 +164,8 @@ impl Edits {
     }
 
     /// Reads `delta_matrix`, the additions to entries of `A`.
-    fn read_entry_additions(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), SyntaxError> {
-        let ([rows, cols], values) = read_arrays(reader, warnings, &DELTA_MATRIX_FIELDS)?;
+    fn read_entry_additions(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
+        let ([rows, cols], values) = read_arrays(reader, &DELTA_MATRIX_FIELDS)?;
         // One edit beyond the limit is enough for the update to be rejected.
         for ((row, col), value) in
             rows.into_ids().zip(cols.into_ids()).zip(values).take(MAX_EDITS + 1)
@@ -194,11 +176,7 @@ impl Edits {
     }
 
     /// Reads `b_updates`, the assignments to entries of `b`.
-    fn read_b_updates(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), SyntaxError> {
+    fn read_b_updates(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         let assignments = &mut self.assignments;
         read_edits(reader, |reader| {
             let (mut index, mut old, mut new) = (None, None, None);
@@ -207,7 +185,7 @@ impl Edits {
                     "index" => index = read_id(reader)?,
                     "old_value" => old = read_optional_number(reader)?,
                     "new_value" => new = reader.number()?,
-                    _ => skip_unknown_field(warnings, reader, name, &B_FIELDS)?,
+                    _ => reject_unknown_field(reader, name, &B_FIELDS)?,
                 }
                 Ok(())
             })?;
@@ -226,11 +204,7 @@ impl Edits {
     }
 
     /// Reads `matrix_updates`, the assignments to entries of `A`.
-    fn read_matrix_updates(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), SyntaxError> {
+    fn read_matrix_updates(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
         let assignments = &mut self.entry_assignments;
         read_edits(reader, |reader| {
             let (mut row, mut col, mut old, mut new) = (None, None, None, None);
@@ -240,7 +214,7 @@ impl Edits {
                     "col" => col = read_id(reader)?,
                     "old_value" => old = read_optional_number(reader)?,
                     "new_value" => new = reader.number()?,
-                    _ => skip_unknown_field(warnings, reader, name, &ENTRY_FIELDS)?,
+                    _ => reject_unknown_field(reader, name, &ENTRY_FIELDS)?,
                 }
                 Ok(())
             })?;
@@ -266,7 +240,6 @@ impl Edits {
 /// has their names, with `values` last.
 fn read_arrays<const N: usize>(
     reader: &mut JsonReader<'_>,
-    warnings: &mut Vec<Warning>,
     fields: &[&'static str],
 ) -> Result<([Ids; N], Vec<f64>), SyntaxError> {
     let (mut indices, mut values) = ([const { None::<Ids> }; N], None);
@@ -282,7 +255,7 @@ fn read_arrays<const N: usize>(
                 (indices_seen[axis], indices[axis]) = (true, Ids::read(reader)?)
             }
             Some(_) => (values_seen, values) = (true, reader.numbers()?),
-            None => skip_unknown_field(warnings, reader, name, fields)?,
+            None => reject_unknown_field(reader, name, fields)?,
         }
         Ok(())
     })?;

@@ -7,6 +7,7 @@ use weir_solver::{Change, Update};
 use crate::ids::{SessionName, UpdateSource};
 use crate::protocol::costs::update::Propagation;
 use crate::protocol::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
+use crate::protocol::fields::unknown_field_error;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::outputs::Ids;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -92,16 +93,13 @@ struct NpzReader<'f> {
 impl NpzReader<'_> {
     fn check_names(&mut self) {
         let names: Vec<&str> = self.archive.names().collect();
-        let is_known = |name: &&str| ARRAY_NAMES.contains(name);
-        let unknown: Vec<&str> = names.iter().copied().filter(|name| !is_known(name)).collect();
-        let expected = format!("arrays named `{}`", ARRAY_NAMES.join("`, `"));
-        let mut push_error = |pointer: &str, found: &str| {
-            let (pointer, found) = (pointer.to_owned(), found.to_owned());
-            self.errors.push(FieldError { pointer, expected: expected.clone(), found });
-        };
-        unknown.into_iter().for_each(|name| push_error(&format!("/{name}"), "an unknown array"));
+        for name in names.iter().filter(|name| !ARRAY_NAMES.contains(name)) {
+            self.errors.push_with(|| unknown_field_error(format!("/{name}"), name, &ARRAY_NAMES));
+        }
         if names.is_empty() {
-            push_error("", "none");
+            let expected = format!("arrays named `{}`", ARRAY_NAMES.join("`, `"));
+            let found = "none".to_owned();
+            self.errors.push(FieldError { pointer: String::new(), expected, found });
         }
     }
 

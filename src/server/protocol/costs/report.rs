@@ -17,13 +17,12 @@ use crate::protocol::costs::update::{
 use crate::protocol::costs::{
     CostUpdate, InvalidUpdate, MAX_EDITS, ParsedUpdate, Propagation, Receipt, Target,
 };
-use crate::protocol::fields::{report_missing, skip_unknown_field};
+use crate::protocol::fields::{reject_unknown_field, report_missing};
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::keys::Signature;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::warning::Warning;
 
-/// The JSON field names of a `cost_report` message. Any other field gets a warning.
+/// The JSON field names of a `cost_report` message. Any other field is an error.
 pub const FIELDS: [&str; 9] = [
     "type",
     "session_id",
@@ -52,16 +51,18 @@ pub fn signed_bytes(session: SessionId, report: &CostReport) -> Vec<u8> {
 pub(super) fn read(
     reader: &mut JsonReader<'_>,
     url_session: Option<SessionName>,
+    envelope: &[&str],
 ) -> Result<ParsedUpdate, SyntaxError> {
     let report = CostReport { confidence: 1.0, ..CostReport::default() };
     let mut fields = Fields { url_session, report, ..Fields::default() };
-    reader.object("a cost report object", |reader, name| fields.read(reader, name))?;
+    reader.object("a cost report object", |reader, name| {
+        if envelope.contains(&name) { reader.skip() } else { fields.read(reader, name) }
+    })?;
     fields.check(reader);
-    let Fields { body_session, report, costs, warnings, .. } = fields;
+    let Fields { body_session, report, costs, .. } = fields;
     let (pointer, errors) = (reader.pointer().to_owned(), std::mem::take(&mut reader.errors));
     let receipt = Receipt {
         session: body_session.filter(|_| url_session.is_none()),
-        warnings,
         pointer,
         ..Receipt::default()
     };
@@ -89,13 +90,13 @@ struct Fields {
     has_type: bool,
     report: CostReport,
     costs: Edits,
-    warnings: Vec<Warning>,
 }
 
 impl Fields {
     fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
+        let is_known = FIELDS.contains(&name) || EDIT_FIELDS.contains(&name) || name == "feed";
         match name {
-            _ if reader.null()? => {}
+            _ if is_known && reader.null()? => {}
             "type" => {
                 self.has_type = true;
                 if let Some(other) =
@@ -110,7 +111,7 @@ impl Fields {
             "session_id" => self.body_session = read_body_session(reader, self.url_session)?,
             "node_id" => self.report.agent = read_name(reader)?.unwrap_or_default(),
             "timestamp" => self.report.sent_at = read_timestamp(reader)?,
-            "local_costs" => self.costs.read_additions(reader, &mut self.warnings)?,
+            "local_costs" => self.costs.read_additions(reader)?,
             "withdraw" => self.report.withdraws = reader.boolean()? == Some(true),
             "computation_confidence" => {
                 self.report.confidence = reader.number()?.unwrap_or_default()
@@ -128,7 +129,7 @@ impl Fields {
             _ if EDIT_FIELDS.contains(&name) => {
                 reader.type_mismatch("no edits in a report (send them in a `cost_update`)")?
             }
-            _ => skip_unknown_field(&mut self.warnings, reader, name, &FIELDS)?,
+            _ => reject_unknown_field(reader, name, &FIELDS)?,
         }
         Ok(())
     }

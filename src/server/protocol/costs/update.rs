@@ -10,13 +10,13 @@ use crate::protocol::costs::{
     InvalidUpdate, MAX_EDITS, MAX_NAME_BYTES, ParsedUpdate, Receipt, report,
 };
 use crate::protocol::feeds::{MAX_FEED_EDITS, read_feed};
-use crate::protocol::fields::skip_unknown_field;
+use crate::protocol::fields::reject_unknown_field;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
 use crate::protocol::options::unused_field_warning;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
-/// The JSON field names of a `cost_update` message. Any other field gets a warning.
+/// The JSON field names of a `cost_update` message. Any other field is an error.
 pub const FIELDS: [&str; 20] = [
     "type",
     "session_id",
@@ -82,7 +82,7 @@ pub enum Propagation {
 
 impl CostUpdate {
     /// Reads the next value as an update. `url_session` is the session in the URL, if any; the body
-    /// may repeat it.
+    /// may repeat it. The fields `envelope` belong to the transport, and are skipped.
     ///
     /// # Errors
     /// Returns [`SyntaxError`] for malformed JSON. An invalid update is returned as the inner
@@ -90,17 +90,19 @@ impl CostUpdate {
     pub fn read(
         reader: &mut JsonReader<'_>,
         url_session: Option<SessionName>,
+        envelope: &[&str],
     ) -> Result<ParsedUpdate, SyntaxError> {
         let pointer = reader.pointer().to_owned();
         let start = reader.bytes_left();
         let mut fields = Fields { url_session, ..Fields::default() };
-        let is_object =
-            reader.object("a cost update object", |reader, name| fields.read(reader, name))?;
+        let is_object = reader.object("a cost update object", |reader, name| {
+            if envelope.contains(&name) { reader.skip() } else { fields.read(reader, name) }
+        })?;
         let mut errors = std::mem::take(&mut reader.errors);
         if fields.is_report {
             // `type` may come last. Parsing reports twice spares ordinary updates a lookahead.
             reader.rewind(start);
-            return report::read(reader, url_session);
+            return report::read(reader, url_session, envelope);
         }
         if is_object {
             fields.check(&pointer, &mut errors);
@@ -150,9 +152,7 @@ impl Fields {
                 self.body_session = read_body_session(reader, self.url_session)?;
             }
             "feed" => (self.feed_seen, self.feed) = (true, read_feed(reader)?),
-            _ if EDIT_FIELDS.contains(&name) => {
-                self.edits.read(reader, name, &mut self.warnings)?
-            }
+            _ if EDIT_FIELDS.contains(&name) => self.edits.read(reader, name)?,
             "source_node" => {
                 self.node_seen = true;
                 self.node = read_name(reader)?;
@@ -186,7 +186,7 @@ impl Fields {
                     reader.push_error("a number from 0 to 1", invalid.to_string());
                 }
             }
-            _ => skip_unknown_field(&mut self.warnings, reader, name, &FIELDS)?,
+            _ => reject_unknown_field(reader, name, &FIELDS)?,
         }
         Ok(())
     }
@@ -324,7 +324,7 @@ mod tests {
 
     use super::*;
     use crate::protocol::costs::read_line;
-    use crate::protocol::fields::MAX_WARNINGS;
+    use crate::protocol::json::MAX_ERRORS;
 
     fn session() -> SessionName {
         SessionName::new("4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11").unwrap()
@@ -479,18 +479,12 @@ mod tests {
     }
 
     #[test]
-    fn unknown_fields_give_bounded_warnings_with_hints() {
-        let text = r#"{"matrix_update": 1, "delta_costs": {"indices": [], "values": [], "x": 1}}"#;
-        let update = read_line(text.as_bytes(), Some(session())).unwrap();
-        let warnings = update.receipt.warnings;
-        assert_eq!(warnings[0].pointer, "/matrix_update");
-        assert!(warnings[0].detail.contains("`matrix_updates`"), "{warnings:?}");
-        assert_eq!(warnings[1].pointer, "/delta_costs/x");
+    fn errors_for_unknown_fields_are_bounded() {
         let edits = vec![r#"{"row": 0, "col": 0, "new_value": 1, "why": 2}"#; 100].join(",");
         let text = format!(r#"{{"matrix_updates": [{edits}]}}"#);
-        let update = read_line(text.as_bytes(), Some(session())).unwrap();
-        assert_eq!(update.receipt.warnings.len(), MAX_WARNINGS);
-        assert_eq!(update.delta.len(), 100);
+        let problem = read_line(text.as_bytes(), Some(session())).unwrap_err().problem;
+        assert_eq!(problem.errors.len(), MAX_ERRORS);
+        assert_eq!(problem.errors_omitted, 100 - MAX_ERRORS as u64);
     }
 
     /// Encodes an update as JSON. Its additions must precede its assignments.

@@ -9,8 +9,9 @@ use weir_solver::advanced::entries::{AccuracyTarget, EntryOptions};
 use weir_solver::advanced::{LinearSystem, MatrixArrays};
 
 use crate::ids::SessionName;
+use crate::protocol::fields::unknown_field_warning;
 use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
-use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix, unknown_field_warning};
+use crate::protocol::matrix::{MatrixPointers, MatrixRequest, read_matrix};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::options::read_session;
 use crate::protocol::outputs::read_id;

@@ -63,8 +63,13 @@ pub struct FieldErrors {
 
 impl FieldErrors {
     pub fn push(&mut self, error: FieldError) {
+        self.push_with(|| error);
+    }
+
+    /// Counts an error, and builds it only if it is stored.
+    pub fn push_with(&mut self, error: impl FnOnce() -> FieldError) {
         if self.list.len() < MAX_ERRORS {
-            self.list.push(error);
+            self.list.push(error());
         } else {
             self.omitted += 1;
         }

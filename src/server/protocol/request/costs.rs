@@ -33,6 +33,7 @@ pub enum CostItem {
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 #[schemars(extend("anyOf" = EDIT_FIELDS.map(|field| json!({ "required": [field] }))))]
+#[schemars(deny_unknown_fields)]
 pub struct CostUpdate {
     #[schemars(extend("enum" = ["cost_update", null]))]
     pub r#type: Option<String>,
@@ -111,6 +112,7 @@ pub enum Time {
 
 /// Indices or labels of entries of `b`, and one value for each.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct SparseVector {
     pub indices: Vec<Id>,
     pub values: Vec<f64>,
@@ -118,6 +120,7 @@ pub struct SparseVector {
 
 /// Positions in `A`, and one value for each.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct SparseMatrix {
     pub rows: Vec<Id>,
     pub cols: Vec<Id>,
@@ -126,6 +129,7 @@ pub struct SparseMatrix {
 
 /// Sets one entry of `b`.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct BUpdate {
     pub index: Id,
     /// The value that the client expects this entry of `b` to have now. The update is rejected if
@@ -136,6 +140,7 @@ pub struct BUpdate {
 
 /// Sets one entry of `A`.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct MatrixUpdate {
     pub row: Id,
     pub col: Id,
@@ -148,6 +153,7 @@ pub struct MatrixUpdate {
 /// An agent's current values for entries of `b`. The session merges the values of all agents.
 #[derive(JsonSchema)]
 #[schemars(extend("anyOf" = [{ "required": ["local_costs"] }, { "required": ["withdraw"] }]))]
+#[schemars(deny_unknown_fields)]
 pub struct CostReport {
     #[schemars(extend("const" = "cost_report"))]
     pub r#type: String,

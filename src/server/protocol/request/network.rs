@@ -38,6 +38,7 @@ pub enum GroundedNode {
 /// The edges of a network, with one element per edge in each array. An edge carries the flow
 /// `weight · (x[from] − x[to] − shift) + offset`. In `from` and `to`, `null` is ground.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct Edges {
     /// By default "0", "1" and so on, but "FROM-TO" in `add_edges`.
     pub name: Option<Vec<Name>>,
@@ -55,6 +56,7 @@ pub struct Edges {
 
 /// The quantity `Σ values[k] · x[indices[k]] + offset`.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct Output {
     pub name: Name,
     pub indices: Vec<Id>,
@@ -68,6 +70,7 @@ pub struct Output {
 
 /// Sets the weight of an edge, its offset, or both. Weight 0 takes the edge out of service.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct EdgeUpdate {
     pub edge: EdgeId,
     pub weight: Option<f64>,
@@ -76,6 +79,7 @@ pub struct EdgeUpdate {
 
 /// Replaces both limits of an edge or output. A limit that is not given is removed.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct LimitUpdate {
     pub output: EdgeId,
     pub min: Option<f64>,
@@ -88,6 +92,7 @@ pub struct LimitUpdate {
 #[derive(JsonSchema)]
 #[schemars(example = Self::example())]
 #[schemars(extend("anyOf" = [{ "required": ["outputs"] }, { "required": ["limits"] }]))]
+#[schemars(deny_unknown_fields)]
 pub struct OutputsRequest {
     /// Replaces all outputs that are not edges.
     #[schemars(length(max = Network::MAX_OUTPUTS))]

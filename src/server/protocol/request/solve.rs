@@ -147,6 +147,7 @@ impl Matrix {
 /// A matrix given by its dimensions and the arrays in `data`. The names of the arrays determine the
 /// storage format; `format` and `nnz` are only checked against them.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct MatrixObject {
     #[schemars(transform = non_null)]
     pub rows: Option<u32>,
@@ -171,6 +172,7 @@ pub enum MatrixData {
 /// (CSC), with `row_indices` and `col_indices` (coordinates), or alone (dense). Indices may be in
 /// any order; duplicates are summed.
 #[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub struct MatrixArrays {
     pub values: MatrixValues,
     /// Zero-based row index of each value.

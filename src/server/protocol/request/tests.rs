@@ -10,6 +10,7 @@ use super::network::LimitUpdate;
 use super::queries::EntriesOptions;
 use super::solve::{MatrixArrays, MatrixObject};
 use super::*;
+use crate::protocol::fields::UNKNOWN_FIELD;
 use crate::protocol::problem::Problem;
 use crate::protocol::schema::Components;
 use crate::protocol::socket::{MessageKind, RequestEnvelope, SessionRequest, read_token};
@@ -29,8 +30,8 @@ fn check<T: JsonSchema>(known: &[&str], request: &Value, pointer: &str, read: Re
     check_parsed(described, request, pointer, read);
 }
 
-/// Asserts that `read` parses each of `fields`. Readers ignore unknown fields, so reporting a type
-/// error proves that a field is parsed.
+/// Asserts that `read` parses each of `fields`. Reporting a type error proves that a field is
+/// parsed.
 fn check_parsed<'a>(
     fields: impl IntoIterator<Item = &'a str>,
     request: &Value,
@@ -43,7 +44,9 @@ fn check_parsed<'a>(
         request.pointer_mut(pointer).unwrap()[field] = json!([[[true]]]);
         let errors = read(request.to_string().as_bytes()).err().map(|problem| problem.errors);
         let pointer = format!("{pointer}/{field}");
-        let is_reported = errors.iter().flatten().any(|error| error.pointer.starts_with(&pointer));
+        let is_reported = errors.iter().flatten().any(|error| {
+            error.pointer.starts_with(&pointer) && error.found.as_deref() != Some(UNKNOWN_FIELD)
+        });
         assert!(is_reported, "the reader ignores {pointer}: {errors:?}");
     }
 }

@@ -4,8 +4,8 @@
 use weir_solver::{Id, OutputSelection, Report, Update};
 
 use crate::protocol::costs::{EDIT_FIELDS, Edits};
-use crate::protocol::fields::{MAX_EDITS, report_missing};
-use crate::protocol::json::{FieldError, JsonReader, SyntaxError, ValueKind};
+use crate::protocol::fields::{MAX_EDITS, reject_unknown_field, report_missing};
+use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
 use crate::protocol::outputs::{read_edge_id, read_name};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 
@@ -69,7 +69,7 @@ impl WhatIfRequest {
                 "cases" => cases = read_cases(reader)?,
                 "report" if reader.null()? => {}
                 "report" => report = read_report(reader)?,
-                _ => reject_unknown_field(reader, &FIELDS)?,
+                _ => reject_unknown_field(reader, name, &FIELDS)?,
             }
             Ok(())
         })?;
@@ -120,23 +120,20 @@ fn read_cases(reader: &mut JsonReader<'_>) -> Result<Option<Cases>, SyntaxError>
 impl Case {
     fn read(reader: &mut JsonReader<'_>) -> Result<Self, SyntaxError> {
         let request_errors = std::mem::take(&mut reader.errors);
-        let (mut name, mut edits, mut unknown) = (None, Edits::default(), vec![]);
+        let mut name = None;
+        let mut edits = Edits::default();
         reader.object("a case object", |reader, field| match field {
             _ if field != "name" && !EDIT_FIELDS.contains(&field) => {
-                reject_unknown_field(reader, &[&["name"][..], &EDIT_FIELDS].concat())
+                reject_unknown_field(reader, field, &[&["name"][..], &EDIT_FIELDS].concat())
             }
             _ if reader.null()? => Ok(()),
             "name" => read_name(reader).map(|read| name = read),
-            _ => edits.read(reader, field, &mut unknown),
+            _ => edits.read(reader, field),
         })?;
         if edits.len() > MAX_CASE_EDITS {
             reader.push_error(format!("at most {MAX_CASE_EDITS} edits"), edits.len().to_string());
         }
-        let mut errors = std::mem::replace(&mut reader.errors, request_errors);
-        for warning in unknown {
-            let (expected, found) = ("a known field".to_owned(), "an unknown field".to_owned());
-            errors.push(FieldError { pointer: warning.pointer, expected, found });
-        }
+        let errors = std::mem::replace(&mut reader.errors, request_errors);
         let additions = (edits.additions(), edits.entry_additions());
         let update = match errors.is_empty() {
             true => Ok(edits.into_delta()),
@@ -168,7 +165,9 @@ fn read_report(reader: &mut JsonReader<'_>) -> Result<Option<Report>, SyntaxErro
                 let count = reader.integer(1..=MAX_REPORTED_VALUES as u64)?;
                 count.map(|count| Report::LargestMoves(count as usize))
             }
-            _ => return reject_unknown_field(reader, &["outputs", "entries", "largest_moves"]),
+            _ => {
+                return reject_unknown_field(reader, name, &["outputs", "entries", "largest_moves"]);
+            }
         };
         Ok(())
     })?;
@@ -205,13 +204,4 @@ fn read_keyword(
         reader.push_error(expected, found);
     }
     Ok(text.as_deref() == Some(keyword))
-}
-
-/// Skips the value of a field that is not in `known`, and records an error.
-pub fn reject_unknown_field(
-    reader: &mut JsonReader<'_>,
-    known: &[&str],
-) -> Result<(), SyntaxError> {
-    reader.push_error(format!("one of the fields `{}`", known.join("`, `")), "an unknown field");
-    reader.skip()
 }

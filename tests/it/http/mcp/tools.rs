@@ -307,3 +307,14 @@ fn graph_is_grounded_changed_and_read_by_label() {
     let file = json!({ "matrix_file": "scenarios/systems/ieee118.json", "entries": ["bus59"] });
     assert_eq!(client.ok(SOLVE, file)["entries"][0]["label"], "bus59");
 }
+
+#[test]
+fn update_with_a_misspelled_field_is_rejected_with_a_suggestion() {
+    let mut client = Client::stdio(ROOT);
+    client.ok(SOLVE, small_system(json!({ "session_id": "s" })));
+    let nested = json!([{ "index": 0, "new_value": 1, "old_vaule": 9 }]);
+    let arguments = json!({ "session_id": "s", "b_updates": nested });
+    client.fails("update_session", arguments, &["did you mean `old_value`?"]);
+    let arguments = json!({ "session_id": "s", "b_update": [] });
+    client.fails("update_session", arguments, &["did you mean `b_updates`?"]);
+}
