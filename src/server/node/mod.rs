@@ -79,7 +79,7 @@ use crate::node::work_queue::WorkQueue;
 use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::admission::Overload;
 use crate::policy::durability::{Durability, StoreActivity};
-use crate::policy::request_memory::{Purpose, RequestMemory};
+use crate::policy::request_memory::{Purpose, RequestMemory, Reservation};
 use crate::policy::scheduling::{Lane, place_session};
 use crate::policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
 use crate::protocol::record::Checkpoint;
@@ -603,8 +603,9 @@ impl Node {
         if stream.live || stream.name.is_some() {
             self.check_writable(None)?;
         }
-        let channel = subscriber.map(|socket| self.subscriber_channel(&socket)).transpose()?;
-        let (subscriber, frames) = channel.unzip();
+        let connect =
+            |socket| self.subscriber_channel(&socket, self.reserve_for_follow(&stream.follow())?);
+        let (subscriber, frames) = subscriber.map(connect).transpose()?.unzip();
         self.init_cursors(&mut stream.feeds).await?;
         let (solver, imported, checkpoint) = match self.inner.store.is_some() && stream.live {
             true => {
@@ -863,8 +864,10 @@ impl Node {
     fn subscriber_channel(
         &self,
         socket: &ClientSocket,
+        follow_memory: Reservation,
     ) -> Result<(FrameSender, FrameReceiver), NodeError> {
         let (sender, receiver) = frame_channel(socket);
+        let receiver = receiver.with_follow_memory(follow_memory);
         sender.charge_to(self.reservation(Purpose::Response));
         if socket.is_remote() {
             return Ok((sender, receiver));

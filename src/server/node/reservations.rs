@@ -7,6 +7,7 @@ use crate::ids::SessionId;
 use crate::node::{Node, NodeError};
 use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
 use crate::policy::stored_bytes::checkpoint_bytes;
+use crate::protocol::follow::Follow;
 use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::status::SessionStatus;
 use crate::protocol::system::SystemSnapshot;
@@ -27,6 +28,11 @@ impl Node {
     pub fn reserve(&self, purpose: Purpose, bytes: u64) -> Result<Reservation, MemoryError> {
         let mut memory = self.reservation(purpose);
         memory.resize(bytes).map(|()| memory)
+    }
+
+    /// Reserves what a subscriber with `follow` holds for as long as it is subscribed.
+    pub(super) fn reserve_for_follow(&self, follow: &Follow) -> Result<Reservation, MemoryError> {
+        self.reserve(Purpose::Response, follow.memory_bytes())
     }
 
     /// Returns the result of [`system`](Self::system) with its reservation.

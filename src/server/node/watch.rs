@@ -57,7 +57,7 @@ impl Node {
         let frames = self.subscribe(session, follow, from, socket).await?;
         let Some(watch) = watch else { return Ok(frames) };
         let name = Box::pin(self.status(session)).await?.session_id;
-        let reader = self.inner.output_readers.get(session, &watch.outputs, self.share());
+        let reader = self.inner.output_readers.get(self, session, &watch.outputs)?;
         let first = reader.read(self).await?;
         let mut states = LimitStates::new(&watch, self.reservation(Purpose::Response));
         let (version, converged) = (first.0.system_version, first.0.converged);

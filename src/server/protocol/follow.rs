@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 use weir_solver::Id;
 
 use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
-use crate::protocol::outputs::{Ids, parse_id};
+use crate::protocol::outputs::{Ids, name_bytes, parse_id};
 use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
 
 /// Maximum number of entries that a subscriber can list.
 pub const MAX_FOLLOWED_ENTRIES: usize = 10_000;
+/// Memory per listed entry: its index, its current position, and its value in one state.
+const BYTES_PER_ENTRY: u64 = 16;
 
 const EXPECTED: &str = "\"all\", \"largest\", \"progress\" or a list of indices or labels";
 
@@ -108,6 +110,19 @@ impl Follow {
     pub fn labels(&self) -> Vec<Id> {
         let Self::Labeled { labels, .. } = self else { return vec![] };
         labels.iter().cloned().map(Id::Name).collect()
+    }
+
+    /// Returns the memory that a subscriber needs for its list, and for one state of those entries
+    /// with their labels. Other subscribers share neither.
+    pub fn memory_bytes(&self) -> u64 {
+        match self {
+            Self::All | Self::Largest { .. } | Self::Progress => 0,
+            Self::Entries(indices) => BYTES_PER_ENTRY * indices.len() as u64,
+            Self::Labeled { indices, labels } => {
+                let label_bytes: u64 = labels.iter().map(|label| name_bytes(label)).sum();
+                BYTES_PER_ENTRY * (indices.len() + labels.len()) as u64 + 2 * label_bytes
+            }
+        }
     }
 
     /// Returns whether the subscriber receives `solution` and `snapshot` frames.

@@ -31,6 +31,11 @@ pub fn read_id(reader: &mut JsonReader<'_>) -> Result<Option<Id>, SyntaxError> {
     })
 }
 
+/// Returns the memory for `name` in a list, including the allocator's overhead.
+pub fn name_bytes(name: &str) -> u64 {
+    (size_of::<Id>() + 16 + name.len()) as u64
+}
+
 /// Parses an item of a comma-separated list. What looks like a number must be an index.
 pub fn parse_id(item: &str) -> Option<Id> {
     match item.trim().chars().all(|c| c.is_ascii_digit() || "+-.".contains(c)) {

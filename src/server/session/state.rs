@@ -213,7 +213,7 @@ impl State {
             origin: _,
             tenant,
             solver,
-            stream,
+            mut stream,
             warnings,
             subscriber,
             restored,
@@ -261,6 +261,8 @@ impl State {
             follow: stream.follow(),
             from: None,
         });
+        // The list is charged to the first subscriber, so it must not outlive that one.
+        stream.follow = None;
         Self {
             id: session,
             tenant,

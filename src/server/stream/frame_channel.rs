@@ -80,6 +80,8 @@ pub struct FrameReceiver {
     ended: bool,
     /// The stream's slot under the node's limit on concurrent streams.
     _permit: Option<OwnedSemaphorePermit>,
+    /// Covers the list of entries that the subscriber follows.
+    _follow_memory: Option<Reservation>,
     resumption: Option<Box<Resumption>>,
 }
 
@@ -158,6 +160,7 @@ pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
             socket: socket.clone(),
             ended: false,
             _permit: None,
+            _follow_memory: None,
             resumption: None,
         },
     )
@@ -301,6 +304,12 @@ impl FrameReceiver {
     /// when the receiver is dropped.
     pub fn with_permit(mut self, permit: OwnedSemaphorePermit) -> Self {
         self._permit = Some(permit);
+        self
+    }
+
+    /// Holds the reservation for the subscriber's list of entries until the receiver is dropped.
+    pub fn with_follow_memory(mut self, memory: Reservation) -> Self {
+        self._follow_memory = Some(memory);
         self
     }
 

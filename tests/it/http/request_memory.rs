@@ -2,6 +2,7 @@
 
 mod cases;
 mod charges;
+mod subscriptions;
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};

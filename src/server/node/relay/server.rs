@@ -125,8 +125,10 @@ impl Node {
             }
             Operation::Subscribe(subscription) => {
                 let session = subscription.session;
+                let follow_memory = self.reserve_for_follow(&subscription.follow)?;
                 let handle = self.find_at_version(session).await?;
-                let (subscriber, frames) = self.subscriber_channel(&ClientSocket::remote())?;
+                let (subscriber, frames) =
+                    self.subscriber_channel(&ClientSocket::remote(), follow_memory)?;
                 self.attach(FrameSource::Local(handle), subscription, subscriber).await?;
                 *stream = Some(frames);
                 Ok(Response::Session(session))

@@ -47,7 +47,7 @@ impl Node {
     /// frames.
     ///
     /// # Errors
-    /// [`NodeError::UnknownSession`], [`NodeError::Unreachable`], or
+    /// [`NodeError::UnknownSession`], [`NodeError::Unreachable`], [`QueryError::Memory`], or
     /// [`QueryError::OutOfRange`] if a new stream follows an entry that does not exist.
     pub async fn subscribe(
         &self,
@@ -57,6 +57,7 @@ impl Node {
         socket: &ClientSocket,
     ) -> Result<FrameReceiver, NodeError> {
         self.require(Permission::Read)?;
+        let follow_memory = self.reserve_for_follow(&follow)?;
         // A stream that resumes may follow entries that a replacement of the system has removed.
         if let Some(index) = follow.last_index().filter(|_| from.is_none())
             && let SessionStatus { unknowns, .. } = self.status(session).await?
@@ -69,7 +70,7 @@ impl Node {
         }
         let subscription = Subscription { session, follow, from };
         let source = self.find_source(&subscription).await.map_err(|error| self.redact(error))?;
-        let (subscriber, frames) = self.subscriber_channel(socket)?;
+        let (subscriber, frames) = self.subscriber_channel(socket, follow_memory)?;
         self.attach(source, subscription.clone(), subscriber).await?;
         Ok(self.with_resumption(frames, subscription))
     }

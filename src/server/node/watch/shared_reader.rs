@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::Mutex as AsyncMutex;
-use weir_solver::OutputSelection;
+use weir_solver::{Id, OutputSelection};
 
 use crate::ids::SessionId;
 use crate::node::{Node, NodeError};
-use crate::policy::request_memory::Reservation;
+use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
 use crate::policy::tenant_quota::Share;
+use crate::protocol::outputs::name_bytes;
 use crate::runtime::moment::Moment;
 use crate::session::query::OutputsResult;
 
@@ -29,6 +30,8 @@ pub struct SharedReaders(Mutex<Vec<Weak<SharedReader>>>);
 pub struct SharedReader {
     session: SessionId,
     outputs: OutputSelection,
+    /// Covers `outputs`.
+    _memory: Reservation,
     /// The callers that the values are charged to. Others must not get their errors.
     share: Share,
     /// Shared by the session's readers, so that they use only one of its query slots.
@@ -48,26 +51,48 @@ struct Reading {
 
 impl SharedReaders {
     /// Returns the reader of a session's `outputs`. Linear in the number of readers.
+    ///
+    /// # Errors
+    /// Fails if a new reader's list does not fit into the budget of the caller of `node`.
     pub fn get(
         &self,
+        node: &Node,
         session: SessionId,
         outputs: &OutputSelection,
-        share: Share,
-    ) -> Arc<SharedReader> {
+    ) -> Result<Arc<SharedReader>, MemoryError> {
+        let share = node.share();
         let mut readers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         readers.retain(|reader| reader.strong_count() > 0);
         let mut query_slot = Arc::default();
         for reader in readers.iter().filter_map(Weak::upgrade).filter(|it| it.session == session) {
             if reader.outputs == *outputs && reader.share == share {
-                return reader;
+                return Ok(reader);
             }
             query_slot = Arc::clone(&reader.query_slot);
         }
-        let (outputs, queries, latest) = (outputs.clone(), 0.into(), AsyncMutex::default());
-        let reader =
-            Arc::new(SharedReader { session, outputs, share, query_slot, queries, latest });
+        let reader = Arc::new(SharedReader {
+            session,
+            _memory: node.reserve(Purpose::Response, selection_bytes(outputs))?,
+            outputs: outputs.clone(),
+            share,
+            query_slot,
+            queries: 0.into(),
+            latest: AsyncMutex::default(),
+        });
         readers.push(Arc::downgrade(&reader));
-        reader
+        Ok(reader)
+    }
+}
+
+fn selection_bytes(selection: &OutputSelection) -> u64 {
+    let id_bytes = |id: &Id| match id {
+        Id::Index(_) => size_of::<Id>() as u64,
+        Id::Name(name) => name_bytes(name),
+        Id::Pair(ends) => ends.iter().map(|end| name_bytes(end)).sum(),
+    };
+    match selection {
+        OutputSelection::All | OutputSelection::Limited => 0,
+        OutputSelection::Listed(ids) => ids.iter().map(id_bytes).sum(),
     }
 }
 

@@ -166,7 +166,11 @@ fn read_report(reader: &mut JsonReader<'_>) -> Result<Option<Report>, SyntaxErro
                 count.map(|count| Report::LargestMoves(count as usize))
             }
             _ => {
-                return reject_unknown_field(reader, name, &["outputs", "entries", "largest_moves"]);
+                return reject_unknown_field(
+                    reader,
+                    name,
+                    &["outputs", "entries", "largest_moves"],
+                );
             }
         };
         Ok(())
