@@ -93,7 +93,8 @@ pub struct CheckCapacity {
     pub needed_bytes: u64,
 }
 
-/// Node → SessionDirectory: requests the memory that a session can use if its system is replaced.
+/// Node → SessionDirectory: requests the memory that a session can use if its system grows or is
+/// replaced.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "MemoryAllowance")]
 pub struct GetMemoryAllowance(pub SessionId);

@@ -1078,7 +1078,8 @@ fn session_factory(
         let recorder = environment.recorder.scoped(Arc::clone(&scope));
         let (environment, config) =
             (Environment { recorder, ..environment.clone() }, config.clone());
-        let (follower, progress) = Follower::new(&seed, &feeds).unzip();
+        let (follower, progress) =
+            Follower::new(&seed, &feeds, directory.clone().recipient()).unzip();
         let coordinators = coordinators.clone().filter(|_| seed.stream.swarm_enabled);
         let address = executor.start(move |ctx: &mut Context<Session>| {
             links.coordinator = coordinators.map(|(executor, dependencies)| {

@@ -5,6 +5,7 @@
 
 mod correction;
 mod estimates;
+mod growth;
 mod publish;
 mod quantum;
 mod queries;
@@ -34,6 +35,7 @@ use crate::runtime::environment::FaultInjector;
 use crate::runtime::stopwatch::Stopwatch;
 
 use estimates::Estimator;
+use growth::InitialSize;
 pub use quantum::{
     FinishedSetup, Quantum, QuantumInput, RecordOptions, SourcedUpdate, UpdateVerdict,
     WorkerFailure,
@@ -54,8 +56,7 @@ pub struct Solve {
     reports: Reports,
     /// The system's part of its tenant's stored bytes, if it is persisted.
     stored: Weak<StoredBytes>,
-    /// The stored size of the system when its solver was built.
-    initial_bytes: u64,
+    initial_size: InitialSize,
     /// Whether the final `x` is checked against every row of `A x = b` before it is published.
     verifies_result: bool,
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
@@ -116,7 +117,7 @@ impl Solve {
     pub fn new(mut solver: Solver, x_partial: PartialXLimit, update_every: UpdateEvery) -> Self {
         let initial_x = solver.take_replaced_guess().unwrap_or_else(|| solver.iterate());
         Self {
-            initial_bytes: stored_size::system_bytes(&solver),
+            initial_size: InitialSize::of(&solver),
             requested_options: solver.options().clone(),
             solver,
             accepted: IdempotencyTable::default(),

@@ -515,8 +515,9 @@ impl State {
         let mut updates = if must_wait { vec![] } else { self.log.dispatch() };
         let growth = solve.growth_work(&updates);
         let mut lane = solve.lane().max(growth.map_or(Lane::Short, scheduling::lane_for_step));
-        for replacement in updates.iter_mut().flat_map(|update| &mut update.replacement) {
-            self.budget_replacement(replacement);
+        for SourcedUpdate { replacement, allowance, .. } in &mut updates {
+            let Some(replacement) = replacement else { continue };
+            self.budget_replacement(replacement, allowance);
             lane = lane.max(scheduling::lane_for_step(replacement.work()));
         }
         // The indices of later queries can be checked only once the new n is known.

@@ -54,6 +54,10 @@ pub trait SolverExt: Sized {
     /// Lowers the memory limit for factorizations to `max_bytes`. Call it before the first step.
     fn limit_memory(&mut self, max_bytes: u64);
 
+    /// Raises the memory limit to `max_bytes`, for later factorizations and for the number of
+    /// entries that updates may give `A`. A higher limit stays as it is.
+    fn raise_memory_limit(&mut self, max_bytes: u64);
+
     /// Starts maintaining a checksum of each row of `A` and `b`, so that [`probe`](Self::probe) and
     /// [`correct`](Self::correct) detect corrupted memory. O(nnz).
     fn enable_verification(&mut self);
@@ -199,6 +203,10 @@ impl SolverExt for Solver {
 
     fn limit_memory(&mut self, max_bytes: u64) {
         self.driver.limit_memory(max_bytes);
+    }
+
+    fn raise_memory_limit(&mut self, max_bytes: u64) {
+        self.driver.raise_memory_limit(max_bytes);
     }
 
     fn enable_verification(&mut self) {

@@ -53,12 +53,12 @@ pub(super) struct Ledger {
 
 impl Ledger {
     pub fn new(system: &LinearSystem, options: &Options) -> Self {
-        let by_memory =
-            usize::try_from(options.max_memory_bytes / BYTES_PER_ENTRY).unwrap_or(MAX_ENTRIES);
         Self {
             version: 0,
             b_norm: kernel::norm2(system.b()),
-            max_entries: by_memory.max(system.nonzeros()).min(MAX_ENTRIES),
+            max_entries: entries_within(options.max_memory_bytes)
+                .max(system.nonzeros())
+                .min(MAX_ENTRIES),
             counted_entries: system.nonzeros(),
         }
     }
@@ -67,6 +67,11 @@ impl Ledger {
     pub fn set_b_norm(&mut self, b_norm: f64) {
         self.b_norm = b_norm;
     }
+}
+
+/// Returns the number of entries that a live system can have in `bytes` of memory.
+fn entries_within(bytes: u64) -> usize {
+    usize::try_from(bytes / BYTES_PER_ENTRY).unwrap_or(MAX_ENTRIES).min(MAX_ENTRIES)
 }
 
 impl Driver {
@@ -80,6 +85,16 @@ impl Driver {
 
     pub fn max_entries(&self) -> usize {
         self.ledger.max_entries
+    }
+
+    /// Raises the memory limit, and with it the limit on entries, unless they are higher.
+    pub fn raise_memory_limit(&mut self, max_bytes: u64) {
+        let limit = &mut self.settings.options.max_memory_bytes;
+        *limit = max_bytes.max(*limit);
+        self.ledger.max_entries = entries_within(max_bytes).max(self.ledger.max_entries);
+        if let Some(surrogate) = &mut self.surrogate {
+            surrogate.driver.raise_memory_limit(max_bytes);
+        }
     }
 
     /// Numbers the versions and iterations from these values. Call it before the first step.

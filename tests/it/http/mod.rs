@@ -18,6 +18,7 @@ mod feeds;
 mod file_formats;
 mod follow;
 mod fuzzing;
+mod graph_growth;
 mod large_bodies;
 mod mcp;
 mod monitoring;

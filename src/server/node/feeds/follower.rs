@@ -6,15 +6,20 @@ use actix::Recipient;
 use futures_util::future::select_all;
 use tokio::sync::{oneshot, watch};
 
+use crate::ids::SessionId;
 use crate::node::feeds::hub::{FeedHub, SLOW_INTERVAL, TailReader};
+use crate::node::messages::GetMemoryAllowance;
+use crate::policy::admission::MemoryAllowance;
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::tasks::race;
-use crate::session::messages::{ApplyFeed, FeedProgress, SessionError, SessionSeed};
+use crate::session::messages::{ApplyFeed, FeedProgress, FeedStep, SessionError, SessionSeed};
 
 /// The task that reads new updates from the feeds (shared logs of updates) that one session
 /// follows, and delivers them to that session in order.
 pub struct Follower {
+    session: SessionId,
     hub: Arc<FeedHub>,
+    directory: Recipient<GetMemoryAllowance>,
     progress: watch::Sender<FeedProgress>,
 }
 
@@ -24,6 +29,7 @@ impl Follower {
     pub fn new(
         seed: &SessionSeed,
         hub: &Arc<FeedHub>,
+        directory: Recipient<GetMemoryAllowance>,
     ) -> Option<(Self, watch::Receiver<FeedProgress>)> {
         if seed.stream.feeds.is_empty() {
             return None;
@@ -33,7 +39,7 @@ impl Follower {
         });
         let (progress, receiver) =
             watch::channel(FeedProgress { positions: positions.collect(), stopped: None });
-        Some((Self { hub: Arc::clone(hub), progress }, receiver))
+        Some((Self { session: seed.session, hub: Arc::clone(hub), directory, progress }, receiver))
     }
 
     /// Delivers new updates from a session's feeds to the session, until it stops accepting updates
@@ -78,13 +84,14 @@ impl Follower {
     ) -> Result<bool, SessionError> {
         let (feed, position) = self.progress.borrow().positions[cursor].clone();
         let cached = tail.borrow_and_update().after(position);
-        let steps = match cached {
+        let mut steps = match cached {
             Some(steps) => steps,
             None => {
                 self.hub.read(&feed, position).await.map_err(|_| SessionError::StoreUnavailable)?
             }
         };
         let Some(end) = steps.last().map(|step| step.position) else { return Ok(true) };
+        self.allow_growth(&mut steps).await?;
         let (reply, response) = oneshot::channel();
         session.do_send(ApplyFeed { cursor, steps, reply_to: reply });
         match response.await.unwrap_or(Err(SessionError::Stopped)) {
@@ -95,5 +102,21 @@ impl Follower {
         }
         self.progress.send_modify(|progress| progress.positions[cursor].1 = end);
         Ok(false)
+    }
+
+    /// Lets the updates in `steps` grow the system up to the whole memory limit. A feed cannot
+    /// retry, so a rejection would lose them. If memory runs short, the directory makes room.
+    async fn allow_growth(&self, steps: &mut [FeedStep]) -> Result<(), SessionError> {
+        let updates = steps.iter_mut().flat_map(|step| &mut step.update);
+        let growing = Vec::from_iter(updates.filter(|update| update.needs_allowance()));
+        if growing.is_empty() {
+            return Ok(());
+        }
+        let current = self.directory.send(GetMemoryAllowance(self.session)).await;
+        let current = current.map_err(|_| SessionError::Stopped)?;
+        for update in growing {
+            update.allowance = MemoryAllowance { free_bytes: current.limit_bytes, ..current };
+        }
+        Ok(())
     }
 }

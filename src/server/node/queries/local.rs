@@ -30,6 +30,7 @@ use crate::session::messages::{
     SessionError, SessionHandle, SolutionError, Unknowns, Verify,
 };
 use crate::session::query::{NetworkQueryError, SessionPicture};
+use crate::session::solve::SourcedUpdate;
 use crate::swarm::message::{Query, Reply, Response};
 use crate::swarm::node_error::NodeError;
 
@@ -65,9 +66,9 @@ impl Node {
                 if handle.is_persisted && !updates.is_empty() {
                     self.check_writable(Some(session))?;
                 }
-                for replacement in updates.iter_mut().flat_map(|update| &mut update.replacement) {
-                    replacement.allowance =
-                        self.inner.directory.send(GetMemoryAllowance(session)).await?;
+                if updates.iter().any(SourcedUpdate::needs_allowance) {
+                    let allowance = self.inner.directory.send(GetMemoryAllowance(session)).await?;
+                    updates.iter_mut().for_each(|update| update.allowance = allowance);
                 }
                 let span =
                     self.origin.as_ref().and_then(|it| it.span).filter(|_| !updates.is_empty());

@@ -9,6 +9,7 @@ use weir_solver::advanced::{Correction, LinearSystem, SetupResult, UpdateError};
 use weir_solver::{CancelToken, Network, NetworkError, Update};
 
 use crate::ids::{SessionId, SystemVersion, UpdateSource};
+use crate::policy::admission::{MemoryAllowance, Overload};
 use crate::policy::cost_merge::CostAggregation;
 use crate::policy::idempotency::Watermark;
 use crate::policy::reports::{CostReport, ReportError};
@@ -79,12 +80,23 @@ pub struct SourcedUpdate {
     pub source: Option<UpdateSource>,
     #[serde(skip)]
     pub propagation: Propagation,
+    /// The memory that the session can use. Its owner sets this if the update
+    /// [needs it](Self::needs_allowance).
+    #[serde(skip)]
+    pub allowance: MemoryAllowance,
 }
 
 impl SourcedUpdate {
     /// Creates an update that may be forwarded to the session's owner.
     pub fn new(update: Update, source: Option<UpdateSource>) -> Self {
-        Self { update, report: None, replacement: None, source, propagation: Propagation::ToOwner }
+        Self {
+            update,
+            report: None,
+            replacement: None,
+            source,
+            propagation: Propagation::ToOwner,
+            allowance: MemoryAllowance::default(),
+        }
     }
 
     /// Wraps an agent's report, which may be forwarded to the session's owner.
@@ -108,6 +120,12 @@ impl SourcedUpdate {
 
     pub fn is_replacement(&self) -> bool {
         self.replacement.is_some()
+    }
+
+    /// Returns whether this replaces the system, or adds nodes, edges or outputs to it.
+    pub fn needs_allowance(&self) -> bool {
+        self.is_replacement()
+            || self.update.network_edits().is_some_and(|edits| edits.added_bytes() > 0)
     }
 
     /// Returns the number of edits in the update or report. Long names and outputs count as further
@@ -144,7 +162,8 @@ pub enum UpdateVerdict {
     TooManyIds,
     /// Not applied: an agent's report was rejected, or the update edits entries that agents report.
     Report(ReportError),
-    /// Not applied: the session cannot solve or hold the system in a replacement.
+    /// Not applied: the session cannot solve or hold the new system, which is a replacement or has
+    /// grown.
     Replacement(ReplacementError),
     /// Not applied: the system would outgrow a quota of its tenant.
     OverQuota(QuotaError),
@@ -152,6 +171,15 @@ pub enum UpdateVerdict {
     OutcomeUnknown,
     /// Not applied: the session is owned by the given node, and the update may not be forwarded.
     OwnedElsewhere(SessionId, NodeAddress),
+}
+
+impl From<ReplacementError> for UpdateVerdict {
+    fn from(error: ReplacementError) -> Self {
+        match error {
+            ReplacementError::Memory(Overload::Quota(error)) => Self::OverQuota(error),
+            error => Self::Replacement(error),
+        }
+    }
 }
 
 /// Which data a worker must return from a time slice for the store: the accepted updates, a

@@ -17,6 +17,7 @@ use crate::policy::idempotency::AppliedUpdate;
 use crate::policy::stored_bytes::network_bytes;
 use crate::protocol::system::system_arrays;
 use crate::runtime::moment::Moment;
+use crate::session::solve::growth::InitialSize;
 use crate::session::solve::{Solve, UpdateVerdict};
 
 /// Approximate number of passes over a system that analyzing it and building its solver take.
@@ -30,9 +31,6 @@ pub struct Replacement {
     /// The labels, edges and outputs of `system`. Those of the old system are discarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Arc<Network>>,
-    /// The memory that the session can use. Set by the node that owns the session.
-    #[serde(skip)]
-    pub allowance: MemoryAllowance,
     /// Memory for the copies of `system` that the store and the validators need. Set by the
     /// session.
     #[serde(skip)]
@@ -51,12 +49,7 @@ pub enum ReplacementError {
 
 impl Replacement {
     pub(super) fn new(system: LinearSystem) -> Self {
-        Self {
-            system: Arc::new(system),
-            network: None,
-            allowance: MemoryAllowance::default(),
-            copy_bytes: 0,
-        }
+        Self { system: Arc::new(system), network: None, copy_bytes: 0 }
     }
 
     /// Returns the predicted work of applying the replacement.
@@ -82,6 +75,7 @@ impl Solve {
         &mut self,
         replacement: Replacement,
         source: Option<UpdateSource>,
+        allowance: MemoryAllowance,
         now: Moment,
     ) -> Result<SystemVersion, UpdateVerdict> {
         let content = (&*replacement.system, replacement.network.as_deref());
@@ -89,22 +83,23 @@ impl Solve {
         self.reserve_for_system(content.0, content.1)?;
         let version = SystemVersion(self.solver.version() + 1);
         let key = source.map(|source| (source, AppliedUpdate::new(&content, version)));
-        self.solver = self.build_solver(replacement).map_err(|error| match error {
-            ReplacementError::Memory(Overload::Quota(error)) => UpdateVerdict::OverQuota(error),
-            error => UpdateVerdict::Replacement(error),
-        })?;
+        self.solver = self.build_solver(replacement, allowance)?;
         if let Some((source, applied)) = key {
             self.accepted.insert(source, applied);
         }
         // The reported values were for the old `b`, whose rows may now mean something else.
         self.reports.clear_values();
-        self.initial_bytes = super::stored_size::system_bytes(&self.solver);
+        self.initial_size = InitialSize::of(&self.solver);
         self.changes.resize(self.solver.order());
         Ok(version)
     }
 
-    fn build_solver(&mut self, replacement: Replacement) -> Result<Solver, ReplacementError> {
-        let Replacement { system, network, allowance, copy_bytes } = replacement;
+    fn build_solver(
+        &mut self,
+        replacement: Replacement,
+        allowance: MemoryAllowance,
+    ) -> Result<Solver, ReplacementError> {
+        let Replacement { system, network, copy_bytes } = replacement;
         let vector_bytes = SESSION_VECTORS * 8 * system.order() as u64;
         let other_bytes = copy_bytes + vector_bytes + self.accepted.memory_bytes();
         let spare = |bytes: u64| {
@@ -119,6 +114,8 @@ impl Solve {
             solver.set_network(Arc::unwrap_or_clone(network))?;
         }
         solver.enable_verification();
+        // As in a new session, what is free now limits factorizations, but not later entries.
+        solver.raise_memory_limit(self.requested_options.max_memory_bytes);
         solver.limit_memory(spare(solver.memory_bytes())?);
         Ok(solver)
     }

@@ -5,16 +5,11 @@
 use std::collections::BTreeSet;
 use std::sync::Weak;
 
-use weir_solver::advanced::{ByteSize, LinearSystem};
-use weir_solver::{Change, Network, NetworkEdits, NetworkError, NetworkField, Solver, Update};
+use weir_solver::advanced::LinearSystem;
+use weir_solver::{Change, Network, Solver, Update};
 
 use crate::policy::stored_bytes::{StoredBytes, checkpoint_bytes, network_bytes};
 use crate::session::solve::{Solve, UpdateVerdict};
-
-/// The size of a vacant position in a network.
-const POSITION_BYTES: u64 = 64;
-/// Memory per stored byte: the solver's arrays, the copies of the labels, and a checkpoint.
-const EXPANSION: u64 = 6;
 
 /// Returns the stored size of the system of `solver`.
 pub(super) fn system_bytes(solver: &Solver) -> u64 {
@@ -29,15 +24,10 @@ impl Solve {
 
     /// Reserves space for the entries that `update` adds to `A`, and for new nodes, edges and outputs.
     pub(super) fn reserve_for_update(&self, update: &Update) -> Result<(), UpdateVerdict> {
-        let added_bytes = update.network_edits().map_or(0, NetworkEdits::added_bytes);
-        let (order, network) = (self.solver.order(), self.solver.network());
+        let order = self.solver.order();
+        let network = self.solver.network();
         let new_nodes = update.network_edits().map_or(0, |edits| edits.added_nodes().len());
-        let growth = network.map_or(0, |network| network.growth(new_nodes));
-        let added_bytes =
-            added_bytes + checkpoint_bytes(growth, growth) + POSITION_BYTES * growth as u64;
-        if added_bytes > 0 {
-            self.check_growth(added_bytes, new_nodes)?;
-        }
+        let added_bytes = self.added_bytes(update);
         let may_grow = !update.entries().is_empty() || added_bytes > 0;
         if !may_grow || self.stored.upgrade().and_then(|it| it.limit()).is_none() {
             return Ok(());
@@ -59,23 +49,6 @@ impl Solve {
                 + checkpoint_bytes(0, added.len() + at_new_nodes)
                 + added_bytes,
         )
-    }
-
-    /// Checks that the growth of the system fits in the memory that was free when its solver was
-    /// built. A session that outgrew its node could not be restored.
-    fn check_growth(&self, added_bytes: u64, new_nodes: usize) -> Result<(), UpdateVerdict> {
-        let needed = EXPANSION
-            * (system_bytes(&self.solver) + added_bytes).saturating_sub(self.initial_bytes);
-        let limit = self.solver.options().max_memory_bytes;
-        let field = if new_nodes > 0 { NetworkField::AddNodes } else { NetworkField::Edges };
-        let expected =
-            || format!("growth within the session's memory limit of {}", ByteSize(limit));
-        match needed <= limit {
-            true => Ok(()),
-            false => Err(UpdateVerdict::Network(
-                NetworkError::new(expected(), ByteSize(needed)).at(field, 0).into(),
-            )),
-        }
     }
 
     /// Checks that there is space for the idempotency keys and reports to grow. The last one that

@@ -73,7 +73,7 @@ impl Solve {
             let result = match update.replacement.take() {
                 Some(replacement) => {
                     work += replacement.work();
-                    self.replace(*replacement, update.source, now)
+                    self.replace(*replacement, update.source, update.allowance, now)
                         .inspect(|_| batch.is_replaced = true)
                 }
                 None => self.apply_update(update, aggregation, now).map(|(record, nodes)| {
@@ -128,7 +128,8 @@ impl Solve {
         now: Moment,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         self.go_live();
-        let SourcedUpdate { update, mut report, source, .. } = sourced;
+        let is_growing = sourced.needs_allowance();
+        let SourcedUpdate { update, mut report, source, allowance, .. } = sourced;
         // A merged report is valid by itself, but the offsets of edges can take it out of range.
         let has_edges = self.solver.network().is_some_and(|network| network.has_edges());
         let earlier_reports = (report.is_some() && has_edges).then(|| self.reports.clone());
@@ -137,6 +138,9 @@ impl Solve {
             None => {
                 self.check_key(&update, source.as_ref(), now)?;
                 self.check_unreported(&update)?;
+                if is_growing {
+                    self.admit_growth(&update, allowance)?;
+                }
                 self.reserve_for_update(&update)?;
                 update
             }

@@ -136,7 +136,9 @@ fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
             let problem = Receipt::default().report_problem(error.clone());
             problem.errors.into_iter().next().map_or(problem.detail, |first| first.detail)
         }
-        UpdateVerdict::Replacement(_) => unreachable!("a feed carries no replacements"),
+        UpdateVerdict::Replacement(_) => {
+            unreachable!("a feed carries no replacements, and may grow a system up to the limit")
+        }
         UpdateVerdict::OverQuota(error) => format!("{error}; {}", error.hint()),
         UpdateVerdict::TooManyIds => "update IDs are arriving too fast to be tracked".to_owned(),
         UpdateVerdict::OutcomeUnknown | UpdateVerdict::OwnedElsewhere(..) => {

@@ -4,6 +4,7 @@
 use weir_solver::CancelToken;
 use weir_solver::advanced::Labels;
 
+use crate::policy::admission::MemoryAllowance;
 use crate::policy::scheduling::RunCostEstimator;
 use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes};
 use crate::session::messages::ToCoordinator;
@@ -13,7 +14,11 @@ use crate::session::state::corrections::Corrections;
 
 impl State {
     /// Charges `replacement` for the memory that the session will need besides its solver.
-    pub(super) fn budget_replacement(&self, replacement: &mut Replacement) {
+    pub(super) fn budget_replacement(
+        &self,
+        replacement: &mut Replacement,
+        allowance: &mut MemoryAllowance,
+    ) {
         let (unknowns, nonzeros) = (replacement.system.order(), replacement.system.nonzeros());
         let bytes =
             checkpoint_bytes(unknowns, nonzeros) + network_bytes(replacement.network.as_deref());
@@ -21,8 +26,7 @@ impl State {
         replacement.copy_bytes = stored + self.coordinator_bytes(unknowns, nonzeros);
         // Work in flight holds its memory for a while after the old system is gone.
         let in_flight = self.setup.bytes() + self.log.memory_bytes();
-        replacement.allowance.free_bytes =
-            replacement.allowance.free_bytes.saturating_sub(in_flight);
+        allowance.free_bytes = allowance.free_bytes.saturating_sub(in_flight);
     }
 
     /// Discards what concerned the old system, and sends the new one to the coordinator.

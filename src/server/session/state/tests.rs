@@ -331,7 +331,7 @@ fn replacement(system: LinearSystem, sequence: Option<u64>) -> SourcedUpdate {
         sent_at: None,
     });
     let mut update = SourcedUpdate::from_system(system, source);
-    update.replacement.as_mut().unwrap().allowance.free_bytes = MAX_SOLVER_BYTES;
+    update.allowance.free_bytes = MAX_SOLVER_BYTES;
     update
 }
 

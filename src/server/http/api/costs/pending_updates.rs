@@ -128,7 +128,7 @@ impl PendingUpdates {
         let (receipt, weight, outcome) = match parsed {
             Ok(CostUpdate { target, delta, report, source, propagation, receipt }) => {
                 let update =
-                    SourcedUpdate { update: delta, report, replacement: None, source, propagation };
+                    SourcedUpdate { report, propagation, ..SourcedUpdate::new(delta, source) };
                 let weight = update.edits();
                 let queue = self.queues.entry(target.clone()).or_default();
                 if queue.updates.is_empty() && !queue.is_in_flight {
