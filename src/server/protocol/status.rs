@@ -1,5 +1,8 @@
 //! Status and health responses for sessions, servers and the cluster.
 
+mod session_node;
+mod verification;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::{MethodName, Network, PreconditionerName};
@@ -12,6 +15,8 @@ use crate::protocol::feeds::FeedCursor;
 use crate::protocol::frame::EndReason;
 use crate::protocol::json::is_default;
 use crate::protocol::timestamp::Timestamp;
+pub use session_node::{LastVote, SessionNode};
+pub use verification::{CheckSummary, VerificationStatus};
 
 /// A snapshot of one solver session for status requests: its state, system version, method,
 /// residual and resource usage.
@@ -33,6 +38,11 @@ pub struct SessionStatus {
     /// The node that owns the session. Present only in a cluster, and not for a signed link.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
+    /// The owner, followed by the validators if the session is certified and is neither evicted nor
+    /// ended. Nodes that only relay requests are not listed. Absent only if the owner runs an
+    /// earlier version of weir.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub swarm_nodes: Vec<SessionNode>,
     pub state: SessionState,
     /// The reason why the session ended, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,6 +104,9 @@ pub struct SessionStatus {
     /// progress updates, and how fast.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residual_trend: Option<ResidualTrend>,
+    /// Absent only if the owner runs an earlier version of weir.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verification_state: Option<VerificationStatus>,
     pub tolerance: f64,
     pub flops: u64,
     pub subscribers: usize,

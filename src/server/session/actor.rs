@@ -106,6 +106,8 @@ impl Session {
         if let Some(restored) = &seed.restored {
             publisher.resume_after(restored.initial_sequence, restored.final_sequence);
         }
+        let keys = links.coordinator.as_ref().and(environment.keys.as_ref());
+        let validators = keys.map(|keys| keys.validators.all().iter());
         let context = SessionContext {
             now: environment.clock.now(),
             wall: environment.clock.wall(),
@@ -115,11 +117,7 @@ impl Session {
                 .store
                 .as_ref()
                 .map_or_else(StoreActivity::default, |it| it.store_activity.clone()),
-            validators: links
-                .coordinator
-                .as_ref()
-                .and(environment.keys.as_ref())
-                .map(|keys| keys.validators.all().len()),
+            validators: validators.map(|all| all.map(|info| info.name.clone()).collect()),
             rng: environment.entropy.stream(&format!("checks of {id}")),
             was_live: (seed.restored.is_some() || seed.imported.is_some())
                 && !environment.has_seeded_bug(SeededBug::EndsRestoredSession),

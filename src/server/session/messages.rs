@@ -29,7 +29,7 @@ use crate::policy::residuals::{Observation, ResidualHistory};
 use crate::policy::stored_bytes::StoredBytes;
 use crate::policy::tenant_quota::QuotaError;
 use crate::protocol::accuracy::AccuracyFields;
-use crate::protocol::certification::{CertificateRequest, Certification};
+use crate::protocol::certification::{CertificateRequest, Certification, ValidatorOutcome};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::follow::Follow;
 use crate::protocol::frame::{ConvergenceSignal, EndReason};
@@ -692,7 +692,7 @@ pub enum ToCoordinator {
 }
 
 /// ConsensusCoordinator → Session: requests for a state to certify, and ballot results.
-#[derive(Debug, Clone, Copy, Message)]
+#[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub enum FromCoordinator {
     /// Asks the session to send its `x` for certification, in [`ToCoordinator::Settled`], as soon
@@ -711,7 +711,7 @@ pub enum FromCoordinator {
 }
 
 /// The final tally of the validators' vote on one solved state.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct ClosedVote {
     /// The signal that was sent with the state in [`ToCoordinator::Settled`].
     pub signal: ConvergenceSignal,
@@ -719,6 +719,8 @@ pub struct ClosedVote {
     pub participants: u32,
     /// Fraction of all validators that confirmed the solution.
     pub agreement: f64,
+    /// How each validator responded, in the order of the validator list.
+    pub outcomes: Vec<ValidatorOutcome>,
 }
 
 // ---- drift ------------------------------------------------------------------------------------

@@ -185,9 +185,9 @@ pub struct SessionContext<'a> {
     /// `None` if there is no store.
     pub durability: Option<Durability>,
     pub store_activity: StoreActivity,
-    /// Number of validator nodes that vote on the session's solutions; `None` if the session is not
-    /// certified.
-    pub validators: Option<usize>,
+    /// The names of the validators that vote on the session's solutions; `None` if the session is
+    /// not certified.
+    pub validators: Option<Vec<String>>,
     /// The source of randomness for the session's verifications.
     pub rng: ChaCha8Rng,
     /// Whether the session was live before it was restored or imported. It then waits for an update
@@ -296,7 +296,7 @@ impl State {
             queries: PendingQueries::default(),
             verification: VerificationState::new(&stream, rng),
             certification: validators
-                .map(|count| CertificationState::new(count, stream.swarm_agreement)),
+                .map(|names| CertificationState::new(names, stream.swarm_agreement)),
             corrections: Corrections::default(),
             latencies: Latencies::default(),
             eviction: EvictionState::new(now, config),
@@ -497,6 +497,7 @@ impl State {
             bodies.extend(correction);
             bodies.extend(signal);
         }
+        self.verification.count_corrections(&bodies);
         self.publish(bodies);
     }
 
@@ -603,8 +604,12 @@ impl State {
 
     /// Returns the current wall-clock time, or the time at which the session ended.
     fn wall_time(&self) -> Timestamp {
-        let uptime = i64::try_from(self.uptime().as_micros()).unwrap_or(i64::MAX);
-        Timestamp { unix_microseconds: self.opened_at.unix_microseconds.saturating_add(uptime) }
+        self.wall_time_at_age(self.uptime())
+    }
+
+    fn wall_time_at_age(&self, age: Duration) -> Timestamp {
+        let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
+        Timestamp { unix_microseconds: self.opened_at.unix_microseconds.saturating_add(age) }
     }
 
     /// Returns the session's maximum duration and the end reason that applies when it is reached.

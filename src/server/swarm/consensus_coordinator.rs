@@ -415,6 +415,7 @@ impl ConsensusCoordinator {
             signal,
             participants: tally.participants() as u32,
             agreement: tally.agreement(),
+            outcomes: tally.validators.iter().map(|report| report.outcome).collect(),
         }
     }
 

@@ -7,7 +7,7 @@ use crate::http::server::TestServer;
 use crate::http::systems::poisson;
 
 /// Returns a request for Jacobi with a damping factor of 1.5, which diverges on this system.
-fn overrelaxed(auto_correction: bool) -> String {
+pub fn overrelaxed(auto_correction: bool) -> String {
     let options = json!({
         "damping": 1.5,
         "tolerance": 1e-6,

@@ -38,6 +38,7 @@ mod reports;
 mod request_errors;
 mod request_memory;
 pub mod server;
+mod session_status;
 mod specification;
 mod streaming;
 mod stress;

@@ -19,6 +19,7 @@ mod relay;
 mod replacements;
 mod reports;
 mod sentinel;
+mod session_status;
 
 use std::process::Command;
 use std::time::Duration;

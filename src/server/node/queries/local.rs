@@ -18,7 +18,7 @@ use crate::policy::names::NameChange;
 use crate::policy::request_memory::Purpose;
 use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
 use crate::protocol::record::SessionRecord;
-use crate::protocol::status::{ListPosition, SessionStatus};
+use crate::protocol::status::{ListPosition, SessionNode, SessionStatus};
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{AcquireOutcome, StorageError};
@@ -142,15 +142,24 @@ impl Node {
         }
     }
 
-    /// Adds the fields that only the node knows, `owner` and `outdated_ms`, to a session's status.
-    fn with_node_status(&self, status: SessionStatus) -> SessionStatus {
-        let owner = self.inner.store.as_ref().and_then(|store| store.health.own_address());
-        SessionStatus {
-            // The holder of a signed link may be outside the operator's organization.
-            owner: owner.filter(|_| self.caller.session_scope.is_none()).map(|it| it.to_string()),
-            outdated_ms: self.outdated_ms(),
-            ..status
+    /// Adds what only the node knows to a session's status: `outdated_ms` and the addresses.
+    fn with_node_status(&self, mut status: SessionStatus) -> SessionStatus {
+        status.outdated_ms = self.outdated_ms();
+        // The holder of a signed link may be outside the operator's organization.
+        if self.caller.session_scope.is_some() {
+            return status;
         }
+        let owner = self.inner.store.as_ref().and_then(|store| store.health.own_address());
+        status.owner = owner.map(|address| address.to_string());
+        for node in &mut status.swarm_nodes {
+            match node {
+                SessionNode::Owner { address } => address.clone_from(&status.owner),
+                SessionNode::Validator { name, address, .. } => {
+                    *address = self.validator_address(name)
+                }
+            }
+        }
+        status
     }
 
     pub(in crate::node) async fn status_local(

@@ -221,17 +221,23 @@ impl Node {
     /// Returns the status of each validator in list order. The result is empty if the node has no
     /// validator list.
     pub fn validators(&self) -> Vec<ValidatorStatus> {
-        let Some((relay, registry)) = self.validator_registry() else { return vec![] };
-        let describe = |ValidatorInfo { name, public_key }: &ValidatorInfo| {
-            let address = match registry.is_local(name) {
-                true => relay.store.health.own_address(),
-                false => relay.validator_contact(name).map(|peer| peer.address),
-            };
-            let (public_key, address) =
-                (Hex::from(*public_key).to_string(), address.map(|it| it.to_string()));
-            ValidatorStatus { name: name.clone(), public_key, address }
+        let Some((_, registry)) = self.validator_registry() else { return vec![] };
+        let describe = |ValidatorInfo { name, public_key }: &ValidatorInfo| ValidatorStatus {
+            name: name.clone(),
+            public_key: Hex::from(*public_key).to_string(),
+            address: self.validator_address(name),
         };
         registry.keys.validators.all().iter().map(describe).collect()
+    }
+
+    /// Returns the address of the member of the cluster that has proved to be the validator `name`.
+    pub(in crate::node) fn validator_address(&self, name: &str) -> Option<String> {
+        let (relay, registry) = self.validator_registry()?;
+        let address = match registry.is_local(name) {
+            true => relay.store.health.own_address(),
+            false => relay.validator_contact(name).map(|peer| peer.address),
+        };
+        address.map(|address| address.to_string())
     }
 
     /// Returns the validators that this node has seen sign contradictory votes. The votes are

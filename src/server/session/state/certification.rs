@@ -15,6 +15,7 @@ use crate::policy::quorum::quorum_size;
 use crate::protocol::certification::SwarmConsensus;
 use crate::protocol::frame::{ConvergenceSignal, FrameBody};
 use crate::protocol::record::{Checkpoint, UpdateRecord};
+use crate::protocol::status::{LastVote, SessionNode};
 use crate::protocol::warning::Warning;
 use crate::session::effect::Effect;
 use crate::session::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordinator};
@@ -23,6 +24,8 @@ use crate::session::messages::{ClosedVote, FromCoordinator, RequestCertificate, 
 /// waiting for, the latest voting result, and the waiting clients.
 #[derive(Debug, Default)]
 pub struct CertificationState {
+    /// The names of the validators, in the order of their list.
+    validators: Vec<String>,
     /// Fraction of validators that must confirm a solution for it to be signaled as converged.
     required_agreement: f64,
     /// Whether the consensus coordinator is waiting for an `x` that solves the system, to have
@@ -45,18 +48,37 @@ pub struct CertificationState {
 impl CertificationState {
     /// Creates the state of a session that requires `agreement` among its `validators`, or else a
     /// quorum.
-    pub fn new(validators: usize, agreement: Option<f64>) -> Self {
-        let quorum = quorum_size(validators) as f64 / validators as f64;
-        Self { required_agreement: agreement.unwrap_or(quorum), ..Self::default() }
+    pub fn new(validators: Vec<String>, agreement: Option<f64>) -> Self {
+        let quorum = quorum_size(validators.len()) as f64 / validators.len() as f64;
+        Self { validators, required_agreement: agreement.unwrap_or(quorum), ..Self::default() }
     }
 
     pub fn required_agreement(&self) -> f64 {
         self.required_agreement
     }
 
+    pub fn certified_version(&self) -> Option<SystemVersion> {
+        self.certified_version
+    }
+
+    /// Iterates over the validators with their latest votes.
+    fn validator_nodes(&self) -> impl Iterator<Item = SessionNode> {
+        let last_vote = |index: usize| {
+            let vote = self.last_vote.as_ref()?;
+            let system_version = vote.signal.settled_version?;
+            Some(LastVote { system_version, outcome: vote.outcomes[index] })
+        };
+        self.validators.iter().enumerate().map(move |(index, name)| SessionNode::Validator {
+            name: name.clone(),
+            address: None,
+            last_vote: last_vote(index),
+        })
+    }
+
     /// Returns the result of the vote on `version`, without a tally unless that vote is over.
     fn consensus(&self, version: SystemVersion) -> SwarmConsensus {
-        let vote = self.last_vote.filter(|vote| vote.signal.settled_version == Some(version));
+        let vote =
+            self.last_vote.as_ref().filter(|vote| vote.signal.settled_version == Some(version));
         SwarmConsensus {
             participating_nodes: vote.map(|vote| vote.participants),
             agreement_level: vote.map(|vote| vote.agreement),
@@ -75,7 +97,7 @@ impl CertificationState {
     /// Returns the signal for the last vote if it is due, and marks it as published. A failed vote
     /// is repeated, so a version is signaled a second time if it converges after all.
     fn take_signal(&mut self) -> Option<ConvergenceSignal> {
-        let mut signal = self.last_vote?.signal;
+        let mut signal = self.last_vote.as_ref()?.signal;
         let version = signal.settled_version?;
         self.add_agreement(&mut signal, version);
         let verdict = (Some(version), signal.converged);
@@ -99,6 +121,13 @@ impl CertificationState {
 }
 
 impl State {
+    /// Returns the nodes that serve the session. Only the node knows their addresses.
+    pub(super) fn swarm_nodes(&self) -> Vec<SessionNode> {
+        let certification = self.certification.iter().filter(|_| !self.has_ended());
+        let validators = certification.flat_map(CertificationState::validator_nodes);
+        [SessionNode::Owner { address: None }].into_iter().chain(validators).collect()
+    }
+
     pub(super) fn missing_validators_warning(&self) -> Option<Warning> {
         (self.stream.swarm_enabled && self.certification.is_none()).then(|| Warning {
             pointer: "/options/swarm_enabled".to_owned(),

@@ -122,6 +122,7 @@ impl State {
     fn record_drift(&mut self, drift: Drift) {
         let (session, kind, severity) = (self.id, drift.kind, drift.severity);
         self.record(Event::DriftDetected { session, kind, severity });
+        self.verification.count_drift();
         // Corrupted rows take priority: no other correction helps until they are repaired.
         let can_replace =
             self.corrections.pending.is_none_or(|pending| pending.kind != DriftKind::Corrupted);

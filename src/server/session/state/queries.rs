@@ -85,6 +85,7 @@ impl State {
                 result => result,
             });
             if let Some(QueryResult::Probes(probe)) = &mut result {
+                self.count_check(probe);
                 probe.is_being_corrected = !is_ending && self.record_faults(probe);
             }
             if let Some(QueryResult::Entries(entries)) = &mut result {

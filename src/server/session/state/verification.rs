@@ -13,6 +13,7 @@ use crate::policy::verification::{
     CheckBudget, DEFAULT_PROBES, JITTER_RANGE, Schedule, can_afford_full_check,
 };
 use crate::protocol::frame::{FrameBody, LastVerification};
+use crate::protocol::status::{CheckSummary, VerificationStatus};
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::verification::VerificationResult;
 use crate::runtime::measurement::Measurement;
@@ -20,6 +21,7 @@ use crate::session::effect::Effect;
 use crate::session::messages::{Challenge, Verification};
 use crate::session::query::ProbeResult;
 use crate::session::state::State;
+use crate::session::state::certification::CertificationState;
 
 /// Decides when a session next checks its solution against sampled rows, and holds the time budget
 /// for such checks and the last result.
@@ -37,6 +39,8 @@ pub struct VerificationState {
     last: LastVerification,
     /// The ID reported for the check of the final solution against all rows at the end of a solve.
     final_probe_id: ProbeId,
+    /// Unlike `last`, this includes the checks that clients request.
+    status: VerificationStatus,
 }
 
 impl VerificationState {
@@ -50,6 +54,10 @@ impl VerificationState {
             is_in_flight: false,
             last: LastVerification::default(),
             final_probe_id: ProbeId(rng.next_u64()),
+            status: VerificationStatus {
+                enabled: stream.verification_enabled,
+                ..Default::default()
+            },
         }
     }
 
@@ -63,6 +71,16 @@ impl VerificationState {
     /// verification.
     pub fn count_state(&mut self) {
         self.states += 1;
+    }
+
+    pub fn count_drift(&mut self) {
+        self.status.drift_detections += 1;
+    }
+
+    /// Counts the corrections among the frames `bodies`.
+    pub fn count_corrections(&mut self, bodies: &[FrameBody]) {
+        let corrections = bodies.iter().filter(|body| matches!(body, FrameBody::Correction(_)));
+        self.status.corrections += corrections.count() as u64;
     }
 
     /// Returns whether a periodic verification is in flight.
@@ -91,6 +109,30 @@ impl VerificationState {
 }
 
 impl State {
+    pub(super) fn verification_status(&self) -> VerificationStatus {
+        let certified_version =
+            self.certification.as_ref().and_then(CertificationState::certified_version);
+        VerificationStatus { certified_version, ..self.verification.status }
+    }
+
+    /// Adds an automatic or requested check to the session's status.
+    pub(super) fn count_check(&mut self, probe: &ProbeResult) {
+        // A client can also request a check after the session has ended.
+        let timestamp = self.wall_time_at_age(self.age + self.now.since(self.opened));
+        let verdict = &probe.verdict;
+        let status = &mut self.verification.status;
+        status.checks += 1;
+        status.failed_checks += u64::from(verdict.faults.first_row.is_some());
+        status.last_check = Some(CheckSummary {
+            timestamp,
+            checked_version: probe.system_version,
+            verified: verdict.verified,
+            verification_score: verdict.score,
+            rows_probed: verdict.rows,
+            faults: verdict.faults,
+        });
+    }
+
     /// Adds `work_time` to the verification budget and starts a verification if one is due.
     pub(super) fn verify_if_due(&mut self, work_time: Duration) {
         self.verification.budget.record_work(work_time);
@@ -137,6 +179,7 @@ impl State {
     /// Builds the frame for the exhaustive verification of a solve's final state.
     pub(super) fn verification_frame(&mut self, probe: ProbeResult) -> FrameBody {
         self.verification.record(&probe);
+        self.count_check(&probe);
         self.measure(Measurement::Verification {
             outcome: probe.outcome(),
             elapsed: probe.elapsed,
