@@ -66,8 +66,7 @@ fn rejection(update: &Update, overload: Overload) -> UpdateVerdict {
             let adds_nodes =
                 update.network_edits().is_some_and(|edits| !edits.added_nodes().is_empty());
             let field = if adds_nodes { NetworkField::AddNodes } else { NetworkField::Edges };
-            let expected =
-                format!("a system within the {} of `--max-memory`", ByteSize(limit_bytes));
+            let expected = format!("a system within the memory limit of {}", ByteSize(limit_bytes));
             let found = format!("one that needs {}", ByteSize(needed_bytes));
             UpdateVerdict::Network(NetworkError::new(expected, found).at(field, 0).into())
         }
