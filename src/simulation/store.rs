@@ -522,6 +522,7 @@ impl Contents {
             }
             StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
                 self.reject_if_full_with(SeededBug::FullStoreRejectsDeletions)?;
+                self.record_attempt(session, ChangeKind::Deletion, writer);
                 let own = owned.remove(&session).map(|it| it.token).max(write.deleted_token());
                 let entry = match (self.sessions.get_mut(&session), own) {
                     (Some(entry), _) => entry,
@@ -705,10 +706,11 @@ impl Storage for MountedStore {
         let token = contents.clock.now().since(Moment::default()).as_micros() as u64;
         let apply = |(key, change): &(NameKey, Option<NameChange>)| {
             let bound = contents.names.apply(key, *change, token);
-            if let Some(NameChange::Bind { binding, .. } | NameChange::Rebind(binding)) = change
-                && bound.is_some_and(|bound| bound.session == binding.session)
-            {
-                contents.record_change(binding.session, ChangeKind::Binding, self.writer);
+            if let Some(NameChange::Bind { binding, .. } | NameChange::Rebind(binding)) = change {
+                contents.record_attempt(binding.session, ChangeKind::Binding, self.writer);
+                if bound.is_some_and(|bound| bound.session == binding.session) {
+                    contents.record_change(binding.session, ChangeKind::Binding, self.writer);
+                }
             }
             bound
         };

@@ -3,12 +3,17 @@
 
 use weir_solver::advanced::{LinearSystem, NoSuggestions};
 
+use crate::policy::admission::MemoryAllowance;
 use crate::protocol::record::{Checkpoint, SessionRecord};
 use crate::runtime::moment::Moment;
 use crate::session::messages::FeedStep;
 use crate::session::prepared::PreparedSession;
 use crate::session::restore::RecoveryError;
 use crate::session::solve::Solve;
+
+/// An export must not omit an update because of its memory. The caller has reserved that.
+const UNLIMITED: MemoryAllowance =
+    MemoryAllowance { free_bytes: u64::MAX, limit_bytes: u64::MAX, is_quota: false };
 
 /// Returns `record` after the steps in `backlog`, which has one list for each of its feeds.
 /// O(nnz + edits), plus the matrix analysis.
@@ -33,7 +38,8 @@ pub fn apply_backlog(
         for FeedStep { previous, position, update } in steps {
             cursor.gaps += u64::from(previous != cursor.position || update.is_none());
             cursor.position = position;
-            if let Some(update) = update {
+            if let Some(mut update) = update {
+                update.allowance = UNLIMITED;
                 // As in a running session, a rejected update is skipped.
                 let _ = solve.apply_update(update, stream.cost_aggregation, now);
             }

@@ -54,6 +54,10 @@ impl Store {
 impl Contents {
     pub(super) fn record_change(&mut self, session: SessionId, kind: ChangeKind, author: Writer) {
         self.authors.insert((session, kind), author);
+    }
+
+    /// Ends the excuses for `author`'s lost changes of a session, whether or not its attempt succeeds.
+    pub(super) fn record_attempt(&mut self, session: SessionId, kind: ChangeKind, author: Writer) {
         self.note_expired_lease(author);
         let now = self.clock.now();
         for lost in &mut self.lost_changes {

@@ -97,7 +97,7 @@ seeded_bugs! {
     mislabels_system: MislabelsSystem breaks WhatIfsAreCorrect in NETWORK at 1;
     watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 4;
     deletion_yields_to_takeover: DeletionYieldsToTakeover breaks DeletionsAreFinal in REUSED_NAMES at 1;
-    earlier_binding_wins: EarlierBindingWins breaks LatestSessionHasName in REUSED_NAMES at 1;
+    earlier_binding_wins: EarlierBindingWins breaks LatestSessionHasName in REUSED_NAMES at 14;
     ignores_unrepaired_peers: IgnoresUnrepairedPeers breaks NamesAreStable in REUSED_NAMES at 1;
     ends_restored_session: EndsRestoredSession breaks AcknowledgedUpdatesSurvive in REUSED_NAMES at 1;
 }

@@ -161,6 +161,7 @@ fn regression_scenarios_pass() {
         (2304, include_str!("../cases/simulations/evicted-session-lost-twice-2304.yaml")),
         (591, include_str!("../cases/simulations/stale-name-during-outage-591.yaml")),
         (2035, include_str!("../cases/simulations/stale-name-at-draining-node-2035.yaml")),
+        (133, include_str!("../cases/simulations/stream-at-node-without-leases-133.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

@@ -1,6 +1,8 @@
 //! The export of a session that no node has in memory. It is not acquired or admitted, so it needs
 //! no capacity and no quota of sessions.
 
+use weir_solver::NetworkEdits;
+
 use crate::ids::SessionId;
 use crate::node::messages::{IsInMemory, IsStoreComplete, ReadStored};
 use crate::node::{Node, NodeError};
@@ -13,12 +15,19 @@ use crate::runtime::storage::{StorageError, StoredSession};
 use crate::session::feed_backlog::apply_backlog;
 use crate::session::messages::FeedStep;
 use crate::session::restore::{RecoveryError, replay_records};
+use crate::session::solve::SourcedUpdate;
 
 /// Memory for replaying the updates of a session, as a multiple of the size of its records.
 const REPLAY_EXPANSION: u64 = 5;
 /// Memory of a decoded feed update, and of each of its edits.
 const BYTES_PER_STEP: u64 = 512;
 const BYTES_PER_EDIT: u64 = 128;
+
+/// Estimates the memory of a feed update, and of the nodes and edges that it adds.
+fn update_bytes(sourced: &SourcedUpdate) -> u64 {
+    let added_bytes = sourced.update.network_edits().map_or(0, NetworkEdits::added_bytes);
+    BYTES_PER_EDIT * sourced.edits() as u64 + REPLAY_EXPANSION * added_bytes
+}
 
 impl Node {
     /// Exports a session from its stored records. Returns `None` if it must be requested from its
@@ -109,8 +118,9 @@ impl Node {
             let page = self.inner.feeds.read(feed, position).await?;
             position = page.last().map_or(head, |step| step.position);
             let updates = page.iter().flat_map(|step| &step.update);
-            let edits: usize = updates.map(|update| update.edits()).sum();
-            memory.grow(BYTES_PER_STEP * page.len() as u64 + BYTES_PER_EDIT * edits as u64)?;
+            memory.grow(
+                BYTES_PER_STEP * page.len() as u64 + updates.map(update_bytes).sum::<u64>(),
+            )?;
             steps.extend(page);
         }
         Ok(steps)

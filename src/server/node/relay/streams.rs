@@ -156,6 +156,7 @@ impl Node {
         let from = position.next.map(|next| if is_late { next.next() } else { next });
         let (session, watch) = (original.session, subscriber.monitor());
         let subscription = Subscription { from, ..original };
+        let is_known = |owner| relay.other_nodes().iter().any(|peer| peer.address == owner);
         let resumed = async {
             let reason = loop {
                 match self.find_source(&subscription).await {
@@ -164,7 +165,10 @@ impl Node {
                     Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) => {
                         break EndReason::Lost;
                     }
-                    Err(NodeError::OwnedElsewhere { .. }) => break EndReason::Moved,
+                    // An owner whose lease this node has not read yet can still be reached later.
+                    Err(NodeError::OwnedElsewhere { owner, .. }) if is_known(owner) => {
+                        break EndReason::Moved;
+                    }
                     Err(NodeError::Rejected(OpenError::Overloaded(it))) if it.is_permanent() => {
                         break EndReason::MemoryBudget;
                     }

@@ -124,6 +124,21 @@ fn stored_session_is_exported_with_its_updates_and_feeds_by_a_full_cluster() {
     assert_eq!(solution["x"], json!([11.0, 1_001.0]));
 }
 
+#[test]
+fn stored_network_is_exported_with_the_nodes_that_its_feed_has_added() {
+    let redis = Redis::start();
+    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
+    let full = Node::start(&redis, &format!("{LEASE} --max-sessions 0"));
+    let network = crate::http::networks::grid().to_string();
+    create(owner.address, "?session_id=grid&feeds=topology", &network);
+    owner.drain();
+    let edges = json!({"from": ["new"], "to": ["north"], "weight": [1]});
+    update(full.address, &json!({"feed": "topology", "add_nodes": ["new"], "add_edges": edges}));
+    let export = read(full.address, "/grid/export").text();
+    let session: Value = serde_json::from_str(export.lines().nth(1).unwrap()).unwrap();
+    assert!(session["network"]["labels"].as_array().unwrap().contains(&json!("new")));
+}
+
 /// Flips a bit in the last record of a session.
 fn damage(redis: &Redis, session: &str) {
     let key = Redis::session_key(session) + ":log";
@@ -185,6 +200,7 @@ fn only_an_administrator_deletes_an_unreadable_session_file() {
 }
 
 /// Forwards requests without a body to `server`, and calls `interfere` before each export.
+#[allow(clippy::disallowed_methods, reason = "the thread ends with the test's process")]
 fn proxy(server: SocketAddr, mut interfere: impl FnMut() + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
