@@ -13,11 +13,15 @@ sessions:
   - name: grid
     persistent: true
     system: { kind: resistor_grid, side: 3 }
-    reuse: { steps: 20, every: 50 ms }
+    reuse: { steps: 28, every: 50 ms }
   # A negative diagonal entry makes the preconditioner unsuitable until the next update.
   - name: plate
     system: { kind: poisson_2d, side: 4 }
     method: bicgstab
     preconditioner: amg
-    reuse: { steps: 12, every: 90 ms }
-random_faults: { max_count: 10, within: 1500 ms, duration: 1200 ms }
+    reuse: { steps: 16, every: 90 ms }
+# The first node cannot repair the store before it has to give up its lease, and the second one can.
+faults:
+  - { at: 700 ms, kind: store_fails_over, node: 0, duration: 1700 ms }
+  - { at: 2600 ms, kind: store_fails_over, node: 1, duration: 700 ms }
+random_faults: { max_count: 10, within: 3 s, duration: 1200 ms }

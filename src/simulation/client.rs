@@ -340,9 +340,14 @@ impl Client {
         let delay = self.plan.client.reconnects_after.unwrap_or_default().0;
         actix_rt::spawn(async move {
             let (label, delete) = (|| Label::new("Delete"), || process.node.delete(session));
+            // A session that the store has lost can return with its owner, and so can its stream.
+            let is_gone = |error: &NodeError| {
+                matches!(error, NodeError::UnknownSession(_))
+                    && machines.absence_cause(session).is_none()
+            };
             while let Some(Err(error)) =
                 machines.request(&process, Some(session), label, delete()).await
-                && !matches!(error, NodeError::UnknownSession(_))
+                && !is_gone(&error)
             {
                 clock.sleep(delay).await;
             }

@@ -96,9 +96,9 @@ seeded_bugs! {
     mislabels_outputs: MislabelsOutputs breaks OutputsAreCorrect in NETWORK at 2;
     mislabels_system: MislabelsSystem breaks WhatIfsAreCorrect in NETWORK at 1;
     watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 4;
-    deletion_yields_to_takeover: DeletionYieldsToTakeover breaks DeletionsAreFinal in REUSED_NAMES at 1;
-    earlier_binding_wins: EarlierBindingWins breaks LatestSessionHasName in REUSED_NAMES at 14;
-    ignores_unrepaired_peers: IgnoresUnrepairedPeers breaks NamesAreStable in REUSED_NAMES at 1;
+    deletion_yields_to_takeover: DeletionYieldsToTakeover breaks DeletionsAreFinal in REUSED_NAMES at 20;
+    earlier_binding_wins: EarlierBindingWins breaks LatestSessionHasName in REUSED_NAMES at 29;
+    ignores_unrepaired_peers: IgnoresUnrepairedPeers breaks NamesAreStable in REUSED_NAMES at 6;
     ends_restored_session: EndsRestoredSession breaks AcknowledgedUpdatesSurvive in REUSED_NAMES at 1;
 }
 

@@ -103,7 +103,7 @@ fn cluster_invariants_hold_while_systems_are_replaced() {
 #[test]
 fn reused_name_stands_for_its_latest_session_under_random_faults() {
     let mut checked = BTreeSet::new();
-    for seed in 1..=sample_or_full(16, 200) {
+    for seed in 1..=sample_or_full(12, 200) {
         let findings = run(include_str!("../../../scenarios/reused_names.yaml"), seed).findings;
         assert_eq!(findings.violations, [], "seed {seed}");
         checked.extend(findings.check_counts.into_keys());
@@ -162,6 +162,7 @@ fn regression_scenarios_pass() {
         (591, include_str!("../cases/simulations/stale-name-during-outage-591.yaml")),
         (2035, include_str!("../cases/simulations/stale-name-at-draining-node-2035.yaml")),
         (133, include_str!("../cases/simulations/stream-at-node-without-leases-133.yaml")),
+        (2180, include_str!("../cases/simulations/deletion-while-owner-is-cut-off-2180.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
