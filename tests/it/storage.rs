@@ -11,8 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use weir_server::ids::{PublicKey, SessionId, SystemVersion};
+use weir_server::ids::{PublicKey, SessionId, SessionName, SystemVersion};
 use weir_server::policy::access::Tenant;
+use weir_server::policy::names::{Binding, NameChange, NameKey, NameTable};
 use weir_server::policy::ownership::Ownership;
 use weir_server::policy::roster::{Roster, RosterChange};
 use weir_server::protocol::record::UpdateRecord;
@@ -627,6 +628,81 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
             write_error(&mut storage, StorageWrite::Delete(session)).is_none(),
             is_replicated
         );
+    }
+    // The key that makes a write wait must not be that of a name.
+    let session = SessionId::from_random_bits(1);
+    let binding = Binding { session, request_digest: 0, is_persistent: false, token: 0 };
+    let bind = |tenant: u8| {
+        let name = SessionName::new("wait").unwrap();
+        let key = NameKey { tenant: Tenant::new(&tenant.to_string()), name };
+        let change = NameChange::Bind { binding, max_persistent: 0 };
+        storage.names(&[(key.clone(), Some(change))]).is_ok().then_some(key)
+    };
+    let key = (0..=u8::MAX).find_map(bind).unwrap();
+    assert_eq!(storage.names(&[(key, None)]).unwrap()[0].map(|it| it.session), Some(session));
+}
+
+#[test]
+fn all_nodes_see_a_new_run_after_any_shard_fails_over_or_is_erased() {
+    let servers = Redis::start_cluster(true);
+    let open = |port| open_storage(&servers[1], port, 1).take_leases().unwrap();
+    let mut leases = open(1);
+    let mut previous = leases.renew(None).unwrap().run;
+    // The former primary keeps running as a replica.
+    let faults: [(usize, &[&str]); 4] =
+        [(0, &["FLUSHALL"]), (1, &["FLUSHALL"]), (2, &["FLUSHALL"]), (3, &["CLUSTER", "FAILOVER"])];
+    for (server, command) in faults {
+        assert_eq!(servers[server].command(command), "OK\n");
+        previous = eventually("an old and a new node agree on a new run", || {
+            let run = leases.renew(None).ok()?.run;
+            (run != previous && open(2).renew(None).ok()?.run == run).then_some(run)
+        });
+    }
+}
+
+#[test]
+fn sessions_of_all_shards_are_listed_without_the_sets_of_their_owners() {
+    let servers = Redis::start_cluster(false);
+    let mut storage = open_storage(&servers[0], 1, 1);
+    let sessions = Vec::from_iter((1..=20).map(SessionId::from_random_bits));
+    sessions.iter().for_each(|session| storage.commit(&[checkpoint_write(*session, 0)]).unwrap());
+    storage.commit(&[StorageWrite::Delete(sessions[0])]).unwrap();
+    servers.iter().for_each(|server| drop(server.command(&["DEL", "weir:owned:127.0.0.1:1"])));
+    assert_eq!(storage.all_sessions().unwrap(), sessions[1..]);
+}
+
+#[test]
+fn later_binding_wins_in_redis_as_in_the_model_and_replaces_a_malformed_one() {
+    let redis = Redis::start();
+    let mut storage = open_storage(&redis, 1, 1);
+    let mut model = NameTable::default();
+    let key = NameKey { tenant: Tenant::default(), name: SessionName::new("grid").unwrap() };
+    let mut rng = TestRng::seeded(1);
+    let mut apply = |change| storage.names(&[(key.clone(), Some(change))]).unwrap()[0];
+    let binding = |number: usize, token: usize| Binding {
+        session: SessionId::from_random_bits(number as u128),
+        request_digest: number as u128,
+        is_persistent: number == 0,
+        token: token as u64,
+    };
+    for _ in 0..300 {
+        let binding = binding(rng.below(3), rng.below(4));
+        let change = match rng.below(5) {
+            0 => NameChange::Bind { binding, max_persistent: rng.below(2) },
+            1 | 2 => NameChange::Rebind(binding),
+            _ => NameChange::Release(binding.session),
+        };
+        let found = apply(change);
+        assert_eq!(found, model.apply(&key, Some(change), found.map_or(0, |it| it.token)));
+    }
+    let latest = binding(1, 1 << 52);
+    apply(NameChange::Rebind(latest));
+    let stored = redis.command(&["KEYS", "weir:names:*:grid"]);
+    for (change, expected) in
+        [(NameChange::Rebind(latest), Some(latest)), (NameChange::Release(latest.session), None)]
+    {
+        redis.command(&["SET", stored.trim(), "damaged"]);
+        assert_eq!(apply(change), expected);
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `weir:{nodes}…` | leases and the secret for signed links; see `redis/leases.rs` |
 //! | `weir:owned:ADDRESS` | set: the sessions that a node has written; only a hint |
 //! | `weir:owned:none` | set: the sessions that their owners have released |
+//! | `weir:run:…` | a marker on each primary of a Redis Cluster; see `redis/primaries.rs` |
 //! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
 //! | `weir:names:…` | session names; see `redis/names.rs` |
 //! | `weir:agents:TENANT` | hash: the public keys of agents, by name |
@@ -20,6 +21,7 @@ mod feeds;
 mod identity;
 mod leases;
 mod names;
+mod primaries;
 mod read;
 mod records;
 mod server_info;
@@ -46,10 +48,11 @@ use crate::runtime::storage::{
     AcquireOutcome, LeaseStore, NodeAddress, Orphans, SharedSecret, Storage, StorageError,
     StorageWrite, StoredSession, WriteFailures, check_format, fail_all,
 };
-use connection::{RedisConnection, parse_reply, script};
+use connection::{REPLY_TIMEOUT, RedisConnection, parse_reply, script};
 use feeds::RedisFeeds;
 pub use identity::NodeIdentity;
 use leases::{Nodes, Published, RedisLeases};
+use primaries::MarkerKeys;
 use records::{Claim, StoredState, Write, WriteKind};
 pub use url::RedisUrl;
 
@@ -63,6 +66,13 @@ const MAX_COMMANDS: usize = 128;
 const FORMAT: &str = "
 if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) end
 return redis.call('GET', KEYS[1])
+";
+
+/// Scans the primary that has the key. Returns the next cursor, and the IDs of a page of sessions.
+const SCAN: &str = "
+local page = redis.call('SCAN', ARGV[1], 'MATCH', 'weir:session:{*}', 'COUNT', 1000)
+for index, key in ipairs(page[2]) do page[2][index] = key:match('{(.*)}') end
+return page
 ";
 
 /// One node's client for a shared Redis store.
@@ -245,22 +255,16 @@ impl RedisStorage {
         self.published.sessions.store(self.owned.len(), Ordering::Relaxed);
     }
 
-    /// Returns the stored sessions in a node's set, or with `None` the released ones. Removes
-    /// expired sessions from the latter set, which no node maintains.
-    fn complete_sessions(
-        &mut self,
-        owner: Option<SocketAddr>,
-    ) -> Result<Vec<SessionId>, StorageError> {
-        let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(owner)))?;
-        let (listed, mut complete) = (parse_sessions(listed)?, vec![]);
+    /// Removes expired sessions from the set of the released ones, which no node maintains.
+    fn prune_released(&mut self) -> Result<(), StorageError> {
+        let listed =
+            parse_sessions(self.connection.query(cmd("SMEMBERS").arg(sessions_key(None)))?)?;
         for (state, session) in self.states(&listed)?.into_iter().zip(listed) {
-            if state.is_some_and(|it| it.is_complete) {
-                complete.push(session);
-            } else if owner.is_none() {
+            if !state.is_some_and(|it| it.is_complete) {
                 self.connection.query(&unregister(None, session))?;
             }
         }
-        Ok(complete)
+        Ok(())
     }
 
     /// Adds to `orphans` from the set of the node at `address`, which has no lease.
@@ -338,7 +342,7 @@ impl Storage for RedisStorage {
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         // Shutdowns fill the set of released sessions, so each startup prunes it.
-        self.complete_sessions(None)?;
+        self.prune_released()?;
         let own = self.connection.query(cmd("SMEMBERS").arg(sessions_key(self.identity.address)));
         let mut own = parse_sessions(own?)?;
         own.sort_unstable();
@@ -346,12 +350,23 @@ impl Storage for RedisStorage {
     }
 
     fn all_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
-        let nodes = Nodes::parse(self.connection.query(&Nodes::read_command()))?;
+        // The nodes' sets are only hints, which a Redis Cluster can lose separately.
         let mut all = vec![];
-        // A session joins its new set before it leaves the old one, so one pass could miss it.
-        let owners = Vec::from_iter(nodes.leases.into_keys().map(Some).chain([None]));
-        for owner in owners.repeat(2) {
-            all.extend(self.complete_sessions(owner)?);
+        for key in MarkerKeys::default().list(&mut self.connection, REPLY_TIMEOUT)? {
+            let mut cursor = 0;
+            loop {
+                let reply =
+                    self.connection.query(script(SCAN, std::slice::from_ref(&key)).arg(cursor));
+                let (next, page): (u64, ::redis::Value) = parse_reply(reply?)?;
+                let page = parse_sessions(page)?;
+                for (state, session) in self.states(&page)?.into_iter().zip(page) {
+                    all.extend(state.is_some_and(|it| it.is_complete).then_some(session));
+                }
+                cursor = next;
+                if cursor == 0 {
+                    break;
+                }
+            }
         }
         all.sort_unstable();
         all.dedup();

@@ -109,7 +109,7 @@ impl RedisConnection {
         let link = self.link.clone()?;
         let infos = block_on(within(timeout, async move {
             match link.transport {
-                Transport::Primary(mut connection) => {
+                Transport::Primary { mut connection, .. } => {
                     Ok(vec![cmd("INFO").query_async(&mut connection).await?])
                 }
                 Transport::Cluster(mut connection) => {
@@ -123,6 +123,33 @@ impl RedisConnection {
         // A cluster link learns that a silent node was replaced only by starting again.
         self.has_failed |= infos.is_err() && self.is_cluster();
         Some(infos.ok()?.into_iter().map(ServerInfo).collect())
+    }
+
+    /// Returns the run ID of the primary, or `None` for a Redis Cluster.
+    ///
+    /// # Errors
+    /// Fails if there is no connection, and none can be opened.
+    pub fn single_run_id(&mut self) -> Result<Option<String>, StorageError> {
+        Ok(match self.link().map_err(to_storage_error)?.transport {
+            Transport::Primary { run_id, .. } => Some(run_id),
+            Transport::Cluster(_) => None,
+        })
+    }
+
+    /// Sends `commands` once. A timeout does not delay later queries.
+    ///
+    /// # Errors
+    /// Fails unless all commands succeed within `timeout`.
+    pub fn query_within(
+        &mut self,
+        timeout: Duration,
+        commands: Vec<Cmd>,
+    ) -> Result<Vec<Value>, StorageError> {
+        let link = self.link().map_err(to_storage_error)?;
+        let replies = block_on(within(timeout, send(link, commands, 0)));
+        // A cluster link learns that a silent node was replaced only by starting again.
+        self.has_failed = replies.is_err();
+        replies.and_then(|replies| replies.into_iter().collect()).map_err(to_storage_error)
     }
 
     /// Aborts the requests of all connections to a Redis Cluster, one of whose primaries has changed.
@@ -174,8 +201,12 @@ impl RedisConnection {
         self.link.clone().filter(|link| !self.has_failed && self.endpoint.is_current(link))
     }
 
+    fn link(&mut self) -> RedisResult<Link> {
+        self.usable_link().map_or_else(|| self.reconnect(), Ok)
+    }
+
     fn round_trip(&mut self, batch: &[Cmd], replicas: u32) -> RedisResult<Vec<RedisResult<Value>>> {
-        let link = self.usable_link().map_or_else(|| self.reconnect(), Ok)?;
+        let link = self.link()?;
         let bytes: usize = batch.iter().map(command_bytes).sum();
         let timeout = REPLY_TIMEOUT * (1 + bytes / (2 * ROUND_TRIP_BYTES)) as u32;
         let aborted = self.endpoint.abandoned(&link).map(|()| {
@@ -192,6 +223,7 @@ impl RedisConnection {
         let endpoint = Arc::clone(&self.endpoint);
         let link = block_on(async move { endpoint.connect().await })?;
         self.connects += 1;
+        self.has_failed = false;
         Ok(self.link.insert(link).clone())
     }
 }
@@ -204,7 +236,7 @@ async fn send(
     replicas: u32,
 ) -> RedisResult<Vec<RedisResult<Value>>> {
     let replies: Vec<RedisResult<Value>> = match link.transport {
-        Transport::Primary(mut connection) => {
+        Transport::Primary { mut connection, .. } => {
             let (mut pipeline, count) = (Pipeline::new(), commands.len());
             for command in commands {
                 pipeline.add_command(command);
@@ -254,11 +286,8 @@ fn mark_key(command: &Cmd) -> Vec<u8> {
         if let Some(Arg::Simple(bytes)) = command.args_iter().nth(index) { bytes } else { &[] }
     };
     let key = argument(if argument(0) == b"EVAL" { 3 } else { 1 });
-    if key.contains(&b'{') {
-        [key, b":wait"].concat()
-    } else {
-        [b"weir:wait:{", key, b"}"].concat()
-    }
+    let mut parts = key.split(|byte| b"{}".contains(byte));
+    [b"weir:wait:{", parts.nth(1).unwrap_or(key), b"}"].concat()
 }
 
 fn check_replicas(reply: Reply, replicas: u32) -> Result<(), StorageError> {

@@ -54,7 +54,7 @@ pub struct Link {
 
 #[derive(Clone)]
 pub enum Transport {
-    Primary(MultiplexedConnection),
+    Primary { connection: MultiplexedConnection, run_id: String },
     Cluster(ClusterConnection),
 }
 
@@ -84,12 +84,13 @@ impl Endpoint {
             self.learn(vec![address.clone()]);
         }
         let mut primary = self.primary();
-        let previous = primary.replace((address, info.run_id().to_owned()));
-        if previous.is_some_and(|(_, run_id)| run_id != info.run_id()) {
+        let run_id = info.run_id().to_owned();
+        let previous = primary.replace((address, run_id.clone()));
+        if previous.is_some_and(|(_, previous)| previous != run_id) {
             self.abandon_links();
         }
         let generation = *self.generation.borrow();
-        Ok(Link { transport: Transport::Primary(connection), generation })
+        Ok(Link { transport: Transport::Primary { connection, run_id }, generation })
     }
 
     /// Returns whether `link` leads to the primary, as far as this node knows.

@@ -8,7 +8,7 @@
 //!
 //! Times are on the clock of Redis. An expired lease stays until its node's sessions are taken over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,8 +16,9 @@ use std::time::Duration;
 
 use ::redis::Cmd;
 
-use super::connection::{RedisConnection, Reply, parse_reply, script};
+use super::connection::{REPLY_TIMEOUT, RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
+use super::primaries::{MarkerKeys, PrimaryIds};
 use super::server_info::ServerInfo;
 use crate::ids::PublicKey;
 use crate::policy::ownership::StoreRun;
@@ -114,11 +115,14 @@ pub struct RedisLeases {
     connection: RedisConnection,
     identity: NodeIdentity,
     published: Arc<Published>,
-    /// What the previous renewal saw: the number of connects, the run IDs of the primaries, and the
-    /// `created` field.
+    /// What the previous renewal saw: the number of connects, the primaries, and the `created` field.
     connects: u64,
-    run_ids: BTreeSet<String>,
+    primaries: PrimaryIds,
     created: Option<String>,
+    marker_keys: MarkerKeys,
+    /// Whether the lease must not be renewed before the primaries are identified, because it may state
+    /// an earlier run, for which the other nodes would wait forever.
+    is_identification_due: bool,
 }
 
 impl RedisLeases {
@@ -132,28 +136,30 @@ impl RedisLeases {
             identity,
             published,
             connects: 0,
-            run_ids: BTreeSet::new(),
+            primaries: PrimaryIds::new(),
             created: None,
+            marker_keys: MarkerKeys::default(),
+            is_identification_due: true,
         }
     }
 
-    /// Returns whether a primary may have restarted or been replaced since the last call.
-    fn has_primary_changed(&mut self, primaries: Option<&[ServerInfo]>) -> bool {
-        let run_ids = primaries.map(|all| all.iter().map(|it| it.run_id().to_owned()).collect());
-        let previous = run_ids.map(|run_ids| std::mem::replace(&mut self.run_ids, run_ids));
-        let previous = previous.filter(|previous| *previous != self.run_ids);
-        if previous.as_ref().is_some_and(|previous| !previous.is_empty()) {
+    /// Records the current primaries. Returns whether one of them has lost its marker.
+    fn set_primaries(&mut self, primaries: PrimaryIds) -> bool {
+        let previous = std::mem::replace(&mut self.primaries, primaries);
+        if !previous.is_empty() && previous != self.primaries {
             self.connection.report_new_primaries();
         }
-        let connects = self.connection.connects;
-        std::mem::replace(&mut self.connects, connects) != connects || previous.is_some()
+        previous.iter().any(|(key, before)| {
+            self.primaries.get(key).is_some_and(|primary| primary.created != before.created)
+        })
     }
 
     /// Returns a digest of what changes when Redis loses data: the IDs of its processes in a restart or
     /// a failover, and `created` in an erasure.
     fn store_run(&self) -> StoreRun {
         let mut hasher = blake3::Hasher::new();
-        for part in self.run_ids.iter().chain(&self.created) {
+        let parts = self.primaries.values().flat_map(|primary| [&primary.run_id, &primary.created]);
+        for part in parts.chain(&self.created) {
             hasher.update(part.as_bytes());
         }
         let digest = hasher.finalize();
@@ -164,6 +170,10 @@ impl RedisLeases {
 impl LeaseStore for RedisLeases {
     fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
         let NodeIdentity { address, key, lease: duration, run, .. } = self.identity;
+        let mut identified = None;
+        if self.is_identification_due {
+            identified = Some(self.marker_keys.identify(&mut self.connection, REPLY_TIMEOUT)?);
+        }
         let own =
             self.identity.to_lease(self.published.sessions.load(Ordering::Relaxed), repaired_run);
         let json = serde_json::to_string(&own).expect("a lease is always serializable");
@@ -177,19 +187,29 @@ impl LeaseStore for RedisLeases {
         if let Some(((secret, _), reply)) = secret.zip(replies.pop()) {
             secret.set(parse_secret(reply)?.0);
         }
-        let primaries = self.connection.primaries(duration / 4);
-        let was_held = nodes.previous.is_some_and(|(it, left)| it.run == run && !left.is_zero());
+        let latest = self.marker_keys.identify(&mut self.connection, duration / 4).ok();
+        // A primary that does not respond must not delay the renewal twice.
+        let infos = latest.as_ref().and_then(|_| self.connection.primaries(duration / 4));
+        let run_before = self.store_run();
+        let identified = latest.or(identified);
+        let is_identified = identified.is_some();
+        let was_shard_erased = identified.is_some_and(|primaries| self.set_primaries(primaries));
         let created = std::mem::replace(&mut self.created, nodes.created);
+        let store_run = self.store_run();
+        let connects = std::mem::replace(&mut self.connects, self.connection.connects);
+        let was_held = nodes.previous.is_some_and(|(it, left)| it.run == run && !left.is_zero());
         let is_peer = |it: &Peer| it.address.socket != address && !it.lease_remaining.is_zero();
         let peers = nodes.leases.into_iter().map(|(node, (lease, left))| lease.to_peer(node, left));
-        let store_was_reset = self.has_primary_changed(primaries.as_deref()) || !was_held;
+        let peers: Vec<Peer> = peers.filter(is_peer).collect();
+        let disagrees = |peer: &Peer| peer.repaired_run.is_some_and(|stated| stated != store_run);
+        self.is_identification_due = !is_identified && peers.iter().any(disagrees);
         Ok(LeaseRenewal {
             local: own.to_peer(address, duration),
-            peers: peers.filter(is_peer).collect(),
-            run: self.store_run(),
-            store_was_reset,
-            was_erased: created.is_some() && created != self.created,
-            is_full: primaries.iter().flatten().any(ServerInfo::is_full),
+            peers,
+            run: store_run,
+            store_was_reset: !was_held || store_run != run_before || connects != self.connects,
+            was_erased: was_shard_erased || created.is_some() && created != self.created,
+            is_full: infos.iter().flatten().any(ServerInfo::is_full),
         })
     }
 

@@ -20,6 +20,7 @@ use crate::runtime::storage::redis::{RedisStorage, hash_tag};
 
 /// The equivalent of `NameTable::apply`. Returns the binding and whether it is persistent, or nil.
 /// Its first deletion lets it write although Redis is full, so that running sessions regain their names.
+/// A malformed binding is replaced or released, so that it cannot stop a repair.
 const APPLY: &str = "
 local persistent, expiring = KEYS[1], KEYS[2]
 local name, action, session, token, digest, time_to_live, limit = unpack(ARGV)
@@ -40,17 +41,17 @@ local function write(token)
   else redis.call('SET', expiring, value, 'PX', time_to_live) end
 end
 local bound = read()
-local holder, held = (bound and bound[1] or ''):match('^(%S+) (%d+) ')
+local holder, held = (bound and bound[1] or ''):match('^(%S+) (%d+) %x+$')
 if action == 'bind' and not bound then
   local time = redis.call('TIME')
   if time_to_live ~= '' or redis.call('HLEN', persistent) < tonumber(limit) then
     write(string.format('%.0f', time[1] * 1e6 + time[2]))
   end
-elseif action == 'rebind' and (not bound or held and tonumber(held) < tonumber(token)) then
+elseif action == 'rebind' and (not holder or tonumber(held) < tonumber(token)) then
   write(token)
 elseif action == 'rebind' and holder == session then
   write(held)
-elseif action == 'release' and holder == session then
+elseif action == 'release' and bound and (holder or session) == session then
   free()
 end
 return read()
