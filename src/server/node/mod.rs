@@ -562,6 +562,11 @@ impl Node {
         }
     }
 
+    /// Returns the tenant in which this handle looks names up.
+    pub fn tenant(&self) -> &Tenant {
+        &self.caller.tenant
+    }
+
     /// Returns the quotas that currently apply to the caller's tenant.
     pub fn quotas(&self) -> TenantQuotas {
         self.inner.quotas.get(&self.caller.tenant)

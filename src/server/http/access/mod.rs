@@ -34,6 +34,7 @@ use crate::http::access::authenticator::Identity;
 use crate::http::access::proxies::client_address;
 use crate::http::error::HttpProblem;
 use crate::http::request::decoder::RequestDecoder;
+use crate::http::request::params::query_pairs;
 use crate::http::state::AppState;
 use crate::http::transport::connection::Connection;
 use crate::ids::{SessionId, SessionName, SystemVersion};
@@ -196,7 +197,7 @@ impl Access {
             let caller = self.auth.as_ref().map(|auth| &auth.identity.caller);
             let administrator = caller.filter(|caller| caller.can_access_all());
             match administrator.filter(|_| error == NameError::Unknown(name).into()) {
-                Some(caller) => not_in_own_tenant(name, &caller.tenant).into(),
+                Some(_) => not_in_tenant(name, self.node.tenant()).into(),
                 None => error.into(),
             }
         })
@@ -220,6 +221,16 @@ impl Access {
     #[must_use]
     pub fn at_least(self, version: Option<SystemVersion>) -> Self {
         Self { node: self.node.at_least(version), ..self }
+    }
+
+    /// Looks names up in the tenant of the query parameter `tenant`, if there is one.
+    ///
+    /// # Errors
+    /// 403 without the `admin` permission.
+    pub fn in_requested_tenant(self, request: &HttpRequest) -> Result<Self, NodeError> {
+        let tenant = query_pairs(request).into_iter().rfind(|(name, _)| name == "tenant");
+        let Some((_, tenant)) = tenant else { return Ok(self) };
+        Ok(Self { node: self.node.for_tenant(Tenant::new(&tenant))?, ..self })
     }
 
     /// Prepares to send the request's next batch of updates, of which only a sample is traced.
@@ -499,8 +510,8 @@ fn decoder_for(node: &Node, state: &AppState) -> Rc<RequestDecoder> {
 }
 
 /// Returns the error for an administrator, who may have seen `name` among another tenant's sessions.
-fn not_in_own_tenant(name: SessionName, tenant: &Tenant) -> Problem {
-    let detail = format!("session `{name}` not found in the caller's tenant `{}`", tenant.as_str());
+fn not_in_tenant(name: SessionName, tenant: &Tenant) -> Problem {
+    let detail = format!("session `{name}` not found in the tenant `{}`", tenant.as_str());
     Problem::new(ProblemKind::UnknownSession, detail).with_hint(
         "for another tenant's session, use its internal ID in place of the name; `weir status` and \
          `GET /api/v1/sessions` list it",

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::download::{reserved_json, reserved_response};
-use crate::http::api::feeds::tenant_param;
+use crate::http::api::feeds::{TENANT, tenant_param};
 use crate::http::api::system::download_slot;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
@@ -35,6 +35,7 @@ pub const EXPORT_SESSION: Endpoint = Endpoint {
                 "Returns a backup of one live session, for `POST /api/v1/import` or `weir \
                  restore`. An evicted session stays in the store.",
             )
+            .query("tenant", TENANT, json!({ "type": "string" }))
             .reads_your_writes()
             .response(200, "The exported session")
             .content(200, EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))
@@ -49,7 +50,7 @@ async fn export(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &[EXPORT_MEDIA_TYPE])?;
-    let access = access.at_least(at_least_param(&request)?);
+    let access = access.at_least(at_least_param(&request)?).in_requested_tenant(&request)?;
     let session = access.authorize_session(parse_session_name(&path)?).await?;
     let slot = download_slot(&access).await?;
     let (export, memory) = access.node.export(session).await?;

@@ -121,6 +121,7 @@ pub const GET_SESSION: Endpoint = Endpoint {
         operation
             .named("getSession", Tag::Sessions, "Get a session")
             .description("Returns the session's state, method and latest residual.")
+            .query("tenant", TENANT, json!({ "type": "string" }))
             .reads_your_writes()
             .json::<SessionStatus>(200, "The session status")
             .problems(&[ProblemKind::UnknownSession, ProblemKind::NotAcceptable])
@@ -145,7 +146,7 @@ async fn status(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let access = access.at_least(at_least_param(&request)?);
+    let access = access.at_least(at_least_param(&request)?).in_requested_tenant(&request)?;
     let session = access.authorize_session(parse_session_name(&path)?).await?;
     let status = access.node.status(session).await?;
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))

@@ -94,4 +94,6 @@ fn administrator_is_shown_how_to_read_another_tenants_session() {
     let (_, text) = status(&[&server.inner.url("")], &admin.secret);
     assert!(text.contains(internal_id), "{text}");
     assert_eq!(read(&admin, internal_id)["session_id"], "pump");
+    assert_eq!(read(&admin, "pump?tenant=grid")["internal_id"], internal_id);
+    assert_eq!(read(&stranger, "pump?tenant=grid")["status"], 403);
 }
