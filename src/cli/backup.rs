@@ -72,6 +72,10 @@ enum Error {
     TemporaryFile(io::Error),
     #[error("it was deleted and created again before each export; repeat the backup")]
     AlwaysReplaced,
+    #[error(
+        "another session has the same name, so only one could be restored; delete one by its internal ID"
+    )]
+    DuplicateName,
 }
 
 impl From<io::Error> for Error {

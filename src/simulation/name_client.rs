@@ -160,13 +160,14 @@ impl NameClient {
     async fn export_and_import(&self, state: DurableState) -> Option<DurableState> {
         let export = async |node: &Node| node.export(state.session).await.ok();
         let (exported, _) = self.retry_on_session(state.session, export).await?;
-        // The store may have lost the last update before the export.
+        let decode = || ImportedSession::from_export(&exported).expect("an export is valid");
+        // The store may have lost the name or the last update before the export.
+        decode().prepared.stream.name.filter(|name| *name == self.name)?;
         self.check_state(state).await?;
         self.delete(state.session).await;
         let sent_at = self.clock.now();
         let import = async |node: &Node| {
-            let imported = ImportedSession::from_export(&exported).expect("an export is valid");
-            match node.import(imported).await {
+            match node.import(decode()).await {
                 Ok(session) => Some(Some(session)),
                 // An attempt whose response was lost has succeeded, or a lost session has returned.
                 Err(error) => (error == NameError::Taken(self.name).into()).then_some(None),

@@ -28,7 +28,7 @@ struct Backup<W> {
     writer: BackupWriter<W>,
     attempted: BTreeSet<SessionId>,
     /// The name of each session that has been written.
-    names: Vec<String>,
+    names: BTreeSet<String>,
     failures: Vec<(ManifestEntry, Error)>,
 }
 
@@ -90,7 +90,7 @@ impl<W: Write> Backup<W> {
     ) -> Result<Self, Error> {
         let writer = BackupWriter::new(output, &BackupHeader::new(Clock::system().wall()))?;
         let mut backup =
-            Self { writer, attempted: BTreeSet::new(), names: vec![], failures: vec![] };
+            Self { writer, attempted: BTreeSet::new(), names: BTreeSet::new(), failures: vec![] };
         let mut pending = sessions;
         let mut listed = vec![];
         for _ in 0..MAX_ROUNDS {
@@ -115,9 +115,12 @@ impl<W: Write> Backup<W> {
     async fn add(&mut self, server: &Server, entry: ManifestEntry) -> io::Result<()> {
         self.attempted.insert(entry.internal_id);
         match download(server, entry.internal_id).await {
+            Ok((name, _)) if self.names.contains(&name) => {
+                self.failures.push((entry, Error::DuplicateName));
+            }
             Ok((name, line)) => {
                 self.writer.append(&line)?;
-                self.names.push(name);
+                self.names.insert(name);
             }
             Err(error) => self.failures.push((entry, error)),
         }

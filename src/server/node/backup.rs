@@ -8,7 +8,7 @@ use crate::ids::SessionId;
 use crate::node::messages::{ConfirmStored, ListAllStored};
 use crate::node::{Creation, NewSession, Node, NodeError, SessionList};
 use crate::policy::access::Permission;
-use crate::policy::names::NameError;
+use crate::policy::names::{NameError, NameKey};
 use crate::policy::request_memory::{MemoryError, Reservation};
 use crate::protocol::backup::{
     BackupHeader, BackupManifest, ManifestEntry, encode_session, qualified_name, to_export,
@@ -85,8 +85,12 @@ impl Node {
     /// Encodes a session on the blocking pool, and returns it with its reservation.
     pub(super) async fn encode_export(
         &self,
-        record: SessionRecord,
+        mut record: SessionRecord,
     ) -> Result<(Vec<u8>, Reservation), NodeError> {
+        if let Some(name) = record.stream.name {
+            let key = NameKey { tenant: record.tenant.clone(), name };
+            record.stream.name = Some(Box::pin(self.current_name(record.session, key)).await?);
+        }
         let environment = &self.inner.environment;
         let header = BackupHeader::new(environment.clock.wall());
         let mut memory = self.reserve_for_export(record.checkpoint.encoding_bytes())?;

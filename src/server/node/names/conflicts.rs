@@ -11,7 +11,7 @@ use crate::node::messages::NameLookup;
 use crate::node::name_registry::{NameState, OwnedName};
 use crate::node::{Node, NodeError};
 use crate::policy::access::Tenant;
-use crate::policy::names::{NameChange, displaced_name};
+use crate::policy::names::{NameChange, NameKey, displaced_name};
 use crate::protocol::frame::EndReason;
 use crate::protocol::stream_options::StreamOptions;
 use crate::runtime::event::Event;
@@ -39,6 +39,21 @@ impl Node {
             // After a failure the name stays unconfirmed, and is bound later.
             let _ = self.rebind(&name).await;
         }
+    }
+
+    /// Returns the name that a session has, or will get, whose records have the name in `key`. A
+    /// session that no node has loaded is not renamed yet.
+    pub(in crate::node) async fn current_name(
+        &self,
+        session: SessionId,
+        key: NameKey,
+    ) -> Result<SessionName, NodeError> {
+        let holder = self.find_binding(&key).await?.map(|binding| binding.session);
+        let is_taken = match holder.filter(|holder| *holder != session) {
+            Some(holder) => self.release_if_gone(&key, holder).await != Ok(true),
+            None => false,
+        };
+        Ok(if is_taken { displaced_name(session) } else { key.name })
     }
 
     /// Periodically binds the unconfirmed names, or renames their sessions.

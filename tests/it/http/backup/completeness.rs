@@ -139,6 +139,24 @@ fn stored_network_is_exported_with_the_nodes_that_its_feed_has_added() {
     assert!(session["network"]["labels"].as_array().unwrap().contains(&json!("new")));
 }
 
+#[test]
+fn stored_session_whose_name_has_been_taken_is_exported_under_another() {
+    let redis = Redis::start();
+    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
+    let earlier = create(owner.address, "?session_id=pump", IDENTITY);
+    owner.drain();
+    // Without the leases, no node takes the session over.
+    redis.command(&["DEL", "weir:{nodes}", redis.command(&["KEYS", "weir:names:*"]).trim()]);
+    let other = Node::start(&redis, LEASE);
+    let later = create(other.address, "?session_id=pump", IDENTITY);
+    let exported_name = |session: &str| {
+        let export = read(other.address, &format!("/{session}/export")).text();
+        serde_json::from_str::<Value>(export.lines().nth(1).unwrap()).unwrap()["name"].clone()
+    };
+    assert_eq!(exported_name(&later), "pump");
+    assert_eq!(exported_name(&earlier), format!("displaced-{earlier}"));
+}
+
 /// Flips a bit in the last record of a session.
 fn damage(redis: &Redis, session: &str) {
     let key = Redis::session_key(session) + ":log";
