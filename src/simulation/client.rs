@@ -150,8 +150,8 @@ impl Client {
                 let frames = frames.expect("the open request included a subscriber");
                 self.check_memory(&process).await;
                 let followers = self.followers(session);
-                let running = self.run_session(process, session, frames, model, order);
-                match select(pin!(running), pin!(followers)).await {
+                let running = Box::pin(self.run_session(process, session, frames, model, order));
+                match select(running, pin!(followers)).await {
                     Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
                 }
             }
@@ -222,7 +222,7 @@ impl Client {
                 findings: self.findings.clone(),
             };
             return self
-                .consume_stream_during(agents.run(plan), process, session, frames, &model)
+                .consume_stream_during(Box::pin(agents.run(plan)), process, session, frames, &model)
                 .await;
         }
         let Some(costs) = self.plan.costs else {
@@ -246,7 +246,8 @@ impl Client {
             name: self.plan.stream_options().name,
             findings: self.findings.clone(),
         };
-        self.consume_stream_during(sender.run(costs), process, session, frames, &model).await
+        self.consume_stream_during(Box::pin(sender.run(costs)), process, session, frames, &model)
+            .await
     }
 
     /// Reads and checks a session's frames, concurrently with the future `sending`, which sends the

@@ -86,6 +86,7 @@ fn every_invariant_is_checked_in_a_shipped_scenario() {
         "rolling_restart",
         "networks",
         "swarm_day",
+        "reused_names",
     ];
     for name in names {
         let text = fs::read_to_string(format!("{SCENARIOS}/{name}.yaml")).unwrap();

@@ -77,11 +77,11 @@ seeded_bugs! {
     ignores_memory_limit: IgnoresMemoryLimit breaks MemoryIsBounded in LOW_MEMORY at 1;
     takes_over_from_live_owner: TakesOverFromLiveOwner breaks AcknowledgedUpdatesSurvive in LOST_LEASE at 1;
     continues_without_lease: ContinuesWithoutLease breaks SessionsHaveOneOwner in SWARM_OWNERS at 2;
-    ignores_store_data_loss: IgnoresStoreDataLoss breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 21;
-    retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 65;
-    relays_one_too_late: RelaysOneTooLate breaks FramesAreNumbered in SWARM_DAY at 7;
-    relays_twice: RelaysTwice breaks RequestsTakeOneHop in SWARM_DAY at 45;
-    propagates_drain: PropagatesDrain breaks StreamsContinue in SWARM_DAY at 3;
+    ignores_store_data_loss: IgnoresStoreDataLoss breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 14;
+    retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 38;
+    relays_one_too_late: RelaysOneTooLate breaks FramesAreNumbered in SWARM_DAY at 22;
+    relays_twice: RelaysTwice breaks RequestsTakeOneHop in SWARM_DAY at 57;
+    propagates_drain: PropagatesDrain breaks StreamsContinue in SWARM_DAY at 13;
     signs_without_checking: SignsWithoutChecking breaks NoFalseCertificates in BYZANTINE at 1;
     skips_ledger: SkipsLedger breaks NoFalseCertificates in BYZANTINE at 5;
     counts_signer_twice: CountsSignerTwice breaks QuorumsAreValid in BYZANTINE at 5;
