@@ -523,7 +523,8 @@ impl Contents {
             StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
                 self.reject_if_full_with(SeededBug::FullStoreRejectsDeletions)?;
                 self.record_attempt(session, ChangeKind::Deletion, writer);
-                let own = owned.remove(&session).map(|it| it.token).max(write.deleted_token());
+                let own =
+                    owned.remove(&session).map(|claim| claim.token).max(write.deleted_token());
                 let entry = match (self.sessions.get_mut(&session), own) {
                     (Some(entry), _) => entry,
                     // As in Redis, the marker is written even if the session is lost.

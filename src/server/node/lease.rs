@@ -61,7 +61,8 @@ impl Lease {
         let sent = clock.now();
         if self.is_repair_overdue() {
             let reason = "the lease is not renewed until this node has repaired the store";
-            self.health.update(recorder, |it| it.renewal = Some(StorageError::new(reason)));
+            self.health
+                .update(recorder, |failures| failures.renewal = Some(StorageError::new(reason)));
             return false;
         }
         let mut renewal = store.renew(self.health.with_lease(|state| state.repaired_run()));

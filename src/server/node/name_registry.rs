@@ -111,7 +111,10 @@ impl Names {
             return;
         };
         match found.filter(|found| found.session == binding.session) {
-            Some(found) => (name.binding, name.state) = (found, NameState::Bound),
+            Some(found) => {
+                name.binding = found;
+                name.state = NameState::Bound;
+            }
             None if name.state == NameState::Bound => name.state = NameState::Unconfirmed,
             None => {}
         }

@@ -50,7 +50,7 @@ impl Node {
     /// the store.
     pub async fn can_locate(&self, name: SessionName) -> bool {
         let key = || NameKey { tenant: self.caller.tenant.clone(), name };
-        let cached = || self.inner.names.cached(&key()).map(|it| it.session);
+        let cached = || self.inner.names.cached(&key()).map(|binding| binding.session);
         let Some(session) = name.as_internal_id().or_else(cached) else { return false };
         if let Some(handle) = self.inner.index.get(session) {
             return self.caller.can_access(session, &handle.tenant);

@@ -260,7 +260,7 @@ impl RedisStorage {
         let listed =
             parse_sessions(self.connection.query(cmd("SMEMBERS").arg(sessions_key(None)))?)?;
         for (state, session) in self.states(&listed)?.into_iter().zip(listed) {
-            if !state.is_some_and(|it| it.is_complete) {
+            if !state.is_some_and(|state| state.is_complete) {
                 self.connection.query(&unregister(None, session))?;
             }
         }
@@ -360,7 +360,7 @@ impl Storage for RedisStorage {
                 let (next, page): (u64, ::redis::Value) = parse_reply(reply?)?;
                 let page = parse_sessions(page)?;
                 for (state, session) in self.states(&page)?.into_iter().zip(page) {
-                    all.extend(state.is_some_and(|it| it.is_complete).then_some(session));
+                    all.extend(state.is_some_and(|state| state.is_complete).then_some(session));
                 }
                 cursor = next;
                 if cursor == 0 {

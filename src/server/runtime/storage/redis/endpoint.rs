@@ -100,7 +100,8 @@ impl Endpoint {
 
     /// Returns a future that resolves once `link` is no longer current.
     pub fn abandoned(&self, link: &Link) -> impl Future<Output = ()> + Send + use<> {
-        let (mut current, opened_in) = (self.generation.subscribe(), link.generation);
+        let mut current = self.generation.subscribe();
+        let opened_in = link.generation;
         async move { drop(current.wait_for(|generation| *generation != opened_in).await) }
     }
 
