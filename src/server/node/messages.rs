@@ -363,6 +363,11 @@ pub struct ListAllStored;
 #[rtype(result = "Result<Option<StoredSession>, StorageError>")]
 pub struct ReadStored(pub SessionId);
 
+/// Node → SessionStore: deletes a session if the store has lost its log, and replies whether it did.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "Result<bool, StorageError>")]
+pub struct DeleteLost(pub SessionId);
+
 /// Node → SessionStore: commits the pending writes, and checks that none of this session's has
 /// failed or is held back. The reply is the simulated time until they are durable.
 #[derive(Debug, Clone, Copy, Message)]

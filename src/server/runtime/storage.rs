@@ -251,7 +251,8 @@ pub trait Storage: Send {
     /// Fails if the store cannot be read.
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError>;
 
-    /// Lists the stored sessions of all nodes, including nodes that are down.
+    /// Lists the stored sessions of all nodes, including nodes that are down. A session is listed
+    /// even if the store has lost its log.
     ///
     /// # Errors
     /// Fails if the store cannot be read.
@@ -272,11 +273,21 @@ pub trait Storage: Send {
     ) -> Result<AcquireOutcome, StorageError>;
 
     /// Returns the records of `session` with its current epoch, and changes nothing. Returns `None`
-    /// if it is missing, or belongs to another node that has a lease.
+    /// if it is missing, or belongs to another node that has a lease. The checkpoint is empty if the
+    /// store has lost any part of the log.
     ///
     /// # Errors
     /// Fails if the store cannot be read.
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError>;
+
+    /// Deletes `session` if the store has lost any part of its log, and returns whether it did.
+    /// [`acquire`](Self::acquire) reports such a session as missing.
+    ///
+    /// # Errors
+    /// Fails if the store is unreachable.
+    fn delete_lost(&mut self, _session: SessionId) -> Result<bool, StorageError> {
+        Ok(false)
+    }
 
     /// Applies `change`, if any, and returns the tenant's roster. If two nodes add the same name,
     /// the first wins. O(agents).

@@ -32,6 +32,8 @@ pub struct RestoredSession {
 /// invalid or unsolvable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryError {
+    #[error("the store has lost its records")]
+    Lost,
     #[error("invalid checkpoint: {0}")]
     Session(RecordError),
     #[error("invalid update record {index}: {error}")]
@@ -143,6 +145,9 @@ pub fn replay_records(
     session: SessionId,
     stored: &StoredSession,
 ) -> Result<ReplayedRecords, RecoveryError> {
+    if stored.checkpoint.is_empty() {
+        return Err(RecoveryError::Lost);
+    }
     let mut record =
         SessionRecord::from_bytes(session, &stored.checkpoint).map_err(RecoveryError::Session)?;
     let final_sequence =

@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use crate::ids::{SessionId, SystemVersion};
 use crate::layout::picture::{self, Picture};
 use crate::node::messages::{
-    AcquireSession, DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus, GetMemoryAllowance,
-    ListSessions,
+    AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus,
+    GetMemoryAllowance, ListSessions,
 };
 use crate::node::{Node, StoreHandle};
 use crate::policy::access::{Permission, Tenant};
@@ -336,7 +336,12 @@ impl Node {
                     if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
                 {
                     self.flush_deletion(store, FlushStore { session, deletes: false }).await?;
-                    self.find_to_delete(session).await?;
+                    match self.find_to_delete(session).await {
+                        Err(NodeError::UnknownSession(_)) if self.delete_lost(session).await? => {
+                            return Ok(());
+                        }
+                        found => found?,
+                    }
                 }
                 DeleteOutcome::NotFound => {
                     self.flush_deletion(store, FlushStore { session, deletes: false }).await?;
@@ -355,6 +360,15 @@ impl Node {
             Ok(_) | Err(NodeError::Rejected(OpenError::Overloaded(_))) => Ok(()),
             Err(NodeError::RestoreFailed { .. }) if self.caller.can_access_all() => Ok(()),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Deletes a session whose log the store has lost, so that backups succeed again. Returns
+    /// `false` for any other session, and unless the caller is an administrator.
+    async fn delete_lost(&self, session: SessionId) -> Result<bool, NodeError> {
+        match self.inner.store.as_ref().filter(|_| self.caller.can_access_all()) {
+            Some(store) => Ok(store.address.send(DeleteLost(session)).await??),
+            None => Ok(false),
         }
     }
 

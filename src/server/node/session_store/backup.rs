@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix::Handler;
 
 use super::SessionStore;
-use crate::node::messages::{ConfirmStored, ReadStored};
+use crate::node::messages::{ConfirmStored, DeleteLost, ReadStored};
 use crate::runtime::storage::{StorageError, StoredSession};
 
 impl Handler<ReadStored> for SessionStore {
@@ -20,6 +20,14 @@ impl Handler<ReadStored> for SessionStore {
             Some(error) => Err(error.clone()),
             None => self.storage.read(session),
         }
+    }
+}
+
+impl Handler<DeleteLost> for SessionStore {
+    type Result = Result<bool, StorageError>;
+
+    fn handle(&mut self, DeleteLost(session): DeleteLost, _: &mut Self::Context) -> Self::Result {
+        self.storage.delete_lost(session)
     }
 }
 

@@ -39,7 +39,7 @@ use ::redis::{Cmd, cmd};
 use crate::ids::{PublicKey, SessionId, SessionName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey};
-use crate::policy::ownership::{Ownership, next_token};
+use crate::policy::ownership::{FINAL_TOKEN, Ownership, next_token};
 use crate::policy::roster::{Roster, RosterChange};
 use crate::protocol::record::FORMAT_VERSION;
 use crate::runtime::clock::Clock;
@@ -360,7 +360,9 @@ impl Storage for RedisStorage {
                 let (next, page): (u64, ::redis::Value) = parse_reply(reply?)?;
                 let page = parse_sessions(page)?;
                 for (state, session) in self.states(&page)?.into_iter().zip(page) {
-                    all.extend(state.is_some_and(|state| state.is_complete).then_some(session));
+                    if state.is_some_and(|state| state.is_complete || state.is_lost) {
+                        all.push(session);
+                    }
                 }
                 cursor = next;
                 if cursor == 0 {
@@ -415,6 +417,17 @@ impl Storage for RedisStorage {
 
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
         self.read_unowned(session)
+    }
+
+    fn delete_lost(&mut self, session: SessionId) -> Result<bool, StorageError> {
+        let state = StoredState::parse(self.connection.query(&StoredState::command(session)))?;
+        if !state.is_some_and(|state| state.is_lost) {
+            return Ok(false);
+        }
+        let owner = self.identity.owner();
+        let command = records::delete_command(session, Some(FINAL_TOKEN), owner, self.time_to_live);
+        records::parse_outcome(self.connection.write(&command))?;
+        Ok(true)
     }
 
     fn roster(

@@ -197,6 +197,56 @@ fn backup_names_the_unreadable_sessions_in_redis_and_succeeds_once_they_are_dele
     assert_eq!(node.get("/health").json()["status"], "ok");
 }
 
+/// Runs a backup that must fail and name the `lost` sessions, deletes them, and runs another.
+fn assert_backup_needs_deletion_of(lost: &[String], server: SocketAddr) {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("backup");
+    // A read finds that the session is gone, which must not remove it from the next backup.
+    assert_eq!(get(server, &format!("/api/v1/sessions/{}/solution", lost[0])).status, 404);
+    let errors = run("backup", &file, server, 1);
+    for session in lost {
+        assert!(errors.contains(session), "{errors}");
+        assert_eq!(delete(server, session), 204);
+        assert_eq!(delete(server, session), 404);
+    }
+    run("backup", &file, server, 0);
+    assert_eq!(listed_names(&file), ["default/intact"]);
+}
+
+#[test]
+fn backup_fails_if_redis_has_lost_the_logs_of_a_failed_node() {
+    let redis = Redis::start();
+    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
+    create(owner.address, "?session_id=intact", IDENTITY);
+    let lost = [GRID, IDENTITY].map(|request| create(owner.address, "", request));
+    owner.add(&format!("/api/v1/sessions/{}", lost[1]), json!({}));
+    owner.kill();
+    let [missing, truncated] = lost.each_ref().map(|session| Redis::session_key(session) + ":log");
+    redis.command(&["DEL", &missing]);
+    redis.command(&["LTRIM", &truncated, "0", "-2"]);
+    let node = Node::start(&redis, LEASE);
+    assert_backup_needs_deletion_of(&lost, node.address);
+}
+
+#[test]
+fn backup_fails_if_redis_is_erased_while_sessions_are_evicted() {
+    let redis = Redis::start();
+    let flags = format!("{LEASE} --durability sync --max-sessions 1 --evictable-after 100ms");
+    let owner = Node::start(&redis, &flags);
+    let other = Node::start(&redis, &format!("{LEASE} --max-sessions 0"));
+    let [first, second, intact] = ["first", "second", "intact"].map(|name| {
+        eventually("the previous session can be evicted", || {
+            let path = format!("/api/v1/sessions?session_id={name}");
+            let created = post_json(owner.address, &path, IDENTITY).json();
+            Some(created["internal_id"].as_str()?.to_owned())
+        })
+    });
+    redis.command(&["FLUSHALL"]);
+    let log = Redis::session_key(&intact) + ":log";
+    eventually("Redis is repaired", || (redis.command(&["EXISTS", &log]) == "1\n").then_some(()));
+    assert_backup_needs_deletion_of(&[first, second], other.address);
+}
+
 #[test]
 fn only_an_administrator_deletes_an_unreadable_session_file() {
     let keys = ["solve", "admin"].map(|permission| ApiKey::new(permission, "grid", permission));

@@ -116,6 +116,8 @@ pub struct StoredState {
     pub token: u64,
     /// Whether the session can be restored.
     pub is_complete: bool,
+    /// Whether Redis lacks all or part of the log, although the session was not deleted.
+    pub is_lost: bool,
 }
 
 impl StoredState {
@@ -130,6 +132,7 @@ impl StoredState {
             owner: Owner::parse(&owner),
             token,
             is_complete,
+            is_lost: !is_complete && owner != "ended",
         }))
     }
 }
