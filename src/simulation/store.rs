@@ -89,6 +89,8 @@ struct Contents {
     overlooked: BTreeMap<SessionId, (Moment, LossCause)>,
     /// The sessions that a node has dropped in a worker panic, and not restored since.
     dropped: BTreeSet<(NodeId, SessionId)>,
+    /// The sessions that a process has given up on learning of a takeover, and not acquired since.
+    given_up: BTreeSet<(Writer, SessionId)>,
     /// Time of the store's last reply to each process.
     last_reply_at: BTreeMap<Writer, Moment>,
     /// Time of each process's last lease renewal. Unlike `leases`, this survives data loss.
@@ -239,6 +241,7 @@ impl Store {
             corrupted: BTreeSet::new(),
             overlooked: BTreeMap::new(),
             dropped: BTreeSet::new(),
+            given_up: BTreeSet::new(),
             last_reply_at: BTreeMap::new(),
             renewed_at: BTreeMap::new(),
         })))
@@ -579,6 +582,7 @@ impl Storage for MountedStore {
                 Err(error) => {
                     if error == StorageError::Fenced {
                         self.owned.remove(&session);
+                        contents.given_up.insert((self.writer, session));
                     }
                     failures.entry(session).or_insert(error);
                 }
@@ -637,6 +641,7 @@ impl Storage for MountedStore {
         }
         contents.supersede(session, self.writer, None);
         contents.dropped.remove(&(node, session));
+        contents.given_up.remove(&(self.writer, session));
         if entry.is_damaged && !contents.has_omitted_checkpoint(session, &entry) {
             contents.corrupted.insert(session);
         }
@@ -764,6 +769,7 @@ impl Storage for MountedStore {
         for (&session, claim) in &mut self.owned {
             if contents.is_fenced(session, *claim, owner) {
                 failures.insert(session, StorageError::Fenced);
+                contents.given_up.insert((owner, session));
                 continue;
             }
             let writes = contents.intact(session, *claim, owner).and_then(|entry| entry.writes);

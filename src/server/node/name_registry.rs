@@ -212,7 +212,12 @@ impl Names {
     /// off may return with it.
     pub fn release_lost(&self, session: SessionId) {
         self.release(session);
-        lock(&self.released).retain(|it| it.1 != session);
+        self.forget_release(session);
+    }
+
+    /// Stops repeating the release of a session's name.
+    pub fn forget_release(&self, session: SessionId) {
+        lock(&self.released).retain(|(_, released)| *released != session);
     }
 
     /// Frees the name of a session that this node has removed. A shared store is updated in the

@@ -326,8 +326,11 @@ impl SessionStore {
                     // The request that would free the name may have failed before a retry succeeded.
                     self.names.upgrade().iter().for_each(|names| names.release(session));
                 }
-                // The session was not deleted, because another node owns it.
-                Some(StorageError::Fenced) => self.deleted.retain(|it| it.0 != session),
+                // The session was not deleted, because another node owns it. It keeps its name.
+                Some(StorageError::Fenced) => {
+                    self.deleted.retain(|(deleted, _)| *deleted != session);
+                    self.names.upgrade().iter().for_each(|names| names.forget_release(session));
+                }
                 Some(_) => self.pending.push(write),
             }
         }

@@ -167,7 +167,11 @@ impl Contents {
     /// Returns why the store has no records of a session, if its last owner has an excuse.
     fn erasure_cause(&self, session: SessionId) -> Option<LossCause> {
         let is_erased = self.sessions.get(&session).is_none_or(|it| it.snapshot.is_empty());
-        self.excuse(self.losses.iter().rfind(|loss| is_erased && loss.session == session)?)
+        // After losing a takeover, the store names a former owner, which no longer has the session.
+        let is_of_last_owner = |loss: &&Loss| {
+            loss.session == session && !self.given_up.contains(&(loss.owner, session))
+        };
+        self.excuse(self.losses.iter().rfind(is_of_last_owner).filter(|_| is_erased)?)
     }
 
     /// Records that `writer` continues `session` in `epoch`, or from the stored records, so that no

@@ -163,6 +163,9 @@ fn regression_scenarios_pass() {
         (2035, include_str!("../cases/simulations/stale-name-at-draining-node-2035.yaml")),
         (133, include_str!("../cases/simulations/stream-at-node-without-leases-133.yaml")),
         (2180, include_str!("../cases/simulations/deletion-while-owner-is-cut-off-2180.yaml")),
+        (2346, include_str!("../cases/simulations/lease-expires-during-deletion-2346.yaml")),
+        (2346, include_str!("../cases/simulations/release-after-fenced-deletion-2346.yaml")),
+        (7330, include_str!("../cases/simulations/erasure-after-lost-takeover-7330.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

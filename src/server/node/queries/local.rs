@@ -304,9 +304,12 @@ impl Node {
         // Another node may own the session, and an acknowledged deletion must be final. No client
         // knows a session that is still being created.
         let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
-        if is_persisted && self.outdated_ms().is_some() && !self.inner.names.is_new(session) {
-            return Err(SessionError::LeaseExpired.into());
-        }
+        let needs_lease = is_persisted && !self.inner.names.is_new(session);
+        let check_lease = || match needs_lease && self.outdated_ms().is_some() {
+            true => Err(NodeError::from(SessionError::LeaseExpired)),
+            false => Ok(()),
+        };
+        check_lease()?;
         // A restart must not revive a session that has a name or is persistent.
         let is_named = self.inner.names.is_owned(session);
         let store = self.inner.store.as_ref().filter(|store| is_named || store.flushes_deletes());
@@ -328,7 +331,8 @@ impl Node {
                     // If another node has taken over the session in the meantime, loop to find the
                     // new owner.
                     if self.flush_deletion(store, FlushStore { session, deletes }).await? {
-                        return Ok(());
+                        // The lease may have expired while the deletion waited for the store.
+                        return check_lease();
                     }
                 }
                 // With a shared store, the session may be owned by another node or orphaned.
