@@ -53,6 +53,10 @@ impl SessionStore {
     fn report_changes(&mut self, mut changed: WriteFailures) {
         changed.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
         for (session, error) in changed {
+            // Its last checkpoint replaces what was lost. A failure would discard its close marker.
+            if error == StorageError::DataLost && self.unwritten.is_waiting(session) {
+                continue;
+            }
             // A session must learn of a takeover before the node serves requests again.
             if error == StorageError::Fenced {
                 self.pending_acks.remove(&session);
