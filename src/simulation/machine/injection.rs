@@ -132,6 +132,7 @@ impl Machine {
         process.is_draining.set(true);
         self.0.store.iter().for_each(|store| store.record_shutdown(self.0.environment.node));
         process.node.drain().await;
+        self.0.store.iter().for_each(|store| store.record_exit(self.0.environment.node));
         process.is_alive.store(false, Ordering::Relaxed);
         self.0.running.replace(None);
         self.reboot(duration).await;

@@ -9,7 +9,7 @@ use super::{Contents, SessionEntry, Store, Writer};
 pub(super) struct Shutdown {
     /// Whether the store was unreachable or full for any call since the shutdown began.
     pub was_hindered: bool,
-    /// Time at which the process released its lease.
+    /// Time at which the process released its lease, or else exited.
     pub finished_at: Option<Moment>,
 }
 
@@ -25,6 +25,13 @@ impl Store {
             entry.is_checkpoint_due = entry.is_damaged && is_open;
         }
     }
+
+    /// Records that `node` has shut down, even if it could not release its lease.
+    pub fn record_exit(&self, node: NodeId) {
+        let mut contents = self.contents();
+        let writer = Writer { node, process: contents.processes[&node] };
+        contents.finish_shutdown(writer);
+    }
 }
 
 impl Contents {
@@ -34,7 +41,9 @@ impl Contents {
 
     pub(super) fn finish_shutdown(&mut self, writer: Writer) {
         let now = self.clock.now();
-        self.shutdowns.entry(writer).and_modify(|shutdown| shutdown.finished_at = Some(now));
+        if let Some(shutdown) = self.shutdowns.get_mut(&writer) {
+            shutdown.finished_at.get_or_insert(now);
+        }
     }
 
     /// Returns whether the owner of a damaged `entry` has shut down without replacing it, although

@@ -167,6 +167,7 @@ fn regression_scenarios_pass() {
         (2346, include_str!("../cases/simulations/release-after-fenced-deletion-2346.yaml")),
         (7330, include_str!("../cases/simulations/erasure-after-lost-takeover-7330.yaml")),
         (9842, include_str!("../cases/simulations/eviction-before-repair-9842.yaml")),
+        (18035, include_str!("../cases/simulations/exit-without-releasing-lease-18035.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

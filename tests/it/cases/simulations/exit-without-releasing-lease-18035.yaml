@@ -1,0 +1,83 @@
+# After store fails over on node-1 at 675 ms for 214 ms, then store down on node-1 at 811 ms for 356.526 ms, then restart on node-1 at 999 ms for 6.6 ms, acknowledged-updates-survive was violated for client/fourth/costs: a converged state has residual 3.645e-2, expected at most 3.372e-8. An update acknowledged as durable is in every later state, despite any crash. Reproduced with 3 of 6 faults and 3 of 4 clients (first, second, fourth).
+name: sessions outgrow their node's memory
+time_limit: 10 s
+nodes: 4
+node:
+  workers: 1
+  picoseconds_per_nonzero: 100000
+  memory_limit: 42000
+  store:
+    durability: sync
+    latency: 500 us
+    bandwidth: 1000000
+    lease: 300 ms
+sessions:
+- name: first
+  system:
+    kind: diagonally_dominant
+    unknowns: 30
+    nonzeros: 120
+  method: hybrid
+  client:
+    reconnects_after: 10 ms
+    subscriber_node: 1
+    sender_node: 2
+  costs:
+    starts_at: 1 ms
+    every: 40 ms
+    updates: 6
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    unkeyed_every: 2
+- name: second
+  system:
+    kind: diagonally_dominant
+    unknowns: 30
+    nonzeros: 120
+  method: hybrid
+  client:
+    opens_at: 1 ms
+    reconnects_after: 20 ms
+    load_balanced: true
+  costs:
+    starts_at: 3 ms
+    every: 50 ms
+    updates: 1
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+  named: true
+  persistent: true
+- name: fourth
+  system:
+    kind: convection_diffusion
+    side: 5
+    peclet: 10.0
+  method: hybrid
+  client:
+    opens_at: 3 ms
+    reconnects_after: 5 ms
+    sender_node: 3
+  costs:
+    starts_at: 7 ms
+    every: 70 ms
+    updates: 6
+    costs: 1
+    entries: 0
+    magnitude: 0.1
+    unkeyed_every: 3
+  named: true
+faults:
+- node: 1
+  at: 675 ms
+  kind: store_fails_over
+  duration: 214 ms
+- node: 1
+  at: 811 ms
+  kind: store_down
+  duration: 356.526 ms
+- node: 1
+  at: 999 ms
+  kind: restart
+  duration: 6.6 ms
