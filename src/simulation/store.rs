@@ -89,7 +89,7 @@ struct Contents {
     overlooked: BTreeMap<SessionId, (Moment, LossCause)>,
     /// The sessions that a node has dropped in a worker panic, and not restored since.
     dropped: BTreeSet<(NodeId, SessionId)>,
-    /// The sessions that a process has given up on learning of a takeover, and not acquired since.
+    /// The sessions that a process has given up after a takeover, and has not acquired since.
     given_up: BTreeSet<(Writer, SessionId)>,
     /// Time of the store's last reply to each process.
     last_reply_at: BTreeMap<Writer, Moment>,
