@@ -5,7 +5,7 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, Transform};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value};
-use weir_server::protocol::request;
+use weir_server::protocol::options::Options;
 use weir_server::protocol::schema::{non_null, normalize, optional_fields};
 
 // An object whose fields the argument's description lists, which is shorter than a schema.
@@ -62,7 +62,7 @@ fn generate<T: JsonSchema>(mut settings: SchemaSettings, omitted: &[&str]) -> Ma
 /// The options of the HTTP API that matter without a stream.
 pub fn solver_options(generator: &mut SchemaGenerator) -> Schema {
     const LISTED: [&str; 4] = ["tolerance", "max_iterations", "preconditioner", "persistent"];
-    let mut schema = request::Options::json_schema(generator);
+    let mut schema = Options::json_schema(generator);
     let options = schema.get_mut("properties").and_then(Value::as_object_mut);
     options.expect("`Options` is a struct").retain(|name, _| LISTED.contains(&name.as_str()));
     schema.remove("description");

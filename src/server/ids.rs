@@ -101,7 +101,7 @@ impl TryFrom<String> for SessionName {
     type Error = &'static str;
 
     fn try_from(name: String) -> Result<Self, Self::Error> {
-        Self::new(&name).ok_or("invalid session name")
+        Self::new(&name).ok_or(Self::EXPECTED)
     }
 }
 
@@ -142,14 +142,17 @@ pub enum UpdateKey {
 
 /// Name of a feed (a shared log of updates that sessions follow), unique within its tenant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(transparent)]
+#[serde(try_from = "String")]
 #[schemars(extend("pattern" = "^[A-Za-z0-9_.-]+$", "maxLength" = FeedName::MAX_LEN))]
 pub struct FeedName(Arc<str>);
 
 impl FeedName {
     pub const MAX_LEN: usize = 64;
 
-    /// Returns `None` unless `name` consists of 1 to 64 ASCII letters, digits, `_`, `-` or `.`.
+    /// The form of a valid name, for error messages.
+    pub const EXPECTED: &str = "a name of 1 to 64 ASCII letters, digits, `_`, `-` or `.`";
+
+    /// Returns `None` unless `name` has the form that [`EXPECTED`](Self::EXPECTED) describes.
     pub fn new(name: &str) -> Option<Self> {
         let is_valid = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
         (is_valid && (1..=Self::MAX_LEN).contains(&name.len())).then(|| Self(name.into()))
@@ -157,6 +160,14 @@ impl FeedName {
 
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+}
+
+impl TryFrom<String> for FeedName {
+    type Error = &'static str;
+
+    fn try_from(name: String) -> Result<Self, Self::Error> {
+        Self::new(&name).ok_or(Self::EXPECTED)
     }
 }
 

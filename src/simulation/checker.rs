@@ -60,10 +60,9 @@ impl ReferenceModel {
             *self = Self::new(&replacement.system, self.tolerance);
             return true;
         }
-        let rows = sent.update.b().iter().map(|edit| edit.position.row);
-        let entries =
-            sent.update.entries().iter().map(|edit| edit.position.row.max(edit.position.col));
-        let is_in_range = rows.chain(entries).all(|index| index < self.order());
+        let is_in_range = sent.update.b().iter().all(|edit| edit.position.row < self.order())
+            && (sent.update.entries().iter())
+                .all(|edit| edit.position.row.max(edit.position.col) < self.order());
         if is_in_range {
             self.apply(&sent.update);
         }
@@ -76,11 +75,11 @@ impl ReferenceModel {
             Change::Set(value) => value,
             Change::Add(added) => current + added,
         };
-        for edit in update.b() {
+        for edit in update.b().iter() {
             let current = &mut self.b[edit.position.row];
             *current = new_value(edit.change, *current);
         }
-        for edit in update.entries() {
+        for edit in update.entries().iter() {
             let current = self.entries.entry((edit.position.row, edit.position.col)).or_default();
             // The solver's rule decides whether a sum cancels to exactly 0.
             let edit = Edit { old_value: None, ..*edit };

@@ -140,6 +140,7 @@ pub use sparse::csr::CsrMatrix;
 pub use sparse::input::Matrix;
 /// The version of `sprs` whose matrices this crate accepts.
 pub use sprs;
+pub use types::assignments::Assignments;
 pub use types::cancel::CancelToken;
 pub use types::error_bound::{Accuracy, BoundKind, ErrorBound};
 pub use types::network::{

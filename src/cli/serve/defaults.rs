@@ -6,6 +6,7 @@ use clap::{ArgAction, Args, ValueEnum, value_parser};
 use weir_server::http::server::RequestDefaults;
 use weir_server::policy::verification::{DEFAULT_INTERVAL, DEFAULT_PROBES, MAX_PROBES};
 use weir_server::protocol::options::RequestOptions;
+use weir_server::protocol::parse::Query;
 use weir_server::protocol::stream_format::StreamFormat;
 
 #[derive(Debug, Args)]
@@ -47,7 +48,8 @@ enum Compression {
 }
 
 fn parse_tolerance(text: &str) -> Result<f64, String> {
-    let options = RequestOptions::from_query([("tolerance", text)]);
+    let options =
+        RequestOptions::default().with_query(&Query(vec![("tolerance".into(), text.into())]));
     options.map(|it| it.solve.tolerance).map_err(|problem| {
         let expected = problem.errors.first().and_then(|error| error.expected.as_deref());
         format!("expected {}", expected.unwrap_or("a number"))

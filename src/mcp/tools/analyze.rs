@@ -10,8 +10,8 @@ use weir_server::http::api::system::download_slot;
 use weir_server::http::error::HttpProblem;
 use weir_server::policy::access::Permission;
 use weir_server::policy::request_memory::{Purpose, Reservation};
+use weir_server::protocol::matrix::Matrix;
 use weir_server::protocol::problem::Problem;
-use weir_server::protocol::request::Matrix;
 use weir_server::protocol::solve::SolveRequest;
 use weir_server::protocol::system::SystemSnapshot;
 use weir_solver::advanced::LinearSystem;
@@ -19,7 +19,7 @@ use weir_solver::advanced::analysis::Analysis;
 
 use crate::mcp::output::Output;
 use crate::mcp::schema;
-use crate::mcp::tool::{Call, Effect, Outcome, Tool, invalid_arguments};
+use crate::mcp::tool::{Call, Effect, Outcome, Tool, invalid_arguments, request_body};
 
 pub const TOOL: Tool = Tool {
     name: "analyze_matrix",
@@ -52,7 +52,10 @@ async fn run(mut call: Call) -> Outcome {
         Arguments { matrix: Some(matrix), matrix_file: None, session_id: None } => {
             // Like any other request that brings its own system.
             call.access.node.require(Permission::Solve)?;
-            let read = move || SolveRequest::from_matrix_json(&matrix.to_string())?.assemble();
+            let read = move || {
+                SolveRequest::from_matrix_json(&request_body([("matrix", Some(matrix))]))?
+                    .assemble()
+            };
             analyze(&call, memory, move |_| Ok(read()?.system)).await?
         }
         Arguments { matrix: None, matrix_file: Some(matrix), session_id: None } => {

@@ -11,9 +11,8 @@ use weir_server::http::error::HttpProblem;
 use weir_server::http::request::params::DEFAULT_WAIT;
 use weir_server::ids::{SessionName, SystemVersion};
 use weir_server::policy::access::Permission;
-use weir_server::protocol::costs::{CostOutcome, read_line};
+use weir_server::protocol::costs::{CostOutcome, SparseMatrix, SparseVector, read_line};
 use weir_server::protocol::problem::Problem;
-use weir_server::protocol::request::{SparseMatrix, SparseVector};
 use weir_server::protocol::warning::Warning;
 use weir_solver::{Id, LimitState, OutputSelection, OutputValue};
 

@@ -3,12 +3,14 @@
 
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::ParseNameError;
 
 /// How the values that several agents report for one entry of `b` are combined into one. Set by a
 /// session's `cost_aggregation` option.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum CostAggregation {
     /// The mean of the agents' values for an entry of `b`, weighted by confidence, or unweighted if
     /// all confidences are zero.

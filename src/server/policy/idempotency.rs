@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{Edit, LinearSystem};
+use weir_solver::advanced::{Edit, LinearSystem, UpdateParts};
 use weir_solver::{Change, Network, Update};
 
 use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
@@ -122,18 +122,25 @@ pub trait Content {
 
 impl Content for Update {
     fn digest(&self) -> u64 {
-        let mut hasher = blake3::Hasher::new();
-        for Edit { position, change, old_value } in self.b() {
-            hasher.update(b"b").update(&(position.row as u64).to_le_bytes());
-            hash_values(&mut hasher, *change, *old_value);
+        let UpdateParts { b, entries, network, assignments } = self.parts();
+        let assignments = assignments.unwrap_or_default();
+        let mut hasher = EditHasher::default();
+        for &Edit { position, change, old_value } in b.iter() {
+            hasher.add(b'b', &[position.row], change, old_value);
         }
-        for Edit { position, change, old_value } in self.entries() {
-            hasher.update(b"A").update(&(position.row as u64).to_le_bytes());
-            hasher.update(&(position.col as u64).to_le_bytes());
-            hash_values(&mut hasher, *change, *old_value);
+        for &(row, value) in assignments.b() {
+            hasher.add(b'b', &[row as usize], Change::Set(value), None);
         }
-        if let Some(edits) = self.network_edits() {
-            hasher.update(b"N").update(&encode(edits));
+        for &Edit { position, change, old_value } in entries.iter() {
+            hasher.add(b'A', &[position.row, position.col], change, old_value);
+        }
+        for &(row, col, value) in assignments.entries() {
+            hasher.add(b'A', &[row as usize, col as usize], Change::Set(value), None);
+        }
+        let EditHasher { mut hasher, buffer } = hasher;
+        hasher.update(&buffer);
+        if let Some(edits) = network {
+            hasher.update(b"N").update(&encode(&edits));
         }
         short_digest(&hasher)
     }
@@ -169,13 +176,36 @@ fn short_digest(hasher: &blake3::Hasher) -> u64 {
     u64::from_le_bytes(digest)
 }
 
-fn hash_values(hasher: &mut blake3::Hasher, change: Change, old_value: Option<f64>) {
-    match change {
-        Change::Set(value) => hasher.update(b"=").update(&value.to_le_bytes()),
-        Change::Add(value) => hasher.update(b"+").update(&value.to_le_bytes()),
-    };
-    if let Some(old_value) = old_value {
-        hasher.update(b"?").update(&old_value.to_le_bytes());
+/// Hashes edits in blocks, because BLAKE3 uses SIMD instructions only for long inputs.
+#[derive(Default)]
+struct EditHasher {
+    hasher: blake3::Hasher,
+    buffer: Vec<u8>,
+}
+
+impl EditHasher {
+    const BLOCK_BYTES: usize = 16 << 10;
+
+    #[inline]
+    fn add(&mut self, target: u8, position: &[usize], change: Change, old_value: Option<f64>) {
+        let buffer = &mut self.buffer;
+        buffer.reserve(64);
+        buffer.push(target);
+        position.iter().for_each(|&index| buffer.extend((index as u64).to_le_bytes()));
+        let (operator, operand) = match change {
+            Change::Set(value) => (b'=', value),
+            Change::Add(value) => (b'+', value),
+        };
+        buffer.push(operator);
+        buffer.extend(operand.to_le_bytes());
+        if let Some(old_value) = old_value {
+            buffer.push(b'?');
+            buffer.extend(old_value.to_le_bytes());
+        }
+        if buffer.len() >= Self::BLOCK_BYTES {
+            self.hasher.update(&buffer[..Self::BLOCK_BYTES]);
+            buffer.drain(..Self::BLOCK_BYTES);
+        }
     }
 }
 

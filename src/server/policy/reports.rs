@@ -290,8 +290,9 @@ impl Reports {
         if self.rows.is_empty() {
             return Ok(());
         }
-        let reported = update.b().iter().map(|edit| edit.position.row).enumerate().filter_map(
-            |(edit, row)| {
+        let edits = update.b();
+        let reported =
+            edits.iter().map(|edit| edit.position.row).enumerate().filter_map(|(edit, row)| {
                 let stored = self.rows.get(&row)?;
                 let agents = self
                     .slots
@@ -302,8 +303,7 @@ impl Reports {
                     row,
                     agents: agents.map(|(name, _)| name.clone()).collect(),
                 })
-            },
-        );
+            });
         let reported: Vec<_> = reported.take(MAX_LISTED_ERRORS).collect();
         if reported.is_empty() { Ok(()) } else { Err(ReportError::Reported(reported)) }
     }

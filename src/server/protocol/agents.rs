@@ -2,20 +2,65 @@
 //! `policy::roster`.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use crate::ids::PublicKey;
 use crate::policy::roster::{MAX_ROSTER_SIZE, Roster, RosterChange, RosterError};
-use crate::protocol::costs::{MAX_NAME_BYTES, read_name};
-use crate::protocol::fields::{report_missing, skip_unknown_field};
-use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError};
+use crate::protocol::json::FieldError;
 use crate::protocol::keys::{Hex, KeyError, VerifyingKey};
-use crate::protocol::options::unused_field_warning;
-use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
+use crate::protocol::limits::MAX_NAME_BYTES;
+use crate::protocol::parse::{Findings, Json};
+use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
-pub(super) const FIELDS: [&str; 4] = ["node_id", "public_key", "roles", "capacity"];
-const KEY_EXPECTED: &str = "an Ed25519 public key (64 hexadecimal digits)";
+/// A request to register an agent by name and public key, so that it may sign its reports of
+/// entries of `b`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(example = Self::example())]
+pub struct JoinRequest {
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
+    pub node_id: String,
+    /// Ed25519 public key, in hexadecimal.
+    #[schemars(with = "Hex<32>")]
+    pub public_key: String,
+    /// The agent's roles. Accepted for compatibility, but has no effect.
+    #[schemars(length(max = 64))]
+    pub roles: Option<Vec<String>>,
+    /// The agent's capacity. Accepted for compatibility, but has no effect.
+    #[schemars(range(min = 0))]
+    pub capacity: Option<f64>,
+}
+
+impl JoinRequest {
+    /// Returns an example request with a valid public key.
+    pub fn example() -> Value {
+        let key = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";
+        json!({ "node_id": "meter-7", "public_key": key })
+    }
+
+    /// Parses the public key of the object at `pointer`. Errors echo at most one invalid character,
+    /// because the input may be a secret key that was sent by mistake.
+    fn key(&self, pointer: &str, findings: &mut Findings) -> Option<PublicKey> {
+        let found = match self.public_key.parse::<Hex<32>>().and_then(VerifyingKey::try_from) {
+            Ok(key) => return Some(PublicKey(Hex::from(key).0)),
+            Err(KeyError::Length { found, .. }) => format!("{found} digits"),
+            Err(KeyError::InvalidDigit(c)) => format!("{c:?}"),
+            Err(KeyError::NotOnCurve) => "a value that is not a curve point".to_owned(),
+            Err(KeyError::Weak) => "a weak (small-order) key".to_owned(),
+        };
+        let expected = "an Ed25519 public key (64 hexadecimal digits)";
+        findings.reject(&format!("{pointer}/public_key"), expected, found);
+        None
+    }
+}
+
+/// The file that is passed to `--agents`.
+#[derive(Deserialize, JsonSchema)]
+struct RosterFile {
+    #[schemars(length(min = 1))]
+    agents: Vec<JoinRequest>,
+}
 
 /// A parsed request to register an agent (a client that reports values for entries of `b`) with its
 /// name and public key.
@@ -63,43 +108,12 @@ impl AgentRegistration {
     /// # Errors
     /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        read_document(body, Self::read)
-    }
-
-    fn read(reader: &mut JsonReader<'_>) -> Result<Option<Self>, SyntaxError> {
-        let (mut name, mut key, mut warnings) = (None, None, vec![]);
-        let is_object =
-            reader.object("an object with `node_id` and `public_key`", |reader, field| {
-                match field {
-                    _ if reader.null()? => {}
-                    "node_id" => name = read_name(reader)?,
-                    "public_key" => key = read_public_key(reader)?,
-                    "roles" => {
-                        warnings.push(unused_field_warning(reader));
-                        reader.array("an array of names", |reader, _| {
-                            reader.string("a name").map(drop)
-                        })?;
-                    }
-                    "capacity" => {
-                        warnings.push(unused_field_warning(reader));
-                        if let Some(invalid) = reader.number()?.filter(|it| *it < 0.0) {
-                            reader.push_error("a non-negative number", format!("{invalid:?}"));
-                        }
-                    }
-                    _ => skip_unknown_field(&mut warnings, reader, field, &FIELDS)?,
-                }
-                Ok(())
-            })?;
-        if is_object {
-            report_missing(
-                reader,
-                &[
-                    ("node_id", name.is_none(), "a name"),
-                    ("public_key", key.is_none(), KEY_EXPECTED),
-                ],
-            );
-        }
-        Ok(name.zip(key).map(|(name, key)| Self { name, key, warnings }))
+        Json::new(body).read(|request: JoinRequest, findings| {
+            findings.warn_if_present("/roles", &request.roles);
+            findings.warn_if_present("/capacity", &request.capacity);
+            let key = request.key("", findings)?;
+            Some(Self { name: request.node_id, key, warnings: findings.take_warnings() })
+        })
     }
 
     /// Returns the response that confirms an agent's registration by echoing its name and public
@@ -117,28 +131,28 @@ impl AgentRegistration {
 /// Returns a problem that lists the invalid fields by JSON pointer, including duplicate names and
 /// keys.
 pub fn roster_from_json(text: &[u8]) -> Result<Roster, Problem> {
-    read_document(text, |reader| {
+    Json::new(text).read(|RosterFile { agents }, findings| {
         let mut roster = Roster::default();
-        let mut add = |reader: &mut JsonReader<'_>, _| {
-            let Some(AgentRegistration { name, key, .. }) = AgentRegistration::read(reader)? else {
-                return Ok(());
-            };
+        for (index, agent) in agents.into_iter().enumerate() {
+            let pointer = format!("/agents/{index}");
+            let Some(key) = agent.key(&pointer, findings) else { continue };
+            let name = agent.node_id;
             match roster.admit(&name, key) {
                 Ok(()) if roster.0.contains_key(&name) => {
-                    reader.push_error("a unique agent name", format!("a duplicate of `{name}`"))
+                    findings.reject(
+                        &pointer,
+                        "a unique agent name",
+                        format!("a duplicate of `{name}`"),
+                    );
                 }
                 Ok(()) => roster.apply(RosterChange::Add(name, key)),
-                Err(error) => reader.errors.push(to_field_error(reader.pointer(), &name, &error)),
+                Err(error) => {
+                    let error = to_field_error(&pointer, &name, &error);
+                    findings.reject(&error.pointer, error.expected, error.found);
+                }
             }
-            Ok(())
-        };
-        reader.object("an object with `agents`", |reader, field| match field {
-            "agents" => reader.array("an array of agents", &mut add).map(drop),
-            _ => reader.skip(),
-        })?;
-        let is_empty = roster.0.is_empty() && reader.errors.is_empty();
-        report_missing(reader, &[("agents", is_empty, "at least one agent")]);
-        Ok(Some(roster))
+        }
+        Some(roster)
     })
 }
 
@@ -166,9 +180,8 @@ pub fn roster_problem(name: &str, error: &RosterError) -> Problem {
             "ask the operator to edit the file passed to `--agents`",
         ),
     };
-    let mut errors = FieldErrors::default();
-    errors.push(to_field_error("", name, error));
-    Problem::from_field_errors(kind, &errors).with_hint(hint)
+    let FieldError { pointer, expected, found } = to_field_error("", name, error);
+    Problem::at(kind, pointer, expected, found).with_hint(hint)
 }
 
 fn to_field_error(parent: &str, name: &str, error: &RosterError) -> FieldError {
@@ -193,30 +206,4 @@ fn to_field_error(parent: &str, name: &str, error: &RosterError) -> FieldError {
         ),
     };
     FieldError { pointer: format!("{parent}/{field}"), expected, found }
-}
-
-fn read_document<T>(
-    text: &[u8],
-    read: impl FnOnce(&mut JsonReader<'_>) -> Result<Option<T>, SyntaxError>,
-) -> Result<T, Problem> {
-    let mut reader = JsonReader::new(decode_utf8(text)?, "");
-    let read = read(&mut reader)?;
-    reader.finish()?;
-    read.filter(|_| reader.errors.is_empty())
-        .ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
-}
-
-/// Reads a public key. Errors echo at most one invalid character, because the input may be a secret
-/// key sent by mistake.
-fn read_public_key(reader: &mut JsonReader<'_>) -> Result<Option<PublicKey>, SyntaxError> {
-    let Some(text) = reader.string(KEY_EXPECTED)? else { return Ok(None) };
-    let found = match text.parse::<Hex<32>>().and_then(VerifyingKey::try_from) {
-        Ok(key) => return Ok(Some(PublicKey(Hex::from(key).0))),
-        Err(KeyError::Length { found, .. }) => format!("{found} digits"),
-        Err(KeyError::InvalidDigit(c)) => format!("{c:?}"),
-        Err(KeyError::NotOnCurve) => "a value that is not a curve point".to_owned(),
-        Err(KeyError::Weak) => "a weak (small-order) key".to_owned(),
-    };
-    reader.push_error(KEY_EXPECTED, found);
-    Ok(None)
 }

@@ -1,23 +1,39 @@
 //! Block solves on the wire: several right-hand sides for a session's `A`, and their solutions.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use weir_formats::numpy::{self, Archive, NumpyError};
 use weir_solver::{BlockSolution, ErrorBound};
 
 use crate::ids::{SessionName, SystemVersion};
 use crate::protocol::accuracy::ErrorBoundDef;
-use crate::protocol::fields::{report_missing, skip_unknown_field};
-use crate::protocol::json::{FieldError, FieldErrors, JsonReader, finite, to_vec};
-use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
+use crate::protocol::json::{finite, to_vec};
+use crate::protocol::parse::{Json, Numbers};
+use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 
 /// Maximum number of right-hand sides in one request.
 pub const MAX_COLUMNS: usize = 4_096;
 
-pub(super) const FIELDS: [&str; 1] = ["vectors"];
 /// The name of the only array in an archive.
 const ARRAY: &str = "b";
+
+/// Right-hand sides to solve for with a session's matrix.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(example = Self::example())]
+pub struct BlockSolveRequest {
+    /// The right-hand sides. Each has one entry per unknown.
+    #[schemars(length(min = 1, max = MAX_COLUMNS))]
+    pub vectors: Vec<Numbers<f64>>,
+}
+
+impl BlockSolveRequest {
+    /// Returns an example request for two columns of the inverse of a 3 × 3 matrix.
+    pub fn example() -> Value {
+        json!({ "vectors": [[1, 0, 0], [0, 1, 0]] })
+    }
+}
 
 /// Finite right-hand sides of equal length. There is at least one.
 #[derive(Debug, PartialEq)]
@@ -36,37 +52,16 @@ impl RightHandSides {
     /// # Errors
     /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        const EXPECTED: &str = "an array of right-hand sides";
-        let mut reader = JsonReader::new(decode_utf8(body)?, "");
-        let (mut values, mut warnings) = (vec![], vec![]);
-        let (mut columns, mut length, mut is_seen) = (0, None, false);
-        let is_object = reader.object("an object with `vectors`", |reader, name| {
-            if name != "vectors" {
-                return skip_unknown_field(&mut warnings, reader, name, &FIELDS);
-            }
-            is_seen = true;
-            reader.array(EXPECTED, |reader, _| {
-                let Some(vector) = reader.numbers()? else { return Ok(()) };
-                let expected = *length.get_or_insert(vector.len());
-                if vector.len() != expected {
-                    let expected = format!("length {expected}, like the first right-hand side");
-                    reader.push_error(expected, format!("length {}", vector.len()));
-                }
+        Json::new(body).read(|BlockSolveRequest { vectors }, findings| {
+            let length = vectors.first()?.0.len();
+            let mut values = Vec::with_capacity(vectors.iter().map(|vector| vector.0.len()).sum());
+            for (index, Numbers(vector)) in vectors.into_iter().enumerate() {
+                let item = "entry of the first right-hand side";
+                findings.check_length(format_args!("/vectors/{index}"), vector.len(), length, item);
                 values.extend(vector);
-                columns += 1;
-                Ok(())
-            })?;
-            Ok(())
-        })?;
-        reader.finish()?;
-        if is_object {
-            report_missing(&mut reader, &[("vectors", !is_seen, EXPECTED)]);
-        }
-        if !reader.errors.is_empty() {
-            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
-        }
-        check_columns("/vectors", columns)?;
-        Ok(Self { values, length: length.unwrap_or(0), pointer: "/vectors", warnings })
+            }
+            Some(Self { values, length, pointer: "/vectors", warnings: findings.take_warnings() })
+        })
     }
 
     /// Parses an `.npz` archive whose array `b` is a vector, or has a right-hand side in each
@@ -75,8 +70,8 @@ impl RightHandSides {
     /// # Errors
     /// Fails if the archive is malformed, has other arrays, or `b` is invalid.
     pub fn from_npz(body: &[u8]) -> Result<Self, Problem> {
-        let invalid = |expected: &str, found| {
-            field_problem(ProblemKind::InvalidRequest, "/b", expected.to_owned(), found)
+        let invalid = |expected: &str, found: String| {
+            Problem::at(ProblemKind::InvalidRequest, "/b", expected, found)
         };
         let archive = Archive::open(body).map_err(malformed)?;
         let names: Vec<&str> = archive.names().collect();
@@ -90,7 +85,12 @@ impl RightHandSides {
             [length, columns] => (length, columns),
             ref shape => return Err(invalid("1 or 2 dimensions", shape.len().to_string())),
         };
-        check_columns("/b", columns)?;
+        if !(1..=MAX_COLUMNS).contains(&columns) {
+            return Err(invalid(
+                &format!("1 to {MAX_COLUMNS} right-hand sides"),
+                columns.to_string(),
+            ));
+        }
         let values = numpy::to_columns(array).map_err(malformed)?;
         if let Some(position) = values.iter().position(|value| !value.is_finite()) {
             let (row, column) = (position % length, position / length);
@@ -115,22 +115,8 @@ impl RightHandSides {
         }
         let expected = format!("right-hand sides of length {unknowns}, the number of unknowns");
         let found = format!("length {}", self.length);
-        Err(field_problem(ProblemKind::InvalidSystem, self.pointer, expected, found))
+        Err(Problem::at(ProblemKind::InvalidSystem, self.pointer, expected, found))
     }
-}
-
-fn check_columns(pointer: &str, columns: usize) -> Result<(), Problem> {
-    if (1..=MAX_COLUMNS).contains(&columns) {
-        return Ok(());
-    }
-    let expected = format!("1 to {MAX_COLUMNS} right-hand sides");
-    Err(field_problem(ProblemKind::InvalidRequest, pointer, expected, columns.to_string()))
-}
-
-fn field_problem(kind: ProblemKind, pointer: &str, expected: String, found: String) -> Problem {
-    let mut errors = FieldErrors::default();
-    errors.push(FieldError { pointer: pointer.to_owned(), expected, found });
-    Problem::from_field_errors(kind, &errors)
 }
 
 fn malformed(error: NumpyError) -> Problem {

@@ -4,28 +4,29 @@
 //! The solver defines what an edit does (`solver::live`), and the session decides whether and when
 //! it is applied.
 
-pub(super) mod edits;
+mod edits;
 mod lines;
 mod npz;
 mod receipt;
-pub(super) mod report;
+mod report;
 mod response;
-pub(super) mod update;
+mod update;
 
-pub use super::fields::MAX_EDITS;
-pub use edits::{EDIT_FIELDS, Edits};
+pub use super::limits::{MAX_EDITS, MAX_NAME_BYTES};
+pub use edits::{EditCounts, Edits, SparseMatrix, SparseVector};
 pub use lines::{Line, LineBuffer};
 pub use receipt::{CurrentValues, Receipt};
-pub use report::signed_bytes;
+pub use report::{ReportBody, signed_bytes};
 pub use response::{
     CostAcknowledgement, CostAcknowledgements, CostOutcome, CostResponse, CostStreamEnd,
     CostStreamLine, OutcomeCounts, write_acknowledgement, write_acknowledgements, write_stream_end,
 };
-pub(super) use update::read_name;
-pub use update::{CostUpdate, Propagation, Target};
+pub use update::{CostUpdate, Propagation, Target, UpdateBody, idempotency_key};
 
-use crate::ids::SessionName;
-use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
+use schemars::JsonSchema;
+
+use crate::ids::{SessionName, UpdateKey};
+use crate::protocol::parse::Json;
 use crate::protocol::problem::{Problem, ProblemKind};
 
 /// Maximum length of one line in a client's NDJSON stream of updates, in bytes, excluding the
@@ -37,8 +38,24 @@ pub const MAX_UPDATES: usize = 1 << 16;
 const MAX_INVALID_UPDATES: usize = 1 << 10;
 /// Maximum number of updates in an array for which warnings are reported.
 const MAX_UPDATES_WITH_WARNINGS: usize = 1 << 10;
-/// Maximum length of `source_node` and `update_id`, in bytes.
-pub const MAX_NAME_BYTES: usize = 128;
+
+/// A request body that modifies a live system: one update of `A` or `b`, one agent's report of
+/// values for `b`, or an array of them.
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+pub enum CostRequest {
+    Update(Box<UpdateBody>),
+    Report(Box<ReportBody>),
+    /// Independent updates: each gets its own acknowledgement.
+    Array(#[schemars(length(max = MAX_UPDATES))] Vec<CostItem>),
+}
+
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub enum CostItem {
+    Update(Box<UpdateBody>),
+    Report(Box<ReportBody>),
+}
 
 /// A client's update to `A` or `b` after parsing: either valid, or invalid with the errors to send
 /// back.
@@ -73,15 +90,12 @@ pub enum CostBody {
 /// Fails if the body is malformed, if a single update is invalid, or if an array exceeds its
 /// limits. Invalid updates within an array are returned as items.
 pub fn read_body(body: &[u8], session: Option<SessionName>) -> Result<CostBody, Problem> {
-    let mut reader = JsonReader::new(decode_utf8(body)?, "");
-    if reader.peek()? != ValueKind::Array {
-        let parsed = CostUpdate::read(&mut reader, session, &[])?;
-        reader.finish()?;
-        return parsed.map(CostBody::One).map_err(|invalid| invalid.problem);
+    let json = Json::new(body);
+    if !json.is_array() {
+        return read_update(json, session).map(CostBody::One).map_err(|invalid| invalid.problem);
     }
     let mut batch = BatchReader::default();
-    reader.array("an update or an array of updates", |reader, _| batch.read(reader, session))?;
-    reader.finish()?;
+    json.for_each_item(|text| batch.read(text, session))?;
     batch.finish()
 }
 
@@ -103,20 +117,17 @@ impl BatchReader {
             || self.invalid > MAX_INVALID_UPDATES
     }
 
-    fn read(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        session: Option<SessionName>,
-    ) -> Result<(), SyntaxError> {
+    fn read(&mut self, text: &[u8], session: Option<SessionName>) {
         if self.is_full() {
             self.excess += 1;
-            return reader.skip();
+            return;
         }
-        let mut read = CostUpdate::read(reader, session, &[])?;
+        let pointer = format!("/{}", self.updates.len());
+        let mut read = read_update(Json::new(text).at(&pointer), session);
         match &mut read {
             Ok(update) => {
-                self.edits +=
-                    update.delta.len() + update.report.as_ref().map_or(0, |it| it.costs.len());
+                self.edits += update.delta.len()
+                    + update.report.as_ref().map_or(0, |report| report.costs.len());
                 self.with_warnings += usize::from(!update.receipt.warnings.is_empty());
                 if self.with_warnings > MAX_UPDATES_WITH_WARNINGS {
                     update.receipt.warnings = vec![];
@@ -125,7 +136,6 @@ impl BatchReader {
             Err(_) => self.invalid += 1,
         }
         self.updates.push(read);
-        Ok(())
     }
 
     fn finish(self) -> Result<CostBody, Problem> {
@@ -139,13 +149,11 @@ impl BatchReader {
         } else {
             return Ok(CostBody::Array(updates));
         };
-        let mut errors = FieldErrors::default();
         let expected = format!(
             "at most {MAX_UPDATES} updates, {MAX_EDITS} edits in total and {MAX_INVALID_UPDATES} \
              invalid updates"
         );
-        errors.push(FieldError { pointer: String::new(), expected, found });
-        let problem = Problem::from_field_errors(ProblemKind::InvalidRequest, &errors);
+        let problem = Problem::at(ProblemKind::InvalidRequest, "", expected, found);
         Err(problem.with_hint("split the array, or stream the updates as application/x-ndjson"))
     }
 }
@@ -155,7 +163,7 @@ impl BatchReader {
 /// # Errors
 /// Returns the update's receipt and a problem that lists the errors found.
 pub fn read_line(line: &[u8], session: Option<SessionName>) -> ParsedUpdate {
-    read_document(line, session, &[])
+    read_update(Json::new(line), session)
 }
 
 /// Parses a WebSocket message like [`read_line`], and skips the fields of its envelope.
@@ -163,26 +171,37 @@ pub fn read_line(line: &[u8], session: Option<SessionName>) -> ParsedUpdate {
 /// # Errors
 /// Same as [`read_line`].
 pub fn read_message(message: &[u8]) -> ParsedUpdate {
-    read_document(message, None, &["request_id", "at_least"])
+    read_update(Json::new(message).skipping(&["request_id", "at_least"]), None)
 }
 
-fn read_document(text: &[u8], session: Option<SessionName>, envelope: &[&str]) -> ParsedUpdate {
-    let invalid = |problem| InvalidUpdate::boxed(Receipt::default(), problem);
-    let mut reader = JsonReader::new(decode_utf8(text).map_err(invalid)?, "");
-    let parsed =
-        CostUpdate::read(&mut reader, session, envelope).map_err(|error| invalid(error.into()))?;
-    reader.finish().map_err(|error| invalid(error.into()))?;
-    parsed
+fn read_update(json: Json<'_>, url_session: Option<SessionName>) -> ParsedUpdate {
+    // `type` may come last. Parsing reports twice spares ordinary updates a lookahead.
+    let update = json.read(|body: UpdateBody, findings| body.validate(url_session, findings));
+    let update = update.or_else(|problem| match is_report(json) {
+        true => json.read(|body: ReportBody, findings| body.validate(url_session, findings)),
+        false => Err(problem),
+    });
+    update.map_err(|problem| InvalidUpdate::boxed(salvage_receipt(json, url_session), problem))
 }
 
-fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
-    std::str::from_utf8(body).map_err(|error| {
-        let detail = format!(
-            "invalid UTF-8 at byte {} of the body or NDJSON line; encode it as UTF-8",
-            error.valid_up_to()
-        );
-        Problem::new(ProblemKind::MalformedBody, detail)
-    })
+fn is_report(json: Json<'_>) -> bool {
+    let mut has_costs = false;
+    json.for_each_field(|name, _| has_costs |= name == "local_costs");
+    has_costs || json.field::<String>("type").is_some_and(|name| name == "cost_report")
+}
+
+/// Returns the fields of an invalid update by which its sender recognizes the rejection.
+fn salvage_receipt(json: Json<'_>, url_session: Option<SessionName>) -> Receipt {
+    let id = json.field::<String>("update_id").filter(|id| id.len() <= MAX_NAME_BYTES);
+    Receipt {
+        session: json.field("session_id").filter(|_| url_session.is_none()),
+        feed: json.field("feed"),
+        key: json
+            .field("sequence")
+            .map(UpdateKey::Sequence)
+            .or(id.map(|id| UpdateKey::Id(id.into()))),
+        ..Receipt::default()
+    }
 }
 
 #[cfg(test)]

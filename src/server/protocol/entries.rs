@@ -3,12 +3,12 @@
 //! `request` parses them, [`compute`] solves for the entries and times each one, and `response`
 //! encodes the result. The callers in `http` and `cli` choose the thread.
 
-pub(super) mod request;
+mod request;
 mod response;
 
 pub use request::{
-    EntriesOptions, EntriesRequest, EntrySelection, MAX_ENTRIES, MAX_TIME_BUDGET, PreparedEntries,
-    SessionEntriesRequest, SystemEntriesRequest,
+    EntriesBody, EntriesOptions, EntriesRequest, EntriesUpload, EntrySelection, MAX_ENTRIES,
+    MAX_TIME_BUDGET, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
 };
 pub use response::{EntriesResponse, to_json};
 

@@ -3,19 +3,50 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::Id;
 
-use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
-use crate::protocol::outputs::{Ids, name_bytes, parse_id};
-use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
+use crate::protocol::id::{self, name_bytes, parse_id, solver_ids};
+use crate::protocol::parse::{Findings, Json, describe_string};
+use crate::protocol::problem::Problem;
 
 /// Maximum number of entries that a subscriber can list.
 pub const MAX_FOLLOWED_ENTRIES: usize = 10_000;
 /// Memory per listed entry: its index, its current position, and its value in one state.
 const BYTES_PER_ENTRY: u64 = 16;
 
-const EXPECTED: &str = "\"all\", \"largest\", \"progress\" or a list of indices or labels";
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum FollowField {
+    /// A keyword, or comma-separated indices or labels.
+    Text(#[schemars(length(min = 1))] String),
+    Indices(#[schemars(length(max = MAX_FOLLOWED_ENTRIES))] Vec<id::Id>),
+}
+
+impl FollowField {
+    pub fn validate(self, pointer: &str, findings: &mut Findings) -> Option<Follow> {
+        let text = match self {
+            Self::Indices(ids) => return Some(Follow::listed(solver_ids(ids))),
+            Self::Text(text) => text,
+        };
+        let follow = match text.as_str() {
+            "all" => Some(Follow::All),
+            "largest" => Some(Follow::Largest { include_solution: true }),
+            "progress" => Some(Follow::Progress),
+            list if list.split(',').count() > MAX_FOLLOWED_ENTRIES => None,
+            list => list.split(',').map(parse_id).collect::<Option<_>>().map(Follow::listed),
+        };
+        if follow.is_none() {
+            let expected = format!(
+                "\"all\", \"largest\", \"progress\" or at most {MAX_FOLLOWED_ENTRIES} indices or labels"
+            );
+            findings.reject(pointer, expected, describe_string(&text));
+        }
+        follow
+    }
+}
 
 /// The part of `x` that a subscriber receives.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,45 +80,7 @@ impl Follow {
     /// # Errors
     /// Returns a problem if the body is malformed or the value is invalid.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        let mut reader = JsonReader::new(decode_utf8(body)?, "");
-        let follow = Self::read(&mut reader)?;
-        reader.finish()?;
-        let valid = follow.filter(|_| reader.errors.is_empty());
-        valid.ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors))
-    }
-
-    /// Reads a keyword, or indices and labels as an array or a comma-separated string. If the value
-    /// is invalid, records a field error and returns `None`.
-    ///
-    /// # Errors
-    /// Fails on malformed JSON.
-    pub fn read(reader: &mut JsonReader<'_>) -> Result<Option<Self>, SyntaxError> {
-        let found = reader.describe()?;
-        let ids: Option<Vec<Id>> = match reader.peek()? {
-            ValueKind::Array => Ids::read(reader)?
-                .map(|ids| ids.into_ids().take(MAX_FOLLOWED_ENTRIES + 1).collect()),
-            _ => match reader.string(EXPECTED)?.as_deref() {
-                None => None,
-                Some("all") => return Ok(Some(Self::All)),
-                Some("largest") => return Ok(Some(Self::Largest { include_solution: true })),
-                Some("progress") => return Ok(Some(Self::Progress)),
-                Some(list) => {
-                    let ids = list
-                        .split(',')
-                        .take(MAX_FOLLOWED_ENTRIES + 1)
-                        .map(|it| parse_id(it).ok_or(()));
-                    ids.collect::<Result<_, _>>()
-                        .inspect_err(|()| reader.push_error(EXPECTED, found))
-                        .ok()
-                }
-            },
-        };
-        if ids.as_ref().is_some_and(|ids| ids.len() > MAX_FOLLOWED_ENTRIES) {
-            reader
-                .push_error(format!("at most {MAX_FOLLOWED_ENTRIES} indices, or \"all\""), "more");
-            return Ok(None);
-        }
-        Ok(ids.map(Self::listed))
+        Json::new(body).read(|field: FollowField, findings| field.validate("", findings))
     }
 
     /// Follows the entries `ids`.

@@ -1,19 +1,22 @@
-//! Parsing of matrices in JSON.
+//! Matrices in JSON.
 //!
 //! The storage format is inferred from the arrays that are present, regardless of `format`. The
 //! arrays are validated later, during assembly; this module records their JSON pointers so that
 //! those errors can be located in the request.
 
+mod values;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use weir_solver::advanced::{MatrixArrays, SystemError, SystemField};
 
-use crate::protocol::fields::reject_unknown_field;
-use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
-use crate::protocol::warning::Warning;
+use crate::protocol::json::FieldError;
+use crate::protocol::parse::{Findings, Numbers};
+use crate::protocol::schema::non_null;
+use values::{ArrayOr, DenseRows, Values};
 
 const FORMATS: [&str; 4] = ["csr", "csc", "coo", "dense"];
-pub(super) const MATRIX_FIELDS: [&str; 5] = ["rows", "cols", "nnz", "data", "format"];
-pub(super) const ARRAY_FIELDS: [&str; 5] =
-    ["values", "row_indices", "col_indices", "row_pointers", "col_pointers"];
 const EXPECTED_ARRAYS: &str = "`values` with `row_indices` and `col_pointers` (CSC), with `col_indices` and `row_pointers` \
      (CSR) or with `row_indices` and `col_indices` (COO), or dense rows";
 
@@ -31,23 +34,22 @@ pub struct MatrixRequest {
 pub struct MatrixPointers {
     /// JSON pointer to the request's object that holds the matrix's index and value arrays, for
     /// error messages.
-    arrays: String,
+    arrays: &'static str,
     /// JSON pointer to the matrix's values in the request, for error messages.
-    values: String,
+    values: &'static str,
     /// Row length, if the values were given as an array of dense rows.
     nested_cols: Option<usize>,
-    vector: String,
+    vector: &'static str,
 }
 
 impl MatrixPointers {
     /// Returns the pointers for a system whose matrix and vector were uploaded as separate files.
     pub fn for_files() -> Self {
-        Self {
-            arrays: "matrix".to_owned(),
-            values: "matrix".to_owned(),
-            nested_cols: None,
-            vector: "vector".to_owned(),
-        }
+        Self { arrays: "matrix", values: "matrix", nested_cols: None, vector: "vector" }
+    }
+
+    fn for_json(values: &'static str, nested_cols: Option<usize>) -> Self {
+        Self { arrays: "/matrix/data", values, nested_cols, vector: "/vector" }
     }
 
     /// Converts an assembly error into a field error that points into the request.
@@ -55,12 +57,12 @@ impl MatrixPointers {
         let SystemError { field, index, expected, found } = error;
         let field_pointer = match field {
             SystemField::Rows | SystemField::Cols => format!("/matrix/{}", field.as_str()),
-            SystemField::Values => self.values.clone(),
+            SystemField::Values => self.values.to_owned(),
             SystemField::RowIndices
             | SystemField::ColIndices
             | SystemField::RowPointers
             | SystemField::ColPointers => format!("{}/{}", self.arrays, field.as_str()),
-            SystemField::B => self.vector.clone(),
+            SystemField::B => self.vector.to_owned(),
         };
         let pointer = match (index, self.nested_cols) {
             (None, _) => field_pointer,
@@ -73,321 +75,189 @@ impl MatrixPointers {
     }
 }
 
-/// Reads the value of `matrix`: a matrix object, or an array of dense rows. Returns `None` if the
-/// recorded errors leave nothing to assemble.
-pub fn read_matrix(
-    reader: &mut JsonReader<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Result<Option<MatrixRequest>, SyntaxError> {
-    let mut fields = Fields::default();
-    if reader.peek()? == ValueKind::Array {
-        if reader.peek_first_item()? != Some(ValueKind::Array) {
-            reader.type_mismatch("a matrix object or a non-empty array of rows")?;
-            return Ok(None);
-        }
-        fields.read_dense(reader)?;
-    } else {
-        let is_object = reader.object("a matrix object or an array of rows", |reader, name| {
-            fields.read(reader, name)
-        })?;
-        if !is_object {
-            return Ok(None);
-        }
-    }
-    Ok(fields.resolve(reader, warnings))
-}
+/// A dense vector of finite numbers.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub struct Vector(pub Numbers<f64>);
 
-#[derive(Default)]
-struct Fields {
-    rows: Option<u64>,
-    cols: Option<u64>,
+/// The square matrix `A`: arrays in CSR, CSC or coordinate form, or dense rows.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(example = Self::example())]
+pub struct Matrix(ArrayOr<DenseRows, Box<MatrixObject>>);
+
+/// A matrix given by its dimensions and the arrays in `data`. The names of the arrays determine the
+/// storage format; `format` and `nnz` are only checked against them.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct MatrixObject {
+    #[schemars(transform = non_null)]
+    rows: Option<u32>,
+    #[schemars(transform = non_null)]
+    cols: Option<u32>,
     nnz: Option<u64>,
+    /// The storage format: `csr`, `csc`, `coo` or `dense`. If it does not match the arrays, it is
+    /// ignored with a warning.
     format: Option<String>,
-    values: Option<Values>,
-    row_indices: Option<Vec<u32>>,
-    col_indices: Option<Vec<u32>>,
-    row_pointers: Option<Vec<u32>>,
-    col_pointers: Option<Vec<u32>>,
-    /// Whether a field had the wrong type. Suppresses follow-on errors about missing fields.
-    has_type_error: bool,
+    data: ArrayOr<Values, DataArrays>,
 }
 
-/// A matrix's values as the client sent them: one flat array of numbers, or an array of dense rows.
-enum Values {
-    Flat {
-        list: Vec<f64>,
-        pointer: String,
-    },
-    /// An array of dense rows. `cols` is the length of the first.
-    Rows {
-        dense: DenseRows,
-        pointer: String,
-        cols: usize,
-    },
+/// `values` with `col_indices` and `row_pointers` (CSR), with `row_indices` and `col_pointers`
+/// (CSC), with `row_indices` and `col_indices` (coordinates), or alone (dense). Indices may be in
+/// any order; duplicates are summed.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(rename = "MatrixArrays", deny_unknown_fields)]
+struct DataArrays {
+    values: Values,
+    /// Zero-based row index of each value.
+    #[schemars(transform = non_null)]
+    row_indices: Option<Numbers<u32>>,
+    /// Zero-based column index of each value.
+    #[schemars(transform = non_null)]
+    col_indices: Option<Numbers<u32>>,
+    /// Offset in `values` at which each row starts, followed by the total number of values.
+    #[schemars(transform = non_null)]
+    row_pointers: Option<Numbers<u32>>,
+    /// Offset in `values` at which each column starts, followed by the total number of values.
+    #[schemars(transform = non_null)]
+    col_pointers: Option<Numbers<u32>>,
 }
 
-/// Dense rows, converted to CSR during parsing so that zeros take no memory.
-#[derive(Default)]
-struct DenseRows {
-    /// End offset of each row in `values`.
-    ends: Vec<u32>,
-    col_indices: Vec<u32>,
-    values: Vec<f64>,
-}
+impl Matrix {
+    pub fn example() -> Value {
+        let data = json!({
+            "values": [2, -1, -1, 2, -1, -1, 2],
+            "row_indices": [0, 1, 0, 1, 2, 1, 2],
+            "col_pointers": [0, 2, 5, 7],
+        });
+        json!({ "rows": 3, "cols": 3, "format": "csc", "data": data })
+    }
 
-impl DenseRows {
-    /// Parses one dense matrix row from JSON, stores its nonzeros, and returns its length,
-    /// including zeros.
-    fn read_row(&mut self, reader: &mut JsonReader<'_>) -> Result<Option<usize>, SyntaxError> {
-        let Self { ends, col_indices, values } = self;
-        let count = reader.nonzeros(|col, value| {
-            // Saturating is safe: such a column exceeds the maximum order, so the matrix is
-            // rejected.
-            col_indices.push(u32::try_from(col).unwrap_or(u32::MAX));
-            values.push(value);
-        })?;
-        match u32::try_from(values.len()) {
-            Ok(end) => ends.push(end),
-            Err(_) => reader.push_error("at most 4294967295 nonzeros", "more"),
+    /// Infers the storage format of the field `matrix`, and checks its dimensions.
+    pub fn validate(self, findings: &mut Findings) -> Option<MatrixRequest> {
+        match self.0 {
+            ArrayOr::Array(rows) => Some(from_rows(rows, "/matrix", findings)),
+            ArrayOr::Object(object) => object.validate(findings),
         }
-        Ok(count)
-    }
-
-    /// Reserves capacity for a full `cols` × `cols` matrix, limited to what `bytes_left` of input
-    /// can hold. Regrowth would leave behind as much memory as the final vector uses, whereas
-    /// untouched capacity is never committed.
-    fn reserve_square(&mut self, cols: usize, bytes_left: usize) {
-        let entries = cols.saturating_mul(cols).min(self.values.len() + bytes_left / 2);
-        self.values.reserve_exact(entries.saturating_sub(self.values.len()));
-        self.col_indices.reserve_exact(entries.saturating_sub(self.col_indices.len()));
-    }
-
-    fn into_arrays(mut self) -> MatrixArrays {
-        self.ends.insert(0, 0);
-        let Self { ends, mut col_indices, mut values } = self;
-        col_indices.shrink_to_fit();
-        values.shrink_to_fit();
-        MatrixArrays::CompressedRows { row_pointers: ends, col_indices, values }
     }
 }
 
-impl Fields {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
-        const DIMENSION_RANGE: std::ops::RangeInclusive<u64> = 0..=u32::MAX as u64;
-        match name {
-            "rows" => self.rows = reader.integer(DIMENSION_RANGE)?,
-            "cols" => self.cols = reader.integer(DIMENSION_RANGE)?,
-            "nnz" if reader.null()? => {}
-            "nnz" => self.nnz = reader.integer(0..=u64::MAX)?,
-            "format" if reader.null()? => {}
-            "format" => self.format = reader.string("a format name")?.map(|text| text.into_owned()),
-            "data" if reader.peek()? == ValueKind::Array => self.read_dense(reader)?,
-            "data" => {
-                let is_object = reader.object(
-                    "an object with the matrix arrays, or an array of values",
-                    |reader, name| self.read_array(reader, name),
-                )?;
-                self.has_type_error |= !is_object;
+impl MatrixObject {
+    fn validate(self, findings: &mut Findings) -> Option<MatrixRequest> {
+        let (values, pointer, indices) = match self.data {
+            ArrayOr::Array(values) => (values, "/matrix/data", Default::default()),
+            ArrayOr::Object(data) => {
+                let indices =
+                    [data.row_indices, data.col_indices, data.row_pointers, data.col_pointers];
+                (data.values, "/matrix/data/values", indices)
             }
-            _ => reject_unknown_field(reader, name, &MATRIX_FIELDS)?,
-        }
-        self.has_type_error |= matches!(name, "rows" if self.rows.is_none());
-        self.has_type_error |= matches!(name, "cols" if self.cols.is_none());
-        Ok(())
-    }
-
-    fn read_array(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
-        let slot = match name {
-            "values" => return self.read_dense(reader),
-            "row_indices" => &mut self.row_indices,
-            "col_indices" => &mut self.col_indices,
-            "row_pointers" => &mut self.row_pointers,
-            "col_pointers" => &mut self.col_pointers,
-            _ => return reject_unknown_field(reader, name, &ARRAY_FIELDS),
         };
-        *slot = reader.indices()?;
-        self.has_type_error |= slot.is_none();
-        Ok(())
-    }
-
-    /// Parses a matrix's values from JSON: a flat array of numbers, or an array of rows of equal
-    /// length.
-    fn read_dense(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        let pointer = reader.pointer().to_owned();
-        if reader.peek_first_item()? != Some(ValueKind::Array) {
-            self.values = reader.numbers()?.map(|list| Values::Flat { list, pointer });
-            self.has_type_error |= self.values.is_none();
-            return Ok(());
-        }
-        let (mut dense, mut cols) = (DenseRows::default(), 0);
-        reader.array("an array of rows", |reader, row| {
-            let Some(count) = dense.read_row(reader)? else { return Ok(()) };
-            if row == 0 {
-                cols = count;
-                dense.reserve_square(cols, reader.bytes_left());
-            } else if count != cols {
-                let expected = format!("length {cols} (the length of the first row)");
-                reader.push_error(expected, format!("length {count}"));
-            }
-            Ok(())
-        })?;
-        self.values = Some(Values::Rows { dense, pointer, cols });
-        Ok(())
-    }
-
-    fn resolve(
-        mut self,
-        reader: &mut JsonReader<'_>,
-        warnings: &mut Vec<Warning>,
-    ) -> Option<MatrixRequest> {
-        let pointer = reader.pointer().to_owned();
-        let report_missing = |errors: &mut FieldErrors, field: &str, expected: &str| {
-            let pointer = format!("{pointer}/{field}");
-            errors.push(FieldError { pointer, expected: expected.into(), found: "nothing".into() });
-        };
-        if let Some(Values::Rows { dense, cols, .. }) = &self.values {
-            let (rows, cols) = (dense.ends.len(), *cols);
-            self.check_nested_size(&pointer, rows, cols, &mut reader.errors);
-        }
-        if !self.has_type_error {
-            for (field, value) in [("rows", self.rows), ("cols", self.cols)] {
-                if value.is_none() {
-                    report_missing(&mut reader.errors, field, "the number of rows or columns");
+        let mut matrix = infer_format(values, pointer, indices, findings)?;
+        let is_nested = matrix.pointers.nested_cols.is_some();
+        let dimensions = [
+            ("/matrix/rows", self.rows, &mut matrix.rows),
+            ("/matrix/cols", self.cols, &mut matrix.cols),
+        ];
+        for (pointer, declared, actual) in dimensions {
+            match declared.map(|declared| declared as usize) {
+                Some(declared) if is_nested && declared != *actual => {
+                    let expected = format!("{actual} (to match the dense rows)");
+                    findings.reject(pointer, expected, declared.to_string());
                 }
+                Some(declared) => *actual = declared,
+                None if is_nested => {}
+                None => findings.reject(pointer, "the number of rows or columns", "nothing"),
             }
         }
-        let (format, arrays, pointers) = self.take_arrays(&pointer, &mut reader.errors)?;
-        self.check_format(&pointer, format, warnings);
-        self.check_nnz(&pointer, &arrays, pointers.nested_cols, &mut reader.errors);
-        let (rows, cols) = (self.rows? as usize, self.cols? as usize);
-        Some(MatrixRequest { rows, cols, arrays, pointers })
-    }
-
-    /// Takes the dimensions from the dense rows, and checks that `rows` and `cols` agree if they
-    /// were given.
-    fn check_nested_size(
-        &mut self,
-        pointer: &str,
-        rows: usize,
-        cols: usize,
-        errors: &mut FieldErrors,
-    ) {
-        let dimensions = [("rows", &mut self.rows, rows), ("cols", &mut self.cols, cols)];
-        for (field, declared, actual) in dimensions {
-            let actual = actual as u64;
-            match *declared {
-                Some(declared) if declared != actual => errors.push(FieldError {
-                    pointer: format!("{pointer}/{field}"),
-                    expected: format!("{actual} (to match the dense rows)"),
-                    found: declared.to_string(),
-                }),
-                _ => *declared = Some(actual),
-            }
+        if let Some(declared) = self.format {
+            matrix.check_format(&declared, findings);
         }
+        if let Some(declared) = self.nnz {
+            matrix.check_nnz(declared, findings);
+        }
+        Some(matrix)
     }
+}
 
-    /// Infers the storage format from the arrays that are present, and moves them out.
-    fn take_arrays(
-        &mut self,
-        pointer: &str,
-        errors: &mut FieldErrors,
-    ) -> Option<(&'static str, MatrixArrays, MatrixPointers)> {
-        let names: Vec<String> = [
-            ("row_indices", self.row_indices.is_some()),
-            ("col_indices", self.col_indices.is_some()),
-            ("row_pointers", self.row_pointers.is_some()),
-            ("col_pointers", self.col_pointers.is_some()),
-        ]
-        .iter()
-        .filter(|(_, given)| *given)
-        .map(|(name, _)| format!("`{name}`"))
-        .collect();
-        if self.has_type_error {
+/// Returns the matrix with the `values` at `pointer` and these index arrays. Only dense rows
+/// determine its dimensions.
+fn infer_format(
+    values: Values,
+    pointer: &'static str,
+    indices: [Option<Numbers<u32>>; 4],
+    findings: &mut Findings,
+) -> Option<MatrixRequest> {
+    let names = ["`row_indices`", "`col_indices`", "`row_pointers`", "`col_pointers`"];
+    let given = names.into_iter().zip(&indices).filter(|(_, array)| array.is_some());
+    let mut given = Vec::from_iter(given.map(|(name, _)| name));
+    let arrays = match (values, indices.map(|array| array.map(|Numbers(array)| array))) {
+        (Values::Rows(rows), [None, None, None, None]) => {
+            return Some(from_rows(rows, pointer, findings));
+        }
+        (Values::Flat(values), [None, None, None, None]) => MatrixArrays::Dense { values },
+        (Values::Flat(values), [Some(row_indices), None, None, Some(col_pointers)]) => {
+            MatrixArrays::CompressedColumns { col_pointers, row_indices, values }
+        }
+        (Values::Flat(values), [None, Some(col_indices), Some(row_pointers), None]) => {
+            MatrixArrays::CompressedRows { row_pointers, col_indices, values }
+        }
+        (Values::Flat(values), [Some(row_indices), Some(col_indices), None, None]) => {
+            MatrixArrays::Coordinates { row_indices, col_indices, values }
+        }
+        (values, _) => {
+            given.extend(matches!(values, Values::Rows(_)).then_some("dense rows"));
+            findings.reject("/matrix/data", EXPECTED_ARRAYS, given.join(" and "));
             return None;
         }
-        let Some(values) = self.values.take() else {
-            errors.push(FieldError {
-                pointer: format!("{pointer}/data/values"),
-                expected: EXPECTED_ARRAYS.into(),
-                found: "no `values`".into(),
-            });
-            return None;
-        };
-        let pointers = |values, nested_cols| MatrixPointers {
-            arrays: format!("{pointer}/data"),
-            values,
-            nested_cols,
-            vector: "/vector".to_owned(),
-        };
-        let (values, values_pointer) = match values {
-            Values::Flat { list, pointer } => (list, pointer),
-            Values::Rows { dense, pointer, cols } if names.is_empty() => {
-                return Some(("dense", dense.into_arrays(), pointers(pointer, Some(cols))));
-            }
-            Values::Rows { .. } => {
-                errors.push(FieldError {
-                    pointer: format!("{pointer}/data"),
-                    expected: EXPECTED_ARRAYS.into(),
-                    found: format!("{} and dense rows", names.join(" and ")),
-                });
-                return None;
-            }
-        };
-        let (format, arrays) = match (
-            self.row_indices.take(),
-            self.col_indices.take(),
-            self.row_pointers.take(),
-            self.col_pointers.take(),
-        ) {
-            (None, None, None, None) => ("dense", MatrixArrays::Dense { values }),
-            (Some(row_indices), None, None, Some(col_pointers)) => {
-                ("csc", MatrixArrays::CompressedColumns { col_pointers, row_indices, values })
-            }
-            (None, Some(col_indices), Some(row_pointers), None) => {
-                ("csr", MatrixArrays::CompressedRows { row_pointers, col_indices, values })
-            }
-            (Some(row_indices), Some(col_indices), None, None) => {
-                ("coo", MatrixArrays::Coordinates { row_indices, col_indices, values })
-            }
-            _ => {
-                errors.push(FieldError {
-                    pointer: format!("{pointer}/data"),
-                    expected: EXPECTED_ARRAYS.into(),
-                    found: names.join(" and "),
-                });
-                return None;
-            }
-        };
-        Some((format, arrays, pointers(values_pointer, None)))
-    }
+    };
+    Some(MatrixRequest {
+        rows: 0,
+        cols: 0,
+        arrays,
+        pointers: MatrixPointers::for_json(pointer, None),
+    })
+}
 
-    fn check_format(&self, pointer: &str, found: &str, warnings: &mut Vec<Warning>) {
-        let Some(declared) = &self.format else { return };
-        if declared.eq_ignore_ascii_case(found) {
+fn from_rows(dense: DenseRows, pointer: &'static str, findings: &mut Findings) -> MatrixRequest {
+    let DenseRows { cols, ragged_rows, row_pointers, mut col_indices, mut values } = dense;
+    for (row, length) in ragged_rows {
+        let expected = format!("length {cols} (the length of the first row)");
+        findings.reject(&format!("{pointer}/{row}"), expected, format!("length {length}"));
+    }
+    col_indices.shrink_to_fit();
+    values.shrink_to_fit();
+    MatrixRequest {
+        rows: row_pointers.len() - 1,
+        cols,
+        arrays: MatrixArrays::CompressedRows { row_pointers, col_indices, values },
+        pointers: MatrixPointers::for_json(pointer, Some(cols)),
+    }
+}
+
+impl MatrixRequest {
+    fn check_format(&self, declared: &str, findings: &mut Findings) {
+        let (format, description) = match (&self.arrays, self.pointers.nested_cols) {
+            (MatrixArrays::CompressedRows { .. }, None) => ("csr", "compressed rows (CSR)"),
+            (MatrixArrays::CompressedColumns { .. }, _) => ("csc", "compressed columns (CSC)"),
+            (MatrixArrays::Coordinates { .. }, _) => ("coo", "coordinates (COO)"),
+            (MatrixArrays::CompressedRows { .. } | MatrixArrays::Dense { .. }, _) => {
+                ("dense", "dense values in row-major order")
+            }
+        };
+        if declared.eq_ignore_ascii_case(format) {
             return;
         }
-        let shown: String = declared.chars().take(20).collect();
-        let known = FORMATS.iter().any(|format| declared.eq_ignore_ascii_case(format));
-        let reason = if known { "does not match the arrays" } else { "is not a known format" };
+        let is_known = FORMATS.iter().any(|format| declared.eq_ignore_ascii_case(format));
+        let reason = if is_known { "does not match the arrays" } else { "is not a known format" };
         let detail = format!(
-            "`{shown}` {reason}; the matrix was read as {}, based on the array names",
-            describe_format(found)
+            "`{declared:.20}` {reason}; the matrix was read as {description}, based on the array names"
         );
-        warnings.push(Warning { pointer: format!("{pointer}/format"), detail });
+        findings.warn("/matrix/format", detail);
     }
 
-    fn check_nnz(
-        &self,
-        pointer: &str,
-        arrays: &MatrixArrays,
-        nested_cols: Option<usize>,
-        errors: &mut FieldErrors,
-    ) {
-        let Some(declared) = self.nnz else { return };
-        let (stored, nonzeros) = match arrays {
-            MatrixArrays::CompressedRows { values, row_pointers, .. } => {
+    fn check_nnz(&self, declared: u64, findings: &mut Findings) {
+        let (stored, nonzeros) = match &self.arrays {
+            MatrixArrays::CompressedRows { values, .. } => {
                 // Dense rows were stored without their zeros.
-                let dense = nested_cols.map(|cols| (row_pointers.len() - 1).saturating_mul(cols));
+                let dense = self.pointers.nested_cols.map(|cols| self.rows.saturating_mul(cols));
                 (dense.unwrap_or(values.len()), values.len())
             }
             MatrixArrays::CompressedColumns { values, .. }
@@ -397,20 +267,8 @@ impl Fields {
             }
         };
         if declared != stored as u64 && declared != nonzeros as u64 {
-            errors.push(FieldError {
-                pointer: format!("{pointer}/nnz"),
-                expected: format!("{stored} (the length of `values`)"),
-                found: declared.to_string(),
-            });
+            let expected = format!("{stored} (the length of `values`)");
+            findings.reject("/matrix/nnz", expected, declared.to_string());
         }
-    }
-}
-
-fn describe_format(format: &str) -> &'static str {
-    match format {
-        "csr" => "compressed rows (CSR)",
-        "csc" => "compressed columns (CSC)",
-        "coo" => "coordinates (COO)",
-        _ => "dense values in row-major order",
     }
 }

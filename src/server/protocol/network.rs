@@ -6,7 +6,6 @@ use weir_formats::edge_table::{EdgeTable, EdgeTableError, parse_injection};
 use crate::protocol::options::RequestOptions;
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use crate::protocol::solve::SolveRequest;
-use crate::protocol::system_fields::SystemParts;
 use crate::protocol::warning::Warning;
 
 /// Maximum length of a `ground` or `inject` part, which bounds the search for a similar node name.
@@ -57,7 +56,7 @@ impl SolveRequest {
             part_problem(ProblemKind::InvalidSystem, part, &error.to_string())
         })?;
         options.warnings.extend(table_warnings(&table, network.labels().unwrap_or_default()));
-        Ok(Self::from_parts(SystemParts::from_edges(network), options))
+        Ok(Self::from_edges(network, options))
     }
 }
 

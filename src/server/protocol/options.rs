@@ -1,57 +1,240 @@
-//! Parsing of solver and stream options from the JSON field `options`, a multipart part, or the
-//! query string.
+//! Solver and stream options, from the JSON field `options`, a multipart part, or the query string.
 
 use std::num::NonZeroU64;
-use std::str::FromStr;
 use std::time::Duration;
 
-use weir_solver::advanced::{OptionError, PartialXLimit};
-use weir_solver::{Options, ParseNameError};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use weir_solver::advanced::PartialXLimit;
+use weir_solver::{MethodName, PreconditionerName, Sweep};
 
-use crate::ids::SessionName;
+use crate::ids::{FeedName, FeedPosition, SessionName};
+use crate::policy::cost_merge::CostAggregation;
 use crate::policy::publish_interval::UpdateEvery;
-use crate::protocol::feeds::read_feeds;
-use crate::protocol::fields::unknown_field_warning;
-use crate::protocol::follow::Follow;
-use crate::protocol::json::{FieldError, JsonReader, SyntaxError, ValueKind, write_string};
+use crate::policy::verification::DEFAULT_INTERVAL;
+use crate::protocol::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
+use crate::protocol::follow::{Follow, FollowField};
+use crate::protocol::parse::{Findings, Json, Query};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, StreamOptions};
 use crate::protocol::warning::Warning;
 
-/// The names of all solver and stream options that a solve request accepts.
-pub(super) const OPTIONS: [&str; 26] = [
-    "session_id",
-    "persistent",
-    "follow",
-    "method",
-    "tolerance",
-    "update_tolerance",
-    "max_iterations",
-    "preconditioner",
-    "damping",
-    "sweep",
-    "restart",
-    "auto_correction",
-    "max_memory_bytes",
-    "time_budget_ms",
-    "max_x_partial_entries",
-    "update_every",
-    "include_solution",
-    "flush_interval_ms",
-    "linger_ms",
-    "feeds",
-    "cost_aggregation",
-    "live",
-    "swarm_enabled",
-    "swarm_agreement",
-    "verification_enabled",
-    "verification_interval",
-];
+/// How to solve a system and what to stream. Unknown fields are ignored, with a warning in the
+/// first frame.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+pub struct Options {
+    /// A name for the session, unique within the tenant: a UUID, or up to 64 letters, digits, `_`,
+    /// `-` or `.`. Repeating the request returns the existing session. By default, the server
+    /// assigns an ID.
+    pub session_id: Option<SessionName>,
+    /// Whether the session is exempt from the idle and duration limits, and ends only when it is
+    /// deleted. Implies `live`, and requires a server with a store.
+    #[schemars(extend("default" = defaults().stream.persistent))]
+    pub persistent: Option<bool>,
+    /// The part of `x` that this subscriber receives: `all`, a list of indices, the `largest`
+    /// changes of each frame, or only `progress`. With the first two, its copy is exact whenever a
+    /// frame says that `x` is settled. The default is `all`, or `largest` if the request sets
+    /// `max_x_partial_entries` to a number or `include_solution` to false.
+    pub follow: Option<FollowField>,
+    pub method: Option<MethodName>,
+    /// The preconditioner, chosen automatically by default. `ilu` is ILU(0), or IC(0) with `cg`.
+    /// `amg` is algebraic multigrid, for heat, network and diffusion problems.
+    pub preconditioner: Option<PreconditionerName>,
+    pub sweep: Option<Sweep>,
+    /// Relative residual tolerance. The solve has converged when `‖b − A x‖₂ ≤ tolerance · ‖b‖₂`
+    /// and each row's residual is also small relative to that row's own scale, or when rounding
+    /// errors prevent a smaller residual.
+    #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 1))]
+    #[schemars(extend("default" = defaults().solve.tolerance))]
+    pub tolerance: Option<f64>,
+    /// A second tolerance for live sessions, so that small updates are not lost below `tolerance`.
+    /// Each row that an update reaches is solved until its residual is at most this fraction of the
+    /// update's mean size, or as small as rounding errors allow. 0 disables this criterion: updates
+    /// are then cheaper, but those below `tolerance` do not change `x`.
+    #[schemars(range(min = 0), extend("exclusiveMaximum" = 1))]
+    #[schemars(extend("default" = defaults().solve.update_tolerance))]
+    pub update_tolerance: Option<f64>,
+    /// Maximum total number of iterations, over all methods used.
+    #[schemars(range(min = 1), extend("default" = defaults().solve.max_iterations))]
+    pub max_iterations: Option<u64>,
+    /// The damping factor of `jacobi` or `gauss_seidel`.
+    #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 2))]
+    #[schemars(extend("default" = defaults().solve.damping))]
+    pub damping: Option<f64>,
+    /// The restart length of `gmres`.
+    #[schemars(range(min = 1, max = 1_000), extend("default" = defaults().solve.restart))]
+    pub restart: Option<u32>,
+    /// Whether a solve that drifts, stagnates or diverges may be corrected, with another method if
+    /// necessary.
+    #[schemars(extend("default" = defaults().solve.auto_correction))]
+    pub auto_correction: Option<bool>,
+    /// Memory limit for a method's factors, basis and vectors, in bytes. A method that would need
+    /// more is rejected.
+    #[schemars(range(min = 1), extend("default" = defaults().solve.max_memory_bytes))]
+    pub max_memory_bytes: Option<u64>,
+    /// Time limit for the whole session, including a live one, in milliseconds. It is checked
+    /// between solver steps.
+    #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
+    pub time_budget_ms: Option<u64>,
+    /// Maximum number of entries of `x` in a truncated `iteration_update` frame; 16 by default.
+    /// Frames are truncated during a solve from scratch, and for subscribers that follow the
+    /// `largest` changes. With `all`, none is.
+    pub max_x_partial_entries: Option<EntryLimit>,
+    /// Number of iterations between `iteration_update` frames. `auto` sends them as often as the
+    /// residual can be computed at little extra cost.
+    pub update_every: Option<UpdateInterval>,
+    /// Whether a subscriber that follows the `largest` changes also receives the `solution` and
+    /// `snapshot` frames, which hold all of `x`.
+    #[schemars(extend("default" = defaults().stream.include_solution))]
+    pub include_solution: Option<bool>,
+    pub flush_interval_ms: Option<FlushInterval>,
+    /// Names of the feeds (logs of updates that several sessions share) whose updates the session
+    /// applies. Implies `live`.
+    #[schemars(length(max = MAX_FEEDS_PER_SESSION))]
+    pub feeds: Option<Vec<FeedName>>,
+    /// Time for which a session that was opened by a streaming request waits for its subscriber to
+    /// reconnect, in milliseconds.
+    #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
+    pub linger_ms: Option<u64>,
+    /// How a live session merges the values that agents report for an entry of `b`.
+    #[schemars(extend("default" = defaults().stream.cost_aggregation.as_str()))]
+    pub cost_aggregation: Option<CostAggregation>,
+    /// Whether the session stays open after it is solved, and accepts updates.
+    #[schemars(extend("default" = defaults().stream.live))]
+    pub live: Option<bool>,
+    /// Whether validators certify the session's solutions. Implies `live`.
+    #[schemars(extend("default" = defaults().stream.swarm_enabled))]
+    pub swarm_enabled: Option<bool>,
+    /// Fraction of validators that must confirm a solution for its `convergence_signal` to report
+    /// `converged`; by default, the quorum. A certificate always requires exactly the quorum.
+    #[schemars(range(max = 1), extend("exclusiveMinimum" = 0))]
+    pub swarm_agreement: Option<f64>,
+    /// Whether the session automatically checks its `x` by recomputing rows of the residual
+    /// `b − A x`.
+    #[schemars(extend("default" = defaults().stream.verification_enabled))]
+    pub verification_enabled: Option<bool>,
+    /// Initial number of iterations between automatic verifications. The interval shrinks after a
+    /// failure and grows after a success.
+    #[schemars(range(min = 1), extend("default" = DEFAULT_INTERVAL.get()))]
+    pub verification_interval: Option<u64>,
+}
+
+/// Time for which frames are buffered before they are written, in milliseconds. Larger values mean
+/// fewer writes but higher latency.
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct FlushInterval(
+    #[schemars(range(min = 1, max = MAX_FLUSH_INTERVAL.as_millis() as u64))] u64,
+);
+
+impl From<FlushInterval> for Duration {
+    fn from(FlushInterval(milliseconds): FlushInterval) -> Self {
+        Self::from_millis(milliseconds)
+    }
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum EntryLimit {
+    AtMost(u32),
+    All(#[schemars(extend("const" = "all"))] String),
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum UpdateInterval {
+    Every(#[schemars(range(min = 1))] u64),
+    Auto(#[schemars(extend("const" = "auto"))] String),
+}
+
+fn defaults() -> RequestOptions {
+    RequestOptions::default()
+}
+
+impl Options {
+    /// Sets the options that are present in `target`. `pointer` locates their object.
+    pub fn apply(self, pointer: &str, target: &mut RequestOptions, findings: &mut Findings) {
+        let RequestOptions { solve, stream, .. } = target;
+        set(&mut solve.method, self.method);
+        set(&mut solve.preconditioner, self.preconditioner.map(Some));
+        set(&mut solve.sweep, self.sweep);
+        set(&mut solve.tolerance, self.tolerance);
+        set(&mut solve.update_tolerance, self.update_tolerance);
+        set(&mut solve.max_iterations, self.max_iterations);
+        set(&mut solve.damping, self.damping);
+        set(&mut solve.restart, self.restart.map(|restart| restart as usize));
+        set(&mut solve.auto_correction, self.auto_correction);
+        set(&mut solve.max_memory_bytes, self.max_memory_bytes);
+
+        if let Some(id) = self.session_id.and_then(|name| name.as_internal_id()) {
+            let expected =
+                "a name, or a UUID of any version but 8, which is reserved for internal IDs";
+            findings.reject(&format!("{pointer}/session_id"), expected, id.to_string());
+        }
+        set(&mut stream.name, self.session_id.map(Some));
+        set(&mut stream.persistent, self.persistent);
+        set(&mut stream.time_budget, self.time_budget_ms.map(Duration::from_millis).map(Some));
+        set(&mut stream.linger, self.linger_ms.map(Duration::from_millis).map(Some));
+        set(&mut stream.flush_interval, self.flush_interval_ms.map(Duration::from).map(Some));
+        set(&mut stream.include_solution, self.include_solution);
+        set(&mut stream.update_every, self.update_every.map(UpdateEvery::from));
+        set(&mut stream.feeds, self.feeds.map(initial_cursors));
+        set(&mut stream.cost_aggregation, self.cost_aggregation);
+        set(&mut stream.swarm_enabled, self.swarm_enabled);
+        set(&mut stream.swarm_agreement, self.swarm_agreement.map(Some));
+        set(&mut stream.verification_enabled, self.verification_enabled);
+        set(
+            &mut stream.verification_interval,
+            self.verification_interval.and_then(NonZeroU64::new),
+        );
+        if let Some(follow) = self.follow {
+            stream.follow = follow.validate(&format!("{pointer}/follow"), findings);
+        }
+        match self.max_x_partial_entries {
+            Some(EntryLimit::All(_)) => stream.max_x_partial_entries = PartialXLimit::All,
+            Some(EntryLimit::AtMost(limit)) => {
+                stream.max_x_partial_entries = PartialXLimit::AtMost(limit);
+                stream.follow.get_or_insert(Follow::Largest { include_solution: true });
+            }
+            None => {}
+        }
+        let needs_live = stream.persistent || stream.swarm_enabled || !stream.feeds.is_empty();
+        stream.live |= needs_live || self.live == Some(true);
+    }
+}
+
+fn set<T>(option: &mut T, given: Option<T>) {
+    if let Some(value) = given {
+        *option = value;
+    }
+}
+
+impl From<UpdateInterval> for UpdateEvery {
+    fn from(interval: UpdateInterval) -> Self {
+        match interval {
+            UpdateInterval::Every(count) => NonZeroU64::new(count).map_or(Self::Auto, Self::Every),
+            UpdateInterval::Auto(_) => Self::Auto,
+        }
+    }
+}
+
+/// Returns a cursor for each distinct feed. The node sets the positions later.
+fn initial_cursors(feeds: Vec<FeedName>) -> Vec<FeedCursor> {
+    let mut cursors: Vec<FeedCursor> = vec![];
+    for feed in feeds {
+        if cursors.iter().all(|cursor| cursor.feed != feed) {
+            cursors.push(FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 });
+        }
+    }
+    cursors
+}
 
 /// The solver and stream options of a request, and the warnings from parsing them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestOptions {
-    pub solve: Options,
+    pub solve: weir_solver::Options,
     pub stream: StreamOptions,
     pub warnings: Vec<Warning>,
 }
@@ -61,7 +244,10 @@ impl Default for RequestOptions {
     /// solution even if that requires another method.
     fn default() -> Self {
         Self {
-            solve: Options { auto_correction: true, ..Options::default() },
+            solve: weir_solver::Options {
+                auto_correction: true,
+                ..weir_solver::Options::default()
+            },
             stream: StreamOptions::default(),
             warnings: vec![],
         }
@@ -69,268 +255,51 @@ impl Default for RequestOptions {
 }
 
 impl RequestOptions {
-    /// Parses the next JSON value as an object of solver and stream options, and sets each of them.
-    pub fn read_all(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        if reader.null()? {
-            return Ok(());
-        }
-        reader.object("an options object", |reader, name| self.read(reader, name)).map(drop)
-    }
-
-    /// Reads the next value as the option `name`. `null` leaves the option unchanged.
-    pub fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
-        if reader.null()? {
-            return Ok(());
-        }
-        let Self { solve, stream, warnings } = self;
-        match name {
-            "session_id" => stream.name = read_new_name(reader)?,
-            "persistent" => {
-                set_if_some(&mut stream.persistent, reader.boolean()?);
-                stream.live |= stream.persistent;
-            }
-            "follow" => stream.follow = Follow::read(reader)?,
-            "method" => set_if_some(&mut solve.method, read_enum(reader)?),
-            "preconditioner" => solve.preconditioner = read_enum(reader)?,
-            "sweep" => set_if_some(&mut solve.sweep, read_enum(reader)?),
-            "tolerance" => set_if_some(&mut solve.tolerance, reader.number()?),
-            "update_tolerance" => set_if_some(&mut solve.update_tolerance, reader.number()?),
-            "damping" => set_if_some(&mut solve.damping, reader.number()?),
-            "max_iterations" => {
-                set_if_some(&mut solve.max_iterations, reader.integer(1..=u64::MAX)?)
-            }
-            "restart" => {
-                set_if_some(
-                    &mut solve.restart,
-                    reader.integer(1..=1_000)?.map(|restart| restart as usize),
-                );
-            }
-            "max_memory_bytes" => {
-                set_if_some(&mut solve.max_memory_bytes, reader.integer(1..=u64::MAX)?);
-            }
-            "time_budget_ms" => stream.time_budget = read_milliseconds(reader, MAX_TIME_BUDGET)?,
-            "flush_interval_ms" => {
-                stream.flush_interval = read_milliseconds(reader, MAX_FLUSH_INTERVAL)?
-            }
-            "linger_ms" => stream.linger = read_milliseconds(reader, MAX_TIME_BUDGET)?,
-            "auto_correction" => set_if_some(&mut solve.auto_correction, reader.boolean()?),
-            "include_solution" => set_if_some(&mut stream.include_solution, reader.boolean()?),
-            "max_x_partial_entries" => {
-                set_if_some(&mut stream.max_x_partial_entries, read_max_x_partial_entries(reader)?);
-                if stream.max_x_partial_entries != PartialXLimit::All {
-                    stream.follow.get_or_insert(Follow::Largest { include_solution: true });
-                }
-            }
-            "update_every" => set_if_some(&mut stream.update_every, read_update_every(reader)?),
-            "feeds" => {
-                read_feeds(reader, &mut stream.feeds)?;
-                stream.live |= !stream.feeds.is_empty();
-            }
-            "cost_aggregation" => set_if_some(&mut stream.cost_aggregation, read_enum(reader)?),
-            "live" => stream.live |= reader.boolean()?.unwrap_or(false),
-            "swarm_enabled" => {
-                set_if_some(&mut stream.swarm_enabled, reader.boolean()?);
-                stream.live |= stream.swarm_enabled;
-            }
-            "swarm_agreement" => stream.swarm_agreement = read_fraction(reader)?,
-            "verification_enabled" => {
-                set_if_some(&mut stream.verification_enabled, reader.boolean()?)
-            }
-            "verification_interval" => {
-                let interval = reader.integer(1..=u64::MAX)?.and_then(NonZeroU64::new);
-                set_if_some(&mut stream.verification_interval, interval);
-            }
-            _ => {
-                warnings.push(unknown_field_warning(reader, name, &OPTIONS));
-                reader.skip()?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Parses options from query parameters, which have the same names as in JSON.
+    /// Returns these options, overridden by query parameters of the same names as in JSON.
     ///
     /// # Errors
     /// Returns a problem that lists the unknown parameters and invalid values.
-    pub fn from_query<'q>(
-        pairs: impl IntoIterator<Item = (&'q str, &'q str)>,
-    ) -> Result<Self, Problem> {
-        Self::default().with_query(pairs)
+    pub fn with_query(self, query: &Query) -> Result<Self, Problem> {
+        query.read(|options, findings| self.with(options, findings)).map_err(|problem| {
+            // An invalid name has the same status wherever it is given.
+            match problem.errors.iter().all(|error| error.pointer == "?session_id") {
+                true => Problem { kind: ProblemKind::InvalidRequest, ..problem },
+                false => problem,
+            }
+        })
     }
 
-    /// Like [`from_query`](Self::from_query), with these options as the defaults.
+    /// Returns these options, overridden by those in the JSON object `text`. `part` names that
+    /// object in error pointers.
     ///
     /// # Errors
-    /// The same as `from_query`.
-    pub fn with_query<'q>(
-        self,
-        pairs: impl IntoIterator<Item = (&'q str, &'q str)>,
-    ) -> Result<Self, Problem> {
-        let mut options = self;
-        let mut errors = crate::protocol::json::FieldErrors::default();
-        for (name, value) in pairs {
-            let mut text = value.to_owned();
-            let mut reader = JsonReader::new(&text, &format!("?{name}"));
-            // Query values are unquoted: numbers and booleans parse as JSON, and anything else is
-            // quoted as a string. That includes `null`, since an unset parameter is simply omitted,
-            // and names and index lists, which may look like numbers.
-            let has_value = !["feeds", "session_id", "follow"].contains(&name)
-                && reader.peek().is_ok_and(|kind| kind != ValueKind::Null);
-            if !has_value || reader.skip().is_err() || reader.finish().is_err() {
-                let mut quoted = Vec::new();
-                write_string(&mut quoted, value);
-                text = String::from_utf8(quoted).expect("quoting preserves valid UTF-8");
-            }
-            let mut reader = JsonReader::new(&text, &format!("?{name}"));
-            options.read(&mut reader, name)?;
-            reader.errors.list().iter().for_each(|error| errors.push(error.clone()));
-        }
-        for warning in std::mem::take(&mut options.warnings) {
-            let Warning { pointer, detail } = warning;
-            // In a query string, an unknown option is an error rather than a warning.
-            let found =
-                detail.replace("unknown field", "an unknown parameter").replace(", ignored", "");
-            let expected = "an option listed at `/api/v1/docs`".to_owned();
-            errors.push(FieldError { pointer, expected, found });
-        }
-        options
-            .solve
-            .errors()
-            .into_iter()
-            .for_each(|error| errors.push(locate_option_error("?", error)));
-        if errors.is_empty() {
-            return Ok(options);
-        }
-        // An invalid name has the same status wherever it is given.
-        let is_about_name = errors.list().iter().all(|error| error.pointer == "?session_id");
-        let kind =
-            if is_about_name { ProblemKind::InvalidRequest } else { ProblemKind::InvalidQuery };
-        Err(Problem::from_field_errors(kind, &errors))
+    /// Returns a problem that lists the invalid options.
+    pub fn with_json(self, text: &[u8], part: &str) -> Result<Self, Problem> {
+        Json::new(text).at(part).read(|options, findings| self.with(options, findings))
     }
-}
 
-/// Reads the name of a session. If it is invalid, records a field error and returns `None`.
-pub(super) fn read_session(
-    reader: &mut JsonReader<'_>,
-) -> Result<Option<SessionName>, SyntaxError> {
-    let found = reader.describe()?;
-    let Some(text) = reader.string(SessionName::EXPECTED)? else { return Ok(None) };
-    let name = SessionName::new(&text);
-    if name.is_none() {
-        reader.push_error(SessionName::EXPECTED, found);
+    fn with(mut self, options: Options, findings: &mut Findings) -> Option<Self> {
+        options.apply("", &mut self, findings);
+        self.warnings.extend(findings.take_warnings());
+        Some(self)
     }
-    Ok(name)
-}
-
-/// Reads the name of a new session, which must not be mistaken for an internal ID.
-fn read_new_name(reader: &mut JsonReader<'_>) -> Result<Option<SessionName>, SyntaxError> {
-    let name = read_session(reader)?;
-    if let Some(id) = name.and_then(|name| name.as_internal_id()) {
-        let expected = "a name, or a UUID of any version but 8, which is reserved for internal IDs";
-        reader.push_error(expected, id.to_string());
-    }
-    Ok(name)
-}
-
-/// Converts an option error into a field error whose pointer is `prefix` followed by the option's
-/// name.
-pub fn locate_option_error(prefix: &str, error: OptionError) -> FieldError {
-    let OptionError { field, expected, found } = error;
-    FieldError { pointer: format!("{prefix}{field}"), expected: expected.to_owned(), found }
-}
-
-/// Returns the warning for a field that is accepted for compatibility but has no effect.
-pub fn unused_field_warning(reader: &JsonReader<'_>) -> Warning {
-    Warning {
-        pointer: reader.pointer().to_owned(),
-        detail: "accepted for compatibility, but has no effect".to_owned(),
-    }
-}
-
-/// Overwrites `slot` only if `value` is present, so that an invalid option keeps its previous
-/// value.
-fn set_if_some<T>(slot: &mut T, value: Option<T>) {
-    if let Some(value) = value {
-        *slot = value;
-    }
-}
-
-fn read_enum<T: FromStr<Err = ParseNameError>>(
-    reader: &mut JsonReader<'_>,
-) -> Result<Option<T>, SyntaxError> {
-    let Some(text) = reader.string("a name")? else { return Ok(None) };
-    match text.parse() {
-        Ok(value) => Ok(Some(value)),
-        Err(ParseNameError { found, expected }) => {
-            let found: String = found.chars().take(40).collect();
-            reader.push_error(format!("one of {}", expected.join(", ")), format!("`{found}`"));
-            Ok(None)
-        }
-    }
-}
-
-fn read_milliseconds(
-    reader: &mut JsonReader<'_>,
-    max: Duration,
-) -> Result<Option<Duration>, SyntaxError> {
-    Ok(reader.integer(1..=max.as_millis() as u64)?.map(Duration::from_millis))
-}
-
-fn read_fraction(reader: &mut JsonReader<'_>) -> Result<Option<f64>, SyntaxError> {
-    let mut fraction = reader.number()?;
-    if let Some(invalid) = fraction.take_if(|it| *it <= 0.0 || *it > 1.0) {
-        reader.push_error("a fraction greater than 0 and at most 1", invalid.to_string());
-    }
-    Ok(fraction)
-}
-
-fn read_max_x_partial_entries(
-    reader: &mut JsonReader<'_>,
-) -> Result<Option<PartialXLimit>, SyntaxError> {
-    if consume_keyword(reader, "all")? {
-        return Ok(Some(PartialXLimit::All));
-    }
-    if reader.peek()? == ValueKind::Number {
-        let limit = reader.integer(0..=u64::from(u32::MAX))?;
-        return Ok(limit.map(|limit| PartialXLimit::AtMost(limit as u32)));
-    }
-    reader.type_mismatch("a number of entries, or \"all\"")?;
-    Ok(None)
-}
-
-fn read_update_every(reader: &mut JsonReader<'_>) -> Result<Option<UpdateEvery>, SyntaxError> {
-    if consume_keyword(reader, "auto")? {
-        return Ok(Some(UpdateEvery::Auto));
-    }
-    if reader.peek()? == ValueKind::Number {
-        let every = reader.integer(1..=u64::MAX)?.and_then(NonZeroU64::new);
-        return Ok(every.map(UpdateEvery::Every));
-    }
-    reader.type_mismatch("a number of iterations, or \"auto\"")?;
-    Ok(None)
-}
-
-/// Consumes the next value if it is the string `expected`, and returns whether it was.
-fn consume_keyword(reader: &mut JsonReader<'_>, expected: &str) -> Result<bool, SyntaxError> {
-    if reader.peek()? != ValueKind::String
-        || !reader.describe()?.ends_with(&format!(" \"{expected}\""))
-    {
-        return Ok(false);
-    }
-    reader.skip()?;
-    Ok(true)
 }
 
 #[cfg(test)]
 mod tests {
-    use weir_solver::MethodName;
-
     use super::*;
+
+    fn from_query<'a>(
+        pairs: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<RequestOptions, Problem> {
+        let pairs = pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        RequestOptions::default().with_query(&Query(pairs.collect()))
+    }
 
     #[test]
     fn query_values_parse_as_unquoted_json() {
         let pairs = [("method", "cg"), ("tolerance", "1e-6"), ("max_x_partial_entries", "all")];
-        let options = RequestOptions::from_query(pairs).unwrap();
+        let options = from_query(pairs).unwrap();
         assert_eq!(options.solve.method, MethodName::Cg);
         assert_eq!(options.solve.tolerance, 1e-6);
         assert_eq!(options.stream.max_x_partial_entries, PartialXLimit::All);
@@ -339,19 +308,19 @@ mod tests {
     #[test]
     fn live_or_swarm_enabled_makes_session_live() {
         let live = |pairs: &[(&'static str, &'static str)]| {
-            RequestOptions::from_query(pairs.iter().copied()).unwrap().stream.live
+            from_query(pairs.iter().copied()).unwrap().stream.live
         };
         assert!(live(&[("live", "true")]) && live(&[("swarm_enabled", "true")]));
         assert!(live(&[("live", "true"), ("swarm_enabled", "false")]));
         assert!(live(&[("swarm_enabled", "true"), ("live", "false")]));
         assert!(!live(&[("live", "false")]) && !live(&[]));
-        let problem = RequestOptions::from_query([("live", "2")]).unwrap_err();
+        let problem = from_query([("live", "2")]).unwrap_err();
         assert_eq!(problem.errors[0].pointer, "?live");
     }
 
     #[test]
     fn swarm_agreement_is_a_positive_fraction() {
-        let parse = |value| RequestOptions::from_query([("swarm_agreement", value)]);
+        let parse = |value| from_query([("swarm_agreement", value)]);
         assert_eq!(parse("1").unwrap().stream.swarm_agreement, Some(1.0));
         for invalid in ["0", "-0.5", "95", "most"] {
             assert_eq!(parse(invalid).unwrap_err().errors[0].pointer, "?swarm_agreement");
@@ -361,8 +330,8 @@ mod tests {
     #[test]
     fn reports_all_invalid_parameters() {
         let pairs = [("method", "cq"), ("tolerance", "2"), ("colour", "red"), ("restart", "[")];
-        let problem = RequestOptions::from_query(pairs).unwrap_err();
+        let problem = from_query(pairs).unwrap_err();
         let pointers: Vec<_> = problem.errors.iter().map(|entry| entry.pointer.as_str()).collect();
-        assert_eq!(pointers, ["?method", "?restart", "?colour", "?tolerance"]);
+        assert_eq!(pointers, ["?colour", "?method", "?tolerance", "?restart"]);
     }
 }

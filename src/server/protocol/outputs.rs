@@ -1,11 +1,15 @@
-//! The values of outputs on the wire, and the reading of IDs: an index, or a label or name.
+//! Outputs on the wire: their definitions, their limits and their values.
 
 use schemars::JsonSchema;
-use serde::Serialize;
-use weir_solver::{Id, Network, OutputValue};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use weir_solver::{Limits, Network, OutputValue, Update};
 
 use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
+use crate::protocol::id::{EdgeId, Ids, Name};
+use crate::protocol::limits::MAX_EDITS;
+use crate::protocol::parse::{Findings, Json, Numbers};
+use crate::protocol::problem::Problem;
 
 /// Memory for the value of one output, apart from the text of its name.
 pub const BYTES_PER_OUTPUT: u64 = size_of::<OutputValue>() as u64;
@@ -21,88 +25,102 @@ pub struct OutputsResponse {
     pub outputs: Vec<OutputValue>,
 }
 
-/// Reads a number as an index, or a string as a label or name. If the value is invalid, records a
-/// field error and returns `None`.
-pub fn read_id(reader: &mut JsonReader<'_>) -> Result<Option<Id>, SyntaxError> {
-    Ok(match reader.peek()? {
-        ValueKind::String => read_name(reader)?.map(Id::Name),
-        ValueKind::Number => reader.integer(0..=u32::MAX.into())?.map(|it| Id::Index(it as usize)),
-        _ => reader.type_mismatch("an index or a name").map(|()| None)?,
-    })
+/// The quantity `Σ values[k] · x[indices[k]] + offset`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct Output {
+    pub name: Name,
+    pub indices: Ids,
+    pub values: Numbers<f64>,
+    pub offset: Option<f64>,
+    pub min: Option<f64>,
+    pub max: Option<f64>,
+    /// Short for `min` = −`limit` and `max` = `limit`.
+    pub limit: Option<f64>,
 }
 
-/// Returns the memory for `name` in a list, including the allocator's overhead.
-pub fn name_bytes(name: &str) -> u64 {
-    (size_of::<Id>() + 16 + name.len()) as u64
+/// Replaces both limits of an edge or output. A limit that is not given is removed.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct LimitUpdate {
+    pub output: EdgeId,
+    pub min: Option<f64>,
+    pub max: Option<f64>,
+    /// Short for `min` = −`limit` and `max` = `limit`.
+    pub limit: Option<f64>,
 }
 
-/// Parses an item of a comma-separated list. What looks like a number must be an index.
-pub fn parse_id(item: &str) -> Option<Id> {
-    match item.trim().chars().all(|c| c.is_ascii_digit() || "+-.".contains(c)) {
-        true => item.trim().parse().ok().map(|index: u32| Id::Index(index as usize)),
-        false => (item.len() <= Network::MAX_NAME_BYTES).then(|| item.into()),
+/// New outputs or limits for a live session. They are applied atomically.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(example = Self::example())]
+#[schemars(extend("anyOf" = [{ "required": ["outputs"] }, { "required": ["limits"] }]))]
+#[schemars(deny_unknown_fields)]
+pub struct OutputsRequest {
+    /// Replaces all outputs that are not edges.
+    #[schemars(length(max = Network::MAX_OUTPUTS))]
+    pub outputs: Option<Vec<Output>>,
+    /// Applied after `outputs`.
+    #[schemars(length(max = MAX_EDITS))]
+    pub limits: Option<Vec<LimitUpdate>>,
+}
+
+impl OutputsRequest {
+    /// Returns an example that defines a difference of two unknowns and limits it.
+    pub fn example() -> Value {
+        json!({
+            "outputs": [{ "name": "spread", "indices": [0, 1], "values": [1, -1] }],
+            "limits": [{ "output": "spread", "limit": 2 }],
+        })
+    }
+
+    /// Parses a JSON body as an update.
+    ///
+    /// # Errors
+    /// Returns a problem that lists the invalid fields by JSON pointer.
+    pub fn from_json(body: &[u8]) -> Result<Update, Problem> {
+        Json::new(body).read(|Self { outputs, limits }, findings| {
+            let mut update = Update::new();
+            if let Some(outputs) = outputs {
+                update.replace_outputs(validate_outputs(outputs, findings));
+            }
+            add_limits(limits.unwrap_or_default(), &mut update, findings);
+            Some(update)
+        })
     }
 }
 
-/// Works like [`read_id`], and also accepts the labels of the two ends of an edge.
-pub fn read_edge_id(reader: &mut JsonReader<'_>) -> Result<Option<Id>, SyntaxError> {
-    if reader.peek()? != ValueKind::Array {
-        return read_id(reader);
-    }
-    let ends =
-        reader.items(|reader| Ok(read_name(reader)?.unwrap_or_default()))?.unwrap_or_default();
-    if ends.len() != 2 {
-        reader.push_error("the labels of two ends", format!("length {}", ends.len()));
-    }
-    Ok(ends.try_into().ok().map(Id::Pair))
-}
-
-/// Reads a label, or the name of an edge or output.
-pub fn read_name(reader: &mut JsonReader<'_>) -> Result<Option<String>, SyntaxError> {
-    let Some(name) = reader.string("a name")? else { return Ok(None) };
-    if (1..=Network::MAX_NAME_BYTES).contains(&name.len()) {
-        return Ok(Some(name.into_owned()));
-    }
-    let expected = format!("a name of 1 to {} bytes", Network::MAX_NAME_BYTES);
-    reader.push_error(expected, format!("{} bytes", name.len()));
-    Ok(None)
-}
-
-/// An array of IDs, which is stored compactly if it has only indices. At most one list is not empty.
-#[derive(Debug, Default)]
-pub struct Ids {
-    indices: Vec<u32>,
-    mixed: Vec<Id>,
-}
-
-impl Ids {
-    /// Reads an array of IDs. Each invalid item is recorded as a field error and read as index 0.
-    /// Returns `None` if the value is not an array.
-    pub fn read(reader: &mut JsonReader<'_>) -> Result<Option<Self>, SyntaxError> {
-        if !reader.is_array_with_string() {
-            return Ok(reader.indices()?.map(Self::from));
+/// Converts the field `outputs`.
+pub fn validate_outputs(outputs: Vec<Output>, findings: &mut Findings) -> Vec<weir_solver::Output> {
+    let outputs = outputs.into_iter().enumerate().map(|(index, output)| {
+        let Output { name, indices, values: Numbers(values), offset, min, max, limit } = output;
+        let pointer = format_args!("/outputs/{index}/values");
+        findings.check_length(pointer, values.len(), indices.count(), "index");
+        weir_solver::Output {
+            name: name.0,
+            terms: indices.into_ids().zip(values).collect(),
+            offset: offset.unwrap_or_default(),
+            limits: to_limits([min, max, limit], format_args!("/outputs/{index}/limit"), findings),
         }
-        let read_item = |reader: &mut JsonReader<'_>| Ok(read_id(reader)?.unwrap_or(Id::Index(0)));
-        Ok(reader.items(read_item)?.map(|mixed| Self { mixed, indices: vec![] }))
-    }
+    });
+    outputs.collect()
+}
 
-    pub fn count(&self) -> usize {
-        self.indices.len() + self.mixed.len()
-    }
-
-    pub fn into_ids(self) -> impl Iterator<Item = Id> {
-        self.indices.into_iter().map(|index| Id::Index(index as usize)).chain(self.mixed)
+/// Adds the field `limits` to `update`.
+pub fn add_limits(limits: Vec<LimitUpdate>, update: &mut Update, findings: &mut Findings) {
+    for (index, LimitUpdate { output, min, max, limit }) in limits.into_iter().enumerate() {
+        let limits = to_limits([min, max, limit], format_args!("/limits/{index}/limit"), findings);
+        update.set_limits(output.0, limits);
     }
 }
 
-impl From<Vec<u32>> for Ids {
-    fn from(indices: Vec<u32>) -> Self {
-        Self { indices, mixed: vec![] }
+/// Combines the two forms of limits, of which at most one may be given. `pointer` locates `limit`.
+pub fn to_limits(
+    [min, max, limit]: [Option<f64>; 3],
+    pointer: std::fmt::Arguments<'_>,
+    findings: &mut Findings,
+) -> Limits {
+    if limit.is_some() && min.or(max).is_some() {
+        findings.reject(&pointer.to_string(), "either `limit`, or `min` and `max`", "both");
     }
-}
-
-impl From<Vec<String>> for Ids {
-    fn from(labels: Vec<String>) -> Self {
-        Self { indices: vec![], mixed: labels.into_iter().map(Id::Name).collect() }
-    }
+    limit.map_or(Limits { min, max }, Limits::symmetric)
 }

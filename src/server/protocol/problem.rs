@@ -15,7 +15,7 @@ use weir_solver::{Error, NetworkError, NetworkField};
 use crate::policy::access::Permission;
 use crate::policy::request_memory::MemoryError;
 use crate::policy::tenant_quota::{QuotaError, QuotaKind};
-use crate::protocol::json::{FieldError, FieldErrors, SyntaxError, finite, is_default, to_vec};
+use crate::protocol::json::{FieldError, FieldErrors, finite, is_default, to_vec};
 
 /// An error response, in the problem details format (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
@@ -155,12 +155,26 @@ impl Problem {
         }
     }
 
+    /// Returns a problem of `kind` with the one error "expected …, found …" at `pointer`.
+    pub fn at(
+        kind: ProblemKind,
+        pointer: impl Into<String>,
+        expected: impl Into<String>,
+        found: impl Into<String>,
+    ) -> Self {
+        let mut errors = FieldErrors::default();
+        let error =
+            FieldError { pointer: pointer.into(), expected: expected.into(), found: found.into() };
+        errors.push(error);
+        Self::from_field_errors(kind, &errors)
+    }
+
     /// Returns a problem of `kind` that lists `field_errors` and summarizes the first one in
     /// `detail`.
     pub fn from_field_errors(kind: ProblemKind, field_errors: &FieldErrors) -> Self {
         let errors: Vec<ProblemEntry> =
             field_errors.list().iter().map(ProblemEntry::from).collect();
-        let total = errors.len() as u64 + field_errors.omitted();
+        let total = field_errors.count();
         let detail = match errors.as_slice() {
             [only] => format!("{}: {}", describe_pointer(&only.pointer), only.detail),
             [first, ..] => {
@@ -180,10 +194,8 @@ impl Problem {
     pub fn from_network_error(kind: ProblemKind, pointer: String, error: &NetworkError) -> Self {
         let kind = if error.is_unknown_name { ProblemKind::UnknownName } else { kind };
         let NetworkError { expected, found, closest, .. } = error.clone();
-        let mut errors = FieldErrors::default();
-        errors.push(FieldError { pointer, expected, found });
         let hint = closest.map(|closest| format!("did you mean `{closest}`?"));
-        Self { hint, ..Self::from_field_errors(kind, &errors) }
+        Self { hint, ..Self::at(kind, pointer, expected, found) }
     }
 
     /// Encodes the problem as `application/problem+json`.
@@ -194,20 +206,6 @@ impl Problem {
 
 fn describe_pointer(pointer: &str) -> &str {
     if pointer.is_empty() { "request body" } else { pointer }
-}
-
-impl From<SyntaxError> for Problem {
-    fn from(error: SyntaxError) -> Self {
-        let mut problem = Self::new(ProblemKind::MalformedBody, error.to_string());
-        problem.errors.push(ProblemEntry {
-            pointer: error.pointer,
-            detail: error.detail,
-            expected: None,
-            found: None,
-            current: None,
-        });
-        problem
-    }
 }
 
 /// Locates the error in a solve request. For an update or a query, whose caller knows the location
@@ -271,16 +269,6 @@ impl From<MemoryError> for Problem {
                 .with_retry_after(Duration::from_secs(1)),
         }
     }
-}
-
-/// Decodes a body as UTF-8, removing the byte order mark that some Windows programs add.
-pub(super) fn decode_utf8(body: &[u8]) -> Result<&str, Problem> {
-    let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
-    std::str::from_utf8(body).map_err(|error| {
-        let detail =
-            format!("invalid UTF-8 at byte {}; encode the body as UTF-8", error.valid_up_to());
-        Problem::new(ProblemKind::MalformedBody, detail)
-    })
 }
 
 impl From<MethodError> for Problem {

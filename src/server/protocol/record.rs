@@ -16,8 +16,8 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::PartialXLimit;
-use weir_solver::{Change, CsrMatrix, Network, NetworkEdits, Options, Solver, Update};
+use weir_solver::advanced::{PartialXLimit, UpdateParts};
+use weir_solver::{CsrMatrix, Network, Options, Solver, Update};
 
 use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion, UpdateSource};
 use crate::policy::access::Tenant;
@@ -108,7 +108,7 @@ pub enum RecordError {
 /// Version of everything that is stored. Increment it whenever the layout of a record or a store
 /// changes. The header of a record must stay as it is, so that any version of weir can tell
 /// an unknown format from corruption.
-pub const FORMAT_VERSION: u8 = 10;
+pub const FORMAT_VERSION: u8 = 11;
 const KIND_SESSION: u8 = b's';
 const KIND_UPDATES: u8 = b'u';
 const KIND_CLOSE: u8 = b'c';
@@ -197,23 +197,8 @@ struct EncodedUpdates<'a> {
 struct EncodedUpdate<'a> {
     version: u64,
     source: Option<UpdateSource>,
-    b: Vec<EncodedEdit<u64>>,
-    entries: Vec<EncodedEdit<(u64, u64)>>,
-    network_edits: Option<Cow<'a, NetworkEdits>>,
+    delta: UpdateParts<'a>,
     report: Option<Cow<'a, CostReport>>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct EncodedEdit<Position> {
-    position: Position,
-    change: EncodedChange,
-    old_value: Option<f64>,
-}
-
-#[derive(Serialize, Deserialize)]
-enum EncodedChange {
-    Set(f64),
-    Add(f64),
 }
 
 impl Checkpoint {
@@ -424,7 +409,7 @@ impl UpdateRecord {
         if encoded.session != session.bits() {
             return Err(RecordError::WrongKindOrSession);
         }
-        encoded.updates.into_iter().map(EncodedUpdate::decode).collect()
+        Ok(encoded.updates.into_iter().map(EncodedUpdate::decode).collect())
     }
 }
 
@@ -600,64 +585,28 @@ impl EncodedStreamOptions {
 impl<'a> EncodedUpdate<'a> {
     fn encode(update: &'a UpdateRecord) -> Self {
         let UpdateRecord { delta, translated: _, report, source, version } = update;
-        let b = delta.b().iter().map(|edit| EncodedEdit {
-            position: edit.position.row as u64,
-            change: EncodedChange::encode(edit.change),
-            old_value: edit.old_value,
-        });
-        let entries = delta.entries().iter().map(|edit| EncodedEdit {
-            position: (edit.position.row as u64, edit.position.col as u64),
-            change: EncodedChange::encode(edit.change),
-            old_value: edit.old_value,
-        });
         Self {
             version: version.0,
             source: source.clone(),
-            b: b.collect(),
-            entries: entries.collect(),
-            network_edits: delta.network_edits().map(Cow::Borrowed),
+            delta: delta.parts(),
             report: report.as_deref().map(Cow::Borrowed),
         }
     }
 
-    fn decode(self) -> Result<UpdateRecord, RecordError> {
-        let index = |position: u64| {
-            usize::try_from(position).map_err(|_| {
-                RecordError::Malformed(format!("index {position} is too large for this platform"))
-            })
-        };
-        let mut delta = Update::default();
-        for EncodedEdit { position, change, old_value } in self.b {
-            delta.edit_b(index(position)?, change.decode(), old_value);
-        }
-        for EncodedEdit { position: (row, col), change, old_value } in self.entries {
-            delta.edit_entry(index(row)?, index(col)?, change.decode(), old_value);
-        }
-        let version = SystemVersion(self.version);
-        let report = self.report.map(|report| Box::new(report.into_owned()));
-        let delta = delta.with_network_edits(self.network_edits.map(Cow::into_owned));
-        Ok(UpdateRecord { delta, translated: None, report, source: self.source, version })
-    }
-}
-
-impl EncodedChange {
-    fn encode(change: Change) -> Self {
-        match change {
-            Change::Set(value) => Self::Set(value),
-            Change::Add(value) => Self::Add(value),
-        }
-    }
-
-    fn decode(self) -> Change {
-        match self {
-            Self::Set(value) => Change::Set(value),
-            Self::Add(value) => Change::Add(value),
+    fn decode(self) -> UpdateRecord {
+        UpdateRecord {
+            delta: self.delta.into(),
+            translated: None,
+            report: self.report.map(|report| Box::new(report.into_owned())),
+            source: self.source,
+            version: SystemVersion(self.version),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::Change;
     use proptest::prelude::*;
     use weir_solver::{MethodName, PreconditionerName, gallery};
 

@@ -1,52 +1,45 @@
 //! Sensitivities on the wire: the derivatives of one output with respect to the system.
 
 use schemars::JsonSchema;
-use serde::Serialize;
-use weir_solver::{CancelToken, Id, Network, Sensitivities, WhatIf};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use weir_solver::{CancelToken, Network, Sensitivities, WhatIf};
 
 use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::fields::{reject_unknown_field, report_missing};
-use crate::protocol::json::JsonReader;
-use crate::protocol::outputs::read_edge_id;
-use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
+use crate::protocol::id::EdgeId;
+use crate::protocol::parse::Json;
+use crate::protocol::problem::Problem;
 use crate::protocol::what_if::query_problem;
 
 pub const DEFAULT_LARGEST: usize = 10;
 /// Maximum length of each list of derivatives.
 pub const MAX_LARGEST: usize = 1 << 16;
 
-pub(super) const FIELDS: [&str; 2] = ["output", "largest"];
-
-#[derive(Debug)]
+/// A request for the derivatives of an edge's flow or of an output.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields, example = Self::example())]
 pub struct SensitivitiesRequest {
-    output: Id,
-    largest: usize,
+    output: EdgeId,
+    /// The length of each list of derivatives.
+    #[schemars(range(min = 1, max = MAX_LARGEST), extend("default" = DEFAULT_LARGEST))]
+    largest: Option<u32>,
 }
 
 impl SensitivitiesRequest {
+    pub fn example() -> Value {
+        json!({ "output": "spread", "largest": 5 })
+    }
+
     /// Parses a JSON body.
     ///
     /// # Errors
     /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        let mut reader = JsonReader::new(decode_utf8(body)?, "");
-        let (mut output, mut largest) = (None, None);
-        let is_object = reader.object("an object with `output`", |reader, name| {
-            match name {
-                "output" => output = read_edge_id(reader)?,
-                "largest" if reader.null()? => {}
-                "largest" => largest = reader.integer(1..=MAX_LARGEST as u64)?,
-                _ => reject_unknown_field(reader, name, &FIELDS)?,
-            }
-            Ok(())
-        })?;
-        reader.finish()?;
-        let expected = "the name or index of an edge or output";
-        report_missing(&mut reader, &[("output", is_object && output.is_none(), expected)]);
-        let output = output.filter(|_| reader.errors.is_empty()).ok_or_else(|| {
-            Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors)
-        })?;
-        Ok(Self { output, largest: largest.map_or(DEFAULT_LARGEST, |count| count as usize) })
+        Json::new(body).read(|request, _| Some(request))
+    }
+
+    fn largest(&self) -> usize {
+        self.largest.map_or(DEFAULT_LARGEST, |count| count as usize)
     }
 
     /// Returns an upper bound on the memory for the response, without its text.
@@ -54,7 +47,7 @@ impl SensitivitiesRequest {
         let order = network.order();
         let others =
             if network.has_edges() { network.edge_count() } else { order.saturating_mul(order) };
-        let names = self.largest.min(order) + 2 * self.largest.min(others);
+        let names = self.largest().min(order) + 2 * self.largest().min(others);
         (names * (64 + Network::MAX_NAME_BYTES)) as u64
     }
 
@@ -70,7 +63,7 @@ impl SensitivitiesRequest {
         cancel: &CancelToken,
     ) -> Result<SensitivitiesResponse, Problem> {
         let sensitivities = what_if
-            .sensitivities(&self.output, self.largest, cancel)
+            .sensitivities(&self.output.0, self.largest(), cancel)
             .map_err(|error| query_problem(&error, "/output"))?;
         Ok(SensitivitiesResponse { session_id, system_version, sensitivities })
     }

@@ -3,8 +3,11 @@
 
 mod network;
 
-use schemars::JsonSchema;
+use std::borrow::Cow;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use weir_formats::numpy;
 
 use weir_solver::advanced::{LinearSystem, Rows};
@@ -12,31 +15,14 @@ use weir_solver::{CsrMatrix, Network};
 
 use crate::ids::SystemVersion;
 use crate::policy::request_memory::{MemoryError, Reservation};
-use crate::protocol::fields::reject_unknown_field;
-use crate::protocol::json::{JsonReader, to_reserved_vec, write_f64, write_u64};
-use crate::protocol::matrix::MatrixRequest;
+use crate::protocol::json::{to_reserved_vec, write_f64, write_u64};
+use crate::protocol::matrix::Matrix;
 use crate::protocol::options::RequestOptions;
-use crate::protocol::problem::{Problem, decode_utf8};
-use crate::protocol::solve::{PreparedSolve, invalid_system};
-use crate::protocol::system_fields::{SystemFields, SystemParts};
+use crate::protocol::parse::Json;
+use crate::protocol::problem::Problem;
+use crate::protocol::solve::{PreparedSolve, SolveBody};
 use crate::protocol::warning::Warning;
 use network::NetworkResponse;
-
-pub(super) const FIELDS: [&str; 7] =
-    ["matrix", "edges", "vector", "labels", "ground", "outputs", "system_version"];
-/// The other fields of a solve request, so that one can be sent as a replacement. They are ignored
-/// with a warning.
-const SOLVE_FIELDS: [&str; 9] = [
-    "type",
-    "session_id",
-    "persistent",
-    "method",
-    "options",
-    "initial_guess",
-    "feeds",
-    "cost_aggregation",
-    "flow_nexus",
-];
 
 /// Number of array items per chunk of JSON text, which is then at most 200 KiB long.
 const ITEMS_PER_CHUNK: usize = 8_192;
@@ -169,44 +155,53 @@ impl ReplacementRequest {
     /// # Errors
     /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        let mut reader = JsonReader::new(decode_utf8(body)?, "");
-        let (mut fields, mut warnings) = (SystemFields::default(), vec![]);
-        let is_object = reader.object("an object with `matrix` and `vector`", |reader, name| {
-            match name {
-                _ if fields.read(reader, name, &mut warnings)? => {}
-                "system_version" if reader.null()? => {}
-                "system_version" => _ = reader.integer(0..=u64::MAX)?,
-                _ if SOLVE_FIELDS.contains(&name) => {
-                    warnings.push(ignored_options(reader.pointer()));
-                    reader.skip()?;
-                }
-                _ => reject_unknown_field(reader, name, &FIELDS)?,
-            }
-            Ok(())
+        let parsed = Json::new(body).read(|ReplacementBody(body), findings| {
+            body.validate(RequestOptions::default(), findings)
         })?;
-        reader.finish()?;
-        if is_object {
-            fields.check_required(&mut reader);
-        }
-        let SystemParts { matrix, vector, network } = fields.finish(&reader)?;
-        let MatrixRequest { rows, cols, arrays, pointers } = matrix;
-        let system = LinearSystem::assemble(rows, cols, arrays, vector)
-            .map_err(|errors| invalid_system(&pointers, errors))?;
-        Ok(Self { system, network, warnings })
+        Ok(Self::from(parsed.into_request()?.assemble()?))
     }
+}
 
-    /// Takes the system of a file upload, with a warning if the upload also sets options.
-    pub fn from_upload(upload: PreparedSolve) -> Self {
+impl From<PreparedSolve> for ReplacementRequest {
+    /// Takes the system of a solve request, with a warning if that also sets options.
+    fn from(request: PreparedSolve) -> Self {
         let PreparedSolve { system, network, initial_guess, options, stream, mut warnings } =
-            upload;
+            request;
         if initial_guess.is_some() {
-            warnings.push(ignored_options("initial_guess"));
+            warnings.push(ignored_options("/initial_guess"));
         }
         let defaults = RequestOptions::default();
         if options != defaults.solve || stream != defaults.stream {
-            warnings.push(ignored_options("options"));
+            warnings.push(ignored_options("/options"));
         }
         Self { system, network, warnings }
+    }
+}
+
+/// A solve request without unknown fields. Ignoring a misspelled one could discard labels.
+#[derive(Deserialize)]
+#[serde(transparent)]
+pub struct ReplacementBody(SolveBody);
+
+impl ReplacementBody {
+    pub fn example() -> Value {
+        json!({ "matrix": Matrix::example(), "vector": [1, 2, 3] })
+    }
+}
+
+impl JsonSchema for ReplacementBody {
+    fn schema_name() -> Cow<'static, str> {
+        "System".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let description = "A system `A x = b` that replaces the system of a session. The options \
+                           and the initial guess of a solve request are ignored, with a warning.";
+        let mut schema = SolveBody::json_schema(generator);
+        schema.insert("description".into(), description.into());
+        schema.insert("examples".into(), json!([Self::example()]));
+        schema.insert("additionalProperties".into(), false.into());
+        schema
     }
 }
 

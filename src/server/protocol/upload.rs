@@ -2,17 +2,52 @@
 //! `weir_formats::matrix_file` reads, an optional right-hand side, and options. `http` extracts the
 //! files from the request.
 
+use schemars::JsonSchema;
 use weir_formats::matrix_file::{self, MatrixFileError};
 use weir_formats::matrix_market::{MatrixMarketError, RawMatrix, ReadLimits};
 use weir_formats::numpy::NumpyError;
 use weir_solver::advanced::matrix_errors;
 
-use crate::protocol::json::JsonReader;
-use crate::protocol::matrix::MatrixPointers;
-use crate::protocol::options::{RequestOptions, locate_option_error};
+use crate::protocol::matrix::{MatrixPointers, MatrixRequest};
+use crate::protocol::options::{Options, RequestOptions};
 use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
+use crate::protocol::schema::non_null;
 use crate::protocol::solve::{SolveRequest, invalid_system};
 use crate::protocol::warning::Warning;
+
+/// A linear system as uploaded files: `matrix` and `vector`, or the resistor network that `edges`,
+/// `ground` and `inject` describe.
+#[derive(JsonSchema)]
+#[schemars(extend("anyOf" = [{ "required": ["matrix"] }, { "required": ["edges", "inject"] }]))]
+pub struct SystemUpload {
+    /// A Matrix Market or Harwell-Boeing file, optionally compressed with gzip.
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
+    pub matrix: Option<String>,
+    /// The right-hand side: Matrix Market, or one number per line.
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
+    pub vector: Option<String>,
+    /// The `x` to start from, in the same formats as `vector`. The default is zero.
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/x-matrix-market"))]
+    pub initial_guess: Option<String>,
+    /// A CSV table with the columns `from`, `to` and either `weight` or its inverse `ohm`, and
+    /// optionally `name`, `offset`, `min`, `max` and `limit`. The unknowns are the potentials of
+    /// the ungrounded nodes, in order of first appearance, and are labeled with their names.
+    #[schemars(transform = non_null, extend("contentMediaType" = "text/csv"))]
+    pub edges: Option<String>,
+    /// The nodes of `edges` that are at potential 0, one per part.
+    #[schemars(transform = non_null)]
+    pub ground: Option<Vec<String>>,
+    /// The current or power to inject into nodes of `edges`, one `NODE=AMOUNT` per part.
+    #[schemars(transform = non_null)]
+    pub inject: Option<Vec<String>>,
+    #[schemars(transform = non_null)]
+    pub options: Option<Options>,
+}
+
+impl SystemUpload {
+    /// The matrix of the example solve request as a Matrix Market file.
+    pub const EXAMPLE_MATRIX: &str = "%%MatrixMarket matrix coordinate real symmetric\n3 3 5\n1 1 2\n2 1 -1\n2 2 2\n3 2 -1\n3 3 2\n";
+}
 
 impl SolveRequest {
     /// Parses a matrix file and an optional right-hand side file, in time linear in their size.
@@ -24,7 +59,7 @@ impl SolveRequest {
     pub fn from_files(
         matrix: &[u8],
         vector: Option<&[u8]>,
-        options: RequestOptions,
+        mut options: RequestOptions,
     ) -> Result<Self, Problem> {
         let RawMatrix { rows, cols, arrays, b } =
             matrix_file::read_matrix(matrix, ReadLimits::default())
@@ -36,7 +71,6 @@ impl SolveRequest {
         if !errors.is_empty() {
             return Err(invalid_system(&pointers, errors));
         }
-        let RequestOptions { solve, stream, mut warnings } = options;
         let vector = match (vector, b) {
             (Some(vector), _) => {
                 matrix_file::read_b(vector, rows).map_err(|error| file_problem("vector", &error))?
@@ -44,22 +78,11 @@ impl SolveRequest {
             (None, Some(b)) => b,
             (None, None) => {
                 let detail = "no right-hand side was provided; using a vector of ones".to_owned();
-                warnings.push(Warning { pointer: String::new(), detail });
+                options.warnings.push(Warning { pointer: String::new(), detail });
                 vec![1.0; rows]
             }
         };
-        Ok(Self {
-            rows,
-            cols,
-            arrays,
-            vector,
-            network: None,
-            initial_guess: None,
-            options: solve,
-            stream,
-            warnings,
-            pointers,
-        })
+        Ok(Self::new(MatrixRequest { rows, cols, arrays, pointers }, vector, options))
     }
 
     /// Sets the initial guess from a file in any format of a right-hand side.
@@ -70,37 +93,6 @@ impl SolveRequest {
         let guess = matrix_file::read_b(file, self.rows)
             .map_err(|error| file_problem("initial_guess", &error))?;
         Ok(Self { initial_guess: Some(guess), ..self })
-    }
-}
-
-impl RequestOptions {
-    /// Returns these options overridden by those in the JSON object `text`. `part` names that
-    /// object in error pointers.
-    ///
-    /// # Errors
-    /// Returns a problem that lists the invalid options.
-    pub fn with_json(self, text: &[u8], part: &str) -> Result<Self, Problem> {
-        let text = std::str::from_utf8(text).map_err(|_| {
-            Problem::new(
-                ProblemKind::MalformedBody,
-                format!("part `{part}` is not valid UTF-8; send it as UTF-8 encoded JSON"),
-            )
-        })?;
-        let mut options = self;
-        let mut reader = JsonReader::new(text, part);
-        options.read_all(&mut reader)?;
-        reader.finish()?;
-        let prefix = format!("{part}/");
-        let errors = &mut reader.errors;
-        options
-            .solve
-            .errors()
-            .into_iter()
-            .for_each(|error| errors.push(locate_option_error(&prefix, error)));
-        match errors.is_empty() {
-            true => Ok(options),
-            false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, errors)),
-        }
     }
 }
 

@@ -4,37 +4,102 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use weir_solver::Id;
 use weir_solver::advanced::Claim;
 
 use crate::ids::{ProbeId, SessionName, SystemVersion};
-use crate::policy::verification::{CONFIDENCE, MAX_PROBES, RowFaults, Verdict};
+use crate::policy::verification::{CONFIDENCE, DEFAULT_PROBES, MAX_PROBES, RowFaults, Verdict};
 use crate::protocol::certificate::MAX_NONCE_CHARS;
 use crate::protocol::certification::{
     CertificateRequest, Certification, DEFAULT_TIMEOUT, Freshness, MAX_TIMEOUT,
 };
-use crate::protocol::fields::unknown_field_warning;
-use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, finite};
-use crate::protocol::options::read_session;
-use crate::protocol::outputs::read_id;
-use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
-use crate::protocol::solve::missing_field;
+use crate::protocol::id::{self, solver_ids};
+use crate::protocol::json::finite;
+use crate::protocol::parse::{Findings, Json};
+use crate::protocol::problem::Problem;
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 
 /// Maximum number of row indices that a client may list in a request to verify a solution.
 pub const MAX_ROWS: usize = 10_000;
 
-pub(super) const FIELDS: [&str; 8] = [
-    "session_id",
-    "probe_count",
-    "rows",
-    "exhaustive",
-    "certificate",
-    "nonce",
-    "wait_ms",
-    "include_solution",
-];
+/// A request to verify a session's `x` by recomputing rows of the residual `b − A x`: a random
+/// sample (the default), the given `rows`, or all rows (`exhaustive`).
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(rename = "VerifyRequest", example = Self::example())]
+pub struct VerifyBody {
+    pub session_id: SessionName,
+    /// Number of probes. Each probe checks a random sample of up to 100 rows.
+    #[schemars(range(min = 1, max = MAX_PROBES), extend("default" = DEFAULT_PROBES))]
+    pub probe_count: Option<u32>,
+    #[schemars(length(min = 1, max = MAX_ROWS))]
+    pub rows: Option<Vec<id::Id>>,
+    #[schemars(extend("default" = false))]
+    pub exhaustive: Option<bool>,
+    /// Whether to also have the validators sign a certificate for `x` the next time that it meets
+    /// the tolerance.
+    #[schemars(extend("default" = false))]
+    pub certificate: Option<bool>,
+    /// A value that the validators include in the signed statement, which proves that the
+    /// certificate is fresh.
+    #[schemars(length(max = MAX_NONCE_CHARS))]
+    pub nonce: Option<String>,
+    /// With `certificate`: the maximum time to wait for a solved state and for the validators'
+    /// votes, in milliseconds.
+    #[schemars(range(min = 1, max = MAX_TIMEOUT.as_millis() as u64))]
+    #[schemars(extend("default" = DEFAULT_TIMEOUT.as_millis() as u64))]
+    pub wait_ms: Option<u64>,
+    /// Whether to include the solution `x` in the certificate.
+    #[schemars(extend("default" = false))]
+    pub include_solution: Option<bool>,
+}
+
+impl VerifyBody {
+    /// Returns an example request that checks a random sample of rows.
+    pub fn example() -> Value {
+        json!({ "session_id": "6f9f1c9e-5b0a-4c7e-8f57-0c9d7a1b2c3d", "probe_count": 20 })
+    }
+
+    fn validate(self, findings: &mut Findings) -> Option<VerifyRequest> {
+        let certificate = self.certificate_request(findings);
+        let selection = match (self.probe_count, self.rows, self.exhaustive == Some(true)) {
+            (probes, None, false) => RowSelection::Probes(probes.map(|probes| probes as usize)),
+            (None, Some(rows), false) => RowSelection::Rows(solver_ids(rows)),
+            (None, None, true) => RowSelection::All,
+            (_, rows, _) => {
+                let pointer = if rows.is_some() { "/rows" } else { "/probe_count" };
+                findings.reject(
+                    pointer,
+                    "only one of `probe_count`, `rows` and `exhaustive`",
+                    "more",
+                );
+                return None;
+            }
+        };
+        let warnings = findings.take_warnings();
+        Some(VerifyRequest { session: self.session_id, selection, certificate, warnings })
+    }
+
+    fn certificate_request(&self, findings: &mut Findings) -> Option<CertificateRequest> {
+        if self.certificate == Some(true) {
+            return Some(CertificateRequest {
+                freshness: Freshness::Fresh(self.nonce.clone().unwrap_or_default()),
+                include_solution: self.include_solution.unwrap_or_default(),
+                timeout: self.wait_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis),
+            });
+        }
+        let fields = [
+            ("/nonce", self.nonce.is_some()),
+            ("/wait_ms", self.wait_ms.is_some()),
+            ("/include_solution", self.include_solution.is_some()),
+        ];
+        for (pointer, _) in fields.into_iter().filter(|(_, is_given)| *is_given) {
+            findings.warn(pointer, "ignored without `\"certificate\": true`");
+        }
+        None
+    }
+}
 
 /// A parsed request to check a session's solution against sampled, given or all rows of `A x = b`.
 #[derive(Debug, Clone, PartialEq)]
@@ -59,142 +124,14 @@ pub enum RowSelection {
     All,
 }
 
-#[derive(Default)]
-struct Fields {
-    session: Option<SessionName>,
-    probes: Option<u64>,
-    rows: Option<Vec<Id>>,
-    exhaustive: bool,
-    certificate: bool,
-    nonce: Option<String>,
-    wait_ms: Option<u64>,
-    include_solution: Option<bool>,
-    warnings: Vec<Warning>,
-    seen: Vec<&'static str>,
-}
-
 impl VerifyRequest {
     /// Parses a JSON body in time linear in its size.
     ///
     /// # Errors
     /// Returns a problem that lists the invalid fields by JSON pointer.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        let text = decode_utf8(body)?;
-        let mut reader = JsonReader::new(text, "");
-        let mut fields = Fields::default();
-        let is_object = reader
-            .object("an object with `session_id`", |reader, name| fields.read(reader, name))?;
-        reader.finish()?;
-        if is_object && !fields.seen.contains(&"session_id") {
-            let expected = "the ID of a live session (a UUID)";
-            reader.errors.push(missing_field("", "session_id", expected));
-        }
-        fields.check_single_selection(&mut reader.errors);
-        let certificate = fields.certificate_request();
-        let Fields { session: Some(session), probes, rows, exhaustive, warnings, .. } = fields
-        else {
-            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
-        };
-        if !reader.errors.is_empty() {
-            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
-        }
-        let selection = match (rows, exhaustive) {
-            (_, true) => RowSelection::All,
-            (Some(rows), false) => RowSelection::Rows(rows),
-            (None, false) => RowSelection::Probes(probes.map(|probes| probes as usize)),
-        };
-        Ok(Self { session, selection, certificate, warnings })
+        Json::new(body).read(VerifyBody::validate)
     }
-}
-
-impl Fields {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
-        match name {
-            "session_id" => {
-                self.seen.push("session_id");
-                self.session = read_session(reader)?;
-            }
-            _ if FIELDS.contains(&name) && reader.null()? => {}
-            "certificate" => self.certificate = reader.boolean()?.unwrap_or_default(),
-            "nonce" => self.nonce = read_nonce(reader)?,
-            "wait_ms" => self.wait_ms = reader.integer(1..=MAX_TIMEOUT.as_millis() as u64)?,
-            "include_solution" => self.include_solution = reader.boolean()?,
-            "probe_count" => {
-                self.seen.push("probe_count");
-                self.probes = reader.integer(1..=MAX_PROBES as u64)?;
-            }
-            "rows" => {
-                self.seen.push("rows");
-                self.rows = read_rows(reader)?;
-            }
-            "exhaustive" => self.exhaustive = reader.boolean()?.unwrap_or_default(),
-            _ => {
-                self.warnings.push(unknown_field_warning(reader, name, &FIELDS));
-                reader.skip()?;
-            }
-        }
-        Ok(())
-    }
-
-    fn certificate_request(&mut self) -> Option<CertificateRequest> {
-        let given = [
-            ("/nonce", self.nonce.is_some()),
-            ("/wait_ms", self.wait_ms.is_some()),
-            ("/include_solution", self.include_solution.is_some()),
-        ];
-        for (pointer, _) in given.into_iter().filter(|(_, is_given)| *is_given && !self.certificate)
-        {
-            let detail = "ignored without `\"certificate\": true`".to_owned();
-            self.warnings.push(Warning { pointer: pointer.to_owned(), detail });
-        }
-        self.certificate.then(|| CertificateRequest {
-            freshness: Freshness::Fresh(self.nonce.take().unwrap_or_default()),
-            include_solution: self.include_solution.unwrap_or_default(),
-            timeout: self.wait_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis),
-        })
-    }
-
-    /// Checks that at most one of `probe_count`, `rows` and `exhaustive` is given.
-    fn check_single_selection(&self, errors: &mut FieldErrors) {
-        let chosen: Vec<&str> =
-            ["probe_count", "rows"].into_iter().filter(|name| self.seen.contains(name)).collect();
-        let expected = match (chosen.as_slice(), self.exhaustive) {
-            ([], _) | ([_], false) => return,
-            (_, true) => "either this field or `exhaustive`",
-            (_, false) => "either `probe_count` or `rows`",
-        };
-        let (pointer, found) = (format!("/{}", chosen[chosen.len() - 1]), "both".to_owned());
-        errors.push(FieldError { pointer, expected: expected.to_owned(), found });
-    }
-}
-
-fn read_nonce(reader: &mut JsonReader<'_>) -> Result<Option<String>, SyntaxError> {
-    let Some(nonce) = reader.string("a string that has not been used as a nonce before")? else {
-        return Ok(None);
-    };
-    let length = nonce.chars().count();
-    if length > MAX_NONCE_CHARS {
-        reader.push_error(format!("at most {MAX_NONCE_CHARS} characters"), length.to_string());
-    }
-    Ok(Some(nonce.into()))
-}
-
-fn read_rows(reader: &mut JsonReader<'_>) -> Result<Option<Vec<Id>>, SyntaxError> {
-    let (mut rows, mut count) = (vec![], 0);
-    let is_array = reader.array("an array of zero-based row indices", |reader, _| {
-        count += 1;
-        // Stop storing at the limit, so that memory stays bounded.
-        if count > MAX_ROWS {
-            return reader.skip();
-        }
-        rows.extend(read_id(reader)?);
-        Ok(())
-    })?;
-    if is_array && !(1..=MAX_ROWS).contains(&count) {
-        let expected = format!("1 to {MAX_ROWS} rows (use `exhaustive` to check all rows)");
-        reader.push_error(expected, format!("{count}"));
-    }
-    Ok(is_array.then_some(rows))
 }
 
 /// The result of verifying a session's `x` by recomputing rows of the residual `b − A x`.

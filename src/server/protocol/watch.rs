@@ -4,17 +4,14 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::{Id, OutputSelection, OutputValue};
+use weir_solver::{OutputSelection, OutputValue};
 
 use crate::policy::request_memory::Reservation;
-use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
-use crate::protocol::outputs::read_id;
+use crate::protocol::id::{Id, solver_ids};
+use crate::protocol::parse::Findings;
 
 /// Maximum number of outputs that a subscriber can list.
 pub const MAX_WATCHED_OUTPUTS: usize = 10_000;
-
-const EXPECTED_OUTPUTS: &str = "\"limits\" or a list of 1 to 10,000 outputs";
-const EXPECTED_DEAD_BAND: &str = "a non-negative number, together with `outputs`";
 
 /// A subscriber's request for `outputs` frames.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,87 +40,34 @@ impl PartialEq for WatchedOutputs {
     }
 }
 
-/// The fields or query parameters `outputs` and `dead_band`, while a request is parsed.
-#[derive(Debug, Default)]
-pub struct WatchFields {
-    outputs: Option<OutputSelection>,
-    dead_band: Option<f64>,
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum WatchedField {
+    Limits(#[schemars(extend("const" = "limits"))] String),
+    Listed(#[schemars(length(min = 1, max = MAX_WATCHED_OUTPUTS))] Vec<Id>),
 }
 
-impl WatchFields {
-    pub const NAMES: [&str; 2] = ["outputs", "dead_band"];
+/// With `outputs`: how far a violated output must be inside its limits to count as within them.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(inline, extend("default" = 0))]
+pub struct DeadBand(#[schemars(range(min = 0))] f64);
 
-    /// Parses the query parameters among `pairs` that are in [`NAMES`](Self::NAMES). `split_names`
-    /// decodes a list.
-    pub fn from_query(
-        pairs: &[(String, String)],
-        split_names: fn(&str) -> Vec<String>,
-        errors: &mut FieldErrors,
-    ) -> Option<Watch> {
-        let find = |name: &str| pairs.iter().rfind(|pair| pair.0 == name).map(|pair| &*pair.1);
-        let outputs = find("outputs").and_then(|text| {
-            let outputs = match text {
-                "limits" => Some(OutputSelection::Limited),
-                "" => None,
-                names => listed(split_names(names).into_iter().map(Id::Name).collect()),
-            };
-            if outputs.is_none() {
-                errors.push(FieldError::invalid_parameter("outputs", EXPECTED_OUTPUTS, text));
-            }
-            outputs
-        });
-        let Some(text) = find("dead_band") else {
-            return Self { outputs, dead_band: None }.watch();
+impl Watch {
+    /// Combines the fields or query parameters `outputs` and `dead_band`.
+    pub fn new(
+        outputs: Option<WatchedField>,
+        dead_band: Option<DeadBand>,
+        findings: &mut Findings,
+    ) -> Option<Self> {
+        let dead_band = dead_band.map(|DeadBand(distance)| distance);
+        if let (None, Some(found)) = (&outputs, dead_band) {
+            findings.reject("/dead_band", "no value without `outputs`", found.to_string());
+        }
+        let outputs = match outputs? {
+            WatchedField::Limits(_) => OutputSelection::Limited,
+            WatchedField::Listed(ids) => OutputSelection::Listed(solver_ids(ids)),
         };
-        let watch = text.parse().ok().and_then(|it| Self { outputs, dead_band: Some(it) }.watch());
-        if watch.is_none() {
-            errors.push(FieldError::invalid_parameter("dead_band", EXPECTED_DEAD_BAND, text));
-        }
-        watch
+        Some(Self { outputs, dead_band: dead_band.unwrap_or(0.0) })
     }
-
-    /// Reads the value of the field `outputs`. If it is invalid, records a field error.
-    pub fn read_outputs(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        let found = reader.describe()?;
-        self.outputs = if reader.peek()? == ValueKind::Array {
-            let mut ids = vec![];
-            reader.array(EXPECTED_OUTPUTS, |reader, index| {
-                ids.extend(read_id(reader)?.filter(|_| index <= MAX_WATCHED_OUTPUTS));
-                Ok(())
-            })?;
-            listed(ids)
-        } else {
-            let Some(text) = reader.string(EXPECTED_OUTPUTS)? else { return Ok(()) };
-            (text == "limits").then_some(OutputSelection::Limited)
-        };
-        if self.outputs.is_none() {
-            reader.push_error(EXPECTED_OUTPUTS, found);
-        }
-        Ok(())
-    }
-
-    /// Reads the value of the field `dead_band`. If it is not a number, records a field error.
-    pub fn read_dead_band(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        self.dead_band = reader.number()?;
-        Ok(())
-    }
-
-    /// Returns the watch that the fields of a JSON object request, if any.
-    pub fn finish(self, errors: &mut FieldErrors) -> Option<Watch> {
-        let (dead_band, watch) = (self.dead_band, self.watch());
-        if let Some(found) = dead_band.filter(|_| watch.is_none()) {
-            let (pointer, expected) = ("/dead_band".to_owned(), EXPECTED_DEAD_BAND.to_owned());
-            errors.push(FieldError { pointer, expected, found: found.to_string() });
-        }
-        watch
-    }
-
-    fn watch(self) -> Option<Watch> {
-        let watch = Watch { outputs: self.outputs?, dead_band: self.dead_band.unwrap_or(0.0) };
-        (0.0..f64::INFINITY).contains(&watch.dead_band).then_some(watch)
-    }
-}
-
-fn listed(ids: Vec<Id>) -> Option<OutputSelection> {
-    (1..=MAX_WATCHED_OUTPUTS).contains(&ids.len()).then_some(OutputSelection::Listed(ids))
 }

@@ -79,20 +79,22 @@ pub enum DeclineReason {
 mod packed {
     use serde::{Deserialize, Deserializer, Serializer, de, ser};
     use serde_bytes::ByteBuf;
+    use weir_solver::advanced::UpdateParts;
 
     use super::Update;
 
     pub fn serialize<S: Serializer>(updates: &[Update], serializer: S) -> Result<S::Ok, S::Error> {
-        let edits = Vec::from_iter(updates.iter().map(|update| (update.b(), update.entries())));
+        let edits = Vec::from_iter(updates.iter().map(Update::parts));
         serializer.serialize_bytes(&postcard::to_stdvec(&edits).map_err(ser::Error::custom)?)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Vec<Update>, D::Error> {
-        let edits: Vec<_> = postcard::from_bytes(&ByteBuf::deserialize(deserializer)?)
-            .map_err(de::Error::custom)?;
-        Ok(edits.into_iter().map(|(b, entries)| Update::from_edits(b, entries)).collect())
+        let bytes = ByteBuf::deserialize(deserializer)?;
+        let edits: Vec<UpdateParts<'_>> =
+            postcard::from_bytes(&bytes).map_err(de::Error::custom)?;
+        Ok(edits.into_iter().map(Update::from).collect())
     }
 }
 

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::sparse::kernel::error_free::subtract_products;
+use crate::sparse::scatter;
+use crate::types::assignments::Assignments;
 use crate::types::update::{EditError, EntryIndex, Update};
 
 /// Memory used by a new entry that has not yet been merged into the CSR matrix.
@@ -71,14 +73,17 @@ impl Replica {
     /// Fails if an edit is invalid, which means that the replica differs from the system that
     /// accepted the update. Earlier edits are not rolled back.
     pub fn apply(&mut self, update: &Update) -> Result<(), EditError> {
+        if update.as_assignments().and_then(|assignments| self.assign(assignments)).is_some() {
+            return Ok(());
+        }
         let order = self.b.len();
-        for edit in update.b() {
+        for edit in update.b().iter() {
             let row = edit.position.row;
             let value = Arc::make_mut(&mut self.b).get_mut(row);
             let value = value.ok_or(EditError::RowOutOfRange { row, order })?;
             *value = edit.apply_to(*value)?;
         }
-        for edit in update.entries() {
+        for edit in update.entries().iter() {
             let value = self.entry_mut(edit.position)?;
             *value = edit.apply_to(*value)?;
         }
@@ -86,6 +91,20 @@ impl Replica {
             self.merge();
         }
         Ok(())
+    }
+
+    /// Applies `assignments` to whole arrays, if that is cheaper than searching for each entry and
+    /// they add none.
+    fn assign(&mut self, assignments: &Assignments) -> Option<()> {
+        if assignments.entries().len() <= self.matrix.nnz() / MERGE_DIVISOR {
+            return None;
+        }
+        let b = scatter::onto_b(assignments, &self.b)?;
+        let rows = Rows::from_matrix(self.matrix());
+        let values = scatter::onto_values(assignments, rows, rows.values())?;
+        Arc::make_mut(&mut self.matrix).data_mut().copy_from_slice(&values);
+        self.b = Arc::new(b);
+        Some(())
     }
 
     fn entry_mut(&mut self, EntryIndex { row, col }: EntryIndex) -> Result<&mut f64, EditError> {

@@ -44,7 +44,7 @@ pub use crate::types::outcome::{
 pub use crate::types::probe::RowProbe;
 pub use crate::types::timer::Timer;
 pub use crate::types::update::{
-    BIndex, Edit, EditError, EntryIndex, MAX_VALUE, UpdateError, UpdateField,
+    BIndex, Edit, EditError, EntryIndex, MAX_VALUE, UpdateError, UpdateField, UpdateParts,
 };
 
 /// Matrix analysis: symmetry, diagonal dominance, definiteness, and which methods will converge.

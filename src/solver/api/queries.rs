@@ -60,7 +60,7 @@ impl Solver {
     pub fn apply_and_translate<'u>(&mut self, update: &'u Update) -> Result<Applied<'u>, Error> {
         self.live_driver()?;
         let applied = Network::apply(&mut self.network, update, &mut self.driver)?;
-        if !applied.edits.entries().is_empty() {
+        if applied.edits.edits_matrix() {
             self.matrix_changed();
         }
         Ok(applied)

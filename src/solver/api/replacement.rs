@@ -2,14 +2,11 @@
 
 use std::borrow::Cow;
 
-use crate::driver::Driver;
+use crate::driver::{Driver, count_changes};
 use crate::sparse::csr::{CsrMatrix, Rows};
 use crate::sparse::kernel;
 use crate::types::update::{Change, MAX_VALUE, Update};
 
-/// A change is a bulk change if it has more than one edit per this many entries of `A` and `b`. A
-/// few passes over the system then cost less than the bookkeeping for each edit.
-const BULK_DIVISOR: usize = 32;
 /// The solver starts again if the new entries exceed this fraction of the stored ones.
 const MAX_NEW_FRACTION: f64 = 0.25;
 /// Entries that `A` has lost stay stored, and cause fill. A solver with a factor therefore starts
@@ -33,7 +30,6 @@ impl<'a> Replacement<'a> {
         let b = b.unwrap_or_default();
         let mut update = Update::new();
         let rows = count_changes(driver.b(), b);
-        let order = driver.order();
         if a.is_some() {
             driver.merged();
         }
@@ -57,8 +53,7 @@ impl<'a> Replacement<'a> {
         }
         // As edits, values that are out of range get their error.
         let is_valid = |values: &[f64]| kernel::max_abs(values) <= MAX_VALUE;
-        let is_bulk = BULK_DIVISOR * (entries + rows) > nonzeros + order;
-        if is_bulk && new_entries == 0 && is_valid(&values) && is_valid(b) {
+        if driver.is_bulk(entries + rows) && new_entries == 0 && is_valid(&values) && is_valid(b) {
             return (Self::Bulk((entries > 0).then_some(values)), count);
         }
         for slot in changes(stored.values(), &values).take(entries) {
@@ -79,13 +74,6 @@ impl<'a> Replacement<'a> {
 
 fn changes<'a>(old: &'a [f64], new: &'a [f64]) -> impl Iterator<Item = usize> + 'a {
     old.iter().zip(new).enumerate().filter(|(_, (old, new))| old != new).map(|(index, _)| index)
-}
-
-fn count_changes(old: &[f64], new: &[f64]) -> usize {
-    kernel::vectorized(
-        #[inline(always)]
-        || old.iter().zip(new).map(|(old, new)| usize::from(old != new)).sum(),
-    )
 }
 
 /// Returns the values of `a` at the entries of `stored`, and adds its other nonzeros to `outside`.

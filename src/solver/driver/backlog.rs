@@ -24,6 +24,8 @@ pub(super) struct Backlog {
     entries: BTreeMap<EntryIndex, f64>,
     /// The number of `entries` for which the system has no place yet.
     new_entries: usize,
+    /// New values for all compressed entries. If present, `entries` and the overlay are empty.
+    values: Option<Vec<f64>>,
 }
 
 /// What a reader has changed in the system, to be undone before the next step.
@@ -47,15 +49,51 @@ pub(crate) struct CurrentSystem<'a> {
 
 impl Backlog {
     pub fn is_empty(&self) -> bool {
-        self.rows.is_empty() && self.entries.is_empty()
+        self.rows.is_empty() && !self.has_entries()
     }
 
     pub fn len(&self) -> usize {
-        self.rows.len() + self.entries.len()
+        self.rows.len() + self.entries.len() + self.values().map_or(0, <[f64]>::len)
     }
 
     pub fn has_entries(&self) -> bool {
-        !self.entries.is_empty()
+        !self.entries.is_empty() || self.values.is_some()
+    }
+
+    /// Returns the current `b`, if it may differ from the system's.
+    pub fn b(&self) -> Option<&[f64]> {
+        (!self.rows.is_empty()).then_some(&self.b)
+    }
+
+    pub fn values(&self) -> Option<&[f64]> {
+        self.values.as_deref()
+    }
+
+    /// Returns the current values of the compressed entries, if those are all of the current `A`.
+    pub fn values_on<'a>(&'a self, storage: &'a Storage) -> Option<&'a [f64]> {
+        let is_compressed = self.entries.is_empty() && storage.overlay().is_empty();
+        is_compressed.then(|| self.values().unwrap_or(storage.compressed().rows().values()))
+    }
+
+    pub fn replace_b(&mut self, b: Vec<f64>) {
+        self.rows = (0..b.len()).collect();
+        self.b = b;
+    }
+
+    /// Replaces the result of [`values_on`](Self::values_on).
+    pub fn replace_values(&mut self, values: Vec<f64>) {
+        self.values = Some(values);
+    }
+
+    /// Iterates over the positions and current values of the entries that may have changed.
+    fn entries<'a>(&'a self, storage: &'a Storage) -> impl Iterator<Item = (EntryIndex, f64)> {
+        let rows = storage.compressed().rows();
+        let positions = (0..rows.count()).flat_map(move |row| {
+            rows.cols(row).iter().map(move |&col| EntryIndex { row, col: col as usize })
+        });
+        let replaced = self.values().unwrap_or_default().iter().zip(positions);
+        let replaced = replaced.map(|(&value, position)| (position, value));
+        replaced.chain(self.entries.iter().map(|(&position, &value)| (position, value)))
     }
 
     pub fn add(&mut self, edits: &Edits, system: &System) {
@@ -65,6 +103,10 @@ impl Backlog {
         for edit in &edits.b {
             self.b[edit.position.row] = edit.value;
             self.rows.insert(edit.position.row);
+        }
+        if self.values.is_some() && !edits.entries.is_empty() {
+            self.entries = self.entries(system.storage()).collect();
+            self.values = None;
         }
         self.entries.extend(edits.entries.iter().map(|edit| (edit.position, edit.value)));
         self.new_entries += edits.entries.iter().filter(|edit| !edit.slot).count();
@@ -79,19 +121,20 @@ impl Backlog {
             current: storage.b()[row],
             value: self.b[row],
         };
-        let entry = |(&position, &value): (&EntryIndex, _)| {
+        let entry = |(position, value): (EntryIndex, _)| {
             let stored = storage.get(position.row, position.col);
             PlannedEdit { position, slot: stored.is_some(), current: stored.unwrap_or(0.0), value }
         };
         let b = self.rows.iter().map(b).collect();
-        let entries = self.entries.iter().map(entry).collect();
+        let entries = self.entries(storage).map(entry).collect();
         let mut edits = Edits { b, entries };
         edits.retain_changes();
         edits
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        (8 * self.b.len() + 16 * self.rows.len() + 48 * self.entries.len()) as u64
+        let values = self.b.len() + self.values().map_or(0, <[f64]>::len);
+        (8 * values + 16 * self.rows.len() + 48 * self.entries.len()) as u64
     }
 }
 
@@ -202,11 +245,14 @@ impl Driver {
     }
 
     pub fn b(&self) -> &[f64] {
-        if self.backlog.rows.is_empty() { self.system.storage().b() } else { &self.backlog.b }
+        self.backlog.b().unwrap_or(self.system.storage().b())
     }
 
     /// Returns `A[row, col]` if it is stored.
     pub fn entry(&self, row: usize, col: usize) -> Option<f64> {
+        if let Some(values) = self.backlog.values() {
+            return self.system.storage().slot(row, col).map(|slot| values[slot]);
+        }
         let edited = self.backlog.entries.get(&EntryIndex { row, col }).copied();
         edited.or_else(|| self.system.storage().get(row, col))
     }
@@ -241,7 +287,7 @@ impl Driver {
         }
         let mut storage = Storage::new(self.system.storage().to_system());
         storage.b_mut().copy_from_slice(self.b());
-        for (position, &value) in &self.backlog.entries {
+        for (position, value) in self.backlog.entries(self.system.storage()) {
             storage.set(position.row, position.col, value);
         }
         storage.into_system()

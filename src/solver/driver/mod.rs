@@ -18,6 +18,7 @@
 mod alternatives;
 mod attempt;
 mod backlog;
+mod bulk;
 mod correction;
 mod costs;
 mod engines;
@@ -52,6 +53,7 @@ pub use alternatives::AlternativeMethod;
 use attempt::{Attempt, Demand, IterationCount};
 pub(crate) use backlog::CurrentSystem;
 use backlog::{Backlog, View};
+pub(crate) use bulk::count_changes;
 use engines::{DirectEngine, IterativeEngine, PushEngine};
 use estimate::Knowledge;
 use ladder::{Engine, Outcome};

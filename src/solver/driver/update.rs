@@ -134,6 +134,9 @@ impl Driver {
     /// # Errors
     /// Returns the errors of the invalid edits. Nothing is changed in that case.
     pub fn apply(&mut self, update: &Update) -> Result<(), Vec<UpdateError>> {
+        if update.as_assignments().and_then(|assignments| self.assign(assignments)).is_some() {
+            return Ok(());
+        }
         let entry = |row, col| self.entry(row, col);
         let mut edits = Edits::plan(update, self.b(), entry, self.nonzeros(), self.max_entries())?;
         self.count_update(edits.b.len(), edits.entries.len());
@@ -147,7 +150,7 @@ impl Driver {
             self.analysis = OnceLock::new();
         }
         match self.state {
-            State::Solving if self.attempt.is_started => {
+            _ if self.is_busy() => {
                 self.hide_current();
                 self.backlog.add(&edits, &self.system);
             }
@@ -207,7 +210,12 @@ impl Driver {
         values.iter().filter(|value| **value == 0.0).count() > values.len() / ZEROS_DIVISOR
     }
 
-    fn count_update(&mut self, costs: usize, entries: usize) {
+    /// Returns whether an update has to wait in the backlog.
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_solving() && self.attempt.is_started
+    }
+
+    pub(super) fn count_update(&mut self, costs: usize, entries: usize) {
         self.ledger.version += 1;
         self.activity.updates.updates += 1;
         self.activity.updates.costs += costs as u64;
@@ -217,7 +225,11 @@ impl Driver {
     /// Makes the current version the one to solve, if it is later than that.
     pub(super) fn catch_up(&mut self) {
         self.hide_current();
-        let edits = std::mem::take(&mut self.backlog).to_edits(&self.system);
+        let backlog = std::mem::take(&mut self.backlog);
+        if let Some(values) = backlog.values() {
+            return self.write_bulk(Some(values), backlog.b());
+        }
+        let edits = backlog.to_edits(&self.system);
         match self.state {
             State::Settled if edits.is_empty() => self.knowledge.carry_settlement(self.version()),
             _ if self.attempt.version == self.version() => {}
@@ -266,32 +278,6 @@ impl Driver {
             && self.system.judge(&demand.goal, Scope::Local) == Verdict::Solved
     }
 
-    /// Replaces the values of `A` on the pattern of [`merged`](Self::merged), `b`, or both. They
-    /// must be valid for a live system. O(nnz + n), or O(n) for `b` alone.
-    pub fn overwrite(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
-        self.catch_up();
-        self.count_update(b.map_or(0, <[f64]>::len), values.map_or(0, <[f64]>::len));
-        let mut demand = self.begin_version();
-        let changes = self.system.residual_changes(values, b);
-        match self.system.is_connected() {
-            true => self.limit_part(&mut demand.goal, self.system.total_change(&changes)),
-            false => self
-                .limit_residual(&mut demand.goal, &Vec::from_iter(changes.into_iter().enumerate())),
-        }
-        self.system.overwrite(values, b);
-        self.ledger.b_norm = kernel::norm2(self.system.storage().b());
-        self.knowledge.residual_moves();
-        if let Some(values) = values {
-            demand.edited_entries += values.len();
-            self.system.restore_redundancy();
-            self.matrix_changed(values.len(), Deviation::Unsuitable);
-            self.analysis = OnceLock::new();
-            self.direct.invalidate();
-            self.iterative.expire_setup();
-        }
-        self.start_attempt(demand);
-    }
-
     /// Returns the current system without an overlay, and solves that version from now on.
     pub fn merged(&mut self) -> &LinearSystem {
         self.catch_up();
@@ -326,7 +312,7 @@ impl Driver {
     /// Lowers the limit of `goal` for an update that makes these `changes` of residuals, each a
     /// row and an amount. If they are in several connected components, which may be in different
     /// units, the smallest part sets the limit.
-    fn limit_residual(&mut self, goal: &mut Goal, changes: &[(usize, f64)]) {
+    pub(super) fn limit_residual(&mut self, goal: &mut Goal, changes: &[(usize, f64)]) {
         if self.options().update_tolerance == 0.0 {
             return;
         }
@@ -345,7 +331,7 @@ impl Driver {
     }
 
     /// Lowers the limit of `goal` for the `change` in one component.
-    fn limit_part(&self, goal: &mut Goal, change: ResidualChange) {
+    pub(super) fn limit_part(&self, goal: &mut Goal, change: ResidualChange) {
         let tolerance = self.options().update_tolerance;
         if tolerance > 0.0 && change.count > 0.0 {
             goal.update_limit = goal.update_limit.min(tolerance * change.sum / change.count);
@@ -388,7 +374,7 @@ impl Driver {
         deviation
     }
 
-    fn matrix_changed(&mut self, count: usize, deviation: Deviation) {
+    pub(super) fn matrix_changed(&mut self, count: usize, deviation: Deviation) {
         let had_surrogate = self.surrogate.take().is_some();
         self.selector
             .matrix_changed(count, if had_surrogate { Deviation::Exhausted } else { deviation });

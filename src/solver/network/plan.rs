@@ -140,7 +140,7 @@ impl Network {
         b: impl Fn(usize) -> f64,
         entry: impl Fn(EntryIndex) -> f64,
     ) -> Result<Changes, Error> {
-        if self.has_edges() && !update.entries().is_empty() {
+        if self.has_edges() && update.edits_matrix() {
             return Err(matrix_edit_error().into());
         }
         let edges = self.edge_changes(update)?;
@@ -155,11 +155,11 @@ impl Network {
         };
         let check_b = |BIndex { row }| check_row(row);
         let find_b = |BIndex { row }| ((), b(row));
-        let b = plan_edits(UpdateField::B, update.b(), check_b, find_b, &mut errors);
+        let b = plan_edits(UpdateField::B, &update.b(), check_b, find_b, &mut errors);
         let find_entry = |position| ((), entry(position));
         let entries = plan_edits(
             UpdateField::Entries,
-            update.entries(),
+            &update.entries(),
             check_entry,
             find_entry,
             &mut errors,
@@ -207,7 +207,8 @@ impl Network {
     /// Fails if a label does not exist, or a position is vacant.
     fn resolve_labels<'u>(&self, update: &'u Update) -> Result<Cow<'u, Update>, NetworkError> {
         if self.has_vacancies() {
-            let edits = update.b().iter().enumerate();
+            let b = update.b();
+            let edits = b.iter().enumerate();
             let nonzero = edits
                 .filter(|(_, edit)| !matches!(edit.change, Change::Set(0.0) | Change::Add(0.0)));
             for (index, Edit { position, .. }) in nonzero {
@@ -236,8 +237,8 @@ impl Network {
         find: impl Fn(&str) -> Result<usize, NetworkError>,
     ) -> Result<Cow<'_, Update>, NetworkError> {
         let Some(edits) = update.network_edits() else { return Ok(Cow::Borrowed(update)) };
-        let mut b = update.b().to_vec();
-        let mut entries = update.entries().to_vec();
+        let mut b = update.b().into_owned();
+        let mut entries = update.entries().into_owned();
         for (coordinate, index, label) in &edits.labels {
             let entry = entries.get_mut(*index).map(|Edit { position, .. }| position);
             let (field, target) = match coordinate {

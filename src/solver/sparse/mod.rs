@@ -14,6 +14,7 @@ pub mod random;
 pub mod real_form;
 pub mod residual;
 pub mod row_order;
+pub mod scatter;
 pub mod size;
 pub mod stencils;
 pub mod view;

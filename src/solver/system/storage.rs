@@ -100,6 +100,11 @@ impl Storage {
         stored.or_else(|| self.overlay.get(row as u32, col as u32))
     }
 
+    /// Returns the position of `(row, col)` among the compressed values.
+    pub fn slot(&self, row: usize, col: usize) -> Option<usize> {
+        slot(self.compressed.rows(), row, col)
+    }
+
     /// Prefetches the compressed entry at `slot`, which may be out of range.
     #[inline]
     pub fn prefetch(&self, slot: usize) {

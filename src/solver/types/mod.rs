@@ -1,5 +1,6 @@
 //! Options, updates and outcomes: the plain values that all other modules exchange.
 
+pub mod assignments;
 pub mod cancel;
 pub mod correction;
 pub mod decimal;

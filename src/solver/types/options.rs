@@ -85,8 +85,9 @@ impl PreconditionerName {
 
 /// The order in which `gauss_seidel` visits the rows in one iteration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schemars", schemars(rename_all = "snake_case"))]
+#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Sweep {
     Forward,
     /// Each Gauss-Seidel iteration visits the rows first to last, then last to first.

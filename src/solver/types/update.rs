@@ -1,7 +1,10 @@
 //! Updates: edits of `b` and of entries of `A`, their validation, and how they are merged.
 
+use std::borrow::Cow;
 use std::fmt;
+use std::sync::Arc;
 
+use crate::types::assignments::Assignments;
 use crate::types::network::{
     Coordinate, Edge, Ground, Id, Limits, NetworkEdits, Output, OutputEdit,
 };
@@ -66,8 +69,7 @@ pub struct BIndex {
 /// are removed, and then nodes and edges are added. See [`add_node`](Self::add_node).
 ///
 /// With the feature `serde`, an update needs a self-describing format such as JSON or MessagePack.
-/// For other formats, serialize the parts that [`from_edits`](Self::from_edits) and
-/// [`with_network_edits`](Self::with_network_edits) take.
+/// For other formats, serialize its [`parts`](Self::parts).
 ///
 /// ```
 /// use weir_solver::Update;
@@ -86,6 +88,32 @@ pub struct Update {
     entries: Vec<Edit<EntryIndex>>,
     #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
     network: Option<Box<NetworkEdits>>,
+    /// They follow the edits in `b` and `entries`.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    assignments: Option<Arc<Assignments>>,
+}
+
+/// The contents of an [`Update`], in a form that any serde format can encode.
+#[derive(Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct UpdateParts<'a> {
+    /// The edits of `b` that precede `assignments`.
+    pub b: Cow<'a, [Edit<BIndex>]>,
+    /// The edits of `A` that precede `assignments`.
+    pub entries: Cow<'a, [Edit<EntryIndex>]>,
+    pub network: Option<Cow<'a, NetworkEdits>>,
+    pub assignments: Option<Cow<'a, Assignments>>,
+}
+
+impl From<UpdateParts<'_>> for Update {
+    fn from(parts: UpdateParts<'_>) -> Self {
+        Self {
+            b: parts.b.into_owned(),
+            entries: parts.entries.into_owned(),
+            network: parts.network.map(|edits| Box::new(edits.into_owned())),
+            assignments: parts.assignments.map(|assignments| Arc::new(assignments.into_owned())),
+        }
+    }
 }
 
 /// Which of an [`Update`]'s two lists contains an invalid edit: the edits of `b` or the edits of
@@ -209,6 +237,7 @@ impl Update {
         change: Change,
         old_value: Option<f64>,
     ) -> &mut Self {
+        self.expand_assignments();
         let row = self.index_of(row.into(), Coordinate::B, self.b.len());
         self.b.push(Edit { position: BIndex { row }, change, old_value });
         self
@@ -223,6 +252,7 @@ impl Update {
         change: Change,
         old_value: Option<f64>,
     ) -> &mut Self {
+        self.expand_assignments();
         let row = self.index_of(row.into(), Coordinate::Row, self.entries.len());
         let col = self.index_of(col.into(), Coordinate::Col, self.entries.len());
         self.entries.push(Edit { position: EntryIndex { row, col }, change, old_value });
@@ -327,15 +357,62 @@ impl Update {
         self
     }
 
-    /// Creates an update from the [`b`](Self::b) and [`entries`](Self::entries) of another.
-    pub fn from_edits(b: Vec<Edit<BIndex>>, entries: Vec<Edit<EntryIndex>>) -> Self {
-        Self { b, entries, network: None }
+    /// Appends `assignments`, which have the same effect as calls of [`set_b`](Self::set_b) and
+    /// [`set_entry`](Self::set_entry), in a third of the memory.
+    ///
+    /// An update that has nothing else, changes more than about 3% of the values and adds no entry
+    /// is written in bulk, in O(nnz + n) if the entries are in row-major order.
+    ///
+    /// ```
+    /// use weir_solver::{Assignments, Matrix, Options, Solver, Update};
+    ///
+    /// let a = Matrix::from_triplets(2, [(0, 0, 1.0), (1, 1, 1.0)]);
+    /// let mut solver = Solver::new(a, [8.0, 8.0], Options::default())?;
+    /// let diagonal = Assignments::new(vec![], vec![(0, 0, 2.0), (1, 1, 4.0)]);
+    /// solver.apply(&Update::new().with_assignments(diagonal))?;
+    /// assert!((solver.x()?[1] - 2.0).abs() < 1e-6);
+    /// # Ok::<(), weir_solver::Error>(())
+    /// ```
+    #[must_use]
+    pub fn with_assignments(mut self, assignments: Assignments) -> Self {
+        if assignments.len() > 0 {
+            self.expand_assignments();
+            self.assignments = Some(Arc::new(assignments));
+        }
+        self
     }
 
-    /// Sets the [`network_edits`](Self::network_edits), to rebuild an update from its parts.
-    #[must_use]
-    pub fn with_network_edits(self, edits: Option<NetworkEdits>) -> Self {
-        Self { network: edits.map(Box::new), ..self }
+    fn assignments(&self) -> Option<&Assignments> {
+        self.assignments.as_deref()
+    }
+
+    /// Returns the assignments, if they are all that this update has.
+    pub(crate) fn as_assignments(&self) -> Option<&Assignments> {
+        let is_alone = self.b.is_empty() && self.entries.is_empty() && self.network.is_none();
+        self.assignments().filter(|_| is_alone)
+    }
+
+    /// Turns the assignments into edits, so that other edits can follow them.
+    #[inline]
+    fn expand_assignments(&mut self) {
+        if let Some(assignments) = self.assignments.take() {
+            self.b.extend(assignments.b_edits());
+            self.entries.extend(assignments.entry_edits());
+        }
+    }
+
+    pub(crate) fn from_edits(b: Vec<Edit<BIndex>>, entries: Vec<Edit<EntryIndex>>) -> Self {
+        Self { b, entries, ..Self::default() }
+    }
+
+    /// Returns the contents without copying them. `Update::from` is the inverse.
+    pub fn parts(&self) -> UpdateParts<'_> {
+        UpdateParts {
+            b: Cow::Borrowed(&self.b),
+            entries: Cow::Borrowed(&self.entries),
+            network: self.network_edits().map(Cow::Borrowed),
+            assignments: self.assignments().map(Cow::Borrowed),
+        }
     }
 
     /// Returns the labels and the edits of edges, outputs and limits, if there are any. A position
@@ -346,7 +423,9 @@ impl Update {
     }
 
     /// Appends all edits of `later`.
-    pub fn append(&mut self, later: Self) {
+    pub fn append(&mut self, mut later: Self) {
+        self.expand_assignments();
+        later.expand_assignments();
         if let Some(edits) = later.network {
             let own = self.network.get_or_insert_default();
             for (coordinate, edit, label) in edits.labels {
@@ -362,14 +441,28 @@ impl Update {
         self.entries.extend(later.entries);
     }
 
-    /// Returns the edits of `b`, in order.
-    pub fn b(&self) -> &[Edit<BIndex>] {
-        &self.b
+    /// Returns the edits of `b`, in order. O(1), or O(edits) with assignments.
+    pub fn b(&self) -> Cow<'_, [Edit<BIndex>]> {
+        match self.assignments() {
+            None => Cow::Borrowed(&self.b),
+            Some(assignments) => self.b.iter().copied().chain(assignments.b_edits()).collect(),
+        }
     }
 
-    /// Returns the edits of `A`, in order.
-    pub fn entries(&self) -> &[Edit<EntryIndex>] {
-        &self.entries
+    /// Returns the edits of `A`, in order. O(1), or O(edits) with assignments.
+    pub fn entries(&self) -> Cow<'_, [Edit<EntryIndex>]> {
+        match self.assignments() {
+            None => Cow::Borrowed(&self.entries),
+            Some(assignments) => {
+                self.entries.iter().copied().chain(assignments.entry_edits()).collect()
+            }
+        }
+    }
+
+    /// Returns whether this update has an edit of `A`. O(1).
+    pub fn edits_matrix(&self) -> bool {
+        let assigned = self.assignments().map_or(&[][..], Assignments::entries);
+        !self.entries.is_empty() || !assigned.is_empty()
     }
 
     /// Returns the number of edits.
@@ -378,7 +471,7 @@ impl Update {
             let structure: usize = edits.structure.counts().iter().map(|(_, count)| count).sum();
             edits.edges.len() + edits.outputs.len() + structure
         });
-        self.b.len() + self.entries.len() + network
+        self.b.len() + self.entries.len() + network + self.assignments().map_or(0, Assignments::len)
     }
 
     /// Returns whether this update has no edits.
@@ -592,7 +685,7 @@ mod tests {
         let merged = Update::merged(edits.iter().map(to_update));
         let expected: Vec<_> =
             expected.iter().map(|(change, old_value)| edit(*change, *old_value)).collect();
-        assert_eq!(merged.b(), expected);
+        assert_eq!(*merged.b(), expected);
     }
 
     #[test]
@@ -649,7 +742,7 @@ mod tests {
     fn entry_after(update: &Update, current: f64) -> f64 {
         let edits = update.entries();
         let find = |_| ((), current);
-        let planned = plan_edits(UpdateField::Entries, edits, |_| Ok(()), find, &mut vec![]);
+        let planned = plan_edits(UpdateField::Entries, &edits, |_| Ok(()), find, &mut vec![]);
         let replayed = edits.iter().fold(current, |value, edit| edit.apply_to(value).unwrap());
         assert_eq!(planned[0].value.to_bits(), replayed.to_bits());
         replayed
@@ -695,7 +788,7 @@ mod tests {
 
     /// Applies the edits sequentially. Returns `None` if any of them fails.
     fn apply_in_order(update: &Update, mut current: [f64; 3]) -> Option<[f64; 3]> {
-        for edit in update.b() {
+        for edit in update.b().iter() {
             current[edit.position.row] = edit.apply_to(current[edit.position.row]).ok()?;
         }
         Some(current)
@@ -729,7 +822,7 @@ mod tests {
             prop_assert_eq!(apply_in_order(&incremental, current), expected);
             let mut errors = vec![];
             let planned = plan_edits(
-                UpdateField::B, combined.b(), |_| Ok(()), |position| ((), current[position.row]), &mut errors,
+                UpdateField::B, &combined.b(), |_| Ok(()), |position| ((), current[position.row]), &mut errors,
             );
             prop_assert_eq!(errors.is_empty(), expected.is_some());
             if let Some(expected) = expected {

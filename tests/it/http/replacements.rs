@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use weir_server::protocol::request::JoinRequest;
+use weir_server::protocol::agents::JoinRequest;
 use weir_server::protocol::request_encoder::json_request;
 use weir_solver::gallery;
 

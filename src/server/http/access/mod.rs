@@ -34,7 +34,7 @@ use crate::http::access::authenticator::Identity;
 use crate::http::access::proxies::client_address;
 use crate::http::error::HttpProblem;
 use crate::http::request::decoder::RequestDecoder;
-use crate::http::request::params::query_pairs;
+use crate::http::request::params::query;
 use crate::http::state::AppState;
 use crate::http::transport::connection::Connection;
 use crate::ids::{SessionId, SessionName, SystemVersion};
@@ -228,7 +228,7 @@ impl Access {
     /// # Errors
     /// 403 without the `admin` permission.
     pub fn in_requested_tenant(self, request: &HttpRequest) -> Result<Self, NodeError> {
-        let tenant = query_pairs(request).into_iter().rfind(|(name, _)| name == "tenant");
+        let tenant = query(request).0.into_iter().rfind(|(name, _)| name == "tenant");
         let Some((_, tenant)) = tenant else { return Ok(self) };
         Ok(Self { node: self.node.for_tenant(Tenant::new(&tenant))?, ..self })
     }

@@ -15,10 +15,9 @@ use crate::http::request::negotiation::negotiate;
 use crate::node::AgentError;
 use crate::policy::access::Permission;
 use crate::protocol::agents::{
-    AgentList, AgentRegistration, JoinResponse, roster_problem, roster_to_json,
+    AgentList, AgentRegistration, JoinRequest, JoinResponse, roster_problem, roster_to_json,
 };
 use crate::protocol::problem::ProblemKind;
-use crate::protocol::request::JoinRequest;
 
 pub const JOIN_SWARM: Endpoint = Endpoint {
     method: Method::POST,

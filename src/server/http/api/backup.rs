@@ -8,14 +8,14 @@ use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::download::{reserved_json, reserved_response};
-use crate::http::api::feeds::{TENANT, tenant_param};
 use crate::http::api::system::download_slot;
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{at_least_param, parse_session_name};
-use crate::policy::access::Permission;
+use crate::http::request::params::VersionParams;
+use crate::http::request::params::{TenantParams, at_least_param, params, parse_session_name};
+use crate::policy::access::{Permission, Tenant};
 use crate::protocol::backup::{BackupManifest, EXPORT_MEDIA_TYPE};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::status::SessionStatus;
@@ -35,8 +35,8 @@ pub const EXPORT_SESSION: Endpoint = Endpoint {
                 "Returns a backup of one live session, for `POST /api/v1/import` or `weir \
                  restore`. An evicted session stays in the store.",
             )
-            .query("tenant", TENANT, json!({ "type": "string" }))
-            .reads_your_writes()
+            .query::<TenantParams>()
+            .query::<VersionParams>()
             .response(200, "The exported session")
             .content(200, EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))
             .problems(&[UnknownSession, NotAcceptable, NotLive, SessionEnded, SolutionNotReady])
@@ -72,14 +72,10 @@ pub const IMPORT_SESSION: Endpoint = Endpoint {
             .description(
                 "Creates a live session from an exported one, with the same name and tenant and a \
                  new internal ID. It never replaces a session. If the server has a store, the \
-                 import succeeds only once the session is durable. A tenant other than the \
-                 caller's requires the `admin` permission.",
+                 import succeeds only once the session is durable. `tenant` overrides the exported tenant. \
+                 One other than the caller's requires the `admin` permission.",
             )
-            .query(
-                "tenant",
-                "The tenant to use instead of the exported one.",
-                json!({ "type": "string" }),
-            )
+            .query::<TenantParams>()
             .body(EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))
             .json::<SessionStatus>(201, "The new session")
             .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
@@ -99,12 +95,12 @@ async fn import(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let tenant = tenant_param(&request)?;
+    let TenantParams { tenant } = params(&request)?;
     access.authorize()?;
     let (mut imported, _memory) =
         access.decoder.read_export(&request, payload, ImportedSession::from_export).await?;
     access.revalidate().await?;
-    imported.tenant = tenant.unwrap_or(imported.tenant);
+    imported.tenant = tenant.map_or(imported.tenant, |name| Tenant::new(&name));
     let session = access.node.import(imported).await;
     let session = session.map_err(|error| explain_import_error(*HttpProblem::from(error).0))?;
     let status = access.node.status(session).await?;

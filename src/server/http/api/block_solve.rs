@@ -8,6 +8,8 @@ use std::sync::Arc;
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::json;
 use weir_solver::{Factorization, Matrix, Options, Orientation};
 
@@ -19,13 +21,12 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::decoder::BlockJob;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{parse_at_least, parse_session_name, query_pairs};
+use crate::http::request::params::VersionParams;
+use crate::http::request::params::{params, parse_session_name};
 use crate::ids::SystemVersion;
 use crate::policy::access::Permission;
-use crate::protocol::block::{BlockSolveResponse, SolvedBlock};
-use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::block::{BlockSolveRequest, BlockSolveResponse, SolvedBlock};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::BlockSolveRequest;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::measurement::Measurement;
 
@@ -33,6 +34,16 @@ use crate::runtime::measurement::Measurement;
 const BYTES_PER_VALUE: usize = 48;
 /// Memory for the residual and the error bound of a solution, with their JSON text.
 const BYTES_PER_SOLUTION: usize = 512;
+
+#[derive(Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct BlockParams {
+    /// Solve `Aᵀ X = B` instead.
+    #[serde(default)]
+    transposed: bool,
+    #[serde(flatten)]
+    version: VersionParams,
+}
 
 pub const SOLVE_BLOCK: Endpoint = Endpoint {
     method: Method::POST,
@@ -56,8 +67,7 @@ pub const SOLVE_BLOCK: Endpoint = Endpoint {
                  with its residual and error bound. The session is unchanged. The node caches the \
                  factorization of `A` for the next request.",
             )
-            .flag("transposed", "Solve `Aᵀ X = B` instead.")
-            .reads_your_writes()
+            .query::<BlockParams>()
             .typed_body::<BlockSolveRequest>("application/json")
             .body_example("application/json", BlockSolveRequest::example())
             .body(NPZ, request)
@@ -79,8 +89,9 @@ async fn solve_block(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", NPZ])?;
     let name = parse_session_name(&path)?;
-    let (orientation, at_least) = parse_query(&request)?;
-    let access = access.at_least(at_least);
+    let BlockParams { transposed, version } = params(&request)?;
+    let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
+    let access = access.at_least(version.at_least);
     let session = access.authorize_session(name).await?;
     let BlockJob { b, reservation, queue_permit } =
         access.decoder.read_block(&request, payload).await?;
@@ -140,24 +151,4 @@ async fn solve_block(
 fn solver_problem(error: weir_solver::Error) -> Problem {
     let hint = error.hint().map(str::to_owned);
     Problem { hint, ..Problem::new(ProblemKind::from_solver_error(&error), error.to_string()) }
-}
-
-fn parse_query(request: &HttpRequest) -> Result<(Orientation, Option<SystemVersion>), Problem> {
-    let (mut orientation, mut at_least) = (Orientation::Normal, None);
-    let mut errors = FieldErrors::default();
-    for (name, value) in query_pairs(request) {
-        match (name.as_str(), value.as_str()) {
-            ("transposed", "1" | "true") => orientation = Orientation::Transposed,
-            ("transposed", "0" | "false") => orientation = Orientation::Normal,
-            ("transposed", _) => {
-                errors.push(FieldError::invalid_parameter(&name, "`1` or `0`", &value));
-            }
-            ("at_least", version) => at_least = parse_at_least(version, &mut errors),
-            _ => errors.push(FieldError::unknown_parameter(&name, "`transposed` or `at_least`")),
-        }
-    }
-    match errors.is_empty() {
-        true => Ok((orientation, at_least)),
-        false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
-    }
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::solution::json_with_x;
@@ -12,15 +14,21 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{
-    DEFAULT_WAIT, at_least_param, parse_at_least, parse_session_name, parse_wait, query_pairs,
-};
+use crate::http::request::params::{DEFAULT_WAIT, WaitParams, params, parse_session_name};
 use crate::ids::{SessionId, SystemVersion};
 use crate::policy::access::Permission;
 use crate::protocol::certificate::Certificate;
 use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
-use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
+
+#[derive(Deserialize, JsonSchema)]
+struct CertificateParams {
+    #[serde(flatten)]
+    wait: WaitParams,
+    /// Include the certified solution `x`.
+    #[serde(default)]
+    include_solution: bool,
+}
 
 pub const GET_CERTIFICATE: Endpoint = Endpoint {
     method: Method::GET,
@@ -29,20 +37,14 @@ pub const GET_CERTIFICATE: Endpoint = Endpoint {
     handler: |route| route.to(certificate),
     operation: |operation| {
         use ProblemKind::*;
-        let wait = format!(
-            "Maximum time to wait, in milliseconds (default: {}).",
-            DEFAULT_WAIT.as_millis()
-        );
         operation
             .named("getCertificate", Tag::Sessions, "Get the latest certificate")
             .description(
                 "Returns a statement about a solved state, signed by a quorum of validators. If \
-                 there is no certificate yet, the request waits for one.",
+                 there is no certificate yet, the request waits for one. With `settled` or \
+                 `at_least`, it waits for a certificate of that version.",
             )
-            .flag("settled", "Wait for a certificate of the current version.")
-            .at_least("Wait for a certificate of this version or a later one.")
-            .wait_ms(&wait)
-            .flag("include_solution", "Include the certified solution `x`.")
+            .query::<CertificateParams>()
             .json::<Certificate>(200, "The certificate")
             .problems(&[InvalidQuery, UnknownSession, NotAcceptable, NotCertified, SessionEnded])
             .problems(&[NoQuorum, SolutionNotReady, Busy, TooManySessions, InsufficientMemory])
@@ -55,8 +57,13 @@ async fn certificate(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let (name, query) = (parse_session_name(&path)?, parse_query(&request)?);
-    let access = access.at_least(at_least_param(&request)?);
+    let name = parse_session_name(&path)?;
+    let CertificateParams { wait, include_solution } = params(&request)?;
+    let freshness =
+        Freshness::AtLeast(wait.at_least.or((!wait.settled).then(SystemVersion::default)));
+    let timeout = wait.timeout().unwrap_or(DEFAULT_WAIT);
+    let query = CertificateRequest { freshness, include_solution, timeout };
+    let access = access.at_least(wait.at_least);
     let session = access.authorize_session(name).await?;
     let mut outcome = certify(&access, session, query).await?;
     let mut certificate = outcome.certificate.take().ok_or_else(|| no_quorum_problem(&outcome))?;
@@ -109,30 +116,4 @@ pub fn no_quorum_problem(outcome: &Certification) -> Problem {
         "retry; if this persists, check the logs of the validators that did not sign \
              (`GET /api/v1/swarm` lists all validators)",
     )
-}
-
-fn parse_query(request: &HttpRequest) -> Result<CertificateRequest, Problem> {
-    let (mut errors, mut at_least, mut wait) = (FieldErrors::default(), None, None);
-    let (mut settled, mut include_solution) = (false, false);
-    for (name, value) in query_pairs(request) {
-        let mut add_error =
-            |expected: &str| errors.push(FieldError::invalid_parameter(&name, expected, &value));
-        match (name.as_str(), value.as_str()) {
-            ("settled", "1" | "true") => settled = true,
-            ("include_solution", "1" | "true") => include_solution = true,
-            ("settled" | "include_solution", "0" | "false") => {}
-            ("settled" | "include_solution", _) => add_error("`1` or `0`"),
-            ("at_least", version) => at_least = parse_at_least(version, &mut errors),
-            ("wait_ms", value) => wait = parse_wait(value, &mut errors),
-            _ => {
-                let expected = "`settled`, `at_least`, `wait_ms` or `include_solution`";
-                errors.push(FieldError::unknown_parameter(&name, expected));
-            }
-        }
-    }
-    if !errors.is_empty() {
-        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors));
-    }
-    let freshness = Freshness::AtLeast(at_least.or((!settled).then(SystemVersion::default)));
-    Ok(CertificateRequest { freshness, include_solution, timeout: wait.unwrap_or(DEFAULT_WAIT) })
 }

@@ -22,7 +22,7 @@ pub use crate::http::api::costs::pending_updates::{
 use weir_formats::numpy::inflated_bytes;
 
 use crate::http::access::{Access, AccessRule};
-use crate::http::api::costs::params::{CostParams, parse_params};
+use crate::http::api::costs::params::{CostParams, SessionParams, SwarmParams};
 use crate::http::api::costs::pending_updates::CompletedUpdate;
 use crate::http::api::costs::stream::handle_ndjson;
 use crate::http::api::download::{json_head, reserved_response};
@@ -39,12 +39,11 @@ use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
 use crate::policy::request_memory::Reservation;
 use crate::protocol::costs::{
-    CostBody, CostOutcome, CostResponse, CostStreamLine, CostUpdate, MAX_EDITS, ParsedUpdate,
-    Receipt, read_body, write_acknowledgement, write_acknowledgements,
+    CostBody, CostOutcome, CostRequest, CostResponse, CostStreamLine, CostUpdate, MAX_EDITS,
+    ParsedUpdate, Receipt, UpdateBody, read_body, write_acknowledgement, write_acknowledgements,
 };
 use crate::protocol::json::MAX_ERRORS;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::{self, CostRequest};
 use crate::protocol::warning::Warning;
 use crate::runtime::measurement::Measurement;
 use crate::session::messages::{SessionError, Unknowns};
@@ -66,6 +65,7 @@ pub const UPDATE_COSTS: Endpoint = Endpoint {
     handler: |route| route.to(update_costs),
     operation: |operation| {
         describe(operation.named("updateCosts", Tag::Updates, "Update a session"))
+            .query::<SessionParams>()
     },
 };
 
@@ -77,12 +77,7 @@ pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
     operation: |operation| {
         describe(operation)
             .named("updateSwarmCosts", Tag::Updates, "Update several sessions")
-            .query(
-                "session_id",
-                "The target session of all updates. If omitted, each update specifies its own \
-                 session or feed.",
-                json!({ "type": "string", "format": "uuid" }),
-            )
+            .query::<SwarmParams>()
             .problems(&[ProblemKind::TooManyFeeds])
     },
 };
@@ -95,7 +90,6 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
          `matrix_cols` and `matrix_values` set entries of `A`. Each group is optional.";
     const NDJSON_DESCRIPTION: &str = "One `CostUpdate` or `CostReport` per line.";
 
-    let acknowledge = json!({ "type": "string", "enum": ["each", "rejected"], "default": "each" });
     let arrays = json!({ "type": "string", "format": "binary", "description": NPZ_DESCRIPTION });
     operation
         .description(
@@ -103,23 +97,13 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
              separately. With NDJSON, the request stays open and each line is acknowledged as \
              soon as it is applied.",
         )
-        .idempotency_key(" Only for NumPy archives.")
-        .at_least(
-            "Set this to the version of your previous update to keep updates in order across a \
-             failover.",
-        )
-        .query("acknowledge", "Which lines of an NDJSON stream to acknowledge.", acknowledge)
-        .wait_ms(
-            "Wait up to this many milliseconds until the accepted updates are solved. Not \
-             supported with NDJSON.",
-        )
         .typed_body::<CostRequest>("application/json")
-        .body_example("application/json", request::CostUpdate::example())
+        .body_example("application/json", UpdateBody::example())
         .body(
             "application/x-ndjson",
             json!({ "type": "string", "description": NDJSON_DESCRIPTION }),
         )
-        .body_example("application/x-ndjson", format!("{}\n", request::CostUpdate::example()))
+        .body_example("application/x-ndjson", format!("{}\n", UpdateBody::example()))
         .body("application/x-npz", arrays)
         .json::<CostResponse>(
             200,
@@ -144,7 +128,7 @@ async fn update_swarm_costs(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let params = parse_params(&request, None)?;
+    let params = CostParams::parse(&request, None)?;
     handle_updates(request, payload, access, params).await
 }
 
@@ -154,7 +138,7 @@ async fn update_costs(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let params = parse_params(&request, Some(parse_session_name(&path)?))?;
+    let params = CostParams::parse(&request, Some(parse_session_name(&path)?))?;
     handle_updates(request, payload, access, params).await
 }
 
@@ -165,16 +149,16 @@ async fn handle_updates(
     params: CostParams,
 ) -> Result<HttpResponse, HttpProblem> {
     access.authorize()?;
-    if params.wait.is_some() {
+    if params.write.wait.is_some() {
         access.node.require(Permission::Read)?;
     }
-    let access = access.at_least(params.at_least);
+    let access = access.at_least(params.write.at_least);
     let (kind, encoding) = content_format(&request, &BodyKind::FOR_UPDATES)?;
     let session = params.session;
     if kind == BodyKind::Numpy {
         return handle_npz(&request, payload, &access, params).await;
     }
-    if params.source.is_some() && !request.headers().contains_key(IDEMPOTENCY_KEY) {
+    if params.write.source.is_some() && !request.headers().contains_key(IDEMPOTENCY_KEY) {
         let detail = "the query parameters `source_node`, `sequence` and `update_id` apply only \
                       to NumPy archives; with JSON, set them in the update itself";
         return Err(Problem::new(ProblemKind::InvalidQuery, detail).into());
@@ -186,10 +170,10 @@ async fn handle_updates(
             .with_hint("remove it, and give each update a `source_node` and an `update_id`")
     };
     if kind == BodyKind::Ndjson {
-        if params.source.is_some() {
+        if params.write.source.is_some() {
             return Err(misplaced_header().into());
         }
-        if params.wait.is_some() {
+        if params.write.wait.is_some() {
             let detail = "`wait_ms` is not supported with NDJSON; remove it, or send a single update or an \
                  array as `application/json`";
             return Err(Problem::new(ProblemKind::InvalidRequest, detail).into());
@@ -210,10 +194,10 @@ async fn handle_updates(
     access.revalidate().await?;
     match received {
         CostBody::One(mut update @ CostUpdate { source: None, report: None, .. }) => {
-            update.source.clone_from(&params.source);
+            update.source.clone_from(&params.write.source);
             handle_single(&access, Ok(update), params).await
         }
-        CostBody::One(_) | CostBody::Array(_) if params.source.is_some() => {
+        CostBody::One(_) | CostBody::Array(_) if params.write.source.is_some() => {
             Err(misplaced_header().into())
         }
         CostBody::One(update) => handle_single(&access, Ok(update), params).await,
@@ -241,7 +225,7 @@ async fn handle_npz(
         )
         .with_hint("add the query parameter `session_id`")
     })?;
-    let source = params.source.clone();
+    let source = params.write.source.clone();
     let decoder = &access.decoder;
     let max_bytes = decoder.max_bytes();
     let decode = move |body: &[u8]| {
@@ -307,7 +291,7 @@ async fn wait_until_settled(
     params: &CostParams,
     outcomes: &mut [(Receipt, CostOutcome)],
 ) {
-    let Some(wait) = params.wait else { return };
+    let Some(wait) = params.write.wait else { return };
     let accepted = |(receipt, outcome): &(Receipt, CostOutcome)| {
         Some((receipt.session.or(params.session)?, outcome.version()?))
     };

@@ -18,15 +18,16 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::decoder::EntriesJob;
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::VersionParams;
 use crate::http::request::params::at_least_param;
 use crate::policy::access::Permission;
 use crate::policy::request_memory::Purpose;
 use crate::protocol::entries::{
-    ComputedEntries, EntriesOptions, EntriesResponse, EntriesSource, PreparedEntries,
-    SessionEntriesRequest, compute, to_json,
+    ComputedEntries, EntriesBody, EntriesOptions, EntriesResponse, EntriesSource, EntriesUpload,
+    PreparedEntries, SessionEntriesRequest, compute, to_json,
 };
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::{EntriesRequest, EntriesUpload, SystemUpload};
+use crate::protocol::upload::SystemUpload;
 use crate::runtime::clock::Clock;
 use crate::session::messages::QueryError;
 use crate::session::query::{EntriesQuery, EntriesResult};
@@ -47,9 +48,9 @@ pub const GET_ENTRIES: Endpoint = Endpoint {
                 "Returns selected entries of the solution of an uploaded system or a live \
                  session, each with its error bound and the work needed to compute it.",
             )
-            .reads_your_writes()
-            .typed_body::<EntriesRequest>("application/json")
-            .body_example("application/json", EntriesRequest::example())
+            .query::<VersionParams>()
+            .typed_body::<EntriesBody>("application/json")
+            .body_example("application/json", EntriesBody::example())
             .typed_body::<EntriesUpload>("multipart/form-data")
             .body_example("multipart/form-data", parts)
             .json::<EntriesResponse>(200, "The requested entries")

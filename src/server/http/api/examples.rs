@@ -10,7 +10,7 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::SolveRequest;
+use crate::protocol::solve::SolveBody;
 
 /// The name and text of each file, which is the body of a request that creates a session.
 const FILES: [(&str, &str); 2] = [
@@ -24,7 +24,7 @@ pub const GET_EXAMPLE: Endpoint = Endpoint {
     access: AccessRule::PUBLIC,
     handler: |route| route.to(example),
     operation: |operation| {
-        let schema = operation.components.request::<SolveRequest>();
+        let schema = operation.components.request::<SolveBody>();
         operation
             .named("getExample", Tag::Server, "Download an example system")
             .description(&format!("Available files: {}.", file_names().join(", ")))

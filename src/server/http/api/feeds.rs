@@ -3,7 +3,6 @@
 use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
-use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::download::reserved_json;
@@ -11,16 +10,12 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::query_pairs;
+use crate::http::request::params::{TenantParams, params};
 use crate::ids::FeedName;
 use crate::node::Node;
 use crate::policy::access::{Permission, Tenant};
 use crate::protocol::feeds::FeedList;
-use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
-
-pub const TENANT: &str =
-    "The tenant to use instead of the caller's. Requires the `admin` permission.";
 
 pub const LIST_FEEDS: Endpoint = Endpoint {
     method: Method::GET,
@@ -31,7 +26,7 @@ pub const LIST_FEEDS: Endpoint = Endpoint {
         operation
             .named("listFeeds", Tag::Updates, "List feeds")
             .description("Returns the feeds of the caller's tenant, ordered by name.")
-            .query("tenant", TENANT, json!({ "type": "string" }))
+            .query::<TenantParams>()
             .json::<FeedList>(200, "The feeds")
             .problems(&[
                 ProblemKind::NotAcceptable,
@@ -60,7 +55,7 @@ pub const DELETE_FEED: Endpoint = Endpoint {
                  all of them reports `missed_feed_updates`. Sessions continue to follow the name, \
                  and a later update creates the feed again.",
             )
-            .query("tenant", TENANT, json!({ "type": "string" }))
+            .query::<TenantParams>()
             .response(204, "The feed no longer exists")
             .problems(&[
                 ProblemKind::NotFound,
@@ -87,22 +82,7 @@ async fn delete(
 
 /// Authorizes the request, and returns the node for the tenant that it names, or else the caller's.
 pub fn authorize_tenant(request: &HttpRequest, access: &Access) -> Result<Node, HttpProblem> {
-    let tenant = tenant_param(request)?;
+    let TenantParams { tenant } = params(request)?;
     access.authorize()?;
-    Ok(tenant.map_or(Ok(access.node.clone()), |tenant| access.node.for_tenant(tenant))?)
-}
-
-/// Parses a query string whose only parameter is the optional `tenant`.
-pub fn tenant_param(request: &HttpRequest) -> Result<Option<Tenant>, HttpProblem> {
-    let (mut errors, mut tenant) = (FieldErrors::default(), None);
-    for (name, value) in query_pairs(request) {
-        match name.as_str() {
-            "tenant" => tenant = Some(Tenant::new(&value)),
-            _ => errors.push(FieldError::unknown_parameter(&name, "`tenant`")),
-        }
-    }
-    if !errors.is_empty() {
-        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
-    }
-    Ok(tenant)
+    Ok(tenant.map_or(Ok(access.node.clone()), |name| access.node.for_tenant(Tenant::new(&name)))?)
 }

@@ -4,7 +4,8 @@
 use actix_web::http::Method;
 use actix_web::web::{self, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use weir_solver::{Id, OutputSelection};
 
 use crate::http::access::{Access, AccessRule};
@@ -17,20 +18,49 @@ use crate::http::openapi::Tag;
 use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::negotiate;
 use crate::http::request::params::{
-    WaitParams, parse_flag, parse_session_name, query_pairs, split_names,
+    WaitParams, WriteParams, parse_session_name, query, split_names,
 };
 use crate::http::request::raw::estimate_json_bytes;
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::protocol::costs::CostAcknowledgement;
-use crate::protocol::json::{FieldError, FieldErrors, to_reserved_vec};
-use crate::protocol::output_fields::OutputsRequest;
-use crate::protocol::outputs::{BYTES_PER_OUTPUT, OutputsResponse};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request;
+use crate::protocol::json::to_reserved_vec;
+use crate::protocol::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
+use crate::protocol::parse::Findings;
+use crate::protocol::problem::ProblemKind;
 use crate::session::messages::Unknowns;
 use crate::session::query::OutputsResult;
 use crate::session::solve::SourcedUpdate;
+
+#[derive(Deserialize, JsonSchema)]
+struct OutputParams {
+    /// Return only these edges and outputs. Several names can be separated by commas, and each is
+    /// percent-decoded again after the list is split.
+    names: Option<Vec<String>>,
+    /// Return only the outputs that have a limit.
+    #[serde(default)]
+    limited: bool,
+    #[serde(flatten)]
+    wait: WaitParams,
+}
+
+impl OutputParams {
+    fn validate(self, findings: &mut Findings) -> Option<(OutputSelection, WaitParams)> {
+        let selection = match (self.names, self.limited) {
+            (None, false) => OutputSelection::All,
+            (None, true) => OutputSelection::Limited,
+            (Some(lists), false) => {
+                let names = lists.iter().flat_map(|list| split_names(list));
+                OutputSelection::Listed(names.map(Id::Name).collect())
+            }
+            (Some(_), true) => {
+                findings.reject("/limited", "0 together with `names`", "1");
+                return None;
+            }
+        };
+        Some((selection, self.wait))
+    }
+}
 
 pub const GET_OUTPUTS: Endpoint = Endpoint {
     method: Method::GET,
@@ -39,8 +69,6 @@ pub const GET_OUTPUTS: Endpoint = Endpoint {
     handler: |route| route.to(get_outputs),
     operation: |operation| {
         use ProblemKind::*;
-        let names = "Return only these edges and outputs, separated by commas. Each name is \
-                     percent-decoded again after the list is split.";
         operation
             .named("getOutputs", Tag::Sessions, "Get flows and other outputs")
             .description(
@@ -48,11 +76,7 @@ pub const GET_OUTPUTS: Endpoint = Endpoint {
                  bound and whether it is within its limits. The request waits like one for the \
                  solution. If the system is not solved by then, `converged` is false.",
             )
-            .query("names", names, json!({ "type": "string" }))
-            .flag("limited", "Return only the outputs that have a limit.")
-            .flag("settled", "Wait until the current version is solved.")
-            .at_least("Wait until this version or a later one is solved.")
-            .wait_ms("Maximum time to wait, in milliseconds.")
+            .query::<OutputParams>()
             .json::<OutputsResponse>(200, "The outputs")
             .problems(&[InvalidQuery, UnknownSession, UnknownName, NotAcceptable, SessionEnded])
             .problems(&[SolutionNotReady, Busy, TooManySessions, InsufficientMemory, MemoryBudget])
@@ -73,13 +97,8 @@ pub const REPLACE_OUTPUTS: Endpoint = Endpoint {
                  both. The request is ordered, persisted and acknowledged like an update, and \
                  creates a version.",
             )
-            .idempotency_key("")
-            .at_least(
-                "Set this to the version of your previous update to keep updates in order across \
-                 a failover.",
-            )
-            .wait_ms("Wait up to this many milliseconds until the new version is solved.")
-            .typed_body::<request::OutputsRequest>("application/json")
+            .query::<WriteParams>()
+            .typed_body::<OutputsRequest>("application/json")
             .json::<CostAcknowledgement>(200, "The acknowledgement")
             .problems(&[UnknownSession, UnknownName, InvalidCosts, IdempotencyConflict])
             .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])
@@ -94,7 +113,7 @@ async fn get_outputs(
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let name = parse_session_name(&path)?;
-    let (selection, wait) = parse_query(&request)?;
+    let (selection, wait) = query(&request).read(OutputParams::validate)?;
     let session = access.authorize_session(name).await?;
     if wait.timeout().is_some() {
         check_not_expired(
@@ -122,30 +141,6 @@ async fn get_outputs(
     Ok(reserved_response(&access, json_head(), text, memory, slot))
 }
 
-fn parse_query(request: &HttpRequest) -> Result<(OutputSelection, WaitParams), Problem> {
-    let (mut names, mut is_limited) = (None::<Vec<Id>>, false);
-    let (mut wait, mut errors) = (WaitParams::default(), FieldErrors::default());
-    for (name, value) in query_pairs(request) {
-        match name.as_str() {
-            "names" => names.get_or_insert_default().extend(split_names(&value).map(Id::Name)),
-            "limited" => is_limited = parse_flag(&name, &value, &mut errors),
-            "settled" | "at_least" | "wait_ms" => wait.read(&name, &value, &mut errors),
-            _ => {
-                let expected = "`names`, `limited`, `settled`, `at_least` or `wait_ms`";
-                errors.push(FieldError::unknown_parameter(&name, expected));
-            }
-        }
-    }
-    if is_limited && names.is_some() {
-        errors.push(FieldError::invalid_parameter("limited", "0 together with `names`", "1"));
-    }
-    if !errors.is_empty() {
-        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors));
-    }
-    let unlisted = if is_limited { OutputSelection::Limited } else { OutputSelection::All };
-    Ok((names.map_or(unlisted, OutputSelection::Listed), wait))
-}
-
 async fn replace_outputs(
     request: HttpRequest,
     path: Path<String>,
@@ -155,7 +150,7 @@ async fn replace_outputs(
     let put = PutRequest::authorize(&request, &path, access)?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let (decoder, decode) = (&put.access.decoder, OutputsRequest::from_json);
-    let (OutputsRequest { update }, memory) =
+    let (update, memory) =
         decoder.read_and_decode(&request, payload, encoding, estimate_json_bytes, decode).await?;
     put.apply(SourcedUpdate::new(update, None), vec![], memory).await
 }

@@ -10,6 +10,7 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::VersionParams;
 use crate::http::request::params::{at_least_param, parse_session_name};
 use crate::policy::access::Permission;
 use crate::protocol::picture::PictureResponse;
@@ -29,7 +30,7 @@ pub const GET_PICTURE: Endpoint = Endpoint {
                 "Returns the positions of the unknowns and the edges between them, as a grid or a \
                  graph. There is no layout if `x` is best plotted against its index.",
             )
-            .reads_your_writes()
+            .query::<VersionParams>()
             .json::<PictureResponse>(200, "The layout")
             .problems(&[UnknownSession, NotAcceptable, SessionEnded, SolutionNotReady, Busy])
             .problems(&[TooManySessions, InsufficientMemory])

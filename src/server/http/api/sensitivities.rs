@@ -18,7 +18,6 @@ use crate::policy::access::Permission;
 use crate::policy::request_memory::Reservation;
 use crate::protocol::json::to_reserved_vec;
 use crate::protocol::problem::Problem;
-use crate::protocol::request;
 use crate::protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
 
 pub const GET_SENSITIVITIES: Endpoint = Endpoint {
@@ -33,7 +32,7 @@ pub const GET_SENSITIVITIES: Endpoint = Endpoint {
                 "Returns the largest derivatives of an edge's flow or of an output with respect to \
                  `b`, and to the edges or the entries of `A`. The session is unchanged.",
             )
-            .typed_body::<request::SensitivitiesRequest>("application/json")
+            .typed_body::<SensitivitiesRequest>("application/json")
             .json::<SensitivitiesResponse>(200, "The derivatives")
     },
 };

@@ -6,23 +6,26 @@ use actix_web::http::Method;
 use actix_web::http::header::LOCATION;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
 use crate::http::api::download::reserved_json;
-use crate::http::api::feeds::{TENANT, authorize_tenant};
+use crate::http::api::feeds::authorize_tenant;
 use crate::http::api::solve_stream::{describe_system, open_session};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::VersionParams;
 use crate::http::request::params::{
-    at_least_param, base_url, parse_session_name, parse_wait, query_pairs,
+    TenantParams, WaitMs, at_least_param, base_url, params, parse_session_name, query,
 };
 use crate::ids::{SessionName, SystemVersion};
 use crate::node::{Creation, NodeError, SessionList};
 use crate::policy::access::Permission;
-use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::parse::describe_string;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::status::{
     ListPosition, NodeOverview, ResidualHistoryResponse, SessionLink, SessionPage, SessionStatus,
@@ -40,13 +43,19 @@ const DEFAULT_PAGE_SIZE: usize = 100;
 /// A position in the list: a session's name and its internal ID.
 const POSITION_PATTERN: &str = "^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}:[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$";
 
+#[derive(Deserialize, JsonSchema)]
+struct CreateParams {
+    /// Wait up to this many milliseconds for the solution.
+    wait_ms: Option<WaitMs>,
+}
+
 pub const CREATE_SESSION: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions",
     access: AccessRule::requires(Permission::Solve),
     handler: |route| route.to(create),
     operation: |operation| {
-        describe_system(operation.wait_ms("Wait up to this many milliseconds for the solution."))
+        describe_system(operation.query::<CreateParams>())
             .named("createSession", Tag::Solving, "Create a session")
             .description(
                 "Starts a solve in the background and returns the session's URL in `Location`. \
@@ -72,15 +81,11 @@ async fn create(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "text/plain"])?;
-    let (mut pairs, mut errors, mut wait) = (query_pairs(&request), FieldErrors::default(), None);
-    for (_, value) in pairs.extract_if(.., |(name, _)| name == "wait_ms") {
-        wait = parse_wait(&value, &mut errors);
-    }
-    if !errors.is_empty() {
-        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
-    }
+    let mut options = query(&request);
+    let own = options.split_off(&["wait_ms"]);
+    let wait = own.read(|CreateParams { wait_ms }, _| Some(wait_ms.map(Duration::from)))?;
     access.authorize()?;
-    let prepared = access.decoder.read_session(&request, payload, &pairs).await?;
+    let prepared = access.decoder.read_session(&request, payload, &options).await?;
     access.revalidate().await?;
     let (opened, creation) = open_session(&access, prepared, None).await?;
     let session = opened.session;
@@ -121,8 +126,8 @@ pub const GET_SESSION: Endpoint = Endpoint {
         operation
             .named("getSession", Tag::Sessions, "Get a session")
             .description("Returns the session's state, method and latest residual.")
-            .query("tenant", TENANT, json!({ "type": "string" }))
-            .reads_your_writes()
+            .query::<TenantParams>()
+            .query::<VersionParams>()
             .json::<SessionStatus>(200, "The session status")
             .problems(&[ProblemKind::UnknownSession, ProblemKind::NotAcceptable])
     },
@@ -162,7 +167,7 @@ pub const GET_RESIDUALS: Endpoint = Endpoint {
         operation
             .named("getResiduals", Tag::Sessions, "Get the residual history")
             .description("Returns the residual norms of the last 1,000 states, and their trend.")
-            .reads_your_writes()
+            .query::<VersionParams>()
             .json::<ResidualHistoryResponse>(200, "The residual history")
             .problems(&[UnknownSession, NotAcceptable, TooManySessions, InsufficientMemory])
     },
@@ -193,7 +198,7 @@ pub const DELETE_SESSION: Endpoint = Endpoint {
                 "Ends and deletes the session. Its subscribers receive an `end` frame. Deleting a \
                  session whose stored records are damaged requires the `admin` permission.",
             )
-            .query("tenant", TENANT, json!({ "type": "string" }))
+            .query::<TenantParams>()
             .response(204, "The session no longer exists")
             .problems(&[
                 ProblemKind::UnknownSession,
@@ -213,6 +218,13 @@ async fn delete(
     Ok(HttpResponse::NoContent().finish())
 }
 
+#[derive(Deserialize, JsonSchema)]
+struct LinkParams {
+    /// Lifetime of the link, in seconds.
+    #[schemars(range(min = 1, max = MAX_LINK_TTL_S), extend("default" = DEFAULT_LINK_TTL_S))]
+    expires_in_s: Option<u64>,
+}
+
 pub const CREATE_LINK: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions/{id}/link",
@@ -228,11 +240,7 @@ pub const CREATE_LINK: Endpoint = Endpoint {
                  send an API key. The link is valid no longer than the API key or token that \
                  created it.",
             )
-            .query(
-                "expires_in_s",
-                &format!("Lifetime of the link, in seconds (default: {DEFAULT_LINK_TTL_S})."),
-                json!({ "type": "integer", "minimum": 1, "maximum": MAX_LINK_TTL_S }),
-            )
+            .query::<LinkParams>()
             .json::<SessionLink>(201, "The signed link")
             .problems(&[UnknownSession, NotAcceptable, InvalidQuery, OriginNotAllowed])
     },
@@ -244,23 +252,7 @@ async fn link(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let (mut errors, mut expires_in_s) = (FieldErrors::default(), DEFAULT_LINK_TTL_S);
-    for (name, value) in query_pairs(&request) {
-        let range = 1..=MAX_LINK_TTL_S;
-        match value.parse().ok().filter(|value| range.contains(value)) {
-            _ if name != "expires_in_s" => {
-                errors.push(FieldError::unknown_parameter(&name, "`expires_in_s`"));
-            }
-            Some(value) => expires_in_s = value,
-            None => {
-                let expected = format!("a number of seconds from 1 to {MAX_LINK_TTL_S}");
-                errors.push(FieldError::invalid_parameter(&name, &expected, &value));
-            }
-        }
-    }
-    if !errors.is_empty() {
-        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
-    }
+    let expires_in_s = params::<LinkParams>(&request)?.expires_in_s.unwrap_or(DEFAULT_LINK_TTL_S);
     let session = access.authorize_session(parse_session_name(&path)?).await?;
     let status = access.node.status(session).await?;
     let link = access.create_link(session, &status.tenant, Duration::from_secs(expires_in_s));
@@ -275,6 +267,16 @@ async fn link(
     Ok(HttpResponse::Created().insert_header(("cache-control", "no-store")).json(created))
 }
 
+#[derive(Deserialize, JsonSchema)]
+struct ListParams {
+    /// Maximum number of sessions in the page.
+    #[schemars(range(min = 1, max = MAX_LISTED_SESSIONS), extend("default" = DEFAULT_PAGE_SIZE))]
+    limit: Option<usize>,
+    /// The value of `next` in the previous page.
+    #[schemars(extend("pattern" = POSITION_PATTERN))]
+    after: Option<String>,
+}
+
 pub const LIST_SESSIONS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions",
@@ -287,16 +289,7 @@ pub const LIST_SESSIONS: Endpoint = Endpoint {
                 "Returns one page of the tenant's sessions on all nodes, ordered by `session_id`, \
                  with the last activity of each.",
             )
-            .query(
-                "limit",
-                &format!("Maximum number of sessions in the page (default: {DEFAULT_PAGE_SIZE})."),
-                json!({ "type": "integer", "minimum": 1, "maximum": MAX_LISTED_SESSIONS }),
-            )
-            .query(
-                "after",
-                "The value of `next` in the previous page.",
-                json!({ "type": "string", "pattern": POSITION_PATTERN }),
-            )
+            .query::<ListParams>()
             .json::<SessionPage>(200, "A page of sessions")
             .problems(&[
                 ProblemKind::NotAcceptable,
@@ -308,27 +301,14 @@ pub const LIST_SESSIONS: Endpoint = Endpoint {
 
 async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
-    let (mut errors, mut after, mut limit) = (FieldErrors::default(), None, DEFAULT_PAGE_SIZE);
-    for (name, value) in query_pairs(&request) {
-        let invalid = |expected: &str| FieldError::invalid_parameter(&name, expected, &value);
-        match name.as_str() {
-            "after" => match parse_position(&value) {
-                Some(position) => after = Some(position),
-                None => errors.push(invalid("the value of `next` in the previous page")),
-            },
-            "limit" => match value.parse().ok().filter(|it| (1..=MAX_LISTED_SESSIONS).contains(it))
-            {
-                Some(value) => limit = value,
-                None => {
-                    errors.push(invalid(&format!("an integer from 1 to {MAX_LISTED_SESSIONS}")))
-                }
-            },
-            _ => errors.push(FieldError::unknown_parameter(&name, "`limit` or `after`")),
+    let (after, limit) = query(&request).read(|ListParams { limit, after }, findings| {
+        let position = after.as_deref().and_then(parse_position);
+        if let Some(text) = after.filter(|_| position.is_none()) {
+            let expected = "the value of `next` in the previous page";
+            findings.reject("/after", expected, describe_string(&text));
         }
-    }
-    if !errors.is_empty() {
-        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
-    }
+        Some((position, limit.unwrap_or(DEFAULT_PAGE_SIZE)))
+    })?;
     access.authorize()?;
     let page = access.node.list_page(after, limit).await?;
     Ok(reserved_json(&access, &page)?)

@@ -19,15 +19,17 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{DEFAULT_WAIT, WaitParams, decode_name, split_names};
-use crate::http::request::params::{parse_session_name, query_pairs};
+use crate::http::request::params::{
+    WaitParams, decode_name, parse_session_name, query, split_names,
+};
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
 use crate::policy::request_memory::{MemoryError, Purpose, UNCHARGED_BYTES};
+use crate::protocol::id::parse_id;
 use crate::protocol::json::{FieldError, FieldErrors, to_reserved_vec, write_f64};
-use crate::protocol::outputs::parse_id;
+use crate::protocol::parse::{Findings, Query, describe_string};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::{Residual, SolutionResponse};
 use crate::protocol::status::SessionStatus;
@@ -39,14 +41,6 @@ const ENTRIES_PER_CHUNK: usize = 8_192;
 /// Maximum number of entries of `x` that one solution request may select with `indices`.
 const MAX_INDICES: usize = 10_000;
 
-/// The query parameters of a request for a session's solution: which entries of `x` to return,
-/// which system version must be solved, and how long to wait for it.
-#[derive(Debug, Default)]
-struct SolutionParams {
-    ids: Option<Vec<Id>>,
-    wait: WaitParams,
-}
-
 pub const GET_SOLUTION: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/solution",
@@ -54,13 +48,12 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
     handler: |route| route.to(solution),
     operation: |operation| {
         use ProblemKind::*;
-        let wait = format!(
-            "Maximum time to wait, in milliseconds (default: {}).",
-            DEFAULT_WAIT.as_millis()
-        );
         let index = json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX });
         let index = json!({ "anyOf": [index, { "type": "string" }] });
-        let labels = "Like `indices`, but every item is a label, even if it is a number.";
+        let labels = json!({
+            "in": "query", "name": "labels", "schema": { "type": "string" },
+            "description": "Like `indices`, but every item is a label, even if it is a number.",
+        });
         let indices = json!({
             "in": "query", "name": "indices", "style": "form", "explode": false,
             "description": format!("Return only these entries: up to {MAX_INDICES} comma-separated, zero-based \
@@ -81,11 +74,9 @@ pub const GET_SOLUTION: Endpoint = Endpoint {
                  `at_least` or `wait_ms`, the request waits until the system is solved, it turns \
                  out to be unsolvable without another update, or the timeout expires.",
             )
-            .flag("settled", "Wait until the current version is solved.")
-            .at_least("Wait until this version or a later one is solved.")
-            .wait_ms(&wait)
+            .query::<WaitParams>()
             .parameter(indices)
-            .query("labels", labels, json!({ "type": "string" }))
+            .parameter(labels)
             .json::<SolutionResponse>(200, "The solution")
             .content(200, "application/octet-stream", binary)
             .header(
@@ -107,7 +98,10 @@ async fn solution(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "application/octet-stream"])?;
     let name = parse_session_name(&path)?;
-    let SolutionParams { ids, wait } = parse_query(&request)?;
+    let mut query = query(&request);
+    let lists = query.split_off(&["indices", "labels"]);
+    let (wait, ids) =
+        query.read(|wait: WaitParams, findings| Some((wait, parse_ids(lists, findings))))?;
     let unknowns = Unknowns { ids, with_labels: format == "application/json" };
     let read = async {
         let session = access.authorize_session(name).await?;
@@ -352,47 +346,33 @@ fn check_indices(indices: &[u32], unknowns: usize) -> Result<(), Problem> {
     Ok(())
 }
 
-fn parse_query(request: &HttpRequest) -> Result<SolutionParams, Problem> {
-    let mut errors = FieldErrors::default();
-    let mut params = SolutionParams::default();
-    for (name, value) in query_pairs(request) {
-        match name.as_str() {
-            "indices" => parse_indices(&value, params.ids.get_or_insert_default(), &mut errors),
-            "labels" => {
-                params.ids.get_or_insert_default().extend(split_names(&value).map(Id::Name))
-            }
-            "settled" | "at_least" | "wait_ms" => params.wait.read(&name, &value, &mut errors),
-            _ => {
-                let expected = "`indices`, `labels`, `settled`, `at_least` or `wait_ms`";
-                errors.push(FieldError::unknown_parameter(&name, expected));
+/// Parses the parameters `indices` and `labels`, whose order is that of the response.
+fn parse_ids(lists: Query, findings: &mut Findings) -> Option<Vec<Id>> {
+    let mut selected = None;
+    for (name, list) in lists.0 {
+        let ids: &mut Vec<Id> = selected.get_or_insert_default();
+        if name == "labels" {
+            ids.extend(split_names(&list).map(Id::Name));
+            continue;
+        }
+        for item in list.split(',') {
+            match parse_id(&decode_name(item)) {
+                Some(id) => ids.push(id),
+                None => {
+                    let expected = "comma-separated, zero-based indices or labels";
+                    findings.reject(
+                        &format!("/indices/{}", ids.len()),
+                        expected,
+                        describe_string(item),
+                    );
+                }
             }
         }
     }
-    if params.ids.as_ref().is_some_and(|indices| indices.len() > MAX_INDICES) {
-        errors.push(FieldError {
-            pointer: "?indices".into(),
-            expected: format!(
-                "at most {MAX_INDICES} indices (omit `indices` to get the whole solution)"
-            ),
-            found: "more".into(),
-        });
+    if selected.as_ref().is_some_and(|ids| ids.len() > MAX_INDICES) {
+        let expected =
+            format!("at most {MAX_INDICES} indices (omit `indices` to get the whole solution)");
+        findings.reject("/indices", expected, "more");
     }
-
-    match errors.is_empty() {
-        true => Ok(params),
-        false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
-    }
-}
-
-fn parse_indices(list: &str, indices: &mut Vec<Id>, errors: &mut FieldErrors) {
-    for token in list.split(',') {
-        match parse_id(&decode_name(token)) {
-            Some(id) => indices.push(id),
-            None => errors.push(FieldError::invalid_parameter(
-                &format!("indices/{}", indices.len()),
-                "comma-separated, zero-based indices or labels",
-                token,
-            )),
-        }
-    }
+    selected
 }

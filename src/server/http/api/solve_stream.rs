@@ -17,13 +17,15 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
 use crate::http::request::negotiation::{negotiate, stream_types};
-use crate::http::request::params::query_pairs;
+use crate::http::request::params::query;
 use crate::node::{Creation, NewSession, OpenedSession};
 use crate::policy::access::Permission;
+use crate::protocol::options::Options;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::{Options, SolveRequest, SystemUpload};
 use crate::protocol::solution::SolveResponse;
+use crate::protocol::solve::SolveBody;
 use crate::protocol::stream_format::StreamFormat;
+use crate::protocol::upload::SystemUpload;
 use crate::session::prepared::PreparedSession;
 use crate::stream::frame_channel::ClientSocket;
 
@@ -51,9 +53,9 @@ pub const SOLVE: Endpoint = Endpoint {
 pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
     describe_files(operation)
-        .query_fields::<Options>(|_| true)
-        .typed_body::<SolveRequest>("application/json")
-        .body_example("application/json", SolveRequest::example())
+        .query::<Options>()
+        .typed_body::<SolveBody>("application/json")
+        .body_example("application/json", SolveBody::example())
         .problems(&[InvalidQuery, InvalidSystem, UnknownName, UnsuitableMethod, TooManySessions])
         .problems(&[InsufficientMemory, TooManyFeeds, SessionExists, TooManyPersistentSessions])
 }
@@ -88,7 +90,7 @@ async fn solve_stream(
     };
     access.authorize()?;
     let permit = access.acquire_stream_permit()?;
-    let prepared = access.decoder.read_session(&request, payload, &query_pairs(&request)).await?;
+    let prepared = access.decoder.read_session(&request, payload, &query(&request)).await?;
     access.revalidate().await?;
     let prepared = if format.is_some() { prepared } else { disable_live(prepared) };
     let has_own_limit = prepared.solver.options().max_memory_bytes

@@ -5,6 +5,8 @@ use std::time::Duration;
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
@@ -14,27 +16,48 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
 use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::stream_format;
-use crate::http::request::params::{at_least_param, parse_session_name, query_pairs, split_names};
+use crate::http::request::params::VersionParams;
+use crate::http::request::params::{parse_session_name, query, split_names};
 use crate::http::request::raw::estimate_json_bytes;
-use crate::ids::{FrameSequence, SessionId, SessionName};
+use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
-use crate::protocol::follow::Follow;
+use crate::protocol::follow::{Follow, FollowField};
 use crate::protocol::frame::{EndReason, Frame};
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::options::RequestOptions;
+use crate::protocol::id::Id;
+use crate::protocol::options::FlushInterval;
+use crate::protocol::parse::Findings;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::{self, Options};
 use crate::protocol::sse::{self, FrameEvent};
 use crate::protocol::status::SessionState;
 use crate::protocol::stream_format::StreamFormat;
-use crate::protocol::watch::{Watch, WatchFields};
+use crate::protocol::watch::{DeadBand, MAX_WATCHED_OUTPUTS, Watch, WatchedField};
 use crate::session::messages::OpenError;
 use crate::stream::frame_channel::ClientSocket;
 
-/// Names of the stream options that each subscriber to a session sets in its own query string. All
-/// other options are fixed when the session is opened.
-const SUBSCRIBER_OPTIONS: [&str; 3] = ["follow", "include_solution", "flush_interval_ms"];
+/// What each subscriber chooses. All other options are fixed when the session is opened.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct SubscribeParams {
+    #[serde(flatten)]
+    version: VersionParams,
+    /// The sequence number of the first frame to send.
+    from_sequence: Option<u64>,
+    /// The part of `x` to send: `all` (the default), comma-separated indices or labels, the
+    /// `largest` changes of each frame, or only `progress`.
+    #[schemars(length(min = 1))]
+    follow: Option<String>,
+    /// Whether a subscriber that follows the `largest` changes also receives the `solution` and
+    /// `snapshot` frames, which hold all of `x`.
+    #[schemars(extend("default" = true))]
+    include_solution: Option<bool>,
+    flush_interval_ms: Option<FlushInterval>,
+    /// Adds `outputs` frames: `limits` for each change of an output's state, or comma-separated
+    /// names for their values after each solved state.
+    #[schemars(length(min = 1))]
+    outputs: Option<String>,
+    dead_band: Option<DeadBand>,
+}
 
 pub const SUBSCRIBE: Endpoint = Endpoint {
     method: Method::GET,
@@ -67,7 +90,7 @@ pub const SUBSCRIBE_TO_ENTRIES: Endpoint = Endpoint {
                 "Like `GET`, for a list of indices that is too long for a URL. The body replaces \
                  the parameter `follow`.",
             )
-            .typed_body::<request::Follow>("application/json")
+            .typed_body::<FollowField>("application/json")
             .body_example("application/json", json!([0, 1]))
     },
     ..SUBSCRIBE
@@ -75,23 +98,8 @@ pub const SUBSCRIBE_TO_ENTRIES: Endpoint = Endpoint {
 
 fn describe_subscription(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
-    let sequence = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
     describe_frames(operation)
-        .reads_your_writes()
-        .query("from_sequence", "The sequence number of the first frame to send.", sequence)
-        .query_fields::<Options>(|name| SUBSCRIBER_OPTIONS.contains(&name))
-        .query(
-            "outputs",
-            "Adds `outputs` frames: `limits` for each change of an output's state, or \
-             comma-separated names for their values after each solved state.",
-            json!({ "type": "string", "minLength": 1 }),
-        )
-        .query(
-            "dead_band",
-            "With `outputs`: how far a violated output must be inside its limits to count as \
-             within them.",
-            json!({ "type": "number", "minimum": 0, "default": 0 }),
-        )
+        .query::<SubscribeParams>()
         .response(204, "The session has ended, and no frame was missed")
         .problems(&[InvalidQuery, InvalidRequest, UnknownSession, NotAcceptable, TooManyStreams])
         .problems(&[TooManySessions, InsufficientMemory, SolutionNotReady])
@@ -175,7 +183,7 @@ async fn open_stream(
     options: SubscribeOptions,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let access = access.at_least(at_least_param(&request)?);
+    let access = access.at_least(options.at_least);
     let session = access.authorize_session(name).await?;
     // A browser reconnects with its original URL, so the header takes precedence.
     let from = last_event_id(&request, session).map(FrameSequence::next).or(options.from);
@@ -200,42 +208,37 @@ async fn open_stream(
 }
 
 struct SubscribeOptions {
+    at_least: Option<SystemVersion>,
     from: Option<FrameSequence>,
     follow: Follow,
     watch: Option<Watch>,
     flush_interval: Option<Duration>,
 }
 
-/// Parses `from_sequence`, the watch and the options in `SUBSCRIBER_OPTIONS`. Other options are
-/// rejected, because they were set when the session was opened.
-fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, HttpProblem> {
-    let mut pairs = query_pairs(request);
-    let mut errors = FieldErrors::default();
-    let mut from = None;
-    let watch = WatchFields::from_query(&pairs, |names| split_names(names).collect(), &mut errors);
-    pairs.retain(|(name, _)| name != "at_least" && !WatchFields::NAMES.contains(&name.as_str()));
-    for (name, value) in pairs.extract_if(.., |(name, _)| name == "from_sequence") {
-        from = value.parse().ok().map(FrameSequence);
-        if from.is_none() {
-            errors.push(FieldError::invalid_parameter(&name, "a frame sequence number", &value));
-        }
+fn parse_options(request: &HttpRequest) -> Result<SubscribeOptions, Problem> {
+    query(request).read(|params: SubscribeParams, findings| {
+        let follow = params.follow.map(FollowField::Text);
+        let follow = follow.and_then(|follow| follow.validate("/follow", findings));
+        let outputs = params.outputs.map(|text| watched_outputs(text, findings));
+        Some(SubscribeOptions {
+            at_least: params.version.at_least,
+            from: params.from_sequence.map(FrameSequence),
+            follow: Follow::from_options(follow, params.include_solution.unwrap_or(true)),
+            watch: Watch::new(outputs, params.dead_band, findings),
+            flush_interval: params.flush_interval_ms.map(Duration::from),
+        })
+    })
+}
+
+fn watched_outputs(text: String, findings: &mut Findings) -> WatchedField {
+    if text == "limits" {
+        return WatchedField::Limits(text);
     }
-    for (name, _) in &pairs {
-        if !SUBSCRIBER_OPTIONS.contains(&name.as_str()) {
-            errors.push(FieldError::unknown_parameter(
-                name,
-                "`from_sequence`, `at_least`, `follow`, `include_solution`, `flush_interval_ms`, \
-                 `outputs` or `dead_band`",
-            ));
-        }
+    let names = Vec::from_iter(split_names(&text).map(|name| Id(name.into())));
+    if names.len() > MAX_WATCHED_OUTPUTS {
+        findings.reject("/outputs", format!("at most {MAX_WATCHED_OUTPUTS} outputs"), "more");
     }
-    if !errors.is_empty() {
-        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors).into());
-    }
-    let stream =
-        RequestOptions::from_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?.stream;
-    let (follow, flush_interval) = (stream.follow(), stream.flush_interval);
-    Ok(SubscribeOptions { from, follow, watch, flush_interval })
+    WatchedField::Listed(names)
 }
 
 /// Returns the sequence number in `Last-Event-ID`, if the header refers to `session`.

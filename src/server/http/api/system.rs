@@ -5,6 +5,8 @@ use std::time::Duration;
 use actix_web::http::Method;
 use actix_web::web::{self, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::http::access::{Access, AccessRule};
@@ -18,18 +20,16 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::VersionParams;
 use crate::http::request::params::{
-    DEFAULT_WAIT, KeyParams, at_least_param, parse_at_least, parse_session_name, parse_wait,
-    query_pairs,
+    DEFAULT_WAIT, WriteOptions, WriteParams, params, parse_session_name, query,
 };
-use crate::ids::{SessionName, SystemVersion, UpdateSource};
+use crate::ids::{SessionName, UpdateSource};
 use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::protocol::costs::{CostAcknowledgement, CostOutcome, Receipt, write_acknowledgement};
-use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::System;
-use crate::protocol::system::{ReplacementRequest, SystemResponse};
+use crate::protocol::system::{ReplacementBody, ReplacementRequest, SystemResponse};
 use crate::protocol::warning::Warning;
 use crate::session::messages::UpdateVerdicts;
 use crate::session::solve::SourcedUpdate;
@@ -39,6 +39,13 @@ pub const MAX_DOWNLOADS: usize = 8;
 
 /// How long a replacement waits for capacity in its session's queue.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct SystemParams {
+    #[serde(flatten)]
+    version: VersionParams,
+}
 
 pub const GET_SYSTEM: Endpoint = Endpoint {
     method: Method::GET,
@@ -60,7 +67,7 @@ pub const GET_SYSTEM: Endpoint = Endpoint {
                  edges and outputs. It can be sent unchanged to \
                  create a session or to replace a system.",
             )
-            .reads_your_writes()
+            .query::<SystemParams>()
             .json::<SystemResponse>(200, "The system")
             .content(200, NPZ, archive)
             .header(200, "weir-system-version", "The version of the system.", version)
@@ -84,14 +91,9 @@ pub const REPLACE_SYSTEM: Endpoint = Endpoint {
                  truncated or padded with zeros. A replacement is ordered and acknowledged like \
                  an update. If it is rejected, the session is unchanged.",
             )
-            .idempotency_key("")
-            .at_least(
-                "Set this to the version of your previous update to keep updates in order across \
-                 a failover.",
-            )
-            .wait_ms("Wait up to this many milliseconds until the new system is solved.")
-            .typed_body::<System>("application/json")
-            .body_example("application/json", System::example())
+            .query::<WriteParams>()
+            .typed_body::<ReplacementBody>("application/json")
+            .body_example("application/json", ReplacementBody::example())
             .json::<CostAcknowledgement>(200, "The acknowledgement")
             .problems(&[
                 UnknownSession,
@@ -112,13 +114,9 @@ async fn get_system(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", NPZ])?;
     let session = parse_session_name(&path)?;
-    if let Some((name, _)) = query_pairs(&request).iter().find(|(name, _)| name != "at_least") {
-        let mut errors = FieldErrors::default();
-        errors.push(FieldError::unknown_parameter(name, "`at_least`"));
-        let problem = Problem::from_field_errors(ProblemKind::InvalidQuery, &errors);
-        return Err(problem.with_hint(format!("for an archive, send `Accept: {NPZ}`")).into());
-    }
-    let access = access.at_least(at_least_param(&request)?);
+    let hint = format!("for an archive, send `Accept: {NPZ}`");
+    let SystemParams { version } = params(&request).map_err(|problem| problem.with_hint(hint))?;
+    let access = access.at_least(version.at_least);
     let session = access.authorize_session(session).await?;
     let slot = download_slot(&access).await?;
     let (snapshot, mut memory) = access.node.reserved_system(session).await?;
@@ -152,14 +150,6 @@ pub async fn download_slot(access: &Access) -> Result<FairPermit, Problem> {
     })
 }
 
-/// The query parameters of a replacement.
-#[derive(Debug, Default)]
-struct ReplacementParams {
-    source: Option<UpdateSource>,
-    at_least: Option<SystemVersion>,
-    wait: Option<Duration>,
-}
-
 async fn replace_system(
     request: HttpRequest,
     path: Path<String>,
@@ -190,7 +180,8 @@ impl PutRequest {
     ) -> Result<Self, HttpProblem> {
         negotiate(request, &["application/json"])?;
         let session = parse_session_name(path)?;
-        let ReplacementParams { source, at_least, wait } = parse_query(request)?;
+        let WriteOptions { source, at_least, wait } = query(request)
+            .read(|params: WriteParams, findings| Some(params.validate(request, findings)))?;
         access.authorize()?;
         if wait.is_some() {
             access.node.require(Permission::Read)?;
@@ -227,27 +218,5 @@ impl PutRequest {
         let mut body = vec![];
         write_acknowledgement(&mut body, None, &receipt, &outcome);
         Ok(json_response(body))
-    }
-}
-
-fn parse_query(request: &HttpRequest) -> Result<ReplacementParams, Problem> {
-    let mut errors = FieldErrors::default();
-    let (mut params, mut key) =
-        (ReplacementParams::default(), KeyParams::from_header(request, &mut errors));
-    for (name, value) in query_pairs(request) {
-        match name.as_str() {
-            "source_node" | "sequence" | "update_id" => key.read(&name, &value, &mut errors),
-            "at_least" => params.at_least = parse_at_least(&value, &mut errors),
-            "wait_ms" => params.wait = parse_wait(&value, &mut errors),
-            _ => {
-                let expected = "`source_node`, `sequence`, `update_id`, `at_least` or `wait_ms`";
-                errors.push(FieldError::unknown_parameter(&name, expected));
-            }
-        }
-    }
-    params.source = key.finish(&mut errors);
-    match errors.is_empty() {
-        true => Ok(params),
-        false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
     }
 }

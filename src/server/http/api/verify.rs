@@ -15,14 +15,14 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::VersionParams;
 use crate::http::request::params::at_least_param;
 use crate::http::request::raw::max_json_items;
 use crate::policy::access::Permission;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request;
 use crate::protocol::verification::{
-    MAX_ROWS, RowSelection, VerificationResult, VerifyRequest, VerifyResponse,
+    MAX_ROWS, RowSelection, VerificationResult, VerifyBody, VerifyRequest, VerifyResponse,
 };
 use crate::session::messages::SessionError;
 use crate::session::messages::{Challenge, QueryError};
@@ -44,8 +44,8 @@ pub const VERIFY: Endpoint = Endpoint {
                 "Recomputes rows of a session's residual, `bᵢ − aᵢ·x`, from the stored data. With \
                  `certificate`, the validators also verify the solution.",
             )
-            .reads_your_writes()
-            .typed_body::<request::VerifyRequest>("application/json")
+            .query::<VersionParams>()
+            .typed_body::<VerifyBody>("application/json")
             .json::<VerifyResponse>(200, "The verification result")
             .problems(&[
                 UnknownSession,

@@ -19,15 +19,15 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
 use crate::http::request::negotiation::negotiate;
+use crate::http::request::params::VersionParams;
 use crate::http::request::params::{at_least_param, parse_session_name};
 use crate::ids::{SessionId, SessionName, SystemVersion};
 use crate::policy::access::Permission;
 use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request;
 use crate::protocol::system::SystemSnapshot;
-use crate::protocol::what_if::{Screening, WhatIfLine, WhatIfRequest, query_problem};
+use crate::protocol::what_if::{Screening, WhatIfBody, WhatIfLine, WhatIfRequest, query_problem};
 use crate::runtime::measurement::Measurement;
 use crate::runtime::tasks::race;
 
@@ -46,7 +46,7 @@ pub const WHAT_IF: Endpoint = Endpoint {
                  in order. The session is unchanged. An invalid case is reported in its place. \
                  Screening a DC power flow tells nothing about voltages.",
             )
-            .typed_body::<request::WhatIfRequest>("application/json")
+            .typed_body::<WhatIfBody>("application/json")
             .response(200, "The start, one line per case, and the counts")
             .typed_content::<WhatIfLine>(200, NDJSON)
     },
@@ -56,7 +56,7 @@ pub const WHAT_IF: Endpoint = Endpoint {
 pub(super) fn document_snapshot_query(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
     operation
-        .reads_your_writes()
+        .query::<VersionParams>()
         .problems(&[UnknownSession, SessionEnded, SolutionNotReady, TooManySessions, UnknownName])
         .problems(&[InsufficientMemory, InvalidSystem, Singular, PrecisionLimit, MemoryBudget])
         .problems(&[IterationLimit, Breakdown, Indefinite, Diverged, Stagnated])

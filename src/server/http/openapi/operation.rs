@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::http::access::AccessRule;
-use crate::http::request::params::MAX_WAIT;
+use crate::http::request::params::IDEMPOTENCY_KEY;
 use crate::policy::access::Permission;
 use crate::protocol::costs::MAX_NAME_BYTES;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -126,78 +126,33 @@ impl<'c> Operation<'c> {
         self
     }
 
-    pub fn query(self, name: &str, description: &str, schema: Value) -> Self {
-        self.parameter(
-            json!({ "in": "query", "name": name, "description": description, "schema": schema }),
-        )
-    }
-
-    /// Documents a boolean query parameter (`1`, `true`, `0` or `false`) in an endpoint's OpenAPI
-    /// description.
-    pub fn flag(self, name: &str, description: &str) -> Self {
-        self.query(
-            name,
-            description,
-            json!({ "type": "string", "enum": ["1", "true", "0", "false"] }),
-        )
-    }
-
-    /// Documents each field of `T` whose name `include` accepts as a query parameter in an
-    /// endpoint's OpenAPI description.
-    pub fn query_fields<T: JsonSchema>(self, include: fn(&str) -> bool) -> Self {
-        let fields =
-            self.components.parameters::<T>().into_iter().filter(|(name, _)| include(name));
-        fields.fold(self, |operation, (name, schema)| {
-            operation.parameter(json!({ "in": "query", "name": name, "schema": schema }))
-        })
-    }
-
-    /// Documents the query parameter `wait_ms`, the number of milliseconds for which a request may
-    /// wait for a solution, in an endpoint's OpenAPI description.
-    pub fn wait_ms(self, description: &str) -> Self {
-        let schema =
-            json!({ "type": "integer", "minimum": 0, "maximum": MAX_WAIT.as_millis() as u64 });
-        self.query("wait_ms", description, schema)
-    }
-
-    /// Documents the query parameter `at_least` (a system version that the session must have
-    /// reached and not lost) and its errors in OpenAPI. `effect` is the first sentence of its
-    /// description.
-    pub fn at_least(self, effect: &str) -> Self {
+    /// Adds the fields of `T` as query parameters, with the problems that they can cause.
+    pub fn query<T: JsonSchema>(mut self) -> Self {
         use ProblemKind::*;
-        let description = format!(
-            "{effect} If this version was lost in a restart or failover, the request fails with \
-             `update-lost`."
-        );
-        let version = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
-        self.query("at_least", &description, version).problems(&[
-            InvalidQuery,
-            UpdateLost,
-            VersionNotReached,
-        ])
+        for (name, mut schema) in self.components.parameters::<T>() {
+            let mut parameter = json!({ "in": "query", "name": name });
+            if let Some(description) =
+                schema.as_object_mut().and_then(|schema| schema.remove("description"))
+            {
+                parameter["description"] = description;
+            }
+            parameter["schema"] = schema;
+            self = match name.as_str() {
+                "at_least" => self.problems(&[UpdateLost, VersionNotReached]),
+                "update_id" => self.idempotency_header(),
+                _ => self,
+            };
+            self = self.parameter(parameter);
+        }
+        self.problems(&[InvalidQuery])
     }
 
-    /// Documents the query parameters that form an idempotency key. `note` is appended to their
-    /// descriptions.
-    pub fn idempotency_key(self, note: &str) -> Self {
-        let name = json!({ "type": "string", "minLength": 1, "maxLength": MAX_NAME_BYTES });
-        let number = json!({ "type": "integer", "minimum": 0 });
-        let sequence =
-            format!("The sender's sequence number, which makes retries idempotent.{note}");
-        let id = format!("An ID that is unique for the sender, instead of `sequence`.{note}");
-        self.query("source_node", &format!("The sender's name.{note}"), name.clone())
-            .query("sequence", &sequence, number)
-            .query("update_id", &id, name.clone())
-            .parameter(json!({
-                "in": "header", "name": "Idempotency-Key", "schema": name,
-                "description": "A unique key for a single update or replacement, which makes retries idempotent.",
-            }))
-    }
-
-    /// Adds the query parameter `at_least` for a read that fails instead of waiting if the session
-    /// does not contain that system version.
-    pub fn reads_your_writes(self) -> Self {
-        self.at_least("Read the session only if it contains this version.")
+    fn idempotency_header(self) -> Self {
+        self.parameter(json!({
+            "in": "header", "name": IDEMPOTENCY_KEY,
+            "schema": { "type": "string", "minLength": 1, "maxLength": MAX_NAME_BYTES },
+            "description": "A unique key for a single update or replacement, which makes retries idempotent.",
+        }))
     }
 
     /// Documents in OpenAPI that an endpoint accepts a request body of `media_type` with `schema`,

@@ -24,6 +24,7 @@ use crate::policy::access::Permission;
 use crate::policy::request_memory::{Purpose, Reservation};
 use crate::protocol::backup::{MAX_BYTES_PER_VALUE, USUAL_BYTES_PER_VALUE, import_bytes};
 use crate::protocol::options::RequestOptions;
+use crate::protocol::parse::Query;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::system::ReplacementRequest;
 use crate::session::prepared::PreparedSession;
@@ -89,8 +90,7 @@ impl RequestDecoder {
         Self { pools, node }
     }
 
-    /// Reads the request body and prepares its session. `pairs` are the options from the query
-    /// string.
+    /// Reads the request body and prepares its session. `query` has further options.
     ///
     /// # Errors
     /// Fails if the options or the body are invalid, or if a limit is exceeded.
@@ -98,11 +98,10 @@ impl RequestDecoder {
         &self,
         request: &HttpRequest,
         payload: Payload,
-        pairs: &[(String, String)],
+        query: &Query,
     ) -> Result<PreparedSession, Problem> {
         let format = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
-        let pairs = pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let options = self.pools.default_options.clone().with_query(pairs)?;
+        let options = self.pools.default_options.clone().with_query(query)?;
         Ok(self.read_system(request, payload, format, options, prepare_session).await?.0)
     }
 
@@ -119,7 +118,7 @@ impl RequestDecoder {
         let format = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
         let prepare = |raw| match raw {
             RawRequest::Json(text, _) => ReplacementRequest::from_json(&text),
-            files => Ok(ReplacementRequest::from_upload(files.decode()?.assemble()?)),
+            files => Ok(files.decode()?.assemble()?.into()),
         };
         self.read_system(request, payload, format, RequestOptions::default(), prepare).await
     }

@@ -1,15 +1,16 @@
-//! Parsing of the path and query parameters that several endpoints share.
+//! The path and query parameters that several endpoints share.
 
 use std::time::Duration;
 
 use actix_web::HttpRequest;
-use actix_web::web::Query;
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use crate::http::error::HttpProblem;
 use crate::http::transport::connection::Connection;
 use crate::ids::{SessionName, SystemVersion, UpdateKey, UpdateSource};
-use crate::protocol::costs::MAX_NAME_BYTES;
-use crate::protocol::json::{FieldError, FieldErrors};
+use crate::protocol::costs::{MAX_NAME_BYTES, idempotency_key};
+use crate::protocol::parse::{Findings, Query, Request};
 use crate::protocol::problem::{Problem, ProblemKind};
 
 pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
@@ -19,53 +20,121 @@ pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
 /// Longest time that a request may ask, with `wait_ms`, to wait for a solution.
 pub const MAX_WAIT: Duration = Duration::from_secs(300);
 
-/// Parses the query parameter `wait_ms`, the number of milliseconds to wait for a solution, or adds
-/// to `errors` why it is invalid.
-pub fn parse_wait(value: &str, errors: &mut FieldErrors) -> Option<Duration> {
-    let wait = value.parse().ok().map(Duration::from_millis).filter(|wait| *wait <= MAX_WAIT);
-    if wait.is_none() {
-        let expected = format!("an integer from 0 to {} (milliseconds)", MAX_WAIT.as_millis());
-        errors.push(FieldError::invalid_parameter("wait_ms", &expected, value));
-    }
-    wait
+/// Returns the decoded query parameters, except the `link` credential.
+pub fn query(request: &HttpRequest) -> Query {
+    let mut query = Query(serde_urlencoded::from_str(request.query_string()).unwrap_or_default());
+    query.split_off(&["link"]);
+    query
 }
 
-/// Reads the query parameter `at_least`, a system version that the session must have reached and
-/// not lost.
+/// Parses the query parameters as a `T`.
 ///
 /// # Errors
-/// 400 if it is not a version.
+/// 400 if one is unknown or invalid.
+pub fn params<T: Request>(request: &HttpRequest) -> Result<T, Problem> {
+    query(request).read(|params, _| Some(params))
+}
+
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct WaitMs(#[schemars(range(max = MAX_WAIT.as_millis() as u64))] u64);
+
+impl From<WaitMs> for Duration {
+    fn from(WaitMs(milliseconds): WaitMs) -> Self {
+        Self::from_millis(milliseconds)
+    }
+}
+
+/// The parameter of a read that does not wait.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
+pub struct VersionParams {
+    /// Read the session only if it contains this version. If that was lost in a restart or
+    /// failover, the request fails with `update-lost`.
+    pub at_least: Option<SystemVersion>,
+}
+
+/// Reads [`VersionParams`], and ignores other parameters.
+///
+/// # Errors
+/// 400 if `at_least` is not a version.
 pub fn at_least_param(request: &HttpRequest) -> Result<Option<SystemVersion>, Problem> {
-    let (mut at_least, mut errors) = (None, FieldErrors::default());
-    for (_, value) in query_pairs(request).iter().filter(|(name, _)| name == "at_least") {
-        at_least = parse_at_least(value, &mut errors);
-    }
-    match errors.is_empty() {
-        true => Ok(at_least),
-        false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
+    params(request).map(|VersionParams { at_least }| at_least)
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+pub struct TenantParams {
+    /// The tenant to use instead of the caller's. Requires the `admin` permission.
+    pub tenant: Option<String>,
+}
+
+/// The parameters with which a read waits for a solution.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+pub struct WaitParams {
+    /// Wait until the current version is solved.
+    #[serde(default)]
+    pub settled: bool,
+    /// Wait until this version or a later one is solved. If it was lost in a restart or failover,
+    /// the request fails with `update-lost`.
+    pub at_least: Option<SystemVersion>,
+    /// Maximum time to wait, in milliseconds.
+    #[schemars(extend("default" = DEFAULT_WAIT.as_millis() as u64))]
+    wait_ms: Option<WaitMs>,
+}
+
+impl WaitParams {
+    /// Returns the maximum time to wait, or `None` if the request does not wait.
+    pub fn timeout(&self) -> Option<Duration> {
+        let default = (self.settled || self.at_least.is_some()).then_some(DEFAULT_WAIT);
+        self.wait_ms.map(Duration::from).or(default)
     }
 }
 
-/// Parses the query parameter `at_least`, a system version that the session must have reached, or
-/// adds to `errors` why it is invalid.
-pub fn parse_at_least(value: &str, errors: &mut FieldErrors) -> Option<SystemVersion> {
-    let version = value.parse().ok().map(SystemVersion);
-    if version.is_none() {
-        errors.push(FieldError::invalid_parameter(
-            "at_least",
-            "a system version (a non-negative integer)",
-            value,
-        ));
-    }
-    version
+/// The parameters of a request that changes a system.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub struct WriteParams {
+    /// The sender's name, for a body that has no field for it.
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
+    source_node: Option<String>,
+    /// The sender's sequence number, which makes retries idempotent.
+    sequence: Option<u64>,
+    /// An ID that is unique for the sender, instead of `sequence`.
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
+    update_id: Option<String>,
+    /// The version of the sender's previous update, which keeps updates in order across a failover.
+    /// If it was lost, the request fails with `update-lost`.
+    at_least: Option<SystemVersion>,
+    /// Wait up to this many milliseconds until the change is solved. Not supported with NDJSON.
+    wait_ms: Option<WaitMs>,
 }
 
-/// Parses a query parameter that is `1` or `0`, or adds to `errors` why it is invalid.
-pub fn parse_flag(name: &str, value: &str, errors: &mut FieldErrors) -> bool {
-    if !matches!(value, "1" | "true" | "0" | "false") {
-        errors.push(FieldError::invalid_parameter(name, "`1` or `0`", value));
+/// The validated [`WriteParams`] and `Idempotency-Key` of a request.
+#[derive(Debug, Clone, Default)]
+pub struct WriteOptions {
+    pub source: Option<UpdateSource>,
+    pub at_least: Option<SystemVersion>,
+    pub wait: Option<Duration>,
+}
+
+impl WriteParams {
+    pub fn validate(self, request: &HttpRequest, findings: &mut Findings) -> WriteOptions {
+        let mut source = idempotency_key(self.source_node, self.sequence, self.update_id, findings);
+        // The header is the `update_id` of a sender of the same name.
+        for header in request.headers().get_all(IDEMPOTENCY_KEY) {
+            let id = header.to_str().unwrap_or_default();
+            let pointer = format!("/{IDEMPOTENCY_KEY}");
+            if source.is_some() {
+                let expected = "only one `sequence`, `update_id` or `Idempotency-Key`";
+                findings.reject(&pointer, expected, "more");
+            } else if !(1..=MAX_NAME_BYTES).contains(&id.len()) {
+                let expected = format!("1 to {MAX_NAME_BYTES} ASCII characters");
+                findings.reject(&pointer, expected, format!("{} bytes", header.len()));
+            }
+            let key = UpdateKey::Id(id.into());
+            source = Some(UpdateSource { node: IDEMPOTENCY_KEY.to_owned(), key, sent_at: None });
+        }
+        WriteOptions { source, at_least: self.at_least, wait: self.wait_ms.map(Duration::from) }
     }
-    matches!(value, "1" | "true")
 }
 
 /// Splits a comma-separated list of names, and percent-decodes each of them again, so that a name
@@ -76,82 +145,6 @@ pub fn split_names(list: &str) -> impl Iterator<Item = String> {
 
 pub fn decode_name(name: &str) -> String {
     percent_encoding::percent_decode_str(name).decode_utf8_lossy().into_owned()
-}
-
-/// The query parameters with which a read waits for a solution.
-#[derive(Debug, Default)]
-pub struct WaitParams {
-    wait: Option<Duration>,
-    /// A system version that the session must have reached and not lost. Unless `settled` is set,
-    /// the request waits until this version is solved.
-    pub at_least: Option<SystemVersion>,
-    /// Whether to wait until the system version that is current when the request arrives is solved.
-    pub settled: bool,
-}
-
-impl WaitParams {
-    /// Reads the parameter `settled`, `at_least` or `wait_ms`, or adds to `errors` why it is invalid.
-    pub fn read(&mut self, name: &str, value: &str, errors: &mut FieldErrors) {
-        match name {
-            "settled" => self.settled |= parse_flag(name, value, errors),
-            "at_least" => self.at_least = parse_at_least(value, errors),
-            _ => self.wait = parse_wait(value, errors),
-        }
-    }
-
-    /// Returns the maximum time to wait, or `None` if the request does not wait.
-    pub fn timeout(&self) -> Option<Duration> {
-        self.wait.or((self.settled || self.at_least.is_some()).then_some(DEFAULT_WAIT))
-    }
-}
-
-/// The query parameters that form the idempotency key of a body that has no field for one.
-#[derive(Debug, Default)]
-pub struct KeyParams {
-    node: Option<String>,
-    key: Option<UpdateKey>,
-}
-
-impl KeyParams {
-    /// Reads the header `Idempotency-Key`. It is the `update_id` of a sender of the same name.
-    pub fn from_header(request: &HttpRequest, errors: &mut FieldErrors) -> Self {
-        let mut params = Self::default();
-        for value in request.headers().get_all(IDEMPOTENCY_KEY) {
-            params.read(IDEMPOTENCY_KEY, value.to_str().unwrap_or_default(), errors);
-            params.node = Some(IDEMPOTENCY_KEY.to_owned());
-        }
-        params
-    }
-
-    /// Reads the parameter `source_node`, `sequence` or `update_id`, or adds to `errors` why it is
-    /// invalid.
-    pub fn read(&mut self, name: &str, value: &str, errors: &mut FieldErrors) {
-        let mut add_error =
-            |expected: &str| errors.push(FieldError::invalid_parameter(name, expected, value));
-        match name {
-            "sequence" | "update_id" | IDEMPOTENCY_KEY if self.key.is_some() => {
-                add_error("only one `sequence`, `update_id` or `Idempotency-Key`")
-            }
-            "sequence" => match value.parse() {
-                Ok(number) => self.key = Some(UpdateKey::Sequence(number)),
-                Err(_) => add_error("a non-negative integer"),
-            },
-            _ if !(1..=MAX_NAME_BYTES).contains(&value.len()) => {
-                add_error(&format!("a name of 1 to {MAX_NAME_BYTES} bytes"))
-            }
-            "update_id" | IDEMPOTENCY_KEY => self.key = Some(UpdateKey::Id(value.into())),
-            _ => self.node = Some(value.to_owned()),
-        }
-    }
-
-    /// Returns the idempotency key, if any. Adds an error if it has no sender.
-    pub fn finish(self, errors: &mut FieldErrors) -> Option<UpdateSource> {
-        if self.key.is_some() && self.node.is_none() {
-            let expected = "the sender's name, which `sequence` and `update_id` require";
-            errors.push(FieldError::missing_parameter("source_node", expected));
-        }
-        self.node.zip(self.key).map(|(node, key)| UpdateSource { node, key, sent_at: None })
-    }
 }
 
 /// Returns the server's base URL as the client sees it, such as `https://weir.example`.
@@ -173,12 +166,4 @@ pub fn parse_session_name(path: &str) -> Result<SessionName, HttpProblem> {
         let detail = format!("`{truncated}` is not a session ID; expected {expected}");
         Problem::new(ProblemKind::UnknownSession, detail).into()
     })
-}
-
-/// Returns the decoded query parameters, except the `link` credential.
-pub fn query_pairs(request: &HttpRequest) -> Vec<(String, String)> {
-    let pairs = Query::<Vec<(String, String)>>::from_query(request.query_string());
-    let mut pairs = pairs.map(Query::into_inner).unwrap_or_default();
-    pairs.retain(|(name, _)| name != "link");
-    pairs
 }

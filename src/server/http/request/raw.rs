@@ -3,9 +3,9 @@
 use weir_formats::matrix_file::declared_entries;
 use weir_formats::numpy;
 
-use crate::protocol::json::JsonReader;
 use crate::protocol::network::NetworkParts;
 use crate::protocol::options::RequestOptions;
+use crate::protocol::parse::Json;
 use crate::protocol::problem::Problem;
 use crate::protocol::solve::SolveRequest;
 
@@ -95,13 +95,12 @@ pub fn estimate_json_bytes(text: &[u8]) -> u64 {
 
 /// Estimates each field of a JSON object at its own rate. Returns `None` if the text is malformed.
 fn estimate_network_bytes(text: &[u8]) -> Option<u64> {
-    let mut reader = JsonReader::new(std::str::from_utf8(text).ok()?, "");
-    let (mut bytes, mut unknowns, mut bytes_per_unknown) = (0, 0, BYTES_PER_ITEM);
-    let is_object = reader.object("an object", |reader, name| {
-        let start = text.len() - reader.bytes_left();
-        reader.skip()?;
-        let value = &text[start..text.len() - reader.bytes_left()];
-        let (items, name_bytes) = (max_json_items(value), 3 * value.len() as u64);
+    let mut bytes = 0;
+    let mut unknowns = 0;
+    let mut bytes_per_unknown = BYTES_PER_ITEM;
+    let is_object = Json::new(text).for_each_field(|name, value| {
+        let items = max_json_items(value);
+        let name_bytes = 3 * value.len() as u64;
         match name {
             "matrix" => bytes += BYTES_PER_ITEM * items,
             "vector" => unknowns = items,
@@ -111,9 +110,8 @@ fn estimate_network_bytes(text: &[u8]) -> Option<u64> {
             }
             _ => bytes += BYTES_PER_TERM_ITEM * (items + count(value, b'"') / 2) + name_bytes,
         }
-        Ok(())
     });
-    is_object.ok()?.then_some(bytes + bytes_per_unknown * unknowns)
+    is_object.then_some(bytes + bytes_per_unknown * unknowns)
 }
 
 /// Returns an upper bound on the memory for the labels and names in a JSON text, in bytes.

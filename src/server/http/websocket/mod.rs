@@ -16,6 +16,8 @@ use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use actix_web_actors::ws::handshake;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -23,7 +25,7 @@ use crate::http::access::{Access, AccessRule};
 use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
-use crate::http::request::params::query_pairs;
+use crate::http::request::params::params;
 use crate::http::transport::abortable_body::AbortableBody;
 use crate::http::transport::connection::Connection;
 use crate::http::transport::flush::FlushTimer;
@@ -32,15 +34,18 @@ use crate::http::websocket::outbound::{ControlFrames, MessageEncoder};
 use crate::http::websocket::reader::{SocketContext, SocketReader};
 use crate::http::websocket::subscriptions::Subscriptions;
 use crate::protocol::frame::Frame;
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::options::RequestOptions;
+use crate::protocol::options::FlushInterval;
 use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::request::{Options, SocketRequest};
-use crate::protocol::socket::SocketResponse;
+use crate::protocol::socket::{SocketRequest, SocketResponse};
 use crate::stream::frame_channel::ClientSocket;
 
 /// Capacity of a socket's queue of outgoing replies.
 const MAX_QUEUED_REPLIES: usize = 16;
+
+#[derive(Deserialize, JsonSchema)]
+struct SocketParams {
+    flush_interval_ms: Option<FlushInterval>,
+}
 
 pub const OPEN_SOCKET: Endpoint = Endpoint {
     method: Method::GET,
@@ -75,7 +80,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
              message (`SocketRequest`). The server sends frames (`Frame`) and responses \
              (`SocketResponse`).",
         )
-        .query_fields::<Options>(|name| name == "flush_interval_ms")
+        .query::<SocketParams>()
         .response(101, "The WebSocket is open")
         .problems(&[InvalidQuery, OriginNotAllowed, UpgradeRequired])
         .extension("x-websocket-messages", messages)
@@ -86,7 +91,7 @@ async fn open(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let flush_interval = flush_interval_param(&request)?;
+    let SocketParams { flush_interval_ms } = params(&request)?;
     let mut response = handshake(&request).map_err(|error| {
         let detail = format!("this endpoint requires a WebSocket handshake: {error}");
         Problem::new(ProblemKind::UpgradeRequired, detail).with_hint(
@@ -101,7 +106,7 @@ async fn open(
     let connection = request.conn_data::<Connection>();
     let (outgoing, receiver) = mpsc::channel(MAX_QUEUED_REPLIES);
     let (socket, control_frames) = (ClientSocket::default(), Rc::<ControlFrames>::default());
-    let flush = flush_interval.map(|interval| FlushTimer::new(&access.clock, interval));
+    let flush = flush_interval_ms.map(|interval| FlushTimer::new(&access.clock, interval.into()));
     let permit = access.acquire_stream_permit()?;
     let ctx = Rc::new(SocketContext {
         state: access.state.clone(),
@@ -123,18 +128,4 @@ async fn open(
         )
     })?;
     Ok(response.map_into_boxed_body())
-}
-
-/// Parses `flush_interval_ms`, and rejects any other query parameter.
-fn flush_interval_param(request: &HttpRequest) -> Result<Option<std::time::Duration>, Problem> {
-    let pairs = query_pairs(request);
-    let mut errors = FieldErrors::default();
-    for (name, _) in pairs.iter().filter(|(name, _)| name != "flush_interval_ms") {
-        errors.push(FieldError::unknown_parameter(name, "`flush_interval_ms`"));
-    }
-    if !errors.is_empty() {
-        return Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors));
-    }
-    let options = RequestOptions::from_query(pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())))?;
-    Ok(options.stream.flush_interval)
 }

@@ -45,8 +45,8 @@ use crate::protocol::costs::{read_message, write_acknowledgement};
 use crate::protocol::json::to_reserved_vec;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::socket::{
-    MessageKind, PartialJson, Reply, RequestEnvelope, SessionRequest, append_envelope,
-    drop_envelope_warnings, read_token, subscription_problem,
+    MessageKind, PartialJson, Reply, RequestEnvelope, SubscribeRequest, append_envelope,
+    drop_envelope_warnings, read_session, read_token, subscription_problem,
 };
 use crate::protocol::verification::VerifyRequest;
 use crate::protocol::warning::Warning;
@@ -595,8 +595,8 @@ impl SocketContext {
         let access = self.access().at_least(envelope.at_least);
         let subscribed = async {
             self.check_subscription_limit()?;
-            let SessionRequest { session: name, from_sequence, follow, watch, warnings } =
-                SessionRequest::read(MessageKind::Subscribe, text)?;
+            let SubscribeRequest { session: name, from_sequence, follow, watch, warnings } =
+                SubscribeRequest::read(text)?;
             let subscribe = async {
                 let (node, socket) = (&access.node, &self.socket);
                 let session = node.resolve(Permission::Read, name).await?;
@@ -665,9 +665,8 @@ impl SocketContext {
     }
 
     async fn unsubscribe(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
-        let request = SessionRequest::read(MessageKind::Unsubscribe, text);
-        let (session, warnings) = match request {
-            Ok(SessionRequest { session, warnings, .. }) => (session, warnings),
+        let (session, warnings) = match read_session(text) {
+            Ok(request) => request,
             Err(problem) => return self.reject(&envelope, problem).await,
         };
         let access = self.access();
@@ -686,9 +685,8 @@ impl SocketContext {
     }
 
     async fn cancel(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
-        let request = SessionRequest::read(MessageKind::Cancel, text);
-        let (session, warnings) = match request {
-            Ok(SessionRequest { session, warnings, .. }) => (session, warnings),
+        let (session, warnings) = match read_session(text) {
+            Ok(request) => request,
             Err(problem) => return self.reject(&envelope, problem).await,
         };
         let access = self.access();

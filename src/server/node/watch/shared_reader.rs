@@ -11,7 +11,7 @@ use crate::ids::SessionId;
 use crate::node::{Node, NodeError};
 use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
 use crate::policy::tenant_quota::Share;
-use crate::protocol::outputs::name_bytes;
+use crate::protocol::id::name_bytes;
 use crate::runtime::moment::Moment;
 use crate::session::query::OutputsResult;
 

@@ -1,277 +1,279 @@
-//! Parsing of the edits in a cost update. Regardless of the field order in the JSON, the additions
-//! to `b` or to `A` precede the assignments to it.
+//! The edits in an update or a what-if case. Regardless of the order of the fields, the additions to
+//! `b` or to `A` precede the assignments to it.
 
-use weir_solver::{Change, Id, Update};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::Deserialize;
+use serde_json::json;
+use weir_solver::{Assignments, Change, Update};
 
-use crate::policy::reports::CostReport;
-use crate::protocol::fields::{
-    MAX_EDITS, read_edits, read_optional_number, reject_unknown_field, report_missing,
-};
-use crate::protocol::json::{FieldError, JsonReader, SyntaxError};
-use crate::protocol::output_fields::read_limit_edit;
-use crate::protocol::outputs::{Ids, read_edge_id, read_id, read_name};
-use crate::protocol::system_fields::{read_edges, read_ground};
+use crate::protocol::edges::{Edges, GroundedNode};
+use crate::protocol::id::{EdgeId, Id, Ids, Name};
+use crate::protocol::limits::MAX_EDITS;
+use crate::protocol::outputs::{LimitUpdate, add_limits};
+use crate::protocol::parse::{Findings, Numbers};
 
-/// The fields of an update or a what-if case that hold edits.
-pub const EDIT_FIELDS: [&str; 11] = [
-    "delta_costs",
-    "b_updates",
-    "delta_matrix",
-    "matrix_updates",
-    "edge_updates",
-    "limits",
-    "remove_edges",
-    "remove_nodes",
-    "add_nodes",
-    "ground",
-    "add_edges",
-];
-pub const DELTA_FIELDS: [&str; 2] = ["indices", "values"];
-pub const DELTA_MATRIX_FIELDS: [&str; 3] = ["rows", "cols", "values"];
-pub const B_FIELDS: [&str; 3] = ["index", "old_value", "new_value"];
-pub const ENTRY_FIELDS: [&str; 4] = ["row", "col", "old_value", "new_value"];
-pub const EDGE_FIELDS: [&str; 3] = ["edge", "weight", "offset"];
-
-const NUMBER_EXPECTED: &str = "a number";
-
-/// Collects the additions and assignments to `b` and `A` while a client's update is being parsed.
-#[derive(Default)]
-pub struct Edits {
-    present: bool,
-    /// Rows of `b` to add to; `values` holds the amounts.
-    indices: Ids,
-    values: Vec<f64>,
-    assignments: Vec<(Id, f64, Option<f64>)>,
-    /// Additions to `A`, and edits of the network. `into_delta` appends the others.
-    delta: Update,
-    entry_assignments: Vec<(Id, Id, f64, Option<f64>)>,
+// An object with edits, and with the fields of `Header`. serde buffers a flattened field, so that is
+// the header and not the edits.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[schemars(inline, deny_unknown_fields)]
+pub struct Edits<Header> {
+    #[serde(flatten)]
+    pub header: Header,
+    /// Values to add to entries of `b`. They are applied before `b_updates`.
+    pub delta_costs: Option<SparseVector>,
+    /// New values for entries of `b`.
+    #[schemars(length(max = MAX_EDITS))]
+    pub b_updates: Option<Vec<BUpdate>>,
+    /// New values for entries of `b`, as arrays. They are applied after `b_updates`.
+    pub set_costs: Option<SparseVector>,
+    /// Values to add to entries of `A`, which need not be stored yet. They are applied before
+    /// `matrix_updates`.
+    pub delta_matrix: Option<SparseMatrix>,
+    /// New values for entries of `A`, which need not be stored yet. A value of 0 removes the entry.
+    #[schemars(length(max = MAX_EDITS))]
+    pub matrix_updates: Option<Vec<MatrixUpdate>>,
+    /// New values for entries of `A`, as arrays. They are applied after `matrix_updates`. An update
+    /// with only this field and `set_costs` is the fastest way to change many values.
+    pub set_matrix: Option<SparseMatrix>,
+    /// New weights and offsets, for a system that is built from edges. Such a system takes no edits
+    /// of `A`.
+    #[schemars(length(max = MAX_EDITS))]
+    pub edge_updates: Option<Vec<EdgeUpdate>>,
+    /// New limits for edges and outputs.
+    #[schemars(length(max = MAX_EDITS))]
+    pub limits: Option<Vec<LimitUpdate>>,
+    /// Edges to remove. This field and the next four are applied first, in this order.
+    #[schemars(length(max = MAX_EDITS))]
+    pub remove_edges: Option<Vec<EdgeId>>,
+    /// Nodes to remove, with their edges or else their rows and columns.
+    #[schemars(length(max = MAX_EDITS))]
+    pub remove_nodes: Option<Vec<Id>>,
+    /// The labels of new nodes. Their rows, columns and entries of `b` are 0.
+    #[schemars(length(max = MAX_EDITS))]
+    pub add_nodes: Option<Vec<Name>>,
+    /// The grounded nodes among `add_nodes`.
+    #[schemars(length(max = MAX_EDITS))]
+    pub ground: Option<Vec<GroundedNode>>,
+    pub add_edges: Option<Edges>,
 }
 
-impl Edits {
-    /// Returns `true` if the update's JSON had a field with edits (or a report's had
-    /// `local_costs`), even if empty.
-    pub fn is_present(&self) -> bool {
-        self.present
-    }
+/// Indices or labels of entries of `b`, and one value for each.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct SparseVector {
+    pub indices: Ids,
+    pub values: Numbers<f64>,
+}
 
-    pub fn len(&self) -> usize {
-        self.indices.count()
-            + self.assignments.len()
-            + self.delta.len()
-            + self.entry_assignments.len()
-    }
+/// Positions in `A`, and one value for each.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct SparseMatrix {
+    pub rows: Ids,
+    pub cols: Ids,
+    pub values: Numbers<f64>,
+}
 
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
+/// Sets one entry of `b`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct BUpdate {
+    pub index: Id,
+    /// The value that the client expects this entry of `b` to have now. The update is rejected if
+    /// it differs.
+    pub old_value: Option<f64>,
+    pub new_value: f64,
+}
 
-    /// Returns the number of additions to `b`, which precede all other edits.
-    pub fn additions(&self) -> usize {
-        self.indices.count()
-    }
+/// Sets one entry of `A`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct MatrixUpdate {
+    pub row: Id,
+    pub col: Id,
+    /// The value that the client expects this entry of `A` to have now. The update is rejected if
+    /// it differs.
+    pub old_value: Option<f64>,
+    pub new_value: f64,
+}
 
-    /// Returns the number of additions to `A`, which precede the assignments to `A`.
-    pub fn entry_additions(&self) -> usize {
-        self.delta.entries().len()
-    }
+/// Sets the weight of an edge, its offset, or both. Weight 0 takes the edge out of service.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(extend("anyOf" = [{ "required": ["weight"] }, { "required": ["offset"] }]))]
+#[schemars(deny_unknown_fields)]
+pub struct EdgeUpdate {
+    pub edge: EdgeId,
+    pub weight: Option<f64>,
+    pub offset: Option<f64>,
+}
 
-    /// Makes the values of [`read_additions`](Self::read_additions) those of `report`.
-    pub fn into_report(self, mut report: CostReport) -> CostReport {
-        for (id, value) in self.indices.into_ids().zip(self.values) {
-            report.push(id, value);
+/// How many of an update's edits came from each field, by which errors are located in the request.
+/// The edits of `set_costs` and `set_matrix` follow.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct EditCounts {
+    pub delta_costs: usize,
+    pub b_updates: usize,
+    pub delta_matrix: usize,
+    pub matrix_updates: usize,
+}
+
+/// Makes the schema of [`Edits`] require a field other than those of its header.
+pub fn require_an_edit(schema: &mut Schema) {
+    let edits = Edits::<()>::json_schema(&mut SchemaGenerator::default());
+    let fields = edits.as_value()["properties"].as_object().into_iter().flatten();
+    let choices = fields.map(|(name, _)| json!({ "required": [name] }));
+    schema.insert("anyOf".into(), choices.collect());
+}
+
+impl<Header> Edits<Header> {
+    /// Returns the header, and the edits as an update of at most `max_edits` edits.
+    pub fn validate(
+        mut self,
+        max_edits: usize,
+        findings: &mut Findings,
+    ) -> (Header, Update, EditCounts) {
+        let mut update = Update::new();
+        let mut counts = EditCounts::default();
+        let array_edits = self.check_arrays(findings);
+        // Arrays have no limit of their own, and grow fourfold as edits.
+        if array_edits <= max_edits {
+            counts = self.add_values(&mut update);
+            self.add_network_edits(&mut update, findings);
+            update = self.add_assignments(update);
         }
-        report
-    }
-
-    pub fn into_delta(self) -> Update {
-        let Self { present: _, indices, values, assignments, mut delta, entry_assignments } = self;
-        for (row, value) in indices.into_ids().zip(values) {
-            delta.edit_b(row, Change::Add(value), None);
+        let edits = array_edits.max(update.len());
+        if edits > max_edits {
+            findings.reject("", format!("at most {max_edits} edits"), edits.to_string());
         }
-        for (row, value, old_value) in assignments {
-            delta.edit_b(row, Change::Set(value), old_value);
+        (self.header, update, counts)
+    }
+
+    /// Checks the lengths of the fields that hold arrays, and returns their number of edits.
+    fn check_arrays(&self, findings: &mut Findings) -> usize {
+        let vectors = [("delta_costs", &self.delta_costs), ("set_costs", &self.set_costs)];
+        let matrices = [("delta_matrix", &self.delta_matrix), ("set_matrix", &self.set_matrix)];
+        let vectors = vectors
+            .map(|(field, vector)| vector.as_ref().map(|vector| vector.check(field, findings)));
+        let matrices = matrices
+            .map(|(field, matrix)| matrix.as_ref().map(|matrix| matrix.check(field, findings)));
+        vectors.into_iter().chain(matrices).flatten().sum()
+    }
+
+    fn add_values(&mut self, update: &mut Update) -> EditCounts {
+        let counts = EditCounts {
+            delta_costs: self.delta_costs.as_ref().map_or(0, |vector| vector.values.0.len()),
+            b_updates: self.b_updates.as_ref().map_or(0, Vec::len),
+            delta_matrix: self.delta_matrix.as_ref().map_or(0, |matrix| matrix.values.0.len()),
+            matrix_updates: self.matrix_updates.as_ref().map_or(0, Vec::len),
+        };
+        // The order of the labels is part of an update's digest, which backups contain.
+        if let Some(matrix) = self.delta_matrix.take() {
+            matrix.add_edits(Change::Add, update);
         }
-        for (row, col, value, old_value) in entry_assignments {
-            delta.edit_entry(row, col, Change::Set(value), old_value);
+        if let Some(vector) = self.delta_costs.take() {
+            vector.add_edits(Change::Add, update);
         }
-        delta
-    }
-
-    /// Reads `delta_costs`, the additions to entries of `b`.
-    pub fn read_additions(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        self.present = true;
-        ([self.indices], self.values) = read_arrays(reader, &DELTA_FIELDS)?;
-        Ok(())
-    }
-
-    /// Reads the field `name`, which is one of [`EDIT_FIELDS`].
-    pub fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
-        self.present = true;
-        match name {
-            "delta_costs" => self.read_additions(reader),
-            "b_updates" => self.read_b_updates(reader),
-            "delta_matrix" => self.read_entry_additions(reader),
-            "matrix_updates" => self.read_matrix_updates(reader),
-            "edge_updates" => self.read_edge_updates(reader),
-            "limits" => read_edits(reader, |reader| read_limit_edit(reader, &mut self.delta)),
-            "remove_edges" => self.read_items(reader, read_edge_id, Update::remove_edge),
-            "remove_nodes" => self.read_items(reader, read_id, Update::remove_node),
-            "add_nodes" => self.read_items(reader, read_name, Update::add_node),
-            "ground" => self.read_items(reader, read_ground, Update::ground),
-            _ => {
-                let edges = read_edges(reader, |_, ends| {
-                    ends.map(|end| end.as_ref().map_or("ground".to_owned(), Id::to_string))
-                        .join("-")
-                })?;
-                edges.into_iter().for_each(|edge| _ = self.delta.add_edge(edge));
-                Ok(())
-            }
+        for BUpdate { index, old_value, new_value } in take_items(&mut self.b_updates) {
+            update.edit_b(index.0, Change::Set(new_value), old_value);
         }
-    }
-
-    fn read_items<T>(
-        &mut self,
-        reader: &mut JsonReader<'_>,
-        read: fn(&mut JsonReader<'_>) -> Result<Option<T>, SyntaxError>,
-        add: fn(&mut Update, T) -> &mut Update,
-    ) -> Result<(), SyntaxError> {
-        read_edits(reader, |reader| {
-            read(reader).map(|item| _ = item.map(|it| add(&mut self.delta, it)))
-        })
-    }
-
-    /// Reads `edge_updates`, the new weights and offsets of edges.
-    fn read_edge_updates(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        read_edits(reader, |reader| {
-            let (mut edge, mut weight, mut offset) = (None, None, None);
-            let is_object =
-                reader.object("an object with `edge` and `weight`", |reader, name| {
-                    match name {
-                        "edge" => edge = read_edge_id(reader)?,
-                        "weight" => weight = read_optional_number(reader)?,
-                        "offset" => offset = read_optional_number(reader)?,
-                        _ => reject_unknown_field(reader, name, &EDGE_FIELDS)?,
-                    }
-                    Ok(())
-                })?;
-            if is_object {
-                let no_change = ("weight", weight.or(offset).is_none(), "`weight` or `offset`");
-                report_missing(reader, &[("edge", edge.is_none(), "an edge's name"), no_change]);
-            }
-            edge.into_iter().for_each(|edge| _ = self.delta.edit_edge(edge, weight, offset));
-            Ok(())
-        })
-    }
-
-    /// Reads `delta_matrix`, the additions to entries of `A`.
-    fn read_entry_additions(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        let ([rows, cols], values) = read_arrays(reader, &DELTA_MATRIX_FIELDS)?;
-        // One edit beyond the limit is enough for the update to be rejected.
-        for ((row, col), value) in
-            rows.into_ids().zip(cols.into_ids()).zip(values).take(MAX_EDITS + 1)
+        for MatrixUpdate { row, col, old_value, new_value } in take_items(&mut self.matrix_updates)
         {
-            self.delta.edit_entry(row, col, Change::Add(value), None);
+            update.edit_entry(row.0, col.0, Change::Set(new_value), old_value);
         }
-        Ok(())
+        counts
     }
 
-    /// Reads `b_updates`, the assignments to entries of `b`.
-    fn read_b_updates(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        let assignments = &mut self.assignments;
-        read_edits(reader, |reader| {
-            let (mut index, mut old, mut new) = (None, None, None);
-            reader.object("an object with `index` and `new_value`", |reader, name| {
-                match name {
-                    "index" => index = read_id(reader)?,
-                    "old_value" => old = read_optional_number(reader)?,
-                    "new_value" => new = reader.number()?,
-                    _ => reject_unknown_field(reader, name, &B_FIELDS)?,
-                }
-                Ok(())
-            })?;
-            match (index, new) {
-                (Some(index), Some(new)) => assignments.push((index, new, old)),
-                (index, new) => report_missing(
-                    reader,
-                    &[
-                        ("index", index.is_none(), "a row index"),
-                        ("new_value", new.is_none(), NUMBER_EXPECTED),
-                    ],
-                ),
-            }
-            Ok(())
-        })
+    fn add_network_edits(&mut self, update: &mut Update, findings: &mut Findings) {
+        for EdgeUpdate { edge, weight, offset } in take_items(&mut self.edge_updates) {
+            update.edit_edge(edge.0, weight, offset);
+        }
+        add_limits(take_items(&mut self.limits), update, findings);
+        for EdgeId(edge) in take_items(&mut self.remove_edges) {
+            update.remove_edge(edge);
+        }
+        for Id(node) in take_items(&mut self.remove_nodes) {
+            update.remove_node(node);
+        }
+        for Name(label) in take_items(&mut self.add_nodes) {
+            update.add_node(label);
+        }
+        for node in take_items(&mut self.ground) {
+            update.ground(node);
+        }
+        let edges = self.add_edges.take();
+        let edges = edges.map(|edges| edges.validate("/add_edges", name_after_ends, findings));
+        for edge in edges.unwrap_or_default() {
+            update.add_edge(edge);
+        }
     }
 
-    /// Reads `matrix_updates`, the assignments to entries of `A`.
-    fn read_matrix_updates(&mut self, reader: &mut JsonReader<'_>) -> Result<(), SyntaxError> {
-        let assignments = &mut self.entry_assignments;
-        read_edits(reader, |reader| {
-            let (mut row, mut col, mut old, mut new) = (None, None, None, None);
-            reader.object("an object with `row`, `col` and `new_value`", |reader, name| {
-                match name {
-                    "row" => row = read_id(reader)?,
-                    "col" => col = read_id(reader)?,
-                    "old_value" => old = read_optional_number(reader)?,
-                    "new_value" => new = reader.number()?,
-                    _ => reject_unknown_field(reader, name, &ENTRY_FIELDS)?,
-                }
-                Ok(())
-            })?;
-            match (row, col, new) {
-                (Some(row), Some(col), Some(new)) => {
-                    assignments.push((row, col, new, old));
-                }
-                (row, col, new) => report_missing(
-                    reader,
-                    &[
-                        ("row", row.is_none(), "a row index"),
-                        ("col", col.is_none(), "a column index"),
-                        ("new_value", new.is_none(), NUMBER_EXPECTED),
-                    ],
-                ),
-            }
-            Ok(())
-        })
+    /// Adds `set_costs` and `set_matrix`, which stay flat unless they have labels.
+    fn add_assignments(&mut self, mut update: Update) -> Update {
+        let b = self.set_costs.as_ref().and_then(SparseVector::to_pairs);
+        let entries = self.set_matrix.as_ref().and_then(SparseMatrix::to_triplets);
+        if let Some(vector) = self.set_costs.take().filter(|_| b.is_none()) {
+            vector.add_edits(Change::Set, &mut update);
+        }
+        if let Some(matrix) = self.set_matrix.take().filter(|_| entries.is_none()) {
+            matrix.add_edits(Change::Set, &mut update);
+        }
+        update
+            .with_assignments(Assignments::new(b.unwrap_or_default(), entries.unwrap_or_default()))
     }
 }
 
-/// Reads an object with `N` arrays of indices and the array `values`, all of one length. `fields`
-/// has their names, with `values` last.
-fn read_arrays<const N: usize>(
-    reader: &mut JsonReader<'_>,
-    fields: &[&'static str],
-) -> Result<([Ids; N], Vec<f64>), SyntaxError> {
-    let (mut indices, mut values) = ([const { None::<Ids> }; N], None);
-    let (mut indices_seen, mut values_seen) = ([false; N], false);
-    let expected = if N == 1 {
-        "an object with `indices` and `values`"
-    } else {
-        "an object with `rows`, `cols` and `values`"
-    };
-    let is_object = reader.object(expected, |reader, name| {
-        match fields.iter().position(|field| *field == name) {
-            Some(axis) if axis < N => {
-                (indices_seen[axis], indices[axis]) = (true, Ids::read(reader)?)
-            }
-            Some(_) => (values_seen, values) = (true, reader.numbers()?),
-            None => reject_unknown_field(reader, name, fields)?,
-        }
-        Ok(())
-    })?;
-    if is_object {
-        for (name, is_seen) in fields.iter().zip(indices_seen) {
-            report_missing(reader, &[(name, !is_seen, "an array of indices")]);
-        }
-        report_missing(reader, &[("values", !values_seen, "an array of numbers")]);
+fn take_items<T>(field: &mut Option<Vec<T>>) -> Vec<T> {
+    field.take().unwrap_or_default()
+}
+
+fn name_after_ends(_: usize, ends: [&Option<weir_solver::Id>; 2]) -> String {
+    ends.map(|end| end.as_ref().map_or("ground".to_owned(), ToString::to_string)).join("-")
+}
+
+impl SparseVector {
+    /// Checks that the arrays of `field` have one length, and returns it.
+    pub fn check(&self, field: &str, findings: &mut Findings) -> usize {
+        let length = self.values.0.len();
+        findings.check_length(
+            format_args!("/{field}/values"),
+            length,
+            self.indices.count(),
+            "index",
+        );
+        length
     }
-    if let Some(values) = &values
-        && let Some(other) = indices.iter().flatten().find(|it| it.count() != values.len())
-    {
-        let pointer = format!("{}/values", reader.pointer());
-        let expected = format!("length {} (one value per index)", other.count());
-        let found = format!("length {}", values.len());
-        reader.errors.push(FieldError { pointer, expected, found });
+
+    fn to_pairs(&self) -> Option<Vec<(u32, f64)>> {
+        let pairs = self.indices.as_indices()?.iter().zip(&self.values.0);
+        Some(pairs.map(|(&row, &value)| (row, value)).collect())
     }
-    Ok((indices.map(Option::unwrap_or_default), values.unwrap_or_default()))
+
+    fn add_edits(self, change: impl Fn(f64) -> Change, update: &mut Update) {
+        for (row, value) in self.indices.into_ids().zip(self.values.0) {
+            update.edit_b(row, change(value), None);
+        }
+    }
+}
+
+impl SparseMatrix {
+    fn check(&self, field: &str, findings: &mut Findings) -> usize {
+        let length = self.values.0.len();
+        let indices = if self.rows.count() == length { &self.cols } else { &self.rows };
+        findings.check_length(format_args!("/{field}/values"), length, indices.count(), "index");
+        length
+    }
+
+    fn to_triplets(&self) -> Option<Vec<(u32, u32, f64)>> {
+        let positions = self.rows.as_indices()?.iter().zip(self.cols.as_indices()?);
+        Some(
+            positions.zip(&self.values.0).map(|((&row, &col), &value)| (row, col, value)).collect(),
+        )
+    }
+
+    fn add_edits(self, change: impl Fn(f64) -> Change, update: &mut Update) {
+        let positions = self.rows.into_ids().zip(self.cols.into_ids());
+        for ((row, col), value) in positions.zip(self.values.0) {
+            update.edit_entry(row, col, change(value), None);
+        }
+    }
 }

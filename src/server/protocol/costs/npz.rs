@@ -2,15 +2,16 @@
 //! encoding JSON.
 
 use weir_formats::numpy::{Archive, NumpyError, to_indices, to_values};
-use weir_solver::{Change, Update};
 
 use crate::ids::{SessionName, UpdateSource};
+use crate::protocol::costs::edits::{Edits, SparseMatrix, SparseVector};
 use crate::protocol::costs::update::Propagation;
 use crate::protocol::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
-use crate::protocol::fields::unknown_field_error;
+use crate::protocol::id::Ids;
 use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::outputs::Ids;
+use crate::protocol::parse::{Findings, Numbers};
 use crate::protocol::problem::{Problem, ProblemKind};
+use crate::protocol::spelling::closest;
 
 const ARRAY_NAMES: [&str; 10] = [
     "delta_indices",
@@ -43,34 +44,24 @@ impl CostUpdate {
         let archive = Archive::open(archive).map_err(|error| malformed(&error))?;
         let mut arrays = NpzReader { archive, errors: FieldErrors::default(), edits: 0 };
         arrays.check_names();
-        let mut delta = Update::default();
-        let [indices] = arrays.read_indices(["delta_indices"], "delta_values");
-        let additions = indices.count();
-        for (index, value) in indices.into_ids().zip(arrays.read_values("delta_values")) {
-            delta.edit_b(index, Change::Add(value), None);
-        }
-        let [indices] = arrays.read_indices(["b_indices"], "b_values");
-        for (index, value) in indices.into_ids().zip(arrays.read_values("b_values")) {
-            delta.edit_b(index, Change::Set(value), None);
-        }
-        let [rows, cols] =
-            arrays.read_indices(["delta_matrix_rows", "delta_matrix_cols"], "delta_matrix_values");
-        let entry_additions = rows.count();
-        let entries =
-            rows.into_ids().zip(cols.into_ids()).zip(arrays.read_values("delta_matrix_values"));
-        for ((row, col), value) in entries {
-            delta.edit_entry(row, col, Change::Add(value), None);
-        }
-        let [rows, cols] = arrays.read_indices(["matrix_rows", "matrix_cols"], "matrix_values");
-        let entries = rows.into_ids().zip(cols.into_ids()).zip(arrays.read_values("matrix_values"));
-        for ((row, col), value) in entries {
-            delta.edit_entry(row, col, Change::Set(value), None);
-        }
+        let edits = Edits::<()> {
+            delta_costs: Some(arrays.read_vector(["delta_indices", "delta_values"])),
+            set_costs: Some(arrays.read_vector(["b_indices", "b_values"])),
+            delta_matrix: Some(arrays.read_matrix([
+                "delta_matrix_rows",
+                "delta_matrix_cols",
+                "delta_matrix_values",
+            ])),
+            set_matrix: Some(arrays.read_matrix(["matrix_rows", "matrix_cols", "matrix_values"])),
+            ..Edits::default()
+        };
         if !arrays.errors.is_empty() {
             return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &arrays.errors));
         }
+        // The lengths have been checked.
+        let ((), delta, counts) = edits.validate(MAX_EDITS, &mut Findings::default());
         let key = source.as_ref().map(|source| source.key.clone());
-        let receipt = Receipt { key, additions, entry_additions, ..Receipt::default() };
+        let receipt = Receipt { key, counts, ..Receipt::default() };
         Ok(Self {
             target: Target::Session(session),
             delta,
@@ -94,13 +85,28 @@ impl NpzReader<'_> {
     fn check_names(&mut self) {
         let names: Vec<&str> = self.archive.names().collect();
         for name in names.iter().filter(|name| !ARRAY_NAMES.contains(name)) {
-            self.errors.push_with(|| unknown_field_error(format!("/{name}"), name, &ARRAY_NAMES));
+            let expected = match closest(name, &ARRAY_NAMES) {
+                Some(suggestion) => format!("a known field (did you mean `{suggestion}`?)"),
+                None => format!("one of the fields `{}`", ARRAY_NAMES.join("`, `")),
+            };
+            let found = "an unknown field".to_owned();
+            self.errors.push(FieldError { pointer: format!("/{name}"), expected, found });
         }
         if names.is_empty() {
             let expected = format!("arrays named `{}`", ARRAY_NAMES.join("`, `"));
             let found = "none".to_owned();
             self.errors.push(FieldError { pointer: String::new(), expected, found });
         }
+    }
+
+    fn read_vector(&mut self, [indices, values]: [&str; 2]) -> SparseVector {
+        let [indices] = self.read_indices([indices], values);
+        SparseVector { indices, values: Numbers(self.read_values(values)) }
+    }
+
+    fn read_matrix(&mut self, [rows, cols, values]: [&str; 3]) -> SparseMatrix {
+        let [rows, cols] = self.read_indices([rows, cols], values);
+        SparseMatrix { rows, cols, values: Numbers(self.read_values(values)) }
     }
 
     /// Reads the index arrays `names`, each of which must have the same length as the array

@@ -6,6 +6,7 @@ use weir_solver::{NetworkError, NetworkField};
 
 use crate::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
 use crate::policy::idempotency::{MIN_ID_RETENTION, MIN_IDS, Watermark};
+use crate::protocol::costs::edits::EditCounts;
 use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
@@ -28,12 +29,7 @@ pub struct Receipt {
     /// JSON pointer to the update within the request body, such as `/7` in an array. It prefixes
     /// the locations of the update's errors.
     pub pointer: String,
-    /// Number of leading edits of `b` that came from `delta_costs`. The rest came from
-    /// `b_updates`.
-    pub additions: usize,
-    /// Number of leading edits of `A` that came from `delta_matrix`. The rest came from
-    /// `matrix_updates`.
-    pub entry_additions: usize,
+    pub counts: EditCounts,
 }
 
 /// Whether the problem for a rejected update may reveal current values of `A` and `b`.
@@ -79,12 +75,8 @@ impl Receipt {
         let error = &NetworkError { closest, ..error.clone() };
         let index = error.index;
         let edit = match error.field {
-            NetworkField::BEdits if index < self.additions => {
-                format!("/delta_costs/indices/{index}")
-            }
-            NetworkField::BEdits => format!("/b_updates/{}", index - self.additions),
-            NetworkField::Entries if index < self.entry_additions => "/delta_matrix".to_owned(),
-            NetworkField::Entries => format!("/matrix_updates/{}", index - self.entry_additions),
+            NetworkField::BEdits => self.locate_edit(UpdateField::B, index, "index"),
+            NetworkField::Entries => self.locate_edit(UpdateField::Entries, index, ""),
             NetworkField::EdgeEdits
             | NetworkField::NewOutputs
             | NetworkField::Outputs
@@ -158,32 +150,37 @@ impl Receipt {
             None => ("", "none".to_owned()),
         };
         let pointer = format!("{}/{field}", self.pointer);
-        let mut errors = FieldErrors::default();
-        errors.push(FieldError { pointer, expected, found });
-        Problem::from_field_errors(kind, &errors)
+        Problem::at(kind, pointer, expected, found)
+    }
+
+    /// Returns the pointer, within the update, to the edit `index` of `b` or `A`. `part` is a field of
+    /// an item of `b_updates` or `matrix_updates`, or empty for the whole edit.
+    pub(super) fn locate_edit(&self, field: UpdateField, index: usize, part: &str) -> String {
+        let EditCounts { delta_costs, b_updates, delta_matrix, matrix_updates } = self.counts;
+        let (names, additions, items) = match field {
+            UpdateField::B => (["delta_costs", "b_updates", "set_costs"], delta_costs, b_updates),
+            UpdateField::Entries => {
+                (["delta_matrix", "matrix_updates", "set_matrix"], delta_matrix, matrix_updates)
+            }
+        };
+        let (name, index) = match index.checked_sub(additions) {
+            None => (names[0], index),
+            Some(item) if item >= items => (names[2], item - items),
+            Some(item) if part.is_empty() => return format!("/{}/{item}", names[1]),
+            Some(item) => return format!("/{}/{item}/{part}", names[1]),
+        };
+        match part {
+            "" => format!("/{name}"),
+            "index" => format!("/{name}/indices/{index}"),
+            "row" | "col" => format!("/{name}/{part}s/{index}"),
+            _ => format!("/{name}/values/{index}"),
+        }
     }
 
     fn locate(&self, error: &UpdateError, values: CurrentValues) -> FieldError {
         let UpdateError { field, index, error } = error;
-        let (index, additions) = (*index, self.additions);
-        let (edit, is_addition) = match field {
-            UpdateField::Entries if index < self.entry_additions => {
-                ("/delta_matrix".to_owned(), true)
-            }
-            UpdateField::Entries => {
-                (format!("/matrix_updates/{}", index - self.entry_additions), false)
-            }
-            UpdateField::B if index < additions => ("/delta_costs".to_owned(), true),
-            UpdateField::B => (format!("/b_updates/{}", index - additions), false),
-        };
         let row = if *field == UpdateField::Entries { "row" } else { "index" };
-        let pointer_to = |name: &str| match (is_addition, name) {
-            (false, "") => edit.clone(),
-            (false, name) => format!("{edit}/{name}"),
-            (true, "index") => format!("{edit}/indices/{index}"),
-            (true, "row" | "col") => format!("{edit}/{name}s/{index}"),
-            (true, _) => format!("{edit}/values/{index}"),
-        };
+        let pointer_to = |part: &str| self.locate_edit(*field, *index, part);
         let is_hidden = values == CurrentValues::Hidden;
         let (pointer, expected, found) = match error {
             EditError::Stale { expected, .. } if is_hidden => {
@@ -260,7 +257,9 @@ mod tests {
 
     #[test]
     fn edit_errors_point_into_the_request() {
-        let receipt = Receipt { additions: 2, pointer: "/7".into(), ..Receipt::default() };
+        let counts =
+            EditCounts { delta_costs: 2, b_updates: 2, delta_matrix: 0, matrix_updates: 3 };
+        let receipt = Receipt { counts, pointer: "/7".into(), ..Receipt::default() };
         let row = EditError::RowOutOfRange { row: 9, order: 3 };
         let overflow = EditError::Overflow { current: f64::MAX, added: f64::MAX };
         let stale = EditError::Stale { current: 1.5, expected: 2.5 };
@@ -277,6 +276,7 @@ mod tests {
                     EditError::ColOutOfRange { col: 9, order: 3 },
                 ),
                 update_error(UpdateField::Entries, 2, EditError::TooManyEntries { max_entries: 4 }),
+                update_error(UpdateField::Entries, 4, row),
             ],
             CurrentValues::Shown,
         );
@@ -291,6 +291,7 @@ mod tests {
                 "/7/matrix_updates/0/row",
                 "/7/matrix_updates/1/col",
                 "/7/matrix_updates/2",
+                "/7/set_matrix/rows/1",
             ]
         );
         assert_eq!(problem.errors[3].current, Some(1.5));
@@ -299,7 +300,8 @@ mod tests {
     #[test]
     fn stale_value_conflict_reports_current_value() {
         let stale = EditError::Stale { current: 1.51, expected: 1.5 };
-        let problem = Receipt::default()
+        let counts = EditCounts { matrix_updates: 1, ..EditCounts::default() };
+        let problem = Receipt { counts, ..Receipt::default() }
             .edit_problem(&[update_error(UpdateField::Entries, 0, stale)], CurrentValues::Shown);
         assert_eq!(problem.kind, ProblemKind::StaleCosts);
         let document: serde_json::Value = serde_json::from_slice(&problem.to_json()).unwrap();

@@ -1,44 +1,31 @@
-//! Parsing of `cost_report` messages, their signed bytes, and the problems for rejected reports.
+//! `cost_report` messages, their signed bytes, and the problems for rejected reports.
 //! Whether a report is accepted is decided in `policy::reports`.
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
+use serde::Deserialize;
 use weir_solver::Update;
+use weir_solver::advanced::UpdateField;
 
 use crate::ids::{SessionId, SessionName};
 use crate::policy::reports::{
     CostError, CostReport, MAX_AGENTS, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE, ReportError,
     ReportedEntry,
 };
-use crate::protocol::costs::edits::{EDIT_FIELDS, Edits};
-use crate::protocol::costs::update::{
-    describe_string, parse_timestamp_micros, read_body_session, read_name,
-};
-use crate::protocol::costs::{
-    CostUpdate, InvalidUpdate, MAX_EDITS, ParsedUpdate, Propagation, Receipt, Target,
-};
-use crate::protocol::fields::{reject_unknown_field, report_missing};
-use crate::protocol::json::{FieldError, FieldErrors, JsonReader, SyntaxError, ValueKind};
+use crate::protocol::costs::edits::SparseVector;
+use crate::protocol::costs::update::{Time, parse_timestamp_micros, target_session};
+use crate::protocol::costs::{CostUpdate, Propagation, Receipt, Target};
+use crate::protocol::json::{FieldError, FieldErrors};
 use crate::protocol::keys::Signature;
+use crate::protocol::limits::{MAX_EDITS, MAX_NAME_BYTES};
+use crate::protocol::parse::{Findings, describe_string};
 use crate::protocol::problem::{Problem, ProblemKind};
 
-/// The JSON field names of a `cost_report` message. Any other field is an error.
-pub const FIELDS: [&str; 9] = [
-    "type",
-    "session_id",
-    "node_id",
-    "timestamp",
-    "local_costs",
-    "withdraw",
-    "computation_confidence",
-    "network_latency",
-    "signature",
-];
 /// Latest accepted timestamp (the year 2255), up to which an `f64` represents every microsecond.
 /// The limit rejects timestamps in smaller units, which would make all later reports of the agent
 /// look outdated.
 pub const MAX_TIMESTAMP_MS: f64 = 9e12;
-const TYPE_EXPECTED: &str = "the string \"cost_report\"";
 const TIME_EXPECTED: &str =
     "milliseconds since the Unix epoch, or a timestamp such as 2026-01-31T12:00:00Z";
 
@@ -47,134 +34,108 @@ pub fn signed_bytes(session: SessionId, report: &CostReport) -> Vec<u8> {
     [b"weir cost report 1", &session.bits().to_be_bytes()[..], &report.signed_bytes()].concat()
 }
 
-/// Reads the next object as a `cost_report`. Arguments and errors are as in [`CostUpdate::read`].
-pub(super) fn read(
-    reader: &mut JsonReader<'_>,
-    url_session: Option<SessionName>,
-    envelope: &[&str],
-) -> Result<ParsedUpdate, SyntaxError> {
-    let report = CostReport { confidence: 1.0, ..CostReport::default() };
-    let mut fields = Fields { url_session, report, ..Fields::default() };
-    reader.object("a cost report object", |reader, name| {
-        if envelope.contains(&name) { reader.skip() } else { fields.read(reader, name) }
-    })?;
-    fields.check(reader);
-    let Fields { body_session, report, costs, .. } = fields;
-    let (pointer, errors) = (reader.pointer().to_owned(), std::mem::take(&mut reader.errors));
-    let receipt = Receipt {
-        session: body_session.filter(|_| url_session.is_none()),
-        pointer,
-        ..Receipt::default()
-    };
-    let Some(session) = url_session.or(body_session).filter(|_| errors.is_empty()) else {
-        return Ok(Err(InvalidUpdate::boxed(
+/// An agent's current values for entries of `b`. The session merges the values of all agents.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(extend("anyOf" = [{ "required": ["local_costs"] }, { "required": ["withdraw"] }]))]
+#[schemars(rename = "CostReport", deny_unknown_fields)]
+pub struct ReportBody {
+    #[schemars(extend("const" = "cost_report"))]
+    pub r#type: String,
+    /// The session whose `b` the agent reports values for. Required unless the URL names one.
+    #[schemars(with = "Option<SessionName>")]
+    pub session_id: Option<String>,
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
+    pub node_id: String,
+    /// The time at which the report was sent, as an RFC 3339 string or milliseconds since the Unix
+    /// epoch. A report that is older than the agent's latest is rejected.
+    #[schemars(extend("minimum" = 0, "maximum" = MAX_TIMESTAMP_MS))]
+    pub timestamp: Option<Time>,
+    /// Distinct entries of `b`, and the agent's values for them.
+    pub local_costs: Option<SparseVector>,
+    /// Whether to withdraw all values that the agent has reported earlier.
+    pub withdraw: Option<bool>,
+    /// The weight of this agent's report when several agents' values for an entry of `b` are
+    /// merged; 1 by default.
+    #[schemars(range(min = 0, max = 1))]
+    pub computation_confidence: Option<f64>,
+    /// The agent's network latency. Accepted for compatibility, but has no effect.
+    pub network_latency: Option<f64>,
+    /// Ed25519 signature of the report, in hexadecimal. Required if the server has a fixed list of
+    /// agents.
+    #[schemars(with = "Option<Signature>")]
+    pub signature: Option<String>,
+}
+
+impl ReportBody {
+    /// `url_session` is the session in the URL, if any; the body may repeat it.
+    pub(super) fn validate(
+        self,
+        url_session: Option<SessionName>,
+        findings: &mut Findings,
+    ) -> Option<CostUpdate> {
+        let session = target_session(self.session_id.as_deref(), url_session, findings);
+        let report = Some(Box::new(self.into_report(findings)));
+        let receipt = Receipt {
+            session: session.filter(|_| url_session.is_none()),
+            pointer: findings.locate(""),
+            ..Receipt::default()
+        };
+        Some(CostUpdate {
+            target: Target::Session(session?),
+            delta: Update::default(),
+            report,
+            source: None,
+            propagation: Propagation::ToOwner,
             receipt,
-            Problem::from_field_errors(ProblemKind::InvalidRequest, &errors),
-        )));
-    };
-    let report = Some(Box::new(costs.into_report(report)));
-    Ok(Ok(CostUpdate {
-        target: Target::Session(session),
-        delta: Update::default(),
-        report,
-        source: None,
-        propagation: Propagation::ToOwner,
-        receipt,
-    }))
-}
-
-#[derive(Default)]
-struct Fields {
-    url_session: Option<SessionName>,
-    body_session: Option<SessionName>,
-    has_type: bool,
-    report: CostReport,
-    costs: Edits,
-}
-
-impl Fields {
-    fn read(&mut self, reader: &mut JsonReader<'_>, name: &str) -> Result<(), SyntaxError> {
-        let is_known = FIELDS.contains(&name) || EDIT_FIELDS.contains(&name) || name == "feed";
-        match name {
-            _ if is_known && reader.null()? => {}
-            "type" => {
-                self.has_type = true;
-                if let Some(other) =
-                    reader.string(TYPE_EXPECTED)?.filter(|text| text != "cost_report")
-                {
-                    reader.push_error(
-                        format!("{TYPE_EXPECTED} when `local_costs` is present"),
-                        describe_string(&other),
-                    );
-                }
-            }
-            "session_id" => self.body_session = read_body_session(reader, self.url_session)?,
-            "node_id" => self.report.agent = read_name(reader)?.unwrap_or_default(),
-            "timestamp" => self.report.sent_at = read_timestamp(reader)?,
-            "local_costs" => self.costs.read_additions(reader)?,
-            "withdraw" => self.report.withdraws = reader.boolean()? == Some(true),
-            "computation_confidence" => {
-                self.report.confidence = reader.number()?.unwrap_or_default()
-            }
-            "network_latency" => drop(reader.number()?),
-            "signature" => {
-                const EXPECTED: &str = "an Ed25519 signature (128 hexadecimal digits)";
-                let Some(text) = reader.string(EXPECTED)? else { return Ok(()) };
-                match text.parse::<Signature>() {
-                    Ok(signature) => self.report.signature = Some(signature.0.into()),
-                    Err(_) => reader.push_error(EXPECTED, describe_string(&text)),
-                }
-            }
-            "feed" => reader.type_mismatch("no `feed` (a report targets a single session)")?,
-            _ if EDIT_FIELDS.contains(&name) => {
-                reader.type_mismatch("no edits in a report (send them in a `cost_update`)")?
-            }
-            _ => reject_unknown_field(reader, name, &FIELDS)?,
-        }
-        Ok(())
+        })
     }
 
-    fn check(&self, reader: &mut JsonReader<'_>) {
-        let CostReport { agent, sent_at, withdraws, signature, .. } = &self.report;
-        let has_session = self.url_session.or(self.body_session).is_some();
-        report_missing(
-            reader,
-            &[
-                ("type", !self.has_type, TYPE_EXPECTED),
-                ("session_id", !has_session, "a session ID, in the body or in the URL"),
-                ("node_id", agent.is_empty(), "an agent name"),
-                (
-                    "local_costs",
-                    !self.costs.is_present() && !withdraws,
-                    "an object with `indices` and `values`",
-                ),
-                (
-                    "timestamp",
-                    signature.is_some() && sent_at.is_none(),
-                    "the timestamp covered by `signature`",
-                ),
-            ],
-        );
-        if self.costs.len() > MAX_EDITS {
-            reader.push_error(format!("at most {MAX_EDITS} costs"), self.costs.len().to_string());
+    fn into_report(self, findings: &mut Findings) -> CostReport {
+        if self.signature.is_some() && self.timestamp.is_none() {
+            findings.reject("/timestamp", "the timestamp covered by `signature`", "nothing");
         }
+        let mut report = CostReport {
+            agent: self.node_id,
+            sent_at: self.timestamp.and_then(|time| to_microseconds(time, findings)),
+            withdraws: self.withdraw == Some(true),
+            confidence: self.computation_confidence.unwrap_or(1.0),
+            ..CostReport::default()
+        };
+        if let Some(text) = self.signature {
+            report.signature = text.parse().ok().map(|signature: Signature| signature.0.into());
+            if report.signature.is_none() {
+                let expected = "an Ed25519 signature (128 hexadecimal digits)";
+                findings.reject("/signature", expected, describe_string(&text));
+            }
+        }
+        match self.local_costs.map(|costs| (costs.check("local_costs", findings), costs)) {
+            Some((count, _)) if count > MAX_EDITS => {
+                findings.reject("", format!("at most {MAX_EDITS} costs"), count.to_string());
+            }
+            Some((_, SparseVector { indices, values })) => {
+                indices.into_ids().zip(values.0).for_each(|(id, value)| report.push(id, value));
+            }
+            None if report.withdraws => {}
+            None => findings.reject("/local_costs", "`local_costs` or `withdraw`", "nothing"),
+        }
+        report
     }
 }
 
-/// Reads a timestamp and returns it in microseconds since the Unix epoch.
-fn read_timestamp(reader: &mut JsonReader<'_>) -> Result<Option<i64>, SyntaxError> {
-    let found = reader.describe()?;
-    let parsed = match reader.peek()? == ValueKind::Number {
-        true => reader.number()?.map(|milliseconds| {
+/// Returns the microseconds since the Unix epoch.
+fn to_microseconds(time: Time, findings: &mut Findings) -> Option<i64> {
+    let (parsed, found) = match time {
+        Time::Text(text) => (parse_timestamp_micros(&text), describe_string(&text)),
+        Time::Milliseconds(milliseconds) => {
             let is_in_range = (0.0..=MAX_TIMESTAMP_MS).contains(&milliseconds);
-            is_in_range.then(|| (1_000.0 * milliseconds).round_ties_even() as i64)
-        }),
-        false => reader.string(TIME_EXPECTED)?.map(|text| parse_timestamp_micros(&text)),
+            let microseconds = (1_000.0 * milliseconds).round_ties_even() as i64;
+            (is_in_range.then_some(microseconds), format!("{milliseconds:e}"))
+        }
     };
-    if parsed == Some(None) {
-        reader.push_error(TIME_EXPECTED, found);
+    if parsed.is_none() {
+        findings.reject("/timestamp", TIME_EXPECTED, found);
     }
-    Ok(parsed.flatten())
+    parsed
 }
 
 impl Receipt {
@@ -272,10 +233,7 @@ impl Receipt {
         &self,
         ReportedEntry { edit, row, agents }: ReportedEntry,
     ) -> RelativeFieldError {
-        let field = match edit.checked_sub(self.additions) {
-            None => format!("/delta_costs/indices/{edit}"),
-            Some(index) => format!("/b_updates/{index}/index"),
-        };
+        let field = self.locate_edit(UpdateField::B, edit, "index");
         (
             field,
             "an entry that no agent reports".to_owned(),

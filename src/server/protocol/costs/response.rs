@@ -98,16 +98,7 @@ pub struct CostAcknowledgement<'a> {
 
 impl<'a> CostAcknowledgement<'a> {
     pub fn new(line: Option<u64>, receipt: &'a Receipt, outcome: &'a CostOutcome) -> Self {
-        let Receipt {
-            session,
-            feed,
-            key,
-            warnings,
-            settled,
-            pointer: _,
-            additions: _,
-            entry_additions: _,
-        } = receipt;
+        let Receipt { session, feed, key, warnings, settled, pointer: _, counts: _ } = receipt;
         let (sequence, update_id) = match key {
             Some(UpdateKey::Sequence(sequence)) => (Some(*sequence), None),
             Some(UpdateKey::Id(id)) => (None, Some(&**id)),

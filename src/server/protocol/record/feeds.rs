@@ -43,7 +43,7 @@ pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Ve
 /// # Errors
 /// See [`RecordError`].
 pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSource>), RecordError> {
-    let update = decode_record::<EncodedUpdate<'_>>(KIND_FEED_UPDATE, bytes)?.decode()?;
+    let update = decode_record::<EncodedUpdate<'_>>(KIND_FEED_UPDATE, bytes)?.decode();
     Ok((update.delta, update.source))
 }
 

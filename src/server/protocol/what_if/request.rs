@@ -1,13 +1,20 @@
-//! Parsing of what-if requests. Unknown fields are errors, because a case that ignored a misspelled
+//! What-if requests. Unknown fields are errors, because a case that ignored a misspelled
 //! change would look harmless.
 
-use weir_solver::{Id, OutputSelection, Report, Update};
+use std::fmt;
 
-use crate::protocol::costs::{EDIT_FIELDS, Edits};
-use crate::protocol::fields::{MAX_EDITS, reject_unknown_field, report_missing};
-use crate::protocol::json::{JsonReader, SyntaxError, ValueKind};
-use crate::protocol::outputs::{read_edge_id, read_name};
-use crate::protocol::problem::{Problem, ProblemKind, decode_utf8};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde::de::{self, Deserializer, SeqAccess, Visitor};
+use serde_bytes::ByteBuf;
+use serde_json::{Value, json};
+use weir_solver::{OutputSelection, Report, Update};
+
+use crate::protocol::costs::{EditCounts, Edits, MAX_EDITS};
+use crate::protocol::id::{EdgeId, Id, Name, solver_ids};
+use crate::protocol::parse::{Findings, Json};
+use crate::protocol::problem::Problem;
+use crate::protocol::schema::non_null;
 
 /// Maximum number of cases in one request.
 pub const MAX_CASES: usize = 1 << 17;
@@ -22,10 +29,94 @@ const MAX_MALFORMED_CASES: usize = 1 << 10;
 /// Memory for a case or an edit, apart from the text of its names.
 pub(super) const BYTES_PER_ITEM: u64 = 256;
 
-pub(in crate::protocol) const FIELDS: [&str; 2] = ["cases", "report"];
-const CASES_EXPECTED: &str = "\"each_edge\" or an array of cases";
-const REPORT_EXPECTED: &str =
-    "\"limits\", or an object with one of `outputs`, `entries` and `largest_moves`";
+/// Changes to evaluate without applying them, and what to report for each.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(rename = "WhatIfRequest", deny_unknown_fields, example = Self::example())]
+pub struct WhatIfBody {
+    cases: CasesField,
+    #[schemars(extend("default" = "limits"))]
+    report: Option<ReportField>,
+}
+
+impl WhatIfBody {
+    /// Returns an example that fits any system with two unknowns or more.
+    pub fn example() -> Value {
+        json!({
+            "cases": [{ "name": "more load", "delta_costs": { "indices": [1], "values": [-0.2] } }],
+            "report": { "entries": [0, 1] },
+        })
+    }
+}
+
+#[derive(Debug, JsonSchema)]
+#[schemars(untagged, inline)]
+enum CasesField {
+    /// The outage of each edge that is in service.
+    EachEdge(#[schemars(with = "String", extend("const" = "each_edge"))] ()),
+    // The text of each case, which is parsed by itself so that a malformed one keeps its place.
+    Listed(#[schemars(with = "Vec<WhatIfCase>", length(max = MAX_CASES))] Vec<ByteBuf>),
+}
+
+impl<'de> Deserialize<'de> for CasesField {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self::EachEdge(()))
+    }
+}
+
+impl<'de> Visitor<'de> for CasesField {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("`each_edge` or an array of cases")
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Self, A::Error> {
+        Vec::deserialize(de::value::SeqAccessDeserializer::new(items)).map(Self::Listed)
+    }
+}
+
+/// An update that is evaluated but not applied.
+#[derive(Debug, Deserialize, JsonSchema)]
+struct WhatIfCase(Edits<CaseHeader>);
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct CaseHeader {
+    /// Repeated in the result.
+    name: Option<Name>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline, deny_unknown_fields)]
+enum ReportField {
+    /// The violations of limits that are new or worse.
+    #[expect(dead_code, reason = "the parser checks the value")]
+    Limits(#[schemars(extend("const" = "limits"))] String),
+    #[schemars(extend("minProperties" = 1, "maxProperties" = 1))]
+    Object {
+        #[schemars(transform = non_null)]
+        outputs: Option<ReportedOutputs>,
+        /// Entries of `x`.
+        #[schemars(transform = non_null, length(max = MAX_LISTED))]
+        entries: Option<Vec<Id>>,
+        /// The outputs that change most, or the entries of `x` if there are no outputs.
+        #[schemars(transform = non_null, range(min = 1, max = MAX_REPORTED_VALUES))]
+        largest_moves: Option<u32>,
+    },
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+enum ReportedOutputs {
+    #[expect(dead_code, reason = "the parser checks the value")]
+    All(#[schemars(extend("const" = "all"))] String),
+    Listed(#[schemars(length(max = MAX_LISTED))] Vec<EdgeId>),
+}
 
 /// A parsed what-if request. Its labels and indices are checked when it is evaluated.
 #[derive(Debug)]
@@ -47,8 +138,7 @@ pub enum Cases {
 pub struct Case {
     pub(super) name: Option<String>,
     pub(super) update: Result<Update, Box<Problem>>,
-    /// The numbers of leading edits of `b` and of `A` that are additions, which locate errors.
-    pub(super) additions: (usize, usize),
+    pub(super) counts: EditCounts,
 }
 
 impl WhatIfRequest {
@@ -62,84 +152,54 @@ impl WhatIfRequest {
     /// # Errors
     /// Fails if anything but a case is invalid, or if the cases together exceed a limit.
     pub fn from_json(body: &[u8]) -> Result<Self, Problem> {
-        let mut reader = JsonReader::new(decode_utf8(body)?, "");
-        let (mut cases, mut report) = (None, None);
-        let is_object = reader.object("an object with `cases`", |reader, name| {
-            match name {
-                "cases" => cases = read_cases(reader)?,
-                "report" if reader.null()? => {}
-                "report" => report = read_report(reader)?,
-                _ => reject_unknown_field(reader, name, &FIELDS)?,
-            }
-            Ok(())
-        })?;
-        reader.finish()?;
-        report_missing(&mut reader, &[("cases", is_object && cases.is_none(), CASES_EXPECTED)]);
-        let Some(cases) = cases.filter(|_| reader.errors.is_empty()) else {
-            return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &reader.errors));
-        };
-        let items = match &cases {
-            Cases::EachEdge => 0,
-            Cases::Listed(cases) => cases.iter().map(|case| 1 + case.edits()).sum(),
-        };
-        let memory_bytes = body.len() as u64 + BYTES_PER_ITEM * items as u64;
-        Ok(Self { cases, report: report.unwrap_or(Report::Limits), memory_bytes })
+        Json::new(body).read(|WhatIfBody { cases, report }, findings| {
+            let cases = match cases {
+                CasesField::EachEdge(()) => Cases::EachEdge,
+                CasesField::Listed(texts) => Cases::Listed(read_cases(texts, findings)),
+            };
+            let items = match &cases {
+                Cases::EachEdge => 0,
+                Cases::Listed(cases) => cases.iter().map(|case| 1 + case.edits()).sum(),
+            };
+            let memory_bytes = body.len() as u64 + BYTES_PER_ITEM * items as u64;
+            let report = report.map_or(Some(Report::Limits), |report| report.validate(findings))?;
+            Some(Self { cases, report, memory_bytes })
+        })
     }
 }
 
-fn read_cases(reader: &mut JsonReader<'_>) -> Result<Option<Cases>, SyntaxError> {
-    if reader.peek()? != ValueKind::Array {
-        return Ok(read_keyword(reader, "each_edge", CASES_EXPECTED)?.then_some(Cases::EachEdge));
-    }
-    let (mut cases, mut edits, mut malformed, mut length) = (vec![], 0, 0, 0);
-    let is_within = |length, edits, malformed| {
-        length <= MAX_CASES && edits <= MAX_EDITS && malformed <= MAX_MALFORMED_CASES
-    };
-    reader.array(CASES_EXPECTED, |reader, index| {
-        length = index + 1;
-        if !is_within(length, edits, malformed) {
-            return reader.skip();
-        }
-        let case = Case::read(reader)?;
+fn read_cases(texts: Vec<ByteBuf>, findings: &mut Findings) -> Vec<Case> {
+    let mut cases = Vec::with_capacity(texts.len());
+    let mut edits = 0;
+    let mut malformed = 0;
+    for (index, text) in texts.into_iter().enumerate() {
+        let case = Case::read(Json::new(&text).at(&format!("/cases/{index}")));
         edits += case.edits();
         malformed += usize::from(case.update.is_err());
+        if edits > MAX_EDITS || malformed > MAX_MALFORMED_CASES {
+            let expected = format!(
+                "at most {MAX_EDITS} edits in total and {MAX_MALFORMED_CASES} malformed cases"
+            );
+            let found = format!("at least {edits} edits and {malformed} malformed");
+            findings.reject("/cases", expected, found);
+            break;
+        }
         cases.push(case);
-        Ok(())
-    })?;
-    if !is_within(length, edits, malformed) {
-        let expected = format!(
-            "at most {MAX_CASES} cases, {MAX_EDITS} edits in total and {MAX_MALFORMED_CASES} \
-             malformed cases"
-        );
-        let found = format!("{length} cases, at least {edits} edits and {malformed} malformed");
-        reader.push_error(expected, found);
     }
-    Ok(Some(Cases::Listed(cases)))
+    cases
 }
 
 impl Case {
-    fn read(reader: &mut JsonReader<'_>) -> Result<Self, SyntaxError> {
-        let request_errors = std::mem::take(&mut reader.errors);
-        let mut name = None;
-        let mut edits = Edits::default();
-        reader.object("a case object", |reader, field| match field {
-            _ if field != "name" && !EDIT_FIELDS.contains(&field) => {
-                reject_unknown_field(reader, field, &[&["name"][..], &EDIT_FIELDS].concat())
-            }
-            _ if reader.null()? => Ok(()),
-            "name" => read_name(reader).map(|read| name = read),
-            _ => edits.read(reader, field),
-        })?;
-        if edits.len() > MAX_CASE_EDITS {
-            reader.push_error(format!("at most {MAX_CASE_EDITS} edits"), edits.len().to_string());
-        }
-        let errors = std::mem::replace(&mut reader.errors, request_errors);
-        let additions = (edits.additions(), edits.entry_additions());
-        let update = match errors.is_empty() {
-            true => Ok(edits.into_delta()),
-            false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors).into()),
-        };
-        Ok(Self { name, update, additions })
+    fn read(json: Json<'_>) -> Self {
+        let case = json.read(|WhatIfCase(edits), findings| {
+            let (header, update, counts) = edits.validate(MAX_CASE_EDITS, findings);
+            Some(Self { name: header.name.map(|name| name.0), update: Ok(update), counts })
+        });
+        case.unwrap_or_else(|problem| Self {
+            name: json.field("name").map(|Name(name)| name),
+            update: Err(Box::new(problem)),
+            counts: EditCounts::default(),
+        })
     }
 
     fn edits(&self) -> usize {
@@ -147,65 +207,27 @@ impl Case {
     }
 }
 
-fn read_report(reader: &mut JsonReader<'_>) -> Result<Option<Report>, SyntaxError> {
-    if reader.peek()? != ValueKind::Object {
-        return Ok(read_keyword(reader, "limits", REPORT_EXPECTED)?.then_some(Report::Limits));
-    }
-    let (mut report, mut fields) = (None, 0);
-    reader.object(REPORT_EXPECTED, |reader, name| {
-        fields += 1;
-        report = match name {
-            "outputs" if reader.peek()? != ValueKind::Array => {
-                let is_all = read_keyword(reader, "all", "\"all\" or an array of outputs")?;
-                is_all.then_some(Report::Outputs(OutputSelection::All))
-            }
-            "outputs" => Some(Report::Outputs(OutputSelection::Listed(read_ids(reader)?))),
-            "entries" => Some(Report::Entries(read_ids(reader)?)),
-            "largest_moves" => {
-                let count = reader.integer(1..=MAX_REPORTED_VALUES as u64)?;
-                count.map(|count| Report::LargestMoves(count as usize))
-            }
-            _ => {
-                return reject_unknown_field(
-                    reader,
-                    name,
-                    &["outputs", "entries", "largest_moves"],
-                );
-            }
+impl ReportField {
+    fn validate(self, findings: &mut Findings) -> Option<Report> {
+        let Self::Object { outputs, entries, largest_moves } = self else {
+            return Some(Report::Limits);
         };
-        Ok(())
-    })?;
-    if fields != 1 {
-        reader.push_error(REPORT_EXPECTED, format!("{fields} fields"));
-    }
-    Ok(report)
-}
-
-fn read_ids(reader: &mut JsonReader<'_>) -> Result<Vec<Id>, SyntaxError> {
-    let (mut ids, mut length) = (vec![], 0);
-    reader.array("an array of names or indices", |reader, index| {
-        length = index + 1;
-        match index < MAX_LISTED {
-            true => read_edge_id(reader).map(|id| ids.extend(id)),
-            false => reader.skip(),
+        let outputs = outputs.map(|outputs| match outputs {
+            ReportedOutputs::All(_) => OutputSelection::All,
+            ReportedOutputs::Listed(ids) => {
+                OutputSelection::Listed(ids.into_iter().map(|EdgeId(id)| id).collect())
+            }
+        });
+        let reports = [
+            outputs.map(Report::Outputs),
+            entries.map(solver_ids).map(Report::Entries),
+            largest_moves.map(|count| Report::LargestMoves(count as usize)),
+        ];
+        let mut reports = Vec::from_iter(reports.into_iter().flatten());
+        if reports.len() != 1 {
+            let expected = "one of `outputs`, `entries` and `largest_moves`";
+            findings.reject("/report", expected, format!("{} fields", reports.len()));
         }
-    })?;
-    if length > MAX_LISTED {
-        reader.push_error(format!("at most {MAX_LISTED} items"), length.to_string());
+        reports.pop()
     }
-    Ok(ids)
-}
-
-/// Returns whether the next value is the string `keyword`, and records an error otherwise.
-fn read_keyword(
-    reader: &mut JsonReader<'_>,
-    keyword: &str,
-    expected: &str,
-) -> Result<bool, SyntaxError> {
-    let found = reader.describe()?;
-    let text = reader.string(expected)?;
-    if text.as_deref().is_some_and(|text| text != keyword) {
-        reader.push_error(expected, found);
-    }
-    Ok(text.as_deref() == Some(keyword))
 }

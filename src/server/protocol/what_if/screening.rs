@@ -6,8 +6,8 @@ use weir_solver::advanced::Diagnosis;
 use weir_solver::{CancelToken, Error, LimitState, NetworkField, OutputSelection, Report, WhatIf};
 
 use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::costs::{CurrentValues, Receipt};
-use crate::protocol::json::{FieldError, FieldErrors, string_bytes};
+use crate::protocol::costs::{CurrentValues, EditCounts, Receipt};
+use crate::protocol::json::string_bytes;
 use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::what_if::request::{
@@ -137,18 +137,18 @@ impl Screening {
     /// Fails if `cancel` is triggered.
     pub fn next_chunk(&mut self, cancel: &CancelToken) -> Result<Vec<WhatIfLine>, Problem> {
         let (mut updates, mut cases) = (vec![], vec![]);
-        for Case { name, update, additions } in self.cases.by_ref().take(self.chunk_cases) {
-            cases.push((name, update.map(|update| updates.push(update)), additions));
+        for Case { name, update, counts } in self.cases.by_ref().take(self.chunk_cases) {
+            cases.push((name, update.map(|update| updates.push(update)), counts));
         }
         let results = self.what_if.evaluate(&updates, &self.report, cancel);
         let mut results = results.map_err(|error| query_problem(&error, "/report"))?.into_iter();
         let counts = &mut self.counts;
         let mut lines = Vec::with_capacity(cases.len() + 1);
-        for (name, parsed, additions) in cases {
+        for (name, parsed, edit_counts) in cases {
             let index = counts.cases;
             let result = parsed.map_err(|problem| *problem).and_then(|()| {
                 let result = results.next().expect("the solver returns one result per case");
-                result.map_err(|error| case_problem(&error, index, additions))
+                result.map_err(|error| case_problem(&error, index, edit_counts))
             });
             counts.cases += 1;
             lines.push(match result {
@@ -180,7 +180,7 @@ fn each_edge(what_if: &WhatIf) -> Result<Vec<Case>, Problem> {
     let outages = what_if.each_edge().take(MAX_CASES + 1).map(|(name, update)| Case {
         name: Some(name.to_owned()),
         update: Ok(update),
-        additions: (0, 0),
+        counts: EditCounts::default(),
     });
     let outages: Vec<Case> = outages.collect();
     if outages.len() > MAX_CASES {
@@ -216,14 +216,11 @@ fn chunk_cases(what_if: &WhatIf, by_memory: u64) -> usize {
 }
 
 fn invalid(pointer: &str, expected: String, found: String) -> Problem {
-    let mut errors = FieldErrors::default();
-    errors.push(FieldError { pointer: pointer.to_owned(), expected, found });
-    Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)
+    Problem::at(ProblemKind::InvalidRequest, pointer, expected, found)
 }
 
-fn case_problem(error: &Error, index: usize, additions: (usize, usize)) -> Problem {
-    let (pointer, (additions, entry_additions)) = (format!("/cases/{index}"), additions);
-    let receipt = Receipt { pointer, additions, entry_additions, ..Receipt::default() };
+fn case_problem(error: &Error, index: usize, counts: EditCounts) -> Problem {
+    let receipt = Receipt { pointer: format!("/cases/{index}"), counts, ..Receipt::default() };
     match error.diagnosis() {
         Diagnosis::Update(errors) => receipt.edit_problem(errors, CurrentValues::Shown),
         Diagnosis::Network(error) if error.field != NetworkField::Selection => {

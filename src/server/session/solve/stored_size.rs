@@ -28,13 +28,13 @@ impl Solve {
         let network = self.solver.network();
         let new_nodes = update.network_edits().map_or(0, |edits| edits.added_nodes().len());
         let added_bytes = self.added_bytes(update);
-        let may_grow = !update.entries().is_empty() || added_bytes > 0;
+        let may_grow = update.edits_matrix() || added_bytes > 0;
         if !may_grow || self.stored.upgrade().and_then(|it| it.limit()).is_none() {
             return Ok(());
         }
         let indexed = network.map(|network| network.index_edits(update));
         let (mut added, mut at_new_nodes) = (BTreeSet::new(), 0);
-        for edit in indexed.as_deref().unwrap_or(update).entries() {
+        for edit in indexed.as_deref().unwrap_or(update).entries().iter() {
             let (row, col) = (edit.position.row, edit.position.col);
             match edit.change {
                 Change::Set(0.0) | Change::Add(0.0) => {}

@@ -58,10 +58,10 @@ impl Model {
             Change::Set(new) => *value = new,
             Change::Add(delta) => *value += delta,
         };
-        for edit in update.b() {
+        for edit in update.b().iter() {
             apply_change(&mut self.b[edit.position.row], edit.change);
         }
-        for edit in update.entries() {
+        for edit in update.entries().iter() {
             let value = self.rows[edit.position.row].entry(edit.position.col).or_default();
             apply_change(value, edit.change);
         }

@@ -1,33 +1,38 @@
 //! Query parameters of the update endpoints.
 
-use std::time::Duration;
-
 use actix_web::HttpRequest;
+use schemars::JsonSchema;
+use serde::Deserialize;
 
-use crate::http::request::params::{KeyParams, parse_at_least, parse_wait, query_pairs};
-use crate::ids::{SessionName, SystemVersion, UpdateSource};
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::http::request::params::{WriteOptions, WriteParams, query};
+use crate::ids::SessionName;
+use crate::protocol::parse::Findings;
+use crate::protocol::problem::Problem;
 
-/// The URL parameters of a request that updates `A` or `b`: the target session, which updates to
-/// acknowledge, an idempotency key, how long to wait for the solve, and a required system version.
-#[derive(Debug, Clone, Default)]
-pub struct CostParams {
-    /// The target session of all updates. If `None`, each update specifies its own target.
-    pub session: Option<SessionName>,
-    pub acknowledge: AckMode,
-    /// The idempotency key of the header, or that of the query for a NumPy archive.
-    pub source: Option<UpdateSource>,
-    /// Maximum time to wait until the accepted updates are solved.
-    pub wait: Option<Duration>,
-    /// A system version of the target session. The updates are rejected if it has been lost (in a
-    /// restart or failover) or has not been reached.
-    pub at_least: Option<SystemVersion>,
+/// The parameters of updates to the session in the path.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub struct SessionParams {
+    #[serde(flatten)]
+    write: WriteParams,
+    /// Which lines of an NDJSON stream to acknowledge.
+    #[schemars(extend("default" = "each"))]
+    acknowledge: Option<AckMode>,
+}
+
+/// The parameters of updates to any sessions.
+#[derive(Debug, Deserialize, JsonSchema)]
+pub struct SwarmParams {
+    /// The target session of all updates. If omitted, each update specifies its own session or feed.
+    session_id: Option<SessionName>,
+    #[serde(flatten)]
+    others: SessionParams,
 }
 
 /// Whether the server acknowledges every update in an NDJSON request stream, or only the rejected
 /// ones.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
 pub enum AckMode {
     #[default]
     Each,
@@ -36,47 +41,35 @@ pub enum AckMode {
     Rejected,
 }
 
-/// Parses the query parameters of a request that updates `A` or `b`, such as `wait_ms` and
-/// `at_least`. `session` is the session in the URL path, if any.
-pub fn parse_params(
-    request: &HttpRequest,
-    session: Option<SessionName>,
-) -> Result<CostParams, Problem> {
-    let mut parse_params = CostParams { session, ..CostParams::default() };
-    let mut errors = FieldErrors::default();
-    let mut key = KeyParams::from_header(request, &mut errors);
-    for (name, value) in query_pairs(request) {
-        let mut add_error =
-            |expected: &str| errors.push(FieldError::invalid_parameter(&name, expected, &value));
-        match (name.as_str(), value.as_str()) {
-            ("wait_ms", wait) => parse_params.wait = parse_wait(wait, &mut errors),
-            ("at_least", version) => parse_params.at_least = parse_at_least(version, &mut errors),
-            ("session_id", _) if session.is_some() => {
-                add_error("no value, because the path already specifies the session")
-            }
-            ("session_id", id) => match SessionName::new(id) {
-                Some(name) => parse_params.session = Some(name),
-                None => add_error(SessionName::EXPECTED),
-            },
-            ("acknowledge", "each") => parse_params.acknowledge = AckMode::Each,
-            ("acknowledge", "rejected") => parse_params.acknowledge = AckMode::Rejected,
-            ("acknowledge", _) => add_error("`each` or `rejected`"),
-            ("source_node" | "sequence" | "update_id", _) => key.read(&name, &value, &mut errors),
-            _ => {
-                let expected = "`session_id`, `source_node`, `sequence`, `update_id`, `at_least`, \
-                                `acknowledge` or `wait_ms`";
-                errors.push(FieldError::unknown_parameter(&name, expected));
-            }
-        }
-    }
-    parse_params.source = key.finish(&mut errors);
-    if parse_params.at_least.is_some() && parse_params.session.is_none() {
-        let expected = "a session ID, which `at_least` requires";
-        errors.push(FieldError::missing_parameter("session_id", expected));
-    }
+/// The validated URL of a request with updates.
+#[derive(Debug, Clone, Default)]
+pub struct CostParams {
+    /// The target session of all updates. If `None`, each update specifies its own target.
+    pub session: Option<SessionName>,
+    pub acknowledge: AckMode,
+    pub write: WriteOptions,
+}
 
-    match errors.is_empty() {
-        true => Ok(parse_params),
-        false => Err(Problem::from_field_errors(ProblemKind::InvalidQuery, &errors)),
+impl CostParams {
+    /// Parses the query parameters. `session` is the session in the path, if any.
+    pub fn parse(request: &HttpRequest, session: Option<SessionName>) -> Result<Self, Problem> {
+        let validate =
+            |params: SessionParams, session: Option<SessionName>, findings: &mut Findings| {
+                let write = params.write.validate(request, findings);
+                if write.at_least.is_some() && session.is_none() {
+                    findings.reject(
+                        "/session_id",
+                        "a session ID, which `at_least` requires",
+                        "nothing",
+                    );
+                }
+                Some(Self { session, acknowledge: params.acknowledge.unwrap_or_default(), write })
+            };
+        match session {
+            Some(_) => query(request).read(|params, findings| validate(params, session, findings)),
+            None => query(request).read(|params: SwarmParams, findings| {
+                validate(params.others, params.session_id, findings)
+            }),
+        }
     }
 }

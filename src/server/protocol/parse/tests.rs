@@ -1,0 +1,149 @@
+use proptest::prelude::*;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::*;
+use crate::protocol::json::MAX_ERRORS;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct Example {
+    #[schemars(range(min = 1, max = 9))]
+    count: Option<u32>,
+    sequence: Option<u64>,
+    #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 1))]
+    tolerance: Option<f64>,
+    color: Option<Color>,
+    #[schemars(length(max = 2))]
+    names: Option<Vec<String>>,
+    values: Option<Numbers<f64>>,
+    points: Option<Vec<Point>>,
+    enabled: Option<bool>,
+}
+
+#[derive(Debug, PartialEq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Color {
+    /// Documented variants have another form in the schema.
+    Red,
+    Green,
+}
+
+#[derive(Debug, PartialEq, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+struct Point {
+    row: u32,
+    value: f64,
+}
+
+fn parse(text: &str) -> Result<(Example, Vec<Warning>), Problem> {
+    Json::new(text.as_bytes()).read(|example, findings| Some((example, findings.take_warnings())))
+}
+
+fn errors(text: &str) -> String {
+    list(&parse(text).unwrap_err())
+}
+
+fn list(problem: &Problem) -> String {
+    let lines = problem.errors.iter().map(|entry| format!("{}: {}", entry.pointer, entry.detail));
+    Vec::from_iter(lines).join("\n")
+}
+
+#[test]
+fn limits_of_the_schema_are_enforced_and_listed_together() {
+    let text = r#"{"count": 10, "sequence": -1, "tolerance": 1, "color": "gren", "count": 1,
+        "names": ["a", "b", "c"], "values": [1e999], "points": [{"row": 0.5, "value": 1, "rwo": 2}]}"#;
+    insta::assert_snapshot!(errors(text), @"");
+}
+
+#[test]
+fn wrong_type_or_missing_field_stops_the_parsing() {
+    insta::assert_snapshot!(errors(r#"{"values": [1, "2"], "count": 0}"#), @"");
+    insta::assert_snapshot!(errors(r#"{"points": [[0, 1]]}"#), @"");
+    insta::assert_snapshot!(errors(r#"{"points": [{}]}"#), @"");
+    insta::assert_snapshot!(errors(r#"{"points": [{"row": null}]}"#), @"");
+}
+
+#[test]
+fn syntax_errors_have_a_position() {
+    let texts = [
+        "",
+        r#"{"count": 1,}"#,
+        "{\"values\": [1,\n 2 3]}",
+        r#"{"values": [NaN]}"#,
+        r#"{"values": [-Infinity]}"#,
+        r#"{"enabled": True}"#,
+        "{'count': 1}",
+        r#"{"names": ["a"#,
+        r#"{"names": ["\x"]}"#,
+        r#"{"count": 01}"#,
+        "{} 2",
+    ];
+    let details = texts.map(|text| {
+        let problem = parse(text).unwrap_err();
+        assert_eq!(problem.kind, ProblemKind::MalformedBody, "{text}");
+        format!("{}: {}", problem.errors[0].pointer, problem.detail)
+    });
+    insta::assert_snapshot!(details.join("\n"), @"");
+}
+
+#[test]
+fn unknown_field_causes_a_warning_with_a_suggestion() {
+    let (_, warnings) = parse(r#"{"tolerence": [[{}]]}"#).unwrap();
+    let detail = "unknown field, ignored; did you mean `tolerance`?".to_owned();
+    assert_eq!(warnings, [Warning { pointer: "/tolerence".to_owned(), detail }]);
+}
+
+#[test]
+fn integers_have_any_notation_and_64_bits() {
+    let sequence = |text| parse(&format!(r#"{{"sequence": {text}}}"#)).ok()?.0.sequence;
+    assert_eq!(["2.0", "1e3", "-0"].map(sequence), [Some(2), Some(1_000), Some(0)]);
+    assert_eq!(sequence("18446744073709551615"), Some(u64::MAX));
+    assert_eq!(["18446744073709551616", "1e17", "0.5"].map(sequence), [None; 3]);
+}
+
+#[test]
+fn errors_are_bounded() {
+    let point = format!(r#"{{"row": 0, "value": 1, "{}": 2}}"#, "x".repeat(1_000));
+    let problem = parse(&format!(r#"{{"points": [{}]}}"#, vec![point; 100].join(","))).unwrap_err();
+    assert_eq!(problem.errors.len(), MAX_ERRORS);
+    assert_eq!(problem.errors_omitted, 100 - MAX_ERRORS as u64);
+    assert!(problem.errors[0].pointer.len() < 100);
+    let nested = format!(r#"{{"other": {}"#, "[".repeat(100_000));
+    assert_eq!(parse(&nested).unwrap_err().kind, ProblemKind::MalformedBody);
+}
+
+#[test]
+fn query_has_the_fields_and_limits_of_the_type() {
+    let read = |text| {
+        let query = Query(serde_urlencoded::from_str(text).unwrap());
+        query.read(|example: Example, _| Some(example))
+    };
+    let example = read("count=1&count=2&names=7&names=b&enabled=1&color=green").unwrap();
+    assert_eq!(example.count, Some(2));
+    assert_eq!(example.names.unwrap(), ["7", "b"]);
+    assert_eq!((example.enabled, example.color), (Some(true), Some(Color::Green)));
+    let problem = read("colour=secret&count=0&enabled=null").unwrap_err();
+    assert_eq!(problem.kind, ProblemKind::InvalidQuery);
+    insta::assert_snapshot!(list(&problem), @"");
+}
+
+proptest! {
+    #[test]
+    fn numbers_are_rounded_like_the_standard_library_does(
+        text in r"-?(0|[1-9][0-9]{0,25})(\.[0-9]{1,25})?([eE][-+]?[0-9]{1,2})?",
+    ) {
+        let (example, _) = parse(&format!(r#"{{"values": [{text}], "tolerance": 0.5}}"#)).unwrap();
+        prop_assert_eq!(example.values.unwrap().0, [text.parse::<f64>().unwrap()]);
+        prop_assert_eq!(example.tolerance, Some(0.5));
+    }
+
+    #[test]
+    fn valid_points_equal_those_of_serde_json(
+        points in prop::collection::vec((any::<u32>(), -1e300..1e300), 0..9),
+    ) {
+        let items = points.iter().map(|(row, value)| serde_json::json!({"value": value, "row": row}));
+        let text = serde_json::Value::from_iter(items).to_string();
+        let (example, _) = parse(&format!(r#"{{"points": {text}}}"#)).unwrap();
+        prop_assert_eq!(example.points, serde_json::from_str(&text).unwrap());
+    }
+}
