@@ -24,12 +24,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use weir_server::http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
 use weir_server::http::transport::tls::TlsAcceptor;
 use weir_server::ids::NodeId;
-use weir_server::node::{Node, NodeError, NodeParts, RestoreSummary};
+use weir_server::node::{Node, NodeParts, RestoreSummary};
 use weir_server::protocol::byte_size::parse_bytes;
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::config::NodeConfig;
 use weir_server::runtime::links::tls::TlsLinks;
 use weir_server::runtime::recording::Recording;
+use weir_server::session::error::NodeError;
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::address::{parse_address, parse_host};

@@ -10,7 +10,7 @@ use weir_server::policy::access::Permission;
 use weir_server::protocol::accuracy::ErrorBoundDef;
 use weir_server::protocol::json::is_default;
 use weir_server::protocol::problem::{Problem, ProblemKind};
-use weir_server::session::messages::{ReadResult, Unknowns};
+use weir_server::session::query::{ReadResult, Unknowns};
 use weir_solver::ErrorBound;
 
 use crate::mcp::summary::{self, resource_uri};

@@ -12,7 +12,7 @@ use weir_server::protocol::json::string_bytes;
 use weir_server::protocol::problem::{Problem, ProblemKind};
 use weir_server::protocol::solution::Residual;
 use weir_server::protocol::warning::Warning;
-use weir_server::session::messages::{ReadResult, SolutionState, Unknowns};
+use weir_server::session::query::{ReadResult, SolutionState, Unknowns};
 use weir_solver::{ErrorBound, Id, MethodName};
 
 use crate::mcp::output::shorten;

@@ -16,7 +16,9 @@ use weir_server::protocol::costs::signed_bytes;
 use weir_server::protocol::keys::{Hex, SigningKey};
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::traced_message::Label;
-use weir_server::session::messages::{SessionError, SolutionState, Unknowns, UpdateVerdicts};
+use weir_server::session::error::NodeError;
+use weir_server::session::messages::UpdateVerdicts;
+use weir_server::session::query::{SolutionState, Unknowns};
 use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::{Change, Update};
 
@@ -123,9 +125,9 @@ impl Agents {
                     (verdicts.pop(), persistence)
                 }
                 Some(Err(
-                    SessionError::UnknownSession(_)
-                    | SessionError::Unreadable(_)
-                    | SessionError::Ended,
+                    NodeError::UnknownSession(_)
+                    | NodeError::RestoreFailed { .. }
+                    | NodeError::Ended,
                 )) => {
                     log("session not found");
                     return None;

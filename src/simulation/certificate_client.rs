@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use weir_server::ids::{SessionId, SystemVersion};
-use weir_server::node::NodeError;
 use weir_server::policy::invariants::Invariant;
 use weir_server::protocol::certificate::Statement;
 use weir_server::protocol::certification::{CertificateRequest, Freshness};
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::traced_message::Label;
+use weir_server::session::error::NodeError;
 
 use crate::simulation::audit::Auditor;
 use crate::simulation::findings::{CheckFailure, SharedFindings};

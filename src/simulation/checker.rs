@@ -12,10 +12,9 @@ use weir_server::policy::invariants::Invariant;
 use weir_server::protocol::certificate::Digest;
 use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
 use weir_server::protocol::keys::Hex;
-use weir_server::session::messages::SolutionState;
+use weir_server::session::query::SolutionState;
 use weir_server::session::solve::SourcedUpdate;
-use weir_solver::advanced::Edit;
-use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::{Edit, LinearSystem};
 use weir_solver::{BoundKind, Change, ErrorBound, Update};
 
 use crate::simulation::findings::CheckFailure;

@@ -11,13 +11,13 @@ use futures_util::future::{Either, join, join_all, select};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir_server::ids::{FrameSequence, SessionId};
-use weir_server::node::{NewSession, NodeError, OpenedSession};
+use weir_server::node::{NewSession, OpenedSession};
 use weir_server::policy::invariants::Invariant;
 use weir_server::protocol::follow::Follow;
 use weir_server::protocol::frame::{EndReason, FrameBody};
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::traced_message::Label;
-use weir_server::session::messages::{OpenError, QueryError, SessionError};
+use weir_server::session::error::NodeError;
 use weir_server::session::prepared::PreparedSession;
 use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_server::stream::outbound_queue::FrameBatch;
@@ -117,17 +117,17 @@ impl Client {
         });
         match self.machines.request(&process, None, || Label::new("Open"), request).await {
             None => self.on_session_lost("connection lost while opening a session").await,
-            Some(Err(NodeError::Rejected(OpenError::Draining) | NodeError::Stopped))
+            Some(Err(NodeError::Draining | NodeError::Stopped))
                 if self.plan.client.reconnects_after.is_some() =>
             {
                 self.await_failover(&process).await;
                 self.on_session_lost("node is shutting down").await
             }
-            Some(Err(NodeError::Unavailable(QueryError::Session(
-                error @ (SessionError::StoreFull | SessionError::LeaseExpired),
-            )))) => self.on_session_lost(&format!("rejected: {error}")).await,
+            Some(Err(error @ (NodeError::StoreFull | NodeError::LeaseExpired))) => {
+                self.on_session_lost(&format!("rejected: {error}")).await
+            }
             // A 503 with `Retry-After`. A full node cannot pass a session on while it has no peers.
-            Some(Err(error @ NodeError::Rejected(OpenError::Overloaded(_)))) => {
+            Some(Err(error @ NodeError::Overloaded(_))) => {
                 self.on_session_lost(&format!("rejected: {error}")).await
             }
             // Binding a name needs the store, and the owner of any session that has it.

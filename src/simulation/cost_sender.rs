@@ -19,7 +19,8 @@ use weir_server::protocol::frame::{Frame, FrameBody};
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::moment::Moment;
 use weir_server::runtime::traced_message::Label;
-use weir_server::session::messages::{SessionError, UpdateVerdicts};
+use weir_server::session::error::NodeError;
+use weir_server::session::messages::UpdateVerdicts;
 use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::{Change, Update};
 
@@ -172,7 +173,7 @@ impl CostSender {
         &self,
         kind: &str,
         update: Update,
-    ) -> Option<Result<UpdateVerdicts, SessionError>> {
+    ) -> Option<Result<UpdateVerdicts, NodeError>> {
         let process = self.machines.process().await;
         let sourced = SourcedUpdate::new(update, None);
         let request = process.node.apply_updates(self.session, vec![sourced]);
@@ -256,16 +257,14 @@ impl CostSender {
         let response = match result {
             Ok(response) if response.verdicts == [UpdateVerdict::OutcomeUnknown] => return None,
             Ok(response) => response,
-            Err(SessionError::UnknownSession(_) | SessionError::Unreadable(_)) => {
+            Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) => {
                 return Some(Err(SendError::SessionGone));
             }
-            Err(SessionError::Draining) if self.machines.is_cluster() => {
+            Err(NodeError::Draining) if self.machines.is_cluster() => {
                 self.machines.rotate();
                 return None;
             }
-            Err(SessionError::Ended | SessionError::Draining)
-                if self.reconnects_after.is_some() =>
-            {
+            Err(NodeError::Ended | NodeError::Draining) if self.reconnects_after.is_some() => {
                 let exit = Box::pin(self.machines.machine(process).wait_for_exit(process));
                 return match select(exit, Box::pin(self.clock.sleep(SHUTDOWN_TIMEOUT))).await {
                     Either::Left(_) => None,
@@ -273,16 +272,17 @@ impl CostSender {
                 };
             }
             Err(
-                SessionError::Stopped
-                | SessionError::Rejected(_)
-                | SessionError::Evicted
-                | SessionError::StoreUnavailable
-                | SessionError::LeaseExpired
-                | SessionError::StoreFull
-                | SessionError::InDoubt
-                | SessionError::Unreachable(_)
-                | SessionError::TooManyPending { .. }
-                | SessionError::ReplacementPending,
+                NodeError::Stopped
+                | NodeError::Overloaded(_)
+                | NodeError::Evicted
+                | NodeError::Store(_)
+                | NodeError::StoreUnavailable
+                | NodeError::LeaseExpired
+                | NodeError::StoreFull
+                | NodeError::InDoubt
+                | NodeError::Unreachable { .. }
+                | NodeError::TooManyPending { .. }
+                | NodeError::ReplacementPending,
             ) if self.reconnects_after.is_some() => return None,
             Err(rejection) => {
                 return Some(Err(SendError::Rejected(format!("failed: {rejection}"))));

@@ -6,7 +6,8 @@ use weir_server::protocol::frame::{Frame, FrameBody};
 use weir_server::protocol::status::SessionStatus;
 use weir_server::runtime::traced_message::{Label, variant_name};
 use weir_server::session::labels::Labeled;
-use weir_server::session::messages::{ReadResult, SolutionState, UpdateVerdicts, Verification};
+use weir_server::session::messages::{UpdateVerdicts, Verification};
+use weir_server::session::query::{ReadResult, SolutionState};
 use weir_server::stream::frame_channel::FrameReceiver;
 
 use crate::simulation::frame_format::describe;

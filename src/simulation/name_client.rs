@@ -9,14 +9,16 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir_server::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
-use weir_server::node::{NewSession, Node, NodeError};
+use weir_server::node::{NewSession, Node};
 use weir_server::policy::invariants::Invariant;
 use weir_server::policy::names::NameError;
 use weir_server::protocol::frame::EndReason;
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::tasks::race;
+use weir_server::session::error::NodeError;
 use weir_server::session::import::ImportedSession;
 use weir_server::session::prepared::PreparedSession;
+use weir_server::session::query::GetSystem;
 use weir_server::session::solve::SourcedUpdate;
 use weir_solver::{Change, Update};
 
@@ -148,7 +150,7 @@ impl NameClient {
     /// Checks that the session has its last durable state. Returns `None` if it has not.
     async fn check_state(&self, state: DurableState) -> Option<()> {
         let DurableState { session, marker, acknowledgement } = state;
-        let read = async |node: &Node| node.system(session).await.ok();
+        let read = async |node: &Node| node.query(session, GetSystem).await.ok();
         let system = self.retry_on_session(session, read).await?;
         let rollbacks = self.machines.rollbacks(session);
         let cause = acknowledgement.excuse(&rollbacks).map(|rollback| rollback.cause);

@@ -19,7 +19,8 @@ use weir_server::protocol::watch::Watch;
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::tasks::race;
 use weir_server::runtime::traced_message::Label;
-use weir_server::session::messages::{SessionError, UpdateVerdicts};
+use weir_server::session::error::NodeError;
+use weir_server::session::messages::UpdateVerdicts;
 use weir_server::session::prepared::PreparedSession;
 use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::{OutputSelection, Update};
@@ -190,7 +191,7 @@ impl NetworkSession<'_> {
         let request = process.node.apply_updates(session, vec![update.clone()]);
         let request_label = || Label::new("Update").detail(format!("update {number}"));
         let response = machines.request(&process, Some(session), request_label, request).await?;
-        if let Err(SessionError::UnknownSession(_) | SessionError::Unreadable(_)) = response {
+        if let Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) = response {
             self.is_gone.set(true);
             if !self.durable.borrow().is_empty() {
                 self.record_loss(machines.absence_cause(session), "the session");

@@ -7,7 +7,8 @@
 
 use weir_server::policy::invariants::Invariant;
 use weir_server::runtime::moment::Moment;
-use weir_server::session::messages::{SessionError, UpdateVerdicts};
+use weir_server::session::error::NodeError;
+use weir_server::session::messages::UpdateVerdicts;
 use weir_server::session::solve::UpdateVerdict;
 use weir_solver::{Change, Update};
 
@@ -48,17 +49,13 @@ impl UnkeyedUpdates {
 
     /// Records whether the update just sent without an idempotency key was accepted, was rejected
     /// or has an unknown outcome. `result` is `None` if there was no response.
-    pub fn record(
-        &mut self,
-        result: Option<&Result<UpdateVerdicts, SessionError>>,
-        sent_at: Moment,
-    ) {
+    pub fn record(&mut self, result: Option<&Result<UpdateVerdicts, NodeError>>, sent_at: Moment) {
         self.outcomes.push(match result {
             Some(Ok(it)) if it.verdicts == [UpdateVerdict::OutcomeUnknown] => Outcome::Unknown,
             Some(Ok(it)) => {
                 Acknowledgement::new(it, sent_at).map_or(Outcome::Rejected, Outcome::Accepted)
             }
-            None | Some(Err(SessionError::InDoubt)) => Outcome::Unknown,
+            None | Some(Err(NodeError::InDoubt)) => Outcome::Unknown,
             Some(Err(_)) => Outcome::Rejected,
         });
     }

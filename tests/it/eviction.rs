@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use tempfile::TempDir;
 use weir_server::ids::{FrameSequence, NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
-use weir_server::node::{NewSession, Node, NodeError, NodeParts};
+use weir_server::node::{NewSession, Node, NodeParts};
 use weir_server::policy::admission::Overload;
 use weir_server::policy::durability::Durability;
 use weir_server::protocol::follow::Follow;
@@ -18,7 +18,8 @@ use weir_server::runtime::clock::Clock;
 use weir_server::runtime::config::NodeConfig;
 use weir_server::runtime::moment::Moment;
 use weir_server::runtime::storage::Storage;
-use weir_server::session::messages::{OpenError, SessionError, Unknowns};
+use weir_server::session::error::NodeError;
+use weir_server::session::query::Unknowns;
 use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
@@ -179,7 +180,7 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     for reply in retries {
         // There may be no capacity until another session becomes idle.
         let reply = match reply {
-            Err(SessionError::Rejected(_)) => {
+            Err(NodeError::Overloaded(_)) => {
                 poll_until(async || {
                     node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.ok()
                 })
@@ -327,7 +328,7 @@ async fn session_is_restored_once_store_recovers() {
     let error = after.solution(session).await.unwrap_err();
     assert!(matches!(error, NodeError::Store(_)), "{error}");
     let error = after.apply_updates(session, vec![add_cost(0, 1.0, 1)]).await.unwrap_err();
-    assert_eq!(error, SessionError::StoreUnavailable);
+    assert!(matches!(error, NodeError::Store(_)), "{error}");
     storage.is_full.store(false, Ordering::Relaxed);
     assert_eq!(after.solution(session).await.unwrap().x.len(), 60);
 }
@@ -339,8 +340,8 @@ async fn sessions_are_not_evicted_without_a_store() {
     let session = open_and_wait(&node, live_session(system(100, 1))).await;
     for _ in 0..50 {
         let error = node.open(live_session(system(50, 2))).await.unwrap_err();
-        let expected = OpenError::Overloaded(Overload::Sessions { limit: 1 });
-        assert_eq!(error, NodeError::Rejected(expected));
+        let expected = NodeError::Overloaded(Overload::Sessions { limit: 1 });
+        assert_eq!(error, expected);
     }
     // Poll, because the session may be in the middle of a periodic verification.
     poll_until(async || (session_state(&node, session).await == SessionState::Live).then_some(()))
@@ -382,7 +383,7 @@ async fn stream_limit_covers_opens_and_subscriptions() {
     let subscribe = async || node.subscribe(session, Follow::Progress, None, &socket).await;
     let first = subscribe().await.unwrap();
     let _second = subscribe().await.unwrap();
-    let full = NodeError::Rejected(OpenError::Overloaded(Overload::Streams { limit: 2 }));
+    let full = NodeError::Overloaded(Overload::Streams { limit: 2 });
     assert_eq!(subscribe().await.unwrap_err(), full);
     let request = NewSession { subscriber: Some(socket.clone()), ..live_session(system(50, 2)) };
     assert_eq!(node.open(request).await.unwrap_err(), full);

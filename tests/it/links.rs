@@ -14,14 +14,14 @@ use weir_server::runtime::links::tls::TlsLinks;
 use weir_server::runtime::links::{ByteStream, Links};
 use weir_server::runtime::storage::Storage;
 use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage};
-use weir_server::session::messages::Unknowns;
+use weir_server::session::error::NodeError;
+use weir_server::session::query::{GetStatus, Query, QueryResult, ReadSolution, Unknowns};
 use weir_server::swarm::chunk::{
     ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk,
 };
 use weir_server::swarm::message::{
-    CallId, Message, Operation, Query, Reply, Request, Response, Subscription, VERSION,
+    CallId, Message, Operation, Reply, Request, Response, SessionRequest, Subscription, VERSION,
 };
-use weir_server::swarm::node_error::NodeError;
 
 use crate::http::client::{get, post_json};
 use crate::http::process::Process;
@@ -184,7 +184,7 @@ async fn only_adjacent_protocol_versions_are_accepted() {
 async fn malformed_message_closes_connection_and_discards_later_messages() {
     let fixture = Fixture::start("10s");
     let session = open(&fixture.node, 2);
-    let deletion = encode(&request_message(1, Operation::Query(session, Query::Delete)));
+    let deletion = encode(&request_message(1, Operation::Session(session, SessionRequest::Delete)));
     let too_long = vec![0, 0xff, 0xff, 0xff];
     let truncated = chunk(&deletion[4..deletion.len() - 1]);
     let nested = chunk(&[b"\x81\xa7Request\x92\x01\x81\xa1x", &[0x91; 60_000][..]].concat());
@@ -219,7 +219,11 @@ async fn relayed_request_is_not_relayed_again() {
     let session = open(&owner_node, 2);
     send_update(&fixture.node, session);
     let mut link = fixture.link().await;
-    link.send_request(1, Operation::Query(session, Query::Status)).await;
+    link.send_request(
+        1,
+        Operation::Session(session, SessionRequest::Query(Query::Status(GetStatus))),
+    )
+    .await;
     let (_, reply) = link.reply().await.unwrap();
     assert!(
         matches!(reply, Err(NodeError::OwnedElsewhere { owner, .. }) if owner.socket == owner_node.address),
@@ -241,7 +245,11 @@ async fn stream_sends_one_batch_per_credit() {
         let Some((1, Ok(Response::Frames(frames)))) = link.reply().await else { panic!() };
         assert_eq!(frames.last().unwrap().system_version.0, version);
         send_update(&fixture.node, session);
-        link.send_request(2 + version, Operation::Query(session, Query::Status)).await;
+        link.send_request(
+            2 + version,
+            Operation::Session(session, SessionRequest::Query(Query::Status(GetStatus))),
+        )
+        .await;
         assert_eq!(link.reply().await.unwrap().0, 2 + version, "frames must wait for credit");
         link.write(&encode(&Message::Credit(CallId(1)))).await;
     }
@@ -253,9 +261,12 @@ async fn slow_peer_blocks_neither_other_peers_nor_small_replies() {
     let fixture = Fixture::start("10s");
     let session = open(&fixture.node, 100_000);
     let read = || {
-        Operation::Query(
+        Operation::Session(
             session,
-            Query::Read { min_version: None, unknowns: Unknowns::ALL.clone() },
+            SessionRequest::Query(Query::Solution(ReadSolution {
+                min_version: None,
+                unknowns: Unknowns::ALL.clone(),
+            })),
         )
     };
     let (mut slow, mut fast) = (fixture.link().await, fixture.link().await);
@@ -263,7 +274,9 @@ async fn slow_peer_blocks_neither_other_peers_nor_small_replies() {
         slow.send_request(call, read()).await;
     }
     fast.send_request(1, read()).await;
-    let Some((_, Ok(Response::ReadResult(result)))) = fast.reply().await else { panic!() };
+    let Some((_, Ok(Response::Query(QueryResult::Solution(result))))) = fast.reply().await else {
+        panic!()
+    };
     assert!(*result.state.unwrap().x == vec![1.0; 100_000]);
     slow.send_request(0, Operation::GetCapacity).await;
     let mut replies_before = 0;

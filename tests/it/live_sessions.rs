@@ -10,7 +10,8 @@ use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
 use weir_server::protocol::status::SessionState;
 use weir_server::protocol::stream_options::StreamOptions;
 use weir_server::runtime::config::NodeConfig;
-use weir_server::session::messages::{SessionError, Unknowns};
+use weir_server::session::error::NodeError;
+use weir_server::session::query::Unknowns;
 use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
 use weir_solver::advanced::{EditError, LinearSystem, Mode, PartialXLimit, SolverExt};
@@ -259,7 +260,7 @@ async fn only_running_live_sessions_accept_updates() {
     one_shot.stream.live = false;
     let session = node.open(one_shot).await.unwrap().session;
     let result = node.apply_updates(session, vec![add_cost(0, 1.0)]).await;
-    assert_eq!(result, Err(SessionError::NotLive));
+    assert_eq!(result, Err(NodeError::NotLive));
 
     let opened = node.open(live_session(system, MethodName::Cg)).await.unwrap();
     let (session, mut subscriber) = Subscriber::new(opened, 25);
@@ -276,11 +277,11 @@ async fn only_running_live_sessions_accept_updates() {
     };
     assert_eq!(end.reason, EndReason::Draining);
     let result = node.apply_updates(session, vec![add_cost(0, 1.0)]).await;
-    assert_eq!(result, Err(SessionError::Ended));
+    assert_eq!(result, Err(NodeError::Ended));
 
     let unknown = SessionId::from_random_bits(9);
     let result = node.apply_updates(unknown, vec![]).await;
-    assert_eq!(result, Err(SessionError::UnknownSession(unknown)));
+    assert_eq!(result, Err(NodeError::UnknownSession(unknown)));
 }
 
 #[actix_web::test]

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use weir_server::ids::{NodeId, SessionId};
-use weir_server::node::{NewSession, Node, NodeError, OpenedSession};
+use weir_server::node::{NewSession, Node, OpenedSession};
 use weir_server::policy::publish_interval::UpdateEvery;
 use weir_server::protocol::follow::Follow;
 use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
 use weir_server::protocol::stream_options::StreamOptions;
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::config::NodeConfig;
+use weir_server::session::error::NodeError;
 use weir_server::stream::frame_channel::ClientSocket;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, PartialXLimit, SolverExt};
 use weir_solver::{MethodName, Options, Solver, gallery};
@@ -130,7 +131,7 @@ async fn full_node_rejects_sessions_until_one_is_deleted() {
     let node = Node::launch(&config, NodeId::default());
     let endless = || subscribed_session(300, MethodName::Jacobi, StreamOptions::default());
     let first = node.open(endless()).await.unwrap();
-    assert!(matches!(node.open(endless()).await, Err(NodeError::Rejected(_))));
+    assert!(matches!(node.open(endless()).await, Err(NodeError::Overloaded(_))));
     let session = first.session;
     node.delete(session).await.unwrap();
     assert_eq!(end_reason(&read_to_end(first).await), EndReason::Deleted);
@@ -149,7 +150,7 @@ async fn draining_node_ends_streams_and_rejects_sessions() {
         assert_eq!(end_reason(&frames), EndReason::Draining);
     }
     assert!(node.health().await.unwrap().draining);
-    assert!(matches!(node.open(endless()).await, Err(NodeError::Rejected(_))));
+    assert!(matches!(node.open(endless()).await, Err(NodeError::Overloaded(_))));
 }
 
 #[actix_web::test]
@@ -199,7 +200,7 @@ async fn ended_sessions_are_purged_under_memory_pressure() {
     assert_eq!(status.opened_sessions_total, 60);
     assert!(status.ended_sessions < 60, "{status:?}");
     let huge = subscribed_session(200, MethodName::Cg, StreamOptions::default());
-    assert!(matches!(node.open(huge).await, Err(NodeError::Rejected(_))));
+    assert!(matches!(node.open(huge).await, Err(NodeError::Overloaded(_))));
 }
 
 /// Solves a system and checks its stream, whatever the end reason: each reported residual is that

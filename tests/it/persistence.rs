@@ -4,13 +4,14 @@
 use std::sync::atomic::Ordering;
 
 use weir_server::ids::SystemVersion;
-use weir_server::node::{NewSession, Node, NodeError, NodeParts};
+use weir_server::node::{NewSession, Node, NodeParts};
 use weir_server::policy::durability::{Durability, Persistence};
 use weir_server::protocol::frame::FrameBody;
 use weir_server::protocol::record::{SessionRecord, UpdateRecord};
 use weir_server::protocol::stream_options::StreamOptions;
 use weir_server::runtime::config::NodeConfig;
 use weir_server::runtime::storage::Storage;
+use weir_server::session::error::NodeError;
 use weir_server::session::messages::UpdateVerdicts;
 use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};

@@ -7,7 +7,9 @@ use weir_server::policy::publish_interval::UpdateEvery;
 use weir_server::policy::scheduling::{Lane, QuantumBudget};
 use weir_server::runtime::clock::Clock;
 use weir_server::runtime::stopwatch::{Stopwatch, WorkCost};
-use weir_server::session::query::{EntriesQuery, Query, QueryResult, RowSample};
+use weir_server::session::query::{
+    EntriesQuery, GetRecord, GetSystem, Query, QueryResult, RowSample,
+};
 use weir_server::session::solve::{QuantumInput, QuantumReport, Solve, SourcedUpdate};
 use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
@@ -49,7 +51,9 @@ fn long_query_for_entries_takes_several_slices_with_one_limit_on_its_work() {
     query.options.solver.max_entries = 15_000_000;
     let input = QuantumInput { queries: vec![Query::Entries(query)], ..Default::default() };
     let (slices, report) = run_in_slices(&mut solved_grid(40), input);
-    let [QueryResult::Entries(result)] = &report.query_results[..] else { panic!("no entries") };
+    let [Ok(QueryResult::Entries(result))] = &report.query_results[..] else {
+        panic!("no entries")
+    };
     assert!(result.entries.iter().map(|it| it.0.entry).eq(0..1_000));
     assert_eq!(slices, 4);
 }
@@ -58,10 +62,10 @@ fn long_query_for_entries_takes_several_slices_with_one_limit_on_its_work() {
 fn each_query_can_end_a_slice() {
     let mut solve = solved_grid(3);
     let misspelled = Query::Outputs(OutputSelection::Listed(vec!["nort".into()]));
-    let reads = vec![misspelled, Query::Probes(RowSample::All), Query::System];
+    let reads = vec![misspelled, Query::Probes(RowSample::All), Query::System(GetSystem)];
     let entries =
         Query::Entries(EntriesQuery { entries: vec![7, 0, 4], options: Default::default() });
-    let queries = [vec![entries, Query::Export], reads.clone()].concat();
+    let queries = [vec![entries, Query::Record(GetRecord)], reads.clone()].concat();
     let updates = vec![SourcedUpdate::new(Update::new().set_b(0, 2.0).clone(), None)];
     let (slices, report) =
         run_in_slices(&mut solve, QuantumInput { updates, queries, ..Default::default() });

@@ -14,8 +14,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::ids::{PublicKey, SessionId};
+use crate::node::Node;
 use crate::node::messages::SyncRoster;
-use crate::node::{Node, NodeError};
 use crate::policy::access::{Permission, Tenant};
 use crate::policy::reports::{Author, CostReport, MAX_CLOCK_SKEW};
 use crate::policy::roster::{Roster, RosterChange, RosterError};
@@ -23,6 +23,7 @@ use crate::protocol::costs::signed_bytes;
 use crate::protocol::keys::{Hex, VerifyingKey};
 use crate::protocol::timestamp::Timestamp;
 use crate::runtime::moment::Moment;
+use crate::session::error::NodeError;
 use crate::session::solve::SourcedUpdate;
 
 /// How long a node caches a tenant's roster (its registered agents and their public keys). An agent

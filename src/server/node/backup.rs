@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::ids::SessionId;
 use crate::node::messages::{ConfirmStored, ListAllStored};
-use crate::node::{Creation, NewSession, Node, NodeError, SessionList};
+use crate::node::{Creation, NewSession, Node, SessionList};
 use crate::policy::access::Permission;
 use crate::policy::names::{NameError, NameKey};
 use crate::policy::request_memory::{MemoryError, Reservation};
@@ -15,9 +15,10 @@ use crate::protocol::backup::{
 };
 use crate::protocol::record::SessionRecord;
 use crate::protocol::status::{SessionState, SessionStatus};
+use crate::session::error::NodeError;
 use crate::session::import::ImportedSession;
 use crate::session::prepared::PreparedSession;
-use crate::swarm::message::{Query, Response};
+use crate::swarm::message::{Response, SessionRequest};
 
 impl Node {
     /// Lists the live sessions of all tenants, whether they are in the store, in memory, or both.
@@ -75,7 +76,7 @@ impl Node {
             return Ok(export);
         }
         let mut memory = self.reserve_export_of(self.status(session).await)?;
-        let Response::Export(export) = self.query(session, Query::Export).await? else {
+        let Response::Export(export) = self.request(session, SessionRequest::Export).await? else {
             return Err(NodeError::RelayFailed);
         };
         memory.resize(export.len() as u64)?;
@@ -138,7 +139,7 @@ impl Node {
             Ok(latency) => self.inner.environment.clock.sleep(latency).await,
             Err(error) => {
                 // If the store is unavailable, its actor retries the deletion.
-                let _ = self.query_local(session, Query::Delete).await;
+                let _ = self.request_local(session, SessionRequest::Delete).await;
                 return Err(NodeError::ImportFailed(error));
             }
         }

@@ -9,12 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::ids::{SessionId, SystemVersion};
+use crate::node::Node;
 use crate::node::messages::ListSessions;
-use crate::node::{Node, NodeError};
 use crate::policy::access::Permission;
 use crate::policy::epochs::VersionError;
 use crate::runtime::seeded_bug::SeededBug;
-use crate::session::messages::{GetSessionStatus, Outdated, SessionError, SessionHandle};
+use crate::session::error::NodeError;
+use crate::session::handle::SessionHandle;
+use crate::session::messages::Outdated;
+use crate::session::query::GetStatus;
 
 impl Node {
     /// Returns a handle whose requests fail if their session has lost `version`, for example in a
@@ -46,7 +49,7 @@ impl Node {
     ) -> Result<Arc<SessionHandle>, NodeError> {
         let handle = self.find_consistent(Permission::Read, session).await?;
         if let Some(required) = self.at_least
-            && handle.status.send(GetSessionStatus).await?.system_version < required
+            && handle.query(GetStatus).await?.system_version < required
         {
             return Err(VersionError::NotReached { required }.into());
         }
@@ -61,7 +64,7 @@ impl Node {
         let is_ignored = environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
             || store.as_ref().is_some_and(|store| store.health.continues_alone(environment));
         match is_outdated && !is_ignored {
-            true => Err(SessionError::LeaseExpired.into()),
+            true => Err(NodeError::LeaseExpired),
             false => Ok(()),
         }
     }
@@ -70,10 +73,10 @@ impl Node {
     pub(super) fn check_writable(&self, session: Option<SessionId>) -> Result<(), NodeError> {
         let Some(store) = &self.inner.store else { return Ok(()) };
         if store.health.is_full(session) {
-            return Err(SessionError::StoreFull.into());
+            return Err(NodeError::StoreFull);
         }
         match session.is_none() && self.outdated_ms().is_some() {
-            true => Err(SessionError::LeaseExpired.into()),
+            true => Err(NodeError::LeaseExpired),
             false => Ok(()),
         }
     }
@@ -96,7 +99,7 @@ impl Node {
                     return;
                 };
                 for handle in handles.iter().filter(|handle| handle.is_persisted) {
-                    handle.outdated.do_send(Outdated(outdated_ms));
+                    handle.address.do_send(Outdated(outdated_ms));
                 }
             }
         });

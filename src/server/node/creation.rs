@@ -7,14 +7,15 @@
 use tokio::sync::Mutex;
 
 use crate::ids::{SessionId, SessionName};
-use crate::node::{NewSession, Node, NodeError, OpenedSession};
+use crate::node::{NewSession, Node, OpenedSession};
 use crate::policy::access::Permission;
 use crate::policy::names::{Binding, NameChange, NameError, NameKey};
 use crate::protocol::frame::EndReason;
 use crate::protocol::record::request_digest;
 use crate::runtime::storage::StorageError;
-use crate::session::messages::{ImportedState, OpenError};
-use crate::swarm::message::Query;
+use crate::session::error::NodeError;
+use crate::session::messages::ImportedState;
+use crate::swarm::message::SessionRequest;
 
 /// Number of named sessions that a node can create concurrently.
 const LOCKS: usize = 32;
@@ -95,7 +96,7 @@ impl Node {
         let (stream, socket) = (request.stream.clone(), request.subscriber.clone());
         let request_digest = stream.request_digest;
         let key_for = |name: SessionName| NameKey { tenant: self.caller.tenant.clone(), name };
-        let join = async |session| {
+        let join = async |session| -> Result<_, NodeError> {
             let frames = match &socket {
                 Some(socket) => Some(self.subscribe(session, stream.follow(), None, socket).await?),
                 None => None,
@@ -110,7 +111,7 @@ impl Node {
             {
                 match Box::pin(join(session)).await {
                     // An evicted session has a status even if it can no longer be restored.
-                    Err(error) if is_gone(&error) => {}
+                    Err(error) if error.is_gone() => {}
                     joined => return joined,
                 }
             }
@@ -128,7 +129,7 @@ impl Node {
         // The request is used up, so the client must repeat it if the other session is gone too.
         let retry = || StorageError::new("the session of that name was lost meanwhile").into();
         let joined = Box::pin(async { join(bound?).await }).await;
-        joined.map_err(|error| if is_gone(&error) { retry() } else { error })
+        joined.map_err(|error| if error.is_gone() { retry() } else { error })
     }
 
     /// Binds a name. Returns the session that then has it, which is another one if an equal request
@@ -143,7 +144,7 @@ impl Node {
             // A query would fail if this node has begun to drain, and leave the session unbound.
             let bound = match self.inner.names.is_owned(session) {
                 true => self.bind_local(session).await?,
-                false => Box::pin(self.query_binding(session, Query::BindName)).await?,
+                false => Box::pin(self.query_binding(session, SessionRequest::BindName)).await?,
             };
             let Some(bound) = bound else {
                 if self.release_stale_names().await? {
@@ -186,16 +187,12 @@ impl Node {
                 return Ok(Some(bound.session));
             }
             Ok(None | Some(EndReason::Converged)) => return Err(NameError::Taken(key.name).into()),
-            Ok(Some(EndReason::Draining)) => return Err(OpenError::Draining.into()),
+            Ok(Some(EndReason::Draining)) => return Err(NodeError::Draining),
             Ok(Some(_)) => self.delete(bound.session).await,
             Err(error) => Err(error),
         };
-        removed.or_else(|error| if is_gone(&error) { Ok(()) } else { Err(error) })?;
+        removed.or_else(|error| if error.is_gone() { Ok(()) } else { Err(error) })?;
         self.inner.names.apply(key, Some(NameChange::Release(bound.session))).await?;
         Ok(None)
     }
-}
-
-fn is_gone(error: &NodeError) -> bool {
-    matches!(error, NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })
 }

@@ -8,13 +8,16 @@ pub(super) mod follower;
 pub(super) mod hub;
 
 use crate::ids::{FeedName, SessionId};
-use crate::node::{Node, NodeError};
+use crate::node::Node;
 use crate::policy::access::Permission;
 use crate::policy::durability::Persistence;
 use crate::protocol::feeds::{FeedCursor, FeedSummary};
 use crate::protocol::status::SessionStatus;
 use crate::runtime::feed_log::{AppendOutcome, AppendResult, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
-use crate::session::messages::{FeedProgress, GetSessionStatus, SessionError, SessionHandle};
+use crate::session::error::NodeError;
+use crate::session::handle::SessionHandle;
+use crate::session::messages::FeedProgress;
+use crate::session::query::GetStatus;
 use crate::session::solve::SourcedUpdate;
 
 /// The reply to publishing updates to a feed (a log of updates that sessions follow): whether each
@@ -98,9 +101,9 @@ impl Node {
         loop {
             let handle = self.find(Permission::Read, session).await?;
             match self.await_follower(&handle).await? {
-                Some(SessionError::Evicted) => {}
-                None | Some(SessionError::Ended) => {
-                    return Ok(handle.status.send(GetSessionStatus).await?);
+                Some(NodeError::Evicted) => {}
+                None | Some(NodeError::Ended) => {
+                    return Ok(handle.query(GetStatus).await?);
                 }
                 Some(error) => return Err(error.into()),
             }
@@ -109,10 +112,7 @@ impl Node {
 
     /// Waits until a session has processed every update currently in the feeds that it follows.
     /// Returns the reason if the task that delivers those updates has stopped.
-    async fn await_follower(
-        &self,
-        handle: &SessionHandle,
-    ) -> Result<Option<SessionError>, NodeError> {
+    async fn await_follower(&self, handle: &SessionHandle) -> Result<Option<NodeError>, NodeError> {
         let Some(mut progress) = handle.feeds.clone() else { return Ok(None) };
         let positions = progress.borrow().positions.clone();
         for (index, (feed, position)) in positions.into_iter().enumerate() {
@@ -120,6 +120,6 @@ impl Node {
             let is_done = |it: &FeedProgress| it.stopped.is_some() || it.positions[index].1 >= head;
             progress.wait_for(is_done).await.map_err(|_| NodeError::Stopped)?;
         }
-        Ok(progress.borrow().stopped)
+        Ok(progress.borrow().stopped.clone())
     }
 }

@@ -24,9 +24,9 @@ use crate::protocol::warning::Warning;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Origin;
 use crate::runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError, StoredSession};
-use crate::session::messages::{
-    ImportedState, OpenError, RestoredState, RunQuantum, RunSetup, SessionHandle,
-};
+use crate::session::error::NodeError;
+use crate::session::handle::SessionHandle;
+use crate::session::messages::{ImportedState, RestoredState, RunQuantum, RunSetup};
 use crate::stream::frame_channel::FrameSender;
 
 /// Node → SessionDirectory: starts a new or restored session for a prepared solver, if the node has
@@ -72,7 +72,7 @@ impl OpenSession {
 /// The error with which a node rejected a new session (overloaded or shutting down), with the
 /// original request so that another node can be tried.
 pub struct OpenFailure {
-    pub error: OpenError,
+    pub error: NodeError,
     /// The original request, returned so that it can be tried on another node; `None` if the
     /// directory has stopped.
     pub request: Option<Box<OpenSession>>,
@@ -175,12 +175,12 @@ pub struct CapacityShortfall {
 }
 
 /// The reason why a session could not be restored from the store.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum RestoreError {
     /// This node refused to reopen the stored session because it is shutting down. The session
     /// remains in the store.
     #[error(transparent)]
-    Rejected(OpenError),
+    Rejected(NodeError),
     /// The node lacks capacity for the session, which remains in the store.
     #[error("{}", .0.overload)]
     NoCapacity(CapacityShortfall),

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use rustix::system::uname;
 
+use crate::node::Node;
 use crate::node::messages::GetNodeStatus;
-use crate::node::{Node, NodeError};
 use crate::policy::access::Permission;
 use crate::policy::quorum::quorum_size;
 use crate::protocol::cluster::{
@@ -20,6 +20,7 @@ use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Scope;
 use crate::runtime::storage::StorageError;
+use crate::session::error::NodeError;
 use crate::telemetry::{Gauges, LATENCY_WINDOW, LatencyCounts, Telemetry};
 
 const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -16,8 +16,8 @@ use crate::node::messages::{NameLookup, SyncName};
 use crate::policy::access::Tenant;
 use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
 use crate::protocol::stream_options::StreamOptions;
+use crate::session::error::NodeError;
 use crate::session::session_index::SessionIndex;
-use crate::swarm::node_error::NodeError;
 
 /// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
 const MAX_CACHED_NAMES: usize = 1 << 16;

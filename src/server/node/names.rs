@@ -8,16 +8,17 @@ use std::time::Duration;
 use actix::Addr;
 
 use crate::ids::{SessionId, SessionName};
+use crate::node::Node;
 use crate::node::messages::{GetEvictedStatus, IsStoreComplete, ListPersistent, NameLookup};
 use crate::node::name_registry::{MaintainNames, NameState, OwnedName, lock};
+use crate::node::restore::{POLL_INTERVAL, TAKEOVER_TIMEOUT};
 use crate::node::session_store::SessionStore;
-use crate::node::{Node, NodeError, POLL_INTERVAL, TAKEOVER_TIMEOUT};
 use crate::policy::access::{Caller, Permission};
 use crate::policy::names::{Binding, NameChange, NameError, NameKey};
 use crate::protocol::status::{SessionState, StoredSessionStatus};
 use crate::runtime::storage::StorageError;
-use crate::session::messages::SessionError;
-use crate::swarm::message::Query;
+use crate::session::error::NodeError;
+use crate::swarm::message::SessionRequest;
 
 /// Minimum number of lease periods for which an unused route or name stays cached.
 const CACHE_LEASES: u32 = 20;
@@ -109,7 +110,7 @@ impl Node {
             }
             // Other nodes may have given up on this node's session, and created the name again.
             Err(_) if resident.is_some() && self.outdated_ms().is_some() => {
-                Err(SessionError::LeaseExpired.into())
+                Err(NodeError::LeaseExpired)
             }
             Err(error) => match cached {
                 Some(binding) if self.is_confirmed(key, binding).await => Ok(cached),
@@ -136,7 +137,7 @@ impl Node {
     async fn is_confirmed(&self, key: &NameKey, binding: Binding) -> bool {
         // The caller need not have the permission to read.
         let node = self.for_caller(Caller::anonymous()).at_least(None);
-        let query = Query::ConfirmName(key.name);
+        let query = SessionRequest::ConfirmName(key.name);
         matches!(Box::pin(node.query_binding(binding.session, query)).await, Ok(Some(_)))
     }
 

@@ -6,7 +6,7 @@ mod local;
 
 use std::time::Duration;
 
-use weir_solver::{Id, OutputSelection};
+use weir_solver::Id;
 
 use crate::ids::{SessionId, SystemVersion};
 use crate::node::Node;
@@ -14,35 +14,46 @@ use crate::policy::names::Binding;
 use crate::policy::residuals::ResidualHistory;
 use crate::protocol::certification::{CertificateRequest, Certification};
 use crate::protocol::status::SessionStatus;
-use crate::protocol::system::SystemSnapshot;
-use crate::session::messages::{
-    Challenge, QueryError, ReadResult, SessionError, SolutionError, SolutionState, Unknowns,
-    UpdateVerdicts, Verification,
+use crate::session::error::NodeError;
+use crate::session::messages::{Challenge, UpdateVerdicts, Verification};
+use crate::session::query::{
+    GetStatus, ReadResult, ReadSolution, SessionPicture, SolutionState, TypedQuery, Unknowns,
 };
-use crate::session::query::{EntriesQuery, EntriesResult, OutputsResult, SessionPicture};
 use crate::session::solve::SourcedUpdate;
-use crate::swarm::message::{Query, Response};
-use crate::swarm::node_error::NodeError;
+use crate::swarm::message::{Response, SessionRequest};
 
-/// Runs a query and extracts the payload of the expected `Response` variant. Returns from the
+/// Sends a request and extracts the payload of the expected `Response` variant. Returns from the
 /// enclosing function on an error.
 macro_rules! response {
-    ($node:expr, $session:expr, $query:expr => $kind:ident) => {
-        match $node.query($session, $query).await? {
+    ($node:expr, $session:expr, $request:expr => $kind:ident) => {
+        match $node.request($session, $request).await? {
             Response::$kind(answer) => answer,
-            _ => return Err(NodeError::RelayFailed.into()),
+            _ => return Err(NodeError::RelayFailed),
         }
     };
 }
 
 impl Node {
+    /// Reads a session. [`Query`](crate::session::query::Query) lists the types of `query`.
+    ///
+    /// # Errors
+    /// [`NodeError::UnknownSession`], or the session's reason for not answering, such as
+    /// [`NodeError::Ended`] or [`NodeError::InSetup`].
+    pub async fn query<Q: TypedQuery>(
+        &self,
+        session: SessionId,
+        query: Q,
+    ) -> Result<Q::Result, NodeError> {
+        Q::extract(response!(self, session, SessionRequest::Query(query.into()) => Query))
+    }
+
     /// Returns a session's status. For an evicted session, returns the status as of its eviction
     /// without restoring it.
     ///
     /// # Errors
     /// [`NodeError::UnknownSession`].
     pub async fn status(&self, session: SessionId) -> Result<SessionStatus, NodeError> {
-        Ok(*response!(self, session, Query::Status => Status))
+        self.query(session, GetStatus).await
     }
 
     /// Waits until a session has processed every update currently in its feeds, and returns its
@@ -51,7 +62,7 @@ impl Node {
     /// # Errors
     /// [`NodeError::UnknownSession`], [`NodeError::Feed`].
     pub async fn catch_up(&self, session: SessionId) -> Result<SessionStatus, NodeError> {
-        Ok(*response!(self, session, Query::CatchUp => Status))
+        GetStatus::extract(response!(self, session, SessionRequest::CatchUp => Query))
     }
 
     /// Returns up to 1,000 of the residual norms that a session published most recently, oldest
@@ -60,23 +71,23 @@ impl Node {
     /// # Errors
     /// [`NodeError::UnknownSession`].
     pub async fn residuals(&self, session: SessionId) -> Result<ResidualHistory, NodeError> {
-        Ok(response!(self, session, Query::Residuals => Residuals))
+        Ok(response!(self, session, SessionRequest::Residuals => Residuals))
     }
 
     /// Returns a session's current `x` with its measured residual.
     ///
     /// # Errors
-    /// [`NodeError::UnknownSession`], [`NodeError::SolutionUnavailable`].
+    /// [`NodeError::UnknownSession`], [`NodeError::NoSolution`].
     pub async fn solution(&self, session: SessionId) -> Result<SolutionState, NodeError> {
         let result = self.read(session, None, Unknowns::ALL).await?;
-        Ok(result.state.ok_or(SolutionError::NoState)?)
+        result.state.ok_or(NodeError::NoSolution)
     }
 
     /// Returns a session's status and solution, waiting until `min_version` is solved if it is
     /// given.
     ///
     /// # Errors
-    /// [`NodeError::UnknownSession`], or [`NodeError::SolutionUnavailable`] if too many readers are
+    /// [`NodeError::UnknownSession`], or [`NodeError::TooManyReaders`] if too many readers are
     /// waiting.
     pub async fn read(
         &self,
@@ -84,9 +95,7 @@ impl Node {
         min_version: Option<SystemVersion>,
         unknowns: &Unknowns,
     ) -> Result<ReadResult, NodeError> {
-        Ok(
-            *response!(self, session, Query::Read { min_version, unknowns: unknowns.clone() } => ReadResult),
-        )
+        self.query(session, ReadSolution { min_version, unknowns: unknowns.clone() }).await
     }
 
     /// Waits until a session has solved `version` and returns its status and solution. Returns the
@@ -120,21 +129,8 @@ impl Node {
         &self,
         session: SessionId,
         updates: Vec<SourcedUpdate>,
-    ) -> Result<UpdateVerdicts, SessionError> {
-        Ok(response!(self, session, Query::Update(updates) => Verdicts))
-    }
-
-    /// Computes selected entries of a live session's solution, to the requested accuracy or the
-    /// best that the session's current `x`, error bound and factorization allow.
-    ///
-    /// # Errors
-    /// Fails if the session is not live or an index is out of range.
-    pub async fn entries(
-        &self,
-        session: SessionId,
-        query: EntriesQuery,
-    ) -> Result<EntriesResult, QueryError> {
-        Ok(response!(self, session, Query::Entries(query) => Entries))
+    ) -> Result<UpdateVerdicts, NodeError> {
+        Ok(response!(self, session, SessionRequest::Update(updates) => Verdicts))
     }
 
     /// Verifies a live session's current solution by recomputing the residual in the rows selected
@@ -146,8 +142,8 @@ impl Node {
         &self,
         session: SessionId,
         challenge: Challenge,
-    ) -> Result<Verification, QueryError> {
-        Ok(*response!(self, session, Query::Verify(challenge) => Verification))
+    ) -> Result<Verification, NodeError> {
+        Ok(*response!(self, session, SessionRequest::Verify(challenge) => Verification))
     }
 
     /// Returns the validators' votes on a session's solution. The result has no certificate if a
@@ -161,7 +157,7 @@ impl Node {
         session: SessionId,
         request: CertificateRequest,
     ) -> Result<Certification, NodeError> {
-        Ok(*response!(self, session, Query::Certificate(request) => Certification))
+        Ok(*response!(self, session, SessionRequest::Certificate(request) => Certification))
     }
 
     /// Computes a layout for drawing a session's `x`, based on its current matrix. A node computes
@@ -169,29 +165,8 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the session does not exist, no longer has its matrix, or is in a long setup.
-    pub async fn picture(&self, session: SessionId) -> Result<SessionPicture, QueryError> {
-        Ok(*response!(self, session, Query::Picture => Picture))
-    }
-
-    /// Returns a copy of a session's `A` and `b` that includes all updates accepted so far.
-    ///
-    /// # Errors
-    /// Fails if the session does not exist, no longer has its system, or is in a long setup.
-    pub async fn system(&self, session: SessionId) -> Result<SystemSnapshot, NodeError> {
-        Ok(*response!(self, session, Query::System => System))
-    }
-
-    /// Returns the values of a session's outputs for its current `x`, after all updates accepted so
-    /// far.
-    ///
-    /// # Errors
-    /// Fails if the session does not exist or no longer has its system, or if a name is unknown.
-    pub async fn outputs(
-        &self,
-        session: SessionId,
-        selection: OutputSelection,
-    ) -> Result<OutputsResult, NodeError> {
-        Ok(response!(self, session, Query::Outputs(selection) => Outputs))
+    pub async fn picture(&self, session: SessionId) -> Result<SessionPicture, NodeError> {
+        Ok(*response!(self, session, SessionRequest::Picture => Picture))
     }
 
     /// Returns the indices of unknowns. Asks the session only if `ids` has a label.
@@ -202,12 +177,7 @@ impl Node {
         let index = |id: &Id| if let Id::Index(index) = id { Some(*index as u32) } else { None };
         match ids.iter().map(index).collect() {
             Some(indices) => Ok(indices),
-            None => {
-                Box::pin(async {
-                    Ok(response!(self, session, Query::Labels(ids.to_vec()) => Labels))
-                })
-                .await
-            }
+            None => Box::pin(self.query(session, ids.to_vec())).await,
         }
     }
 
@@ -215,9 +185,9 @@ impl Node {
     pub(super) async fn query_binding(
         &self,
         session: SessionId,
-        query: Query,
+        request: SessionRequest,
     ) -> Result<Option<Binding>, NodeError> {
-        Ok(response!(self, session, query => Binding))
+        Ok(response!(self, session, request => Binding))
     }
 
     /// Stops a session if it is running, and deletes it.
@@ -226,6 +196,6 @@ impl Node {
     /// [`NodeError::UnknownSession`], or [`NodeError::DeleteFailed`] until the deletion from the
     /// store succeeds.
     pub async fn delete(&self, session: SessionId) -> Result<(), NodeError> {
-        self.query(session, Query::Delete).await.map(drop)
+        self.request(session, SessionRequest::Delete).await.map(drop)
     }
 }

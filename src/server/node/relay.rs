@@ -40,10 +40,9 @@ use crate::runtime::environment::Environment;
 use crate::runtime::storage::{Contact, NodeAddress, Peer};
 use crate::runtime::tasks::{Spawner, TaskHost, race};
 use crate::runtime::watched::Watched;
-use crate::session::messages::OpenError;
+use crate::session::error::NodeError;
 use crate::swarm::connection::{LinkContext, LinkError};
-use crate::swarm::message::{Operation, Query, Reply, Request, Response};
-use crate::swarm::node_error::NodeError;
+use crate::swarm::message::{Operation, Reply, Request, Response, SessionRequest};
 use crate::swarm::peers::{Call, Peers};
 use crate::telemetry::LatencyCounts;
 use owner_lookup::{Owner, OwnerLookup, Route};
@@ -219,7 +218,7 @@ impl Relay {
     ) -> Result<T, RelayError> {
         let draining = async {
             self.draining.started().await;
-            Err(RelayError::Local(OpenError::Draining.into()))
+            Err(RelayError::Local(NodeError::Draining))
         };
         race(draining, work).await
     }
@@ -324,41 +323,48 @@ impl Node {
         peers.into_iter().zip(reports).collect()
     }
 
-    /// Executes a query on the session's owner, which may be this node.
-    pub(super) async fn query(&self, session: SessionId, query: Query) -> Reply {
-        self.require(query.required_permission())?;
+    /// Executes a request on the session's owner, which may be this node.
+    pub(super) async fn request(&self, session: SessionId, request: SessionRequest) -> Reply {
+        self.require(request.required_permission())?;
         // The relay futures are boxed, so that a standalone server does not pay for their size.
-        let reply = match (&self.inner.relay, query) {
-            (None, query) => self.query_local(session, query).await,
-            (Some(relay), Query::Update(updates)) => {
+        let reply = match (&self.inner.relay, request) {
+            (None, request) => self.request_local(session, request).await,
+            (Some(relay), SessionRequest::Update(updates)) => {
                 Box::pin(self.relay_updates(relay, session, updates)).await.map(Response::Verdicts)
             }
-            (Some(relay), query) => Box::pin(self.relay_query(relay, session, query)).await,
+            (Some(relay), request) => Box::pin(self.relay_request(relay, session, request)).await,
         };
         reply.map_err(|error| self.redact(error))
     }
 
-    /// Routes an idempotent query to the session's owner, retrying after failures.
-    async fn relay_query(&self, relay: &Relay, session: SessionId, query: Query) -> Reply {
+    /// Routes an idempotent request to the session's owner, retrying after failures.
+    async fn relay_request(
+        &self,
+        relay: &Relay,
+        session: SessionId,
+        request: SessionRequest,
+    ) -> Reply {
         let (mut lookup, is_delete) =
-            (OwnerLookup::new(self, relay, session), query == Query::Delete);
+            (OwnerLookup::new(self, relay, session), request == SessionRequest::Delete);
         let error = loop {
             let result = match lookup.owner().await {
-                Ok(owner) => self.query_owner(relay, owner, session, query.clone()).await,
+                Ok(owner) => self.request_owner(relay, owner, session, request.clone()).await,
                 // Delete anyway: an ended or unreadable session may still be in the store, and
                 // deleting needs no capacity.
                 Err(RelayError::Local(
                     NodeError::UnknownSession(_)
-                    | NodeError::Rejected(OpenError::Overloaded(_))
+                    | NodeError::Overloaded(_)
                     | NodeError::RestoreFailed { .. },
                 )) if is_delete => {
-                    self.query_owner(relay, Owner::ThisNode, session, Query::Delete).await
+                    self.request_owner(relay, Owner::ThisNode, session, SessionRequest::Delete)
+                        .await
                 }
                 // An export reads the stored records instead.
-                Err(RelayError::Local(NodeError::Rejected(OpenError::Overloaded(_))))
-                    if query == Query::Export =>
+                Err(RelayError::Local(NodeError::Overloaded(_)))
+                    if request == SessionRequest::Export =>
                 {
-                    self.query_owner(relay, Owner::ThisNode, session, Query::Export).await
+                    self.request_owner(relay, Owner::ThisNode, session, SessionRequest::Export)
+                        .await
                 }
                 Err(failure) => Err(failure),
             };
@@ -379,20 +385,20 @@ impl Node {
         }
     }
 
-    async fn query_owner(
+    async fn request_owner(
         &self,
         relay: &Relay,
         owner: Owner,
         session: SessionId,
-        query: Query,
+        request: SessionRequest,
     ) -> Result<Response, RelayError> {
         let Owner::Peer(peer) = owner else {
-            return self.query_local(session, query).await.map_err(RelayError::Local);
+            return self.request_local(session, request).await.map_err(RelayError::Local);
         };
-        let is_read_only = query.required_permission() == Permission::Read;
-        let request = self.request_peer(relay, peer, Operation::Query(session, query));
+        let is_read_only = request.required_permission() == Permission::Read;
+        let response = self.request_peer(relay, peer, Operation::Session(session, request));
         // A read can wait for minutes, so it must not delay a drain.
-        if is_read_only { relay.unless_draining(request).await } else { request.await }
+        if is_read_only { relay.unless_draining(response).await } else { response.await }
     }
 
     async fn request_peer(

@@ -4,16 +4,16 @@
 use weir_solver::{Id, Network, OutputSelection, OutputValue};
 
 use crate::ids::SessionId;
-use crate::node::{Node, NodeError};
+use crate::node::Node;
 use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
 use crate::policy::stored_bytes::checkpoint_bytes;
 use crate::protocol::follow::Follow;
 use crate::protocol::outputs::BYTES_PER_OUTPUT;
 use crate::protocol::status::SessionStatus;
 use crate::protocol::system::SystemSnapshot;
-use crate::session::messages::{OpenError, Unknowns};
-use crate::session::query::OutputsResult;
-use crate::swarm::message::Query;
+use crate::session::error::NodeError;
+use crate::session::query::{GetSystem, OutputsResult, Query, Unknowns};
+use crate::swarm::message::SessionRequest;
 
 impl Node {
     /// Returns an empty reservation.
@@ -35,7 +35,7 @@ impl Node {
         self.reserve(Purpose::Response, follow.memory_bytes())
     }
 
-    /// Returns the result of [`system`](Self::system) with its reservation.
+    /// Returns a copy of a session's system with its reservation.
     ///
     /// # Errors
     /// Also fails if the copy does not fit into the budget.
@@ -45,13 +45,13 @@ impl Node {
     ) -> Result<(SystemSnapshot, Reservation), NodeError> {
         let estimate = copy_bytes(&self.status(session).await?);
         let mut memory = self.reserve(Purpose::Response, estimate)?;
-        let copy = self.system(session).await?;
+        let copy = self.query(session, GetSystem).await?;
         let network_bytes = copy.network.as_ref().map_or(0, Network::memory_bytes);
         memory.resize(checkpoint_bytes(copy.b.len(), copy.matrix.nnz()) + network_bytes)?;
         Ok((copy, memory))
     }
 
-    /// Returns the result of [`outputs`](Self::outputs) with its reservation. `previous_bytes` is the
+    /// Returns the values of a session's outputs with their reservation. `previous_bytes` is the
     /// size of an earlier result for the same selection, which saves the query for the status.
     ///
     /// # Errors
@@ -70,7 +70,7 @@ impl Node {
             }
         };
         let mut memory = self.reserve(Purpose::Response, estimate)?;
-        let result = self.outputs(session, selection).await?;
+        let result = self.query(session, selection).await?;
         let bytes = |output: &OutputValue| BYTES_PER_OUTPUT + output.name.len() as u64;
         memory.resize(result.values.iter().map(bytes).sum())?;
         Ok((result, memory))
@@ -84,7 +84,7 @@ impl Node {
         let bytes = match status {
             Ok(status) => copy_bytes(&status),
             // The session stays in the store, and reading it there makes its own reservation.
-            Err(NodeError::Rejected(OpenError::Overloaded(_))) => 0,
+            Err(NodeError::Overloaded(_)) => 0,
             Err(error) => return Err(error),
         };
         Ok(self.reserve_for_export(bytes)?)
@@ -96,35 +96,30 @@ impl Node {
         self.reserve(if is_backup { Purpose::Input } else { Purpose::Response }, bytes)
     }
 
-    /// Reserves the copy that a session's owner makes to answer another node's `query`.
+    /// Reserves the copy that a session's owner makes to answer another node's `request`.
     pub(super) async fn reserve_for_peer(
         &self,
         session: SessionId,
-        query: &Query,
+        request: &SessionRequest,
     ) -> Result<Reservation, NodeError> {
         let status = || Box::pin(self.status_local(session));
+        let query = match request {
+            SessionRequest::Export => return self.reserve_export_of(status().await),
+            SessionRequest::Query(query) => query,
+            // The others are small, or make their own reservation.
+            _ => return Ok(self.reservation(Purpose::Response)),
+        };
         let bytes = match query {
-            Query::Export => return self.reserve_export_of(status().await),
-            Query::System => copy_bytes(&status().await?),
+            Query::System(_) => copy_bytes(&status().await?),
             Query::Outputs(OutputSelection::Listed(ids)) => listed_bytes(ids),
             Query::Outputs(_) => outputs_bytes(&status().await?),
-            Query::Read { unknowns: Unknowns { ids: None, with_labels: true }, .. } => {
+            Query::Solution(read)
+                if read.unknowns == (Unknowns { ids: None, with_labels: true }) =>
+            {
                 status().await?.max_label_bytes()
             }
-            // These are small, share `x` with the session, or make their own reservation.
-            Query::Status
-            | Query::CatchUp
-            | Query::Residuals
-            | Query::Read { .. }
-            | Query::Update(_)
-            | Query::Entries(_)
-            | Query::Verify(_)
-            | Query::Certificate(_)
-            | Query::Labels(_)
-            | Query::Picture
-            | Query::BindName
-            | Query::ConfirmName(_)
-            | Query::Delete => 0,
+            // The others are small, or share `x` with the session.
+            _ => 0,
         };
         Ok(self.reserve(Purpose::Response, bytes)?)
     }

@@ -41,9 +41,10 @@ use crate::runtime::environment::Environment;
 use crate::runtime::event::{Event, RemovalReason};
 use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
+use crate::session::handle::SessionHandle;
 use crate::session::messages::{
-    ClearResiduals, DeleteStored, OverQuota, SessionEnded, SessionHandle, SessionMemoryChanged,
-    SessionSeed, StopSession,
+    ClearResiduals, DeleteStored, OverQuota, SessionEnded, SessionMemoryChanged, SessionSeed,
+    StopSession,
 };
 use crate::session::session_index::SessionIndex;
 use crate::session::timer::run_later;
@@ -283,10 +284,10 @@ impl SessionDirectory {
         let overload = pool.error(Overload::Memory { needed_bytes, free_bytes: 0, limit_bytes });
         let handle = Arc::clone(&entry.handle);
         if let (Overload::Quota(error), true) = (overload, is_first_stop) {
-            handle.over_quota.do_send(OverQuota(error));
+            handle.address.do_send(OverQuota(error));
             self.count_exceeded_quota(overload);
         }
-        handle.stop.do_send(StopSession(EndReason::MemoryBudget));
+        handle.address.do_send(StopSession(EndReason::MemoryBudget));
     }
 
     /// Purges the oldest ended session of the tenant that has the most, so that one tenant's solves
@@ -406,7 +407,7 @@ impl Handler<DeleteSession> for SessionDirectory {
             return MessageResult(DeleteOutcome::InTransit(waiters.add()));
         }
         (entry.is_deleted, entry.stored) = (true, None);
-        entry.handle.stop.do_send(StopSession(EndReason::Deleted));
+        entry.handle.address.do_send(StopSession(EndReason::Deleted));
         let cause = RemovalReason::Deleted;
         self.environment
             .recorder
@@ -546,7 +547,7 @@ impl Handler<Drain> for SessionDirectory {
         let stops: Vec<_> = self
             .sessions
             .values()
-            .map(|entry| entry.handle.stop.send(StopSession(EndReason::Draining)))
+            .map(|entry| entry.handle.address.send(StopSession(EndReason::Draining)))
             .collect();
         let timeout = self.environment.clock.sleep(self.drain_timeout);
         Box::pin(async move {

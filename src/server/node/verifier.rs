@@ -13,9 +13,8 @@ use crate::runtime::measurement::Measurement;
 use crate::protocol::verification::VerificationResult;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::environment::Environment;
-use crate::session::messages::{
-    Challenge, ProbeRows, QueryError, SessionError, Verification, Verify,
-};
+use crate::session::error::NodeError;
+use crate::session::messages::{Ask, Challenge, Verification, Verify};
 use crate::session::query::{ProbeResult, RowSample};
 
 /// The actor that verifies a session's solution by having it check random or given rows of
@@ -36,10 +35,10 @@ impl Actor for Verifier {
 }
 
 impl Handler<Verify> for Verifier {
-    type Result = Cancellable<Result<Verification, QueryError>>;
+    type Result = Cancellable<Result<Verification, NodeError>>;
 
     fn handle(&mut self, verify: Verify, _: &mut Self::Context) -> Self::Result {
-        let Verify { probes, challenge } = verify;
+        let Verify { session, challenge } = verify;
         let probe_id = ProbeId(self.rng.next_u64());
         let sample = match challenge {
             Challenge::Random { probes } => RowSample::Random { probes, seed: self.rng.next_u64() },
@@ -49,10 +48,7 @@ impl Handler<Verify> for Verifier {
         let Environment { clock, recorder, .. } = self.environment.clone();
         let started = clock.now();
         Cancellable::new(async move {
-            let probe = |sample| async {
-                let response = probes.send(ProbeRows(sample)).await;
-                response.unwrap_or(Err(SessionError::Ended.into()))
-            };
+            let probe = |sample: RowSample| Ask::send(sample, |ask| session.do_send(ask));
             let is_exhaustive = sample == RowSample::All;
             let mut state = probe(sample).await?;
             let escalated = !is_exhaustive && state.verdict.is_suspicious(&state.claim);

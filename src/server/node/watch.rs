@@ -15,10 +15,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use crate::node::Node;
 use crate::node::watch::limit_states::{Finality, LimitStates};
 use crate::node::watch::shared_reader::SharedReader;
 pub(super) use crate::node::watch::shared_reader::SharedReaders;
-use crate::node::{Node, NodeError};
 use crate::policy::request_memory::Purpose;
 use crate::protocol::follow::Follow;
 use crate::protocol::frame::{Frame, FrameBody, StreamError};
@@ -27,8 +27,7 @@ use crate::protocol::published_frames::PublishedFrames;
 use crate::protocol::watch::{Watch, WatchedOutputs};
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::tasks::race;
-use crate::session::messages::QueryError;
-use crate::session::query::NetworkQueryError;
+use crate::session::error::NodeError;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
 
 /// Delay before a failed read is retried.
@@ -192,17 +191,13 @@ impl Watcher {
             self.sender.drained().await;
             let (kind, detail) = match self.read(states).await {
                 Ok(report) => return report,
-                Err(NodeError::Unavailable(QueryError::Memory(error))) => {
+                Err(NodeError::Memory(error)) => {
                     self.node.inner.environment.clock.sleep(MEMORY_RETRY_DELAY).await;
                     self.due.notify_one();
                     (ProblemKind::InsufficientMemory, error.to_string())
                 }
-                Err(NodeError::Network(NetworkQueryError::Selection(error))) => {
-                    (ProblemKind::UnknownName, error.to_string())
-                }
-                Err(NodeError::Network(NetworkQueryError::Solver { kind, detail })) => {
-                    (kind, detail)
-                }
+                Err(NodeError::Selection(error)) => (ProblemKind::UnknownName, error.to_string()),
+                Err(NodeError::Solver { kind, detail }) => (kind, detail),
                 Err(error @ NodeError::RelayFailed) => (ProblemKind::Internal, error.to_string()),
                 // The session is moving or busy. If it is gone, the stream ends.
                 Err(_) => {

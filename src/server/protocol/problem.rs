@@ -123,22 +123,10 @@ impl Problem {
         Self { retry_after: Some(retry_after), ..self }
     }
 
-    /// Returns the problem for a session that belongs to the node at URL `owner`.
-    pub fn not_owner(detail: impl Into<String>, owner: &str) -> Self {
-        Self {
-            extensions: Some(Box::new(ProblemExtensions {
-                owner: Some(owner.to_owned()),
-                ..ProblemExtensions::default()
-            })),
-            ..Self::new(ProblemKind::NotSessionOwner, detail)
-        }
-    }
-
-    /// Returns the problem for a session whose known or presumed owner, at URL `owner`, does not
-    /// respond.
-    pub fn owner_unreachable(detail: impl Into<String>, owner: &str) -> Self {
-        Self { kind: ProblemKind::OwnerUnreachable, ..Self::not_owner(detail, owner) }
-            .with_retry_after(Duration::from_secs(1))
+    /// Adds the URL of the node that owns the session, or is presumed to.
+    pub fn with_owner(self, owner: String) -> Self {
+        let extensions = ProblemExtensions { owner: Some(owner), ..ProblemExtensions::default() };
+        Self { extensions: Some(Box::new(extensions)), ..self }
     }
 
     /// Returns the problem for a caller that lacks `permission`.

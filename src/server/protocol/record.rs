@@ -606,8 +606,8 @@ impl<'a> EncodedUpdate<'a> {
 
 #[cfg(test)]
 mod tests {
-    use weir_solver::Change;
     use proptest::prelude::*;
+    use weir_solver::Change;
     use weir_solver::{MethodName, PreconditionerName, gallery};
 
     use super::*;

@@ -71,10 +71,9 @@ impl Label {
     }
 }
 
-/// Returns the name of an enum's variant, looking through those that only wrap another error.
+/// Returns the name of an enum's variant. For an error of the store, that is the store's own variant.
 pub fn variant_name(value: &impl Debug) -> String {
-    const WRAPPERS: [&str; 4] = ["Unavailable", "Session", "Rejected", "Store"];
     let text = format!("{value:?}");
     let mut words = text.split(|letter: char| !letter.is_alphanumeric());
-    words.find(|word| !WRAPPERS.contains(word)).unwrap_or_default().to_owned()
+    words.find(|word| *word != "Store").unwrap_or_default().to_owned()
 }

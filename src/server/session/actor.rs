@@ -7,36 +7,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorFutureExt, AsyncContext, Context, Handler, MessageResult, Recipient, SpawnHandle,
-    WrapFuture,
+    Actor, ActorFutureExt, AsyncContext, Context, Handler, Recipient, SpawnHandle, WrapFuture,
 };
 use tokio::sync::oneshot;
-use weir_solver::advanced::Labels;
 
 use crate::ids::{SessionId, WorkerId};
 use crate::policy::durability::{Durability, StoreActivity};
 use crate::policy::scheduling::{Lane, QueueLength};
-use crate::protocol::record::SessionRecord;
-use crate::protocol::system::SystemSnapshot;
 use crate::runtime::cancellable::Cancellable;
 use crate::runtime::config::NodeConfig;
 use crate::runtime::environment::Environment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::stopwatch::WorkCost;
-use crate::session::effect::{Effect, Input, QueryReply, ReadReply, ResidualSamples, Timer};
+use crate::session::effect::{Effect, Input, ResidualSamples, Timer};
+use crate::session::error::NodeError;
 use crate::session::labels;
 use crate::session::messages::{
-    ApplyFeed, ApplyUpdates, DeleteStored, DriftDetected, Evict, EvictionRequested, Expedite,
-    Export, FromCoordinator, GetLabels, GetSessionStatus, Observe, Outdated, OverQuota, Persist,
-    PersistDone, ProbeRows, QuantumDone, QueryEntries, QueryError, QueryOutputs, QuerySystem,
-    ReadSolution, RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionError,
-    SessionIdleChanged, SessionMemoryChanged, SessionSeed, SetupDone, SolutionError, StaleSince,
-    StopSession, Subscribe, SubscriberGone, ToCoordinator, Verify, WritesQueued,
+    ApplyFeed, ApplyUpdates, Ask, DeleteStored, DriftDetected, Evict, EvictionRequested, Expedite,
+    FromCoordinator, Observe, Outdated, OverQuota, Persist, PersistDone, QuantumDone,
+    RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionIdleChanged,
+    SessionMemoryChanged, SessionSeed, SetupDone, StaleSince, StopSession, Subscribe,
+    SubscriberGone, ToCoordinator, Verify, WritesQueued,
 };
 use crate::session::quantum_run::QuantumRun;
-use crate::session::query::{
-    EntriesResult, NetworkQueryError, OutputsResult, ProbeResult, Query, QueryResult,
-};
 use crate::session::seeded_bugs::SeededBugs;
 use crate::session::solve::Quantum;
 use crate::session::state::{SessionContext, State};
@@ -66,7 +59,7 @@ pub struct SessionLinks {
     /// session is not certified.
     pub coordinator: Option<Recipient<ToCoordinator>>,
     /// Set when the session leaves this node by eviction or takeover, so that lookups stop
-    /// returning it. Shared with its [`SessionHandle`](crate::session::messages::SessionHandle).
+    /// returning it. Shared with its [`SessionHandle`](crate::session::handle::SessionHandle).
     pub has_departed: Arc<AtomicBool>,
     pub stale_since: StaleSince,
 }
@@ -208,7 +201,7 @@ impl Session {
                 }
             }
             Effect::Verify(challenge) => {
-                let verify = Verify { probes: ctx.address().recipient(), challenge };
+                let verify = Verify { session: ctx.address().recipient(), challenge };
                 let verification = self.links.verify.send(verify).into_actor(self);
                 ctx.spawn(verification.map(|reply, session, ctx| {
                     session.dispatch(Input::Verified(reply.ok().and_then(Result::ok)), ctx);
@@ -230,7 +223,7 @@ impl Session {
             Effect::Certify(message) => match (&self.links.coordinator, message) {
                 (Some(coordinator), message) => coordinator.do_send(message),
                 (None, ToCoordinator::Request(request, _)) => {
-                    drop(request.reply_to.send(Err(QueryError::NotCertified)))
+                    drop(request.reply_to.send(Err(NodeError::NotCertified)))
                 }
                 (None, _) => {}
             },
@@ -267,7 +260,6 @@ impl Session {
             // A failed send only means that the caller has disconnected.
             Effect::ReplyToUpdates(reply_to, result) => drop(reply_to.send(result)),
             Effect::ReplyToQuery(reply_to, result) => drop(reply_to.send(result)),
-            Effect::ReplyToRead(reply_to, result) => drop(reply_to.send(*result)),
             Effect::ReplyToStop(reply_to) => drop(reply_to.send(())),
             Effect::Enqueue(input) => return Some(*input),
         }
@@ -290,23 +282,6 @@ impl Session {
         });
         None
     }
-
-    /// Submits a query for entries of `x`, a row check or the system to the session, and returns
-    /// its future result. `extract` selects the expected variant of `QueryResult`.
-    fn query<T: 'static>(
-        &mut self,
-        query: Query,
-        extract: fn(QueryResult) -> Option<T>,
-        ctx: &mut Context<Self>,
-    ) -> Cancellable<Result<T, QueryError>> {
-        let (reply_to, reply) = oneshot::channel::<QueryReply>();
-        self.dispatch(Input::Query { query, reply_to }, ctx);
-        Cancellable::new(async move {
-            let ended = || SessionError::Ended.into();
-            let result = reply.await.unwrap_or_else(|_| Err(ended()))?;
-            extract(result).ok_or_else(ended)
-        })
-    }
 }
 
 impl Actor for Session {
@@ -324,97 +299,11 @@ impl Handler<ApplyUpdates> for Session {
         let ApplyUpdates { updates, span, reply_to } = request;
         if self.environment.should_fill_queues() && self.state.update_rejection().is_none() {
             let (pending, max_pending) = (MAX_PENDING_EDITS, MAX_PENDING_EDITS);
-            let full = SessionError::TooManyPending { pending, max_pending };
+            let full = NodeError::TooManyPending { pending, max_pending };
             // A failed send only means that the caller has disconnected.
             return drop(reply_to.send(Err(full)));
         }
         self.dispatch(Input::Updates { updates, span, reply_to }, ctx);
-    }
-}
-
-impl Handler<QueryEntries> for Session {
-    type Result = Cancellable<Result<EntriesResult, QueryError>>;
-
-    fn handle(&mut self, request: QueryEntries, ctx: &mut Self::Context) -> Self::Result {
-        let extract = |result| match result {
-            QueryResult::Entries(entries) => Some(entries),
-            _ => None,
-        };
-        self.query(Query::Entries(request.0), extract, ctx)
-    }
-}
-
-impl Handler<ProbeRows> for Session {
-    type Result = Cancellable<Result<ProbeResult, QueryError>>;
-
-    fn handle(&mut self, request: ProbeRows, ctx: &mut Self::Context) -> Self::Result {
-        let extract = |result| match result {
-            QueryResult::Probes(probes) => Some(probes),
-            _ => None,
-        };
-        self.query(Query::Probes(request.0), extract, ctx)
-    }
-}
-
-impl Handler<QuerySystem> for Session {
-    type Result = Cancellable<Result<SystemSnapshot, QueryError>>;
-
-    fn handle(&mut self, _: QuerySystem, ctx: &mut Self::Context) -> Self::Result {
-        let extract = |result| match result {
-            QueryResult::System(system) => Some(*system),
-            _ => None,
-        };
-        self.query(Query::System, extract, ctx)
-    }
-}
-
-impl Handler<Export> for Session {
-    type Result = Cancellable<Result<Box<SessionRecord>, QueryError>>;
-
-    fn handle(&mut self, _: Export, ctx: &mut Self::Context) -> Self::Result {
-        let extract = |result| match result {
-            QueryResult::Export(record) => Some(record),
-            _ => None,
-        };
-        self.query(Query::Export, extract, ctx)
-    }
-}
-
-impl Handler<QueryOutputs> for Session {
-    type Result = Cancellable<Result<Result<OutputsResult, NetworkQueryError>, QueryError>>;
-
-    fn handle(&mut self, request: QueryOutputs, ctx: &mut Self::Context) -> Self::Result {
-        let extract = |result| match result {
-            QueryResult::Outputs(outputs) => Some(outputs),
-            _ => None,
-        };
-        self.query(Query::Outputs(request.0), extract, ctx)
-    }
-}
-
-impl Handler<GetLabels> for Session {
-    type Result = Result<Labels, QueryError>;
-
-    fn handle(&mut self, _: GetLabels, _: &mut Self::Context) -> Self::Result {
-        self.state.labels()
-    }
-}
-
-impl Handler<ReadSolution> for Session {
-    type Result = Cancellable<ReadReply>;
-
-    fn handle(&mut self, read: ReadSolution, ctx: &mut Self::Context) -> Self::Result {
-        let (reply_to, reply) = oneshot::channel();
-        self.dispatch(Input::Read { request: read, reply_to }, ctx);
-        Cancellable::new(async move { reply.await.unwrap_or(Err(SolutionError::NoState)) })
-    }
-}
-
-impl Handler<GetSessionStatus> for Session {
-    type Result = MessageResult<GetSessionStatus>;
-
-    fn handle(&mut self, _: GetSessionStatus, _: &mut Self::Context) -> Self::Result {
-        MessageResult(self.state.status_at(self.environment.clock.now()))
     }
 }
 
@@ -444,6 +333,7 @@ macro_rules! inputs {
     )*};
 }
 inputs! {
+    Ask: Ask { query, reply_to } => Input::Query { query, reply_to };
     QuantumDone: done => Input::QuantumDone(done.result);
     SetupDone: done => Input::SetupDone(done.finished);
     PersistDone: PersistDone { ticket, result } => Input::PersistDone { ticket, result };

@@ -15,12 +15,12 @@ use crate::protocol::frame::{EndReason, FrameBody};
 use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::origin::SpanIds;
 use crate::runtime::storage::StorageError;
+use crate::session::error::NodeError;
 use crate::session::messages::{
-    ApplyFeed, Challenge, FromCoordinator, QueryError, ReadResult, ReadSolution,
-    RequestCertificate, SessionEnded, SessionError, SolutionError, StoreWrite, Subscribe,
+    ApplyFeed, Challenge, FromCoordinator, RequestCertificate, SessionEnded, StoreWrite, Subscribe,
     ToCoordinator, UpdateVerdicts, Verification,
 };
-use crate::session::query::{Query, QueryResult};
+use crate::session::query::{Query, QueryReply};
 use crate::session::solve::{
     FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, WorkerFailure,
 };
@@ -41,11 +41,6 @@ pub enum Input {
     },
     /// Updates to `A` or `b` read from a feed, a shared log of updates that the session follows.
     Feed(ApplyFeed),
-    /// A request to read `x`. With `min_version`, it waits until that version is solved.
-    Read {
-        request: ReadSolution,
-        reply_to: oneshot::Sender<ReadReply>,
-    },
     /// A worker finished its time slice and returned the session's solver with the results, or lost
     /// the solver in a panic.
     QuantumDone(Result<(Box<Solve>, QuantumReport), WorkerFailure>),
@@ -151,7 +146,6 @@ pub enum Effect {
     CancelAllTimers,
     ReplyToUpdates(oneshot::Sender<UpdateReply>, UpdateReply),
     ReplyToQuery(oneshot::Sender<QueryReply>, QueryReply),
-    ReplyToRead(oneshot::Sender<ReadReply>, Box<ReadReply>),
     ReplyToStop(oneshot::Sender<()>),
     /// Feeds an input back to the state machine after all earlier effects have been performed.
     Enqueue(Box<Input>),
@@ -159,11 +153,7 @@ pub enum Effect {
 
 /// A session's reply to a batch of updates: whether each was applied and whether they are durable,
 /// or why the whole batch failed.
-pub type UpdateReply = Result<UpdateVerdicts, SessionError>;
-/// The reply to a query for entries, row probes or the system.
-pub type QueryReply = Result<QueryResult, QueryError>;
-/// A session's reply to a request for its solution: its status and `x`, or why they cannot be read.
-pub type ReadReply = Result<ReadResult, SolutionError>;
+pub type UpdateReply = Result<UpdateVerdicts, NodeError>;
 
 /// What a session's timer is for: its deadline, a heartbeat, an idle check, the wait for a
 /// subscriber, or a store retry. At most one of each kind is pending.

@@ -5,13 +5,13 @@ use std::fmt::Debug;
 
 use crate::policy::durability::Persistence;
 use crate::protocol::frame::FrameBody;
+use crate::protocol::status::SessionStatus;
 use crate::runtime::traced_message::{Label, Role, variant_name};
 use crate::session::effect::{Effect, Input};
 use crate::session::messages::{
-    FromCoordinator, ReadResult, SolutionState, StoreWrite, ToCoordinator, UpdateVerdicts,
-    Verification,
+    FromCoordinator, StoreWrite, ToCoordinator, UpdateVerdicts, Verification,
 };
-use crate::session::query::{Query, QueryResult};
+use crate::session::query::{Query, QueryResult, ReadResult, SolutionState};
 use crate::session::solve::UpdateVerdict;
 
 /// A response that a protocol trace can show.
@@ -41,6 +41,23 @@ impl Labeled for Verification {
     fn label(&self) -> Label {
         let (outcome, version) = (self.probe.outcome().as_str(), self.probe.system_version.0);
         Label::new("Verification").detail(format!("{outcome} at version {version}"))
+    }
+}
+
+impl Labeled for QueryResult {
+    fn label(&self) -> Label {
+        match self {
+            Self::Status(status) => status.label(),
+            Self::Solution(read) => read.label(),
+            Self::Probes(probes) => Label::new("ProbeResult").detail(probes.outcome().as_str()),
+            _ => Label::variant(self),
+        }
+    }
+}
+
+impl Labeled for SessionStatus {
+    fn label(&self) -> Label {
+        Label::new("Status").detail(format!("version {}", self.system_version.0))
     }
 }
 
@@ -107,15 +124,12 @@ pub(super) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
         Input::Updates { updates: list, .. } => {
             (Role::Node, new("ApplyUpdates").detail(updates(list.len())))
         }
+        Input::Query { query: Query::Status(_) | Query::Labels(_), .. } => return None,
         Input::Query { query: Query::Probes(rows), .. } => {
-            (Role::Verifier, new("ProbeRows").detail(variant_name(rows)))
+            (Role::Verifier, new("Ask").detail(format!("probes, {}", variant_name(rows))))
         }
-        Input::Query { query: Query::Entries(_), .. } => (Role::Node, new("QueryEntries")),
-        Input::Query { query: Query::Outputs(_), .. } => (Role::Node, new("QueryOutputs")),
-        Input::Query { query: Query::System, .. } => (Role::Node, new("QuerySystem")),
-        Input::Query { query: Query::Export, .. } => (Role::Node, new("Export")),
+        Input::Query { query, .. } => (Role::Node, new("Ask").detail(query.name())),
         Input::Feed(feed) => (Role::Node, new("ApplyFeed").detail(updates(feed.steps.len()))),
-        Input::Read { .. } => (Role::Node, new("ReadSolution")),
         Input::QuantumDone(Ok(_)) => (Role::Worker, new("QuantumDone")),
         Input::QuantumDone(Err(_)) => (Role::Worker, new("QuantumDone").detail("panicked")),
         Input::SetupDone(_) => (Role::Worker, new("SetupDone")),
@@ -188,17 +202,13 @@ pub(super) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
             (Role::Directory, new("SessionEnded").detail(detail))
         }
         Effect::ReplyToUpdates(_, reply) => (Role::Node, reply.label()),
-        Effect::ReplyToRead(_, reply) => (Role::Node, reply.label()),
-        Effect::ReplyToQuery(_, Ok(QueryResult::Probes(probes))) => {
-            (Role::Verifier, new("ProbeResult").detail(probes.outcome().as_str()))
+        Effect::ReplyToQuery(_, Ok(QueryResult::Status(_) | QueryResult::Labels(_))) => {
+            return None;
         }
-        Effect::ReplyToQuery(_, Ok(QueryResult::Entries(_))) => (Role::Node, new("Entries")),
-        Effect::ReplyToQuery(_, Ok(QueryResult::Outputs(_))) => (Role::Node, new("Outputs")),
-        Effect::ReplyToQuery(_, Ok(QueryResult::Checkpoint(_) | QueryResult::Export(_))) => {
-            (Role::Node, new("SessionRecord"))
+        Effect::ReplyToQuery(_, reply @ Ok(QueryResult::Probes(_))) => {
+            (Role::Verifier, reply.label())
         }
-        Effect::ReplyToQuery(_, Ok(QueryResult::System(_))) => (Role::Node, new("System")),
-        Effect::ReplyToQuery(_, Err(error)) => (Role::Node, Label::error(error)),
+        Effect::ReplyToQuery(_, reply) => (Role::Node, reply.label()),
         Effect::Subscribe { .. }
         | Effect::Unsubscribe(_)
         | Effect::MemoryChanged(_)

@@ -3,32 +3,26 @@
 //!
 //! Messages between a node's other actors are in `node/messages.rs`.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
-use tokio::sync::{oneshot, watch};
-use weir_solver::advanced::{Labels, Replica, SetupJob};
-use weir_solver::{Accuracy, CancelToken, Id, NetworkError, OutputSelection, Solver, Update};
+use tokio::sync::oneshot;
+use weir_solver::advanced::{Replica, SetupJob};
+use weir_solver::{CancelToken, Solver, Update};
 
-use crate::ids::{
-    FeedPosition, FrameSequence, ProbeId, SessionId, SessionName, SubscriptionId, SystemVersion,
-};
-use crate::policy::access::{Permission, Tenant};
-use crate::policy::admission::Overload;
+use crate::ids::{FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
+use crate::policy::access::Tenant;
 use crate::policy::correction::Drift;
 use crate::policy::durability::Persistence;
-use crate::policy::epochs::{EpochHistory, VersionError};
+use crate::policy::epochs::EpochHistory;
 use crate::policy::idempotency::IdempotencyTable;
-use crate::policy::names::NameError;
 use crate::policy::reports::Reports;
-use crate::policy::request_memory::MemoryError;
 use crate::policy::residuals::{Observation, ResidualHistory};
 use crate::policy::stored_bytes::StoredBytes;
 use crate::policy::tenant_quota::QuotaError;
-use crate::protocol::accuracy::AccuracyFields;
 use crate::protocol::certification::{CertificateRequest, Certification, ValidatorOutcome};
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::follow::Follow;
@@ -36,17 +30,15 @@ use crate::protocol::frame::{ConvergenceSignal, EndReason};
 use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
 use crate::protocol::status::SessionStatus;
 use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::system::SystemSnapshot;
 use crate::protocol::timestamp::Timestamp;
 use crate::protocol::warning::Warning;
 use crate::runtime::event::LeaveReason;
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::{Origin, Scope, SpanIds};
-use crate::runtime::storage::{NodeAddress, StorageError};
-use crate::session::query::{
-    EntriesQuery, EntriesResult, NetworkQueryError, OutputsResult, ProbeResult, RowSample,
-};
+use crate::runtime::storage::StorageError;
+use crate::session::error::NodeError;
+use crate::session::query::{ProbeResult, Query, QueryReply, TypedQuery};
 use crate::session::solve::{
     FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, UpdateVerdict, WorkerFailure,
 };
@@ -81,30 +73,6 @@ pub struct RestoredState {
     pub is_attached: bool,
 }
 
-/// Why a session could not be opened: the server is overloaded or shutting down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum OpenError {
-    #[error(transparent)]
-    Overloaded(#[from] Overload),
-    #[error("the server is shutting down; retry later or use another server")]
-    Draining,
-}
-
-impl OpenError {
-    /// Returns whether a quota of the tenant, and not a limit of the node, rejected the session.
-    pub fn is_quota(self) -> bool {
-        matches!(self, Self::Overloaded(Overload::Quota(_)))
-    }
-
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Overloaded(Overload::Quota(_)) => "quota",
-            Self::Overloaded(_) => "overloaded",
-            Self::Draining => "draining",
-        }
-    }
-}
-
 /// The arrival time of the oldest update that a session's settled solution lacks. The session sets
 /// it, and any thread can read it.
 #[derive(Debug, Clone, Default)]
@@ -118,44 +86,6 @@ impl StaleSince {
     pub fn get(&self) -> Option<Moment> {
         self.0.load(Ordering::Relaxed).checked_sub(1).map(Moment::from_nanoseconds)
     }
-}
-
-/// The mailboxes and fixed properties of one session.
-#[derive(Debug)]
-pub struct SessionHandle {
-    pub session: SessionId,
-    /// The `session_id` that clients see.
-    pub name: SessionName,
-    pub tenant: Tenant,
-    /// Whether the session is written to a store, from which another node could take it over.
-    pub is_persisted: bool,
-    pub epochs: EpochHistory,
-    pub outdated: Recipient<Outdated>,
-    pub subscribe: Recipient<Subscribe>,
-    pub status: Recipient<GetSessionStatus>,
-    pub solution: Recipient<ReadSolution>,
-    pub updates: Recipient<ApplyUpdates>,
-    pub entries: Recipient<QueryEntries>,
-    pub probes: Recipient<ProbeRows>,
-    pub system: Recipient<QuerySystem>,
-    pub export: Recipient<Export>,
-    pub outputs: Recipient<QueryOutputs>,
-    pub labels: Recipient<GetLabels>,
-    pub certificate: Recipient<RequestCertificate>,
-    pub residuals: Recipient<GetResiduals>,
-    pub clear_residuals: Recipient<ClearResiduals>,
-
-    pub stop: Recipient<StopSession>,
-    pub over_quota: Recipient<OverQuota>,
-    pub evict: Recipient<Evict>,
-    /// How far the session has processed each feed (shared log of updates) that it follows; `None`
-    /// if it follows no feed.
-    pub feeds: Option<watch::Receiver<FeedProgress>>,
-    /// Whether the session is leaving this node because it is evicting itself or was taken over.
-    /// Set before the departure becomes visible, so that lookups fall back to the directory.
-    pub has_departed: Arc<AtomicBool>,
-    pub stale_since: StaleSince,
-    pub scope: Arc<Scope>,
 }
 
 /// What an imported session starts with, besides its system and options.
@@ -209,108 +139,25 @@ pub struct Subscribe {
     pub from: Option<FrameSequence>,
 }
 
-/// Node → Session: requests the session's status.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "SessionStatus")]
-pub struct GetSessionStatus;
-
-/// Node → Session: reads the solution. If a worker holds the solve, the read waits for it to
-/// return. During a long setup, a read without `min_version` returns at once without `x`.
-#[derive(Debug, Clone, Message)]
-#[rtype(result = "Result<ReadResult, SolutionError>")]
-pub struct ReadSolution {
-    pub unknowns: Unknowns,
-    /// The version to wait for; `None` reads the current state.
-    ///
-    /// The reply is sent when `x` solves this version or a later one, when the session ends, or
-    /// when the version has been reached but cannot be solved without another update.
-    pub min_version: Option<SystemVersion>,
+/// Node or Verifier → Session: reads the session. Like [`ApplyUpdates`], it has its own reply channel.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct Ask {
+    pub query: Query,
+    pub reply_to: oneshot::Sender<QueryReply>,
 }
 
-/// A session's status and solution, as returned by a read.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct ReadResult {
-    pub status: SessionStatus,
-    /// The current `x` with its residual. `None` while a worker holds the solver for a long setup,
-    /// or if the session ended without a solution.
-    pub state: Option<SolutionState>,
-    /// The positions of the selected entries. One that was requested as such may be out of range.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub indices: Option<Vec<u32>>,
-    /// The labels of the entries, if they were requested and the system has any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub labels: Option<Arc<Vec<String>>>,
-    /// The session's owner returns this as an error.
-    #[serde(skip)]
-    pub unknown_label: Option<Box<NetworkError>>,
-}
-
-/// The entries of `x` to read. Labels are looked up in the version that is read.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Unknowns {
-    /// `None` selects all. Indices that are out of range are skipped.
-    pub ids: Option<Vec<Id>>,
-    pub with_labels: bool,
-}
-
-impl Unknowns {
-    pub const ALL: &Self = &Self { ids: None, with_labels: false };
-    pub const NONE: &Self = &Self { ids: Some(vec![]), with_labels: false };
-}
-
-impl ReadResult {
-    /// Returns whether `x` solves `version` or a later one. `None` stands for the current version.
-    pub fn solves(&self, version: Option<SystemVersion>) -> bool {
-        let version = version.unwrap_or(self.status.system_version);
-        self.state.is_some() && self.status.settled_version >= Some(version)
+impl Ask {
+    /// Passes the message for `query` to `send`, and waits for the result.
+    pub async fn send<Q: TypedQuery>(
+        query: Q,
+        send: impl FnOnce(Self),
+    ) -> Result<Q::Result, NodeError> {
+        let (reply_to, reply) = oneshot::channel();
+        // The mailbox stays bounded, because each sender awaits its reply.
+        send(Self { query: query.into(), reply_to });
+        Q::extract(reply.await.unwrap_or(Err(NodeError::Stopped))?)
     }
-}
-
-/// A snapshot of `x`, or of selected entries, with its residual.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct SolutionState {
-    pub system_version: SystemVersion,
-    pub iteration: u64,
-    /// The measured `‖b − A x‖₂`, or an upper bound on it if `residual_is_bound`.
-    pub residual_norm: f64,
-    pub relative_residual: f64,
-    #[serde(default, skip_serializing_if = "crate::protocol::json::is_default")]
-    pub residual_is_bound: bool,
-    pub converged: bool,
-    /// The accuracy of `x`; `None` while the initial solve from scratch is still running.
-    pub accuracy: Option<Accuracy>,
-    /// The labels of each undetermined group in `accuracy`. Empty if the system has no labels.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub undetermined_labels: Vec<Vec<String>>,
-    pub x: Arc<Vec<f64>>,
-}
-
-impl SolutionState {
-    /// Returns the accuracy in its wire form, with the labels of undetermined groups.
-    pub fn accuracy_fields(&self) -> Option<AccuracyFields> {
-        let mut fields = AccuracyFields::from(self.accuracy.clone()?);
-        for (group, labels) in fields.undetermined.iter_mut().zip(&self.undetermined_labels) {
-            group.labels = Some(labels.clone());
-        }
-        Some(fields)
-    }
-}
-
-/// Why a session's solution cannot be read: none is available, too many readers are waiting, or the
-/// session is being evicted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum SolutionError {
-    #[error(
-        "no solution is available; check `GET /api/v1/status/{{id}}`: if the session is still \
-         running, retry when its setup has finished; if it has ended, open a new session"
-    )]
-    NoState,
-    #[error("too many requests are waiting for this session's solution ({waiting}); retry later")]
-    TooManyReaders { waiting: usize },
-    /// The session is being evicted to the store, or has moved to another node. The read can be
-    /// retried once it has been restored.
-    #[error("the session is being moved to the store or to another node; retry shortly")]
-    Evicted,
 }
 
 /// Node → Session: applies updates in order, each one atomically.
@@ -324,26 +171,7 @@ pub struct ApplyUpdates {
     pub updates: Vec<SourcedUpdate>,
     /// The enclosing span, if the updates are traced.
     pub span: Option<SpanIds>,
-    pub reply_to: oneshot::Sender<Result<UpdateVerdicts, SessionError>>,
-}
-
-impl ApplyUpdates {
-    /// Sends updates to a session and waits for their verdicts.
-    ///
-    /// # Errors
-    /// Fails without applying anything if the session accepts no updates or has too many pending.
-    /// After [`SessionError::InDoubt`] the outcome is unknown.
-    pub async fn send(
-        updates: Vec<SourcedUpdate>,
-        span: Option<SpanIds>,
-        session: &Recipient<Self>,
-    ) -> Result<UpdateVerdicts, SessionError> {
-        let (reply_to, reply) = oneshot::channel();
-        // The mailbox stays bounded: each sender awaits its reply, and abandoned requests are
-        // skipped.
-        session.do_send(Self { updates, span, reply_to });
-        reply.await.unwrap_or(Err(SessionError::Stopped))
-    }
+    pub reply_to: oneshot::Sender<Result<UpdateVerdicts, NodeError>>,
 }
 
 /// Follower → Session: applies the next steps of a feed. The follower waits for the reply, which is
@@ -355,7 +183,7 @@ pub struct ApplyFeed {
     /// follows.
     pub cursor: usize,
     pub steps: Vec<FeedStep>,
-    pub reply_to: oneshot::Sender<Result<UpdateVerdicts, SessionError>>,
+    pub reply_to: oneshot::Sender<Result<UpdateVerdicts, NodeError>>,
 }
 
 /// One update read from a feed (a shared log of updates), with the feed positions before and after
@@ -374,7 +202,7 @@ pub struct FeedStep {
 pub struct FeedProgress {
     pub positions: Vec<(FeedId, FeedPosition)>,
     /// The reason why the session accepts no more updates, if it has stopped.
-    pub stopped: Option<SessionError>,
+    pub stopped: Option<NodeError>,
 }
 
 /// Whether each update of a batch was applied, a duplicate or rejected, in request order, and
@@ -386,47 +214,12 @@ pub struct UpdateVerdicts {
     pub persistence: Option<Persistence>,
 }
 
-/// Node → Session: computes selected entries of the solution. Runs in the first quantum after all
-/// earlier updates have been applied.
-#[derive(Debug, Message)]
-#[rtype(result = "Result<EntriesResult, QueryError>")]
-pub struct QueryEntries(pub EntriesQuery);
-
-/// Verifier → Session: recomputes the residuals of the given rows and checks the state against
-/// them. Runs in the first quantum after all earlier updates have been applied.
-#[derive(Debug, Message)]
-#[rtype(result = "Result<ProbeResult, QueryError>")]
-pub struct ProbeRows(pub RowSample);
-
-/// Node → Session: copies `A` and `b`. Runs in the first quantum after all earlier updates have
-/// been applied.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<SystemSnapshot, QueryError>")]
-pub struct QuerySystem;
-
-/// Node → Session: copies a live session's record. Runs in the first quantum after all earlier
-/// updates have been applied.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<Box<SessionRecord>, QueryError>")]
-pub struct Export;
-
-/// Node → Session: evaluates outputs. Runs in the first quantum after all earlier updates have been
-/// applied.
-#[derive(Debug, Message)]
-#[rtype(result = "Result<Result<OutputsResult, NetworkQueryError>, QueryError>")]
-pub struct QueryOutputs(pub OutputSelection);
-
-/// Node → Session: requests the labels of the unknowns. The reply is immediate.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<Labels, QueryError>")]
-pub struct GetLabels;
-
 /// Node → Verifier: verifies a session's state on random or specified rows, and escalates to all
 /// rows if that sample looks suspicious.
 #[derive(Message)]
-#[rtype(result = "Result<Verification, QueryError>")]
+#[rtype(result = "Result<Verification, NodeError>")]
 pub struct Verify {
-    pub probes: Recipient<ProbeRows>,
+    pub session: Recipient<Ask>,
     pub challenge: Challenge,
 }
 
@@ -454,89 +247,6 @@ pub struct Verification {
     /// Whether the sampled rows looked suspicious, so that the solution was then checked against
     /// all rows.
     pub escalated: bool,
-}
-
-/// Why a session could not return entries of `x`, a row check, a copy of `A` or a certificate, such
-/// as an index out of range or too many waiting queries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum QueryError {
-    /// An error that is not specific to queries, such as an unknown or ended session.
-    #[error(transparent)]
-    Session(#[from] SessionError),
-    #[error("index out of range: expected an index below {unknowns}, the number of unknowns")]
-    OutOfRange { unknowns: usize },
-    #[error("too many queries are waiting for this session ({waiting}); retry later")]
-    TooManyWaiting { waiting: usize },
-    #[error("the session is busy with a long setup; retry later")]
-    InSetup,
-    #[error(transparent)]
-    Memory(MemoryError),
-    #[error(
-        "the session is not certified: it was opened without `swarm_enabled`, or its server has \
-         no validator list"
-    )]
-    NotCertified,
-    #[error("timed out before the requested version was solved and submitted to the validators")]
-    NotCertifiedYet,
-}
-
-/// Why a request to a session failed, such as an unknown or ended session, a missing permission,
-/// another owning node, or an unavailable store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum SessionError {
-    #[error("session {0} not found; check the session ID, or open a new session")]
-    UnknownSession(SessionId),
-    #[error("the `{0}` permission is required; use an API key or token that grants it")]
-    Forbidden(Permission),
-    #[error("this request requires a live session, but the session was not opened with `live`")]
-    NotLive,
-    #[error("the session has ended; open a new session")]
-    Ended,
-    #[error("the server is shutting down and will restore the session on restart; retry later")]
-    Draining,
-    /// The session is being evicted to the store, or has moved to another node. The request can be
-    /// retried once it has been restored.
-    #[error("the session is being moved to the store or to another node; retry shortly")]
-    Evicted,
-    #[error(transparent)]
-    Rejected(#[from] OpenError),
-    #[error("the store that holds the session is unavailable; retry later")]
-    StoreUnavailable,
-    /// The store failed, and another node may take over the session without these updates.
-    #[error("the store is unavailable, so the outcome of these updates is unknown")]
-    InDoubt,
-    #[error("session {0} is owned by node {1}; send the request to that node")]
-    OwnedElsewhere(SessionId, NodeAddress),
-    #[error(
-        "node {0} may own the session but is unreachable from this node; retry later or send the \
-         request to that node"
-    )]
-    Unreachable(NodeAddress),
-    /// Replaces the two errors above for a caller that may not learn addresses.
-    #[error("the node that owns the session is unreachable; retry later")]
-    OwnerUnavailable,
-    #[error("session {0} cannot be restored from the store; open a new session")]
-    Unreadable(SessionId),
-    #[error("the server's lease has expired, so another server may have taken over the session")]
-    LeaseExpired,
-    #[error("the store is full, so nothing was created or applied")]
-    StoreFull,
-    #[error(transparent)]
-    Version(#[from] VersionError),
-    #[error(transparent)]
-    Name(#[from] NameError),
-    #[error(
-        "too many edits are pending for this session ({pending}, limit {max_pending}); wait for \
-         acknowledgements, then retry"
-    )]
-    TooManyPending { pending: usize, max_pending: usize },
-    #[error("another replacement of this session's system is waiting to be applied; retry later")]
-    ReplacementPending,
-    #[error(
-        "the request was interrupted by a server shutdown or an internal failure; retry later or \
-         use another server"
-    )]
-    Stopped,
 }
 
 /// Node → Session: for how many milliseconds another node may have owned the session; `None` once
@@ -663,7 +373,7 @@ pub struct DeleteStored(pub SessionId);
 #[rtype(result = "()")]
 pub struct RequestCertificate {
     pub request: CertificateRequest,
-    pub reply_to: oneshot::Sender<Result<Certification, QueryError>>,
+    pub reply_to: oneshot::Sender<Result<Certification, NodeError>>,
     /// Resolves when the caller stops waiting and drops the other end.
     pub cancelled: oneshot::Receiver<()>,
 }
@@ -688,7 +398,7 @@ pub enum ToCoordinator {
     /// client and does not become idle.
     Request(RequestCertificate, Arc<()>),
     /// The session has ended. Pending requests fail with this error.
-    Ended(SessionError),
+    Ended(NodeError),
 }
 
 /// ConsensusCoordinator → Session: requests for a state to certify, and ballot results.

@@ -6,7 +6,9 @@
 
 pub(crate) mod actor;
 mod effect;
+pub mod error;
 pub(crate) mod feed_backlog;
+pub mod handle;
 pub mod import;
 pub mod labels;
 pub mod messages;

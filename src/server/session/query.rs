@@ -1,36 +1,118 @@
-//! Queries on a session's state, and their results.
+//! The reads of a session, and their results.
+//!
+//! A new read is one line in the table below, and one arm in `Solve::run_query`. It then runs in
+//! the first quantum after all earlier updates, and any node of a cluster can serve it.
+
+mod solution;
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-
 use weir_solver::advanced::Claim;
 use weir_solver::advanced::entries::EntryResult;
-use weir_solver::{NetworkError, OutputSelection, OutputValue};
+use weir_solver::{Id, OutputSelection, OutputValue};
 
 use crate::ids::SystemVersion;
 use crate::layout::picture::Picture;
 use crate::policy::verification::Verdict;
 use crate::protocol::entries::EntriesOptions;
 use crate::protocol::json::is_default;
-use crate::protocol::problem::ProblemKind;
 use crate::protocol::record::{Checkpoint, SessionRecord};
+use crate::protocol::status::SessionStatus;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::measurement::VerificationOutcome;
+use crate::session::error::NodeError;
+pub use solution::{ReadResult, ReadSolution, SolutionState, Unknowns};
 
-/// A request to a session for selected entries of `x`, a check of sampled rows, or its system.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Query {
-    Entries(EntriesQuery),
-    Probes(RowSample),
-    Outputs(OutputSelection),
-    /// Requests a copy of the session's current `A` and `b`.
-    System,
-    /// Requests a copy of everything that a live session persists.
-    Export,
+/// The argument of one variant of [`Query`], which determines the type of its result.
+pub trait TypedQuery: Into<Query> {
+    type Result;
+
+    /// Unwraps the result.
+    ///
+    /// # Errors
+    /// [`NodeError::RelayFailed`] if it belongs to another kind of query.
+    fn extract(result: QueryResult) -> Result<Self::Result, NodeError>;
 }
 
+/// Defines [`Query`] and [`QueryResult`] from lines `"name" Variant(Argument) -> Result;`.
+macro_rules! queries {
+    ($($(#[$attribute:meta])* $name:literal $variant:ident($argument:ty) -> $result:ty;)*) => {
+        /// A read of a session.
+        #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+        pub enum Query {
+            $($(#[$attribute])* $variant($argument),)*
+        }
+
+        /// The result of a [`Query`], in the variant of the same name.
+        #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+        pub enum QueryResult {
+            $($(#[$attribute])* $variant(Box<$result>),)*
+            /// The worker's part of a `Record`, which the session completes.
+            #[serde(skip)]
+            Checkpoint(Box<Checkpoint>),
+        }
+
+        impl Query {
+            /// Returns the name for metrics and logs.
+            pub fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$variant(_) => $name,)*
+                }
+            }
+        }
+
+        $(
+            impl From<$argument> for Query {
+                fn from(argument: $argument) -> Self {
+                    Self::$variant(argument)
+                }
+            }
+
+            impl TypedQuery for $argument {
+                type Result = $result;
+
+                fn extract(result: QueryResult) -> Result<$result, NodeError> {
+                    match result {
+                        QueryResult::$variant(result) => Ok(*result),
+                        _ => Err(NodeError::RelayFailed),
+                    }
+                }
+            }
+        )*
+    };
+}
+
+queries! {
+    /// The status. It is returned at once, and an evicted session is not restored for it.
+    "status" Status(GetStatus) -> SessionStatus;
+    /// The indices of these unknowns. They are returned at once.
+    "labels" Labels(Vec<Id>) -> Vec<u32>;
+    /// The status and `x`.
+    "read" Solution(ReadSolution) -> ReadResult;
+    /// Selected entries of a live session's `x`, to the requested accuracy or the best that its
+    /// current `x`, error bound and factorization allow.
+    "entries" Entries(EntriesQuery) -> EntriesResult;
+    /// The values of outputs for the current `x`.
+    "outputs" Outputs(OutputSelection) -> OutputsResult;
+    /// A copy of `A` and `b`.
+    "system" System(GetSystem) -> SystemSnapshot;
+    /// A check of `x` against the recomputed residuals of some rows. Not sent between nodes.
+    #[serde(skip)]
+    "probes" Probes(RowSample) -> ProbeResult;
+    /// A copy of everything that a live session persists. Not sent between nodes.
+    #[serde(skip)]
+    "record" Record(GetRecord) -> SessionRecord;
+}
+
+pub type QueryReply = Result<QueryResult, NodeError>;
+
 impl Query {
+    /// Returns whether the session runs the query on a worker, after all earlier updates.
+    pub fn needs_worker(&self) -> bool {
+        !matches!(self, Self::Status(_) | Self::Labels(_) | Self::Solution(_))
+    }
+
     /// Returns whether every index in the query is less than `unknowns`.
     pub fn is_in_range(&self, unknowns: usize) -> bool {
         match self {
@@ -38,13 +120,31 @@ impl Query {
             Self::Probes(RowSample::Rows(rows)) => {
                 rows.iter().all(|row| (*row as usize) < unknowns)
             }
-            Self::Probes(RowSample::Random { .. } | RowSample::All)
-            | Self::Outputs(_)
-            | Self::Export
-            | Self::System => true,
+            _ => true,
         }
     }
 }
+
+/// Allows an untyped query wherever a typed one is accepted.
+impl TypedQuery for Query {
+    type Result = QueryResult;
+
+    fn extract(result: QueryResult) -> QueryReply {
+        Ok(result)
+    }
+}
+
+/// The argument of [`Query::Status`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetStatus;
+
+/// The argument of [`Query::System`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetSystem;
+
+/// The argument of [`Query::Record`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GetRecord;
 
 /// A request for selected entries of the solution, with the required accuracy and a work limit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -68,19 +168,6 @@ pub enum RowSample {
     All,
 }
 
-/// A session's reply to a [`Query`], in the matching variant: entries of `x`, the result of a row
-/// check, or a copy of the system.
-#[derive(Debug, Clone, PartialEq)]
-pub enum QueryResult {
-    Entries(EntriesResult),
-    Probes(ProbeResult),
-    Outputs(Result<OutputsResult, NetworkQueryError>),
-    System(Box<SystemSnapshot>),
-    /// The worker's part of an export, which the session completes.
-    Checkpoint(Box<Checkpoint>),
-    Export(Box<SessionRecord>),
-}
-
 /// The values of outputs, all for one system version.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct OutputsResult {
@@ -88,16 +175,6 @@ pub struct OutputsResult {
     /// Whether `x` meets its tolerance at that version.
     pub converged: bool,
     pub values: Vec<OutputValue>,
-}
-
-/// Why a session could not look up labels or evaluate outputs.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
-pub enum NetworkQueryError {
-    #[error("{0}")]
-    Selection(Box<NetworkError>),
-    /// The solver failed, for example because a factorization does not fit in memory.
-    #[error("{detail}")]
-    Solver { kind: ProblemKind, detail: String },
 }
 
 /// Selected entries of a live session's solution, all for one system version.

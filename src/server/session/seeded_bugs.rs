@@ -11,8 +11,8 @@ use crate::protocol::frame::FrameBody;
 use crate::runtime::environment::Environment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::session::effect::{Effect, Input};
-use crate::session::messages::{SolutionState, StoreWrite};
-use crate::session::query::{ProbeResult, QueryResult};
+use crate::session::messages::StoreWrite;
+use crate::session::query::{ProbeResult, QueryResult, SolutionState};
 
 /// Injects at most one deliberate bug into a session by tampering with its inputs and effects, to
 /// test that the simulator detects it.
@@ -40,7 +40,7 @@ impl SeededBugs {
             (Input::QuantumDone(result), _) => {
                 self.is_on_worker = false;
                 let results = result.iter_mut().flat_map(|(_, report)| &mut report.query_results);
-                results.for_each(|result| corrupt_query_result(result, bug));
+                results.flatten().for_each(|result| corrupt_query_result(result, bug));
             }
             (Input::Updates { updates, .. }, SeededBug::SkipsDeduplication) => {
                 updates.iter_mut().for_each(|update| update.source = None);
@@ -51,7 +51,8 @@ impl SeededBugs {
             }
             _ => {}
         }
-        let is_delayable = matches!(input, Input::Updates { .. } | Input::Query { .. });
+        let is_delayable = matches!(&input, Input::Updates { .. })
+            || matches!(&input, Input::Query { query, .. } if query.needs_worker());
         if !is_delayable {
             return vec![input];
         }
@@ -87,9 +88,8 @@ impl SeededBugs {
                 (Effect::Publish { bodies, .. }, _) => {
                     bodies.iter_mut().for_each(|body| corrupt_frame(body, bug));
                 }
-                (Effect::ReplyToRead(_, result), _) => {
-                    let states = result.iter_mut().flat_map(|read| &mut read.state);
-                    states.for_each(|state| corrupt_solution(state, bug));
+                (Effect::ReplyToQuery(_, Ok(QueryResult::Solution(read))), _) => {
+                    read.state.iter_mut().for_each(|state| corrupt_solution(state, bug));
                 }
                 _ => {}
             }
@@ -103,12 +103,13 @@ impl SeededBugs {
 /// found, invents one, or gives a result the wrong version.
 fn corrupt_query_result(result: &mut QueryResult, bug: SeededBug) {
     let mislabeled = match (&mut *result, bug) {
-        (QueryResult::Outputs(Ok(it)), SeededBug::MislabelsOutputs) => Some(&mut it.system_version),
+        (QueryResult::Outputs(it), SeededBug::MislabelsOutputs) => Some(&mut it.system_version),
         (QueryResult::System(it), SeededBug::MislabelsSystem) => Some(&mut it.system_version),
         _ => None,
     };
     mislabeled.into_iter().for_each(|version| version.0 = version.0.saturating_sub(1));
-    let QueryResult::Probes(ProbeResult { verdict, system_version, .. }) = result else { return };
+    let QueryResult::Probes(probe) = result else { return };
+    let ProbeResult { verdict, system_version, .. } = &mut **probe;
     match bug {
         SeededBug::IgnoresCorruption => verdict.faults = RowFaults::default(),
         SeededBug::VerifiesAgainstInitialSystem if system_version.0 > 0 => {

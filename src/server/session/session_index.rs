@@ -11,7 +11,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::ids::SessionId;
 use crate::runtime::moment::Moment;
-use crate::session::messages::SessionHandle;
+use crate::session::handle::SessionHandle;
 
 /// The handles of resident sessions, which excludes those that are departing, evicted or deleted.
 #[derive(Debug, Clone, Default)]

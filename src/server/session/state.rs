@@ -326,7 +326,6 @@ impl State {
             Input::Updates { updates, span, reply_to } => self.on_updates(updates, span, reply_to),
             Input::Feed(request) => self.on_feed(request),
             Input::Query { query, reply_to } => self.on_query(query, reply_to),
-            Input::Read { request, reply_to } => self.on_read(request, reply_to),
             Input::QuantumDone(result) => self.on_quantum_done(result),
             Input::QuantumPublished { outcome, end_reason, elapsed } => {
                 self.on_quantum_published(outcome, end_reason, elapsed)

@@ -34,7 +34,8 @@ use crate::protocol::status::SessionDurability;
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::StorageError;
 use crate::session::effect::{Effect, UpdateReply};
-use crate::session::messages::{SessionError, StoreWrite, UpdateVerdicts};
+use crate::session::error::NodeError;
+use crate::session::messages::{StoreWrite, UpdateVerdicts};
 use crate::session::solve::{RecordOptions, SourcedUpdate, UpdateVerdict};
 
 /// Maximum number of edits to `A` or `b` that may wait in one session's queue (about 50 MB).
@@ -209,13 +210,13 @@ impl UpdateLog {
         let edits: usize = updates.iter().map(|update| update.edits().max(1)).sum();
         let (pending, max_pending) = (self.pending_edits, MAX_PENDING_EDITS);
         if pending > 0 && pending + edits > max_pending {
-            let full = SessionError::TooManyPending { pending, max_pending };
+            let full = NodeError::TooManyPending { pending, max_pending };
             effects.push(Effect::ReplyToUpdates(reply_to, Err(full)));
             return false;
         }
         let has_replacement = updates.iter().any(SourcedUpdate::is_replacement);
         if has_replacement && self.pending.iter().any(|batch| batch.has_replacement) {
-            effects.push(Effect::ReplyToUpdates(reply_to, Err(SessionError::ReplacementPending)));
+            effects.push(Effect::ReplyToUpdates(reply_to, Err(NodeError::ReplacementPending)));
             return false;
         }
         self.pending_edits += edits;
@@ -282,7 +283,7 @@ impl UpdateLog {
             let batch_verdicts: Vec<UpdateVerdict> = verdicts.by_ref().take(count).collect();
             // The quantum was cancelled before it started and applied nothing.
             if batch_verdicts.len() < count {
-                effects.push(Effect::ReplyToUpdates(reply_to, Err(SessionError::Ended)));
+                effects.push(Effect::ReplyToUpdates(reply_to, Err(NodeError::Ended)));
                 continue;
             }
             match self.store.persistence_or_ticket(&batch_verdicts, now) {
@@ -311,16 +312,17 @@ impl UpdateLog {
     fn fail_in_doubt(&mut self, timeout: Duration, now: Moment, effects: &mut Vec<Effect>) {
         let has_timed_out = |deferred: &mut DeferredReply| now.since(deferred.since) >= timeout;
         while let Some(deferred) = self.awaiting_store.pop_front_if(has_timed_out) {
-            let in_doubt = Err(SessionError::InDoubt);
+            let in_doubt = Err(NodeError::InDoubt);
             effects.push(Effect::ReplyToUpdates(deferred.reply_to, in_doubt));
         }
     }
 
     /// Replies with `error` to the sender of every batch of updates that is queued or on a worker.
-    pub fn reject_all(&mut self, error: SessionError, effects: &mut Vec<Effect>) {
+    pub fn reject_all(&mut self, error: &NodeError, effects: &mut Vec<Effect>) {
         let pending = self.pending.drain(..).map(|batch| batch.reply_to);
         let undecided = self.in_flight.drain(..).map(|(_, reply_to)| reply_to).chain(pending);
-        effects.extend(undecided.map(|reply_to| Effect::ReplyToUpdates(reply_to, Err(error))));
+        effects
+            .extend(undecided.map(|reply_to| Effect::ReplyToUpdates(reply_to, Err(error.clone()))));
         self.pending_edits = 0;
         self.pending_edits_gauge.set(0);
     }

@@ -35,9 +35,8 @@ use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::tasks::race;
-use crate::session::messages::{
-    ClosedVote, FromCoordinator, QueryError, RequestCertificate, SessionError, ToCoordinator,
-};
+use crate::session::error::NodeError;
+use crate::session::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordinator};
 use crate::session::timer::run_later;
 use crate::swarm::ballot::Ballot;
 use crate::swarm::evidence::Evidence;
@@ -78,7 +77,7 @@ pub struct ConsensusCoordinator {
     context: CoordinatorContext,
     id: SessionId,
     /// The session's mailbox or, after the session has ended, the error to return to clients.
-    session: Result<Recipient<FromCoordinator>, SessionError>,
+    session: Result<Recipient<FromCoordinator>, NodeError>,
     /// A separate copy of the session's `A` and `b`, used to build proposals and to send to
     /// validators without pausing the solve; present while the session is running.
     replica: Option<Replica>,
@@ -133,7 +132,7 @@ struct OpenBallot {
 /// solution), with its reply channel and timeout.
 struct Client {
     request: CertificateRequest,
-    reply: oneshot::Sender<Result<Certification, QueryError>>,
+    reply: oneshot::Sender<Result<Certification, NodeError>>,
     /// The handle of the timer that answers a client waiting for a certificate when its timeout
     /// expires or it cancels the request.
     deadline: SpawnHandle,
@@ -211,7 +210,7 @@ impl ConsensusCoordinator {
                 .environment
                 .recorder
                 .record(Event::ReplicaMismatch { session: self.id, version: self.version });
-            return self.end(SessionError::Ended, ctx);
+            return self.end(NodeError::Ended, ctx);
         }
         if self.batch.is_empty() {
             self.schedule(BATCH_WINDOW, ctx, |coordinator, _| coordinator.flush_batch());
@@ -272,7 +271,7 @@ impl ConsensusCoordinator {
         // proposal.
         ctx.wait(built.into_actor(self).map(move |built, coordinator, ctx| {
             let Ok((proposal, replica)) = built else {
-                return coordinator.end(SessionError::Stopped, ctx);
+                return coordinator.end(NodeError::Stopped, ctx);
             };
             if is_routine {
                 let round = coordinator.open_ballot(proposal.clone(), Some(signal), &replica, ctx);
@@ -442,8 +441,8 @@ impl ConsensusCoordinator {
         let is_full =
             waiting >= if is_fresh { MAX_WAITING_CHALLENGERS } else { MAX_WAITING_READERS };
         let error = match &self.session {
-            Err(ended) => (*ended).into(),
-            Ok(_) if is_full => QueryError::TooManyWaiting { waiting },
+            Err(ended) => ended.clone(),
+            Ok(_) if is_full => NodeError::TooManyWaiting { waiting },
             Ok(_) if is_fresh => return self.notify_session(FromCoordinator::WantsState),
             Ok(_) => return,
         };
@@ -463,7 +462,7 @@ impl ConsensusCoordinator {
             .into_iter()
             .chain(open)
             .find(|outcome| !outcome.certified && client.is_satisfied_by(self.proposed_version));
-        self.respond(|other, _| other == id, &failed.ok_or(QueryError::NotCertifiedYet), ctx);
+        self.respond(|other, _| other == id, &failed.ok_or(NodeError::NotCertifiedYet), ctx);
     }
 
     fn respond_to_readers(&mut self, ctx: &mut Context<Self>) {
@@ -475,7 +474,7 @@ impl ConsensusCoordinator {
     fn respond(
         &mut self,
         predicate: impl Fn(u64, &Client) -> bool,
-        result: &Result<Certification, QueryError>,
+        result: &Result<Certification, NodeError>,
         ctx: &mut Context<Self>,
     ) {
         for (_, Client { request, reply: reply_to, deadline, .. }) in
@@ -492,14 +491,14 @@ impl ConsensusCoordinator {
     }
 
     /// Stops certification and fails all waiting clients. The latest certificate is retained only
-    /// if `reason` is `SessionError::Ended`.
-    fn end(&mut self, reason: SessionError, ctx: &mut Context<Self>) {
-        (self.session, self.replica, self.decided) = (Err(reason), None, None);
-        self.certified.take_if(|_| reason != SessionError::Ended);
+    /// if `reason` is `NodeError::Ended`.
+    fn end(&mut self, reason: NodeError, ctx: &mut Context<Self>) {
+        (self.session, self.replica, self.decided) = (Err(reason.clone()), None, None);
+        self.certified.take_if(|_| reason != NodeError::Ended);
         self.links.clear();
         self.report_quorum(None);
         self.ballots.clear();
-        self.respond(|_, _| true, &Err(reason.into()), ctx);
+        self.respond(|_, _| true, &Err(reason), ctx);
     }
 
     fn latest_certificate(&self) -> Option<&Certificate> {

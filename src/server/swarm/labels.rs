@@ -2,10 +2,9 @@
 
 use crate::ids::FrameSequence;
 use crate::protocol::certification::Certification;
-use crate::protocol::status::SessionStatus;
 use crate::runtime::traced_message::{Label, variant_name};
 use crate::session::labels::{Labeled, frame_types, updates};
-use crate::swarm::message::{Operation, Query, Response};
+use crate::swarm::message::{Operation, Response, SessionRequest};
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// Labels a request for a stream that starts at the frame `from`.
@@ -20,8 +19,13 @@ pub fn subscribe(from: Option<FrameSequence>) -> Label {
 impl Labeled for Operation {
     fn label(&self) -> Label {
         match self {
-            Self::Query(_, Query::Update(list)) => Label::new("Update").detail(updates(list.len())),
-            Self::Query(_, query) => Label::variant(query),
+            Self::Session(_, SessionRequest::Update(list)) => {
+                Label::new("Update").detail(updates(list.len()))
+            }
+            Self::Session(_, SessionRequest::Query(query)) => {
+                Label::new("Query").detail(query.name())
+            }
+            Self::Session(_, request) => Label::variant(request),
             Self::Subscribe(subscription) => subscribe(subscription.from),
             Self::Open { .. } => Label::new("Open"),
             Self::Validator(_, request) => request.label(),
@@ -38,8 +42,7 @@ impl Labeled for Operation {
 impl Labeled for Response {
     fn label(&self) -> Label {
         match self {
-            Self::Status(status) => status.label(),
-            Self::ReadResult(read) => read.label(),
+            Self::Query(result) => result.label(),
             Self::Verdicts(verdicts) => verdicts.label(),
             Self::Verification(verification) => verification.label(),
             Self::Certification(certification) => certification.label(),
@@ -51,12 +54,8 @@ impl Labeled for Response {
                 Label::new("Frames").detail(types).values(numbers.join(" "))
             }
             Self::Residuals(_)
-            | Self::Entries(_)
             | Self::Picture(_)
-            | Self::System(_)
             | Self::Export(_)
-            | Self::Outputs(_)
-            | Self::Labels(_)
             | Self::Deleted
             | Self::Binding(_)
             | Self::Sessions(_)
@@ -64,12 +63,6 @@ impl Labeled for Response {
             | Self::Report(_)
             | Self::Identity(_) => Label::variant(self),
         }
-    }
-}
-
-impl Labeled for SessionStatus {
-    fn label(&self) -> Label {
-        Label::new("Status").detail(format!("version {}", self.system_version.0))
     }
 }
 

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use weir_solver::{Id, OutputSelection};
 
 use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use crate::policy::access::{Caller, Permission};
@@ -25,19 +24,18 @@ use crate::protocol::follow::Follow;
 use crate::protocol::frame::Frame;
 use crate::protocol::json::is_default;
 use crate::protocol::status::{ListPosition, SessionStatus};
-use crate::protocol::system::SystemSnapshot;
 use crate::protocol::warning::Warning;
 use crate::runtime::origin::Origin;
-use crate::session::messages::{Challenge, ReadResult, Unknowns, UpdateVerdicts, Verification};
-use crate::session::query::{EntriesQuery, EntriesResult, OutputsResult, SessionPicture};
+use crate::session::error::NodeError;
+use crate::session::messages::{Challenge, UpdateVerdicts, Verification};
+use crate::session::query::{Query, QueryResult, SessionPicture};
 use crate::session::solve::SourcedUpdate;
 use crate::swarm::chunk::{MAX_CHUNK_BYTES, MessageError};
-use crate::swarm::node_error::NodeError;
 use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
 use crate::telemetry::LatencyCounts;
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
-pub const VERSION: u32 = 8;
+pub const VERSION: u32 = 10;
 /// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
 /// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;
@@ -88,7 +86,7 @@ pub struct Request {
 /// to report its free capacity, or to act as a validator.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Operation {
-    Query(SessionId, Query),
+    Session(SessionId, SessionRequest),
     /// Subscribes to a session. The reply is [`Response::Session`], followed by frames.
     Subscribe(Subscription),
     /// Opens a session. The reply is [`Response::Session`], followed by frames if the session is
@@ -133,25 +131,16 @@ pub struct Subscription {
 /// status or solution, or to update, verify, certify or delete it. Unlike a subscription, it has
 /// exactly one response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Query {
-    Status,
+pub enum SessionRequest {
+    Query(Query),
     /// Requests the status once the session has processed everything currently in its feeds.
     CatchUp,
     Residuals,
-    Read {
-        min_version: Option<SystemVersion>,
-        unknowns: Unknowns,
-    },
     Update(Vec<SourcedUpdate>),
-    Entries(EntriesQuery),
     Verify(Challenge),
     Certificate(CertificateRequest),
     Picture,
-    System,
     Export,
-    Outputs(OutputSelection),
-    /// Looks up these unknowns, or all of them.
-    Labels(Vec<Id>),
     Delete,
     /// Binds the name of a new session. Its owner does that, because it must know the token.
     BindName,
@@ -165,18 +154,13 @@ pub type Reply = Result<Response, NodeError>;
 /// session's status, solution, update verdicts or stream frames.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Response {
-    Status(Box<SessionStatus>),
+    Query(QueryResult),
     Residuals(ResidualHistory),
-    ReadResult(Box<ReadResult>),
     Verdicts(UpdateVerdicts),
-    Entries(EntriesResult),
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
-    System(Box<SystemSnapshot>),
     /// A [backup](crate::protocol::backup) with one session.
     Export(ByteBuf),
-    Outputs(OutputsResult),
-    Labels(Vec<u32>),
     Deleted,
     Binding(Option<Binding>),
     /// Confirms that the responding node has this session.
@@ -202,20 +186,7 @@ impl Operation {
     /// Returns the name of the operation if it is part of a client's request for a session.
     pub fn client_request_name(&self) -> Option<&'static str> {
         Some(match self {
-            Self::Query(_, Query::Status | Query::CatchUp) => "status",
-            Self::Query(_, Query::Residuals) => "residuals",
-            Self::Query(_, Query::Read { .. }) => "read",
-            Self::Query(_, Query::Update(_)) => "update",
-            Self::Query(_, Query::Entries(_)) => "entries",
-            Self::Query(_, Query::Verify(_)) => "verify",
-            Self::Query(_, Query::Certificate(_)) => "certificate",
-            Self::Query(_, Query::Picture) => "picture",
-            Self::Query(_, Query::System) => "system",
-            Self::Query(_, Query::Export) => "export",
-            Self::Query(_, Query::Outputs(_)) => "outputs",
-            Self::Query(_, Query::Labels(_)) => "labels",
-            Self::Query(_, Query::Delete) => "delete",
-            Self::Query(_, Query::BindName | Query::ConfirmName(_)) => "name",
+            Self::Session(_, request) => request.name(),
             Self::Subscribe(_) => "subscribe",
             Self::Open { .. } => "open",
             Self::TakeOver(_)
@@ -230,7 +201,7 @@ impl Operation {
 
     pub fn traffic_class(&self) -> TrafficClass {
         let is_short = match self {
-            Self::Query(_, query) => query.is_short(),
+            Self::Session(_, request) => request.is_short(),
             Self::TakeOver(_)
             | Self::Find(_)
             | Self::GetCapacity
@@ -244,43 +215,46 @@ impl Operation {
     }
 }
 
-impl Query {
-    /// Returns the permission that the caller needs for this query.
+impl SessionRequest {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Query(query) => query.name(),
+            Self::CatchUp => "status",
+            Self::Residuals => "residuals",
+            Self::Update(_) => "update",
+            Self::Verify(_) => "verify",
+            Self::Certificate(_) => "certificate",
+            Self::Picture => "picture",
+            Self::Export => "export",
+            Self::Delete => "delete",
+            Self::BindName | Self::ConfirmName(_) => "name",
+        }
+    }
+
+    /// Returns the permission that the caller needs for this request.
     pub fn required_permission(&self) -> Permission {
         match self {
             Self::Update(_) => Permission::Change,
             Self::Export | Self::Delete | Self::BindName => Permission::Solve,
-            Self::Status
+            Self::Query(_)
             | Self::CatchUp
             | Self::Residuals
-            | Self::Read { .. }
-            | Self::Entries(_)
             | Self::Verify(_)
             | Self::Certificate(_)
             | Self::Picture
-            | Self::Outputs(_)
-            | Self::Labels(_)
-            | Self::ConfirmName(_)
-            | Self::System => Permission::Read,
+            | Self::ConfirmName(_) => Permission::Read,
         }
     }
 
-    /// Returns whether the query is a read that never waits for a given system version, so that a
+    /// Returns whether the request is a read that never waits for a given system version, so that a
     /// required version must be checked before it runs.
     pub fn is_immediate_read(&self) -> bool {
         match self {
-            Self::Status
-            | Self::CatchUp
-            | Self::Residuals
-            | Self::Entries(_)
-            | Self::Verify(_)
-            | Self::Picture
-            | Self::Outputs(_)
-            | Self::Export
-            | Self::System => true,
-            Self::Read { .. }
-            | Self::Labels(_)
-            | Self::Certificate(_)
+            Self::Query(query) => !matches!(query, Query::Solution(_) | Query::Labels(_)),
+            Self::CatchUp | Self::Residuals | Self::Verify(_) | Self::Picture | Self::Export => {
+                true
+            }
+            Self::Certificate(_)
             | Self::Update(_)
             | Self::Delete
             | Self::BindName
@@ -290,25 +264,23 @@ impl Query {
 
     fn is_short(&self) -> bool {
         match self {
-            Self::Status | Self::CatchUp | Self::Delete | Self::BindName | Self::ConfirmName(_) => {
-                true
-            }
+            Self::Query(Query::Status(_))
+            | Self::CatchUp
+            | Self::Delete
+            | Self::BindName
+            | Self::ConfirmName(_) => true,
             Self::Certificate(request) => !request.include_solution,
             Self::Update(updates) => {
-                updates.iter().map(|it| 1 + it.edits()).sum::<usize>() <= MAX_SHORT_ITEMS
+                updates.iter().map(|update| 1 + update.edits()).sum::<usize>() <= MAX_SHORT_ITEMS
                     && !updates.iter().any(SourcedUpdate::is_replacement)
             }
-            Self::Read { unknowns, .. } => {
-                unknowns.ids.as_ref().is_some_and(|it| it.len() <= MAX_SHORT_ITEMS)
+            Self::Query(Query::Solution(read)) => {
+                read.unknowns.ids.as_ref().is_some_and(|ids| ids.len() <= MAX_SHORT_ITEMS)
             }
-            Self::Labels(ids) => ids.len() <= MAX_SHORT_ITEMS,
-            Self::Residuals
-            | Self::Entries(_)
-            | Self::Verify(_)
-            | Self::Outputs(_)
-            | Self::Picture
-            | Self::Export
-            | Self::System => false,
+            Self::Query(Query::Labels(ids)) => ids.len() <= MAX_SHORT_ITEMS,
+            Self::Query(_) | Self::Residuals | Self::Verify(_) | Self::Picture | Self::Export => {
+                false
+            }
         }
     }
 }

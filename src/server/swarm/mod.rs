@@ -14,7 +14,6 @@ pub mod consensus_coordinator;
 pub mod evidence;
 pub mod labels;
 pub mod message;
-pub mod node_error;
 pub mod peers;
 pub mod responder;
 pub mod solution_cache;

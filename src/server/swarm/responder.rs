@@ -11,10 +11,10 @@ use tokio::sync::{Notify, watch};
 
 use crate::runtime::links::ByteStream;
 use crate::runtime::tasks::race;
+use crate::session::error::NodeError;
 use crate::swarm::chunk::MessageError;
 use crate::swarm::connection::{Connection, LinkContext, LinkError, MAX_OPEN_CALLS, Outbox};
 use crate::swarm::message::{CallId, Message, Reply, Request};
-use crate::swarm::node_error::NodeError;
 
 /// The handle through which a node sends replies to one request from another node, and learns of
 /// flow-control credit or cancellation.

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Weak};
 
 use crate::protocol::frame::FrameBody;
+use crate::session::query::QueryResult;
 use crate::swarm::message::Response;
 
 /// Minimum length of a solution vector `x` received from another node for which identical copies
@@ -19,7 +20,7 @@ impl SolutionCache {
     /// Replaces each `x` in `response` with a bitwise equal cached vector, if there is one. The
     /// worst-case cost is linear in the total size of the cached vectors.
     pub fn deduplicate(&mut self, response: &mut Response) {
-        if let Response::ReadResult(result) = response {
+        if let Response::Query(QueryResult::Solution(result)) = response {
             result.state.iter_mut().for_each(|state| self.intern(&mut state.x));
         }
         if let Response::Frames(frames) = response {

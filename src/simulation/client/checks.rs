@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use weir_server::ids::SessionId;
 use weir_server::policy::invariants::Invariant;
 use weir_server::protocol::frame::{EndReason, Frame, FrameBody, Solution};
-use weir_server::session::messages::SolutionState;
+use weir_server::session::query::SolutionState;
 use weir_server::stream::outbound_queue::FrameBatch;
 use weir_solver::Accuracy;
 

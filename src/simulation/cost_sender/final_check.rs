@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use weir_server::node::NodeError;
 use weir_server::policy::durability::epoch_of;
 use weir_server::policy::invariants::Invariant;
 use weir_server::runtime::traced_message::Label;
-use weir_server::session::messages::SolutionState;
+use weir_server::session::error::NodeError;
+use weir_server::session::query::SolutionState;
 
 use super::{CostSender, SendError};
 use crate::simulation::checker::ReferenceModel;

@@ -7,7 +7,7 @@
 use rand::RngExt;
 use weir_server::policy::invariants::Invariant;
 use weir_server::protocol::system::SystemSnapshot;
-use weir_server::session::messages::SolutionState;
+use weir_server::session::query::{GetSystem, SolutionState};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
@@ -34,7 +34,8 @@ impl CostSender {
         process: &Process,
         state: &SolutionState,
     ) -> Option<Option<CheckFailure>> {
-        let read = self.machines.call(process, process.node.system(self.session)).await?.ok()?;
+        let read =
+            self.machines.call(process, process.node.query(self.session, GetSystem)).await?.ok()?;
         let SystemSnapshot { system_version, matrix, b, .. } = read;
         if system_version != state.system_version {
             return None;

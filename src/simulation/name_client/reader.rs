@@ -9,6 +9,7 @@ use weir_server::policy::access::Permission;
 use weir_server::policy::invariants::Invariant;
 use weir_server::policy::names::NameError;
 use weir_server::runtime::moment::Moment;
+use weir_server::session::query::GetSystem;
 
 use super::NameClient;
 use crate::simulation::machine::Process;
@@ -91,7 +92,8 @@ impl NameClient {
 
     async fn check_deleted(&self, session: SessionId, process: &Process) {
         let sent_at = self.clock.now();
-        let response = self.machines.call(process, Box::pin(process.node.system(session))).await;
+        let response =
+            self.machines.call(process, Box::pin(process.node.query(session, GetSystem))).await;
         let missed = matches!(response, Some(Ok(_))).then(|| {
             let node = self.machines.machine(process).name();
             format!("a deletion, because {node} served the session")

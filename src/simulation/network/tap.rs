@@ -56,9 +56,9 @@ fn route(operation: &Operation) -> (Option<SessionId>, [Role; 2]) {
         Operation::Validator(session, _) => {
             return (Some(*session), [Role::Coordinator, Role::Validator]);
         }
-        Operation::Query(session, _) | Operation::TakeOver(session) | Operation::Find(session) => {
-            Some(*session)
-        }
+        Operation::Session(session, _)
+        | Operation::TakeOver(session)
+        | Operation::Find(session) => Some(*session),
         Operation::Subscribe(subscription) => Some(subscription.session),
         Operation::Open { .. }
         | Operation::List { .. }

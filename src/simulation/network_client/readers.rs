@@ -10,6 +10,7 @@ use weir_server::protocol::follow::Follow;
 use weir_server::protocol::frame::FrameBody;
 use weir_server::protocol::system::SystemSnapshot;
 use weir_server::protocol::watch::Watch;
+use weir_server::session::query::GetSystem;
 use weir_server::stream::frame_channel::ClientSocket;
 use weir_server::swarm::labels;
 use weir_solver::{CancelToken, Options, OutputSelection, OutputValue, Report, Update, WhatIf};
@@ -99,7 +100,7 @@ impl NetworkSession<'_> {
             let process = machines.process().await;
             let min_updates = self.durable.borrow().len();
             if rng.random_bool(0.7) {
-                let request = process.node.outputs(session, OutputSelection::All);
+                let request = process.node.query(session, OutputSelection::All);
                 let Some(Ok(result)) = machines.call(&process, request).await else { continue };
                 let outputs = result.values;
                 let expected = Expectation { is_solved: result.converged, dead_band: 0.0 };
@@ -110,7 +111,7 @@ impl NetworkSession<'_> {
                     compare: Box::new(move |table| check_outputs(table, &outputs, expected)),
                 });
             } else if let Some(Ok(snapshot)) =
-                machines.call(&process, process.node.system(session)).await
+                machines.call(&process, process.node.query(session, GetSystem)).await
             {
                 self.query_snapshot(snapshot, min_updates, &mut rng);
             }

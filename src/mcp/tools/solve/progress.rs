@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use weir_server::http::error::HttpProblem;
-use weir_server::node::NodeError;
 use weir_server::protocol::frame::{End, EndReason, FrameBody, StreamError};
 use weir_server::protocol::problem::{Problem, ProblemKind};
 use weir_server::protocol::warning::Warning;
 use weir_server::runtime::moment::Moment;
-use weir_server::session::messages::ReadResult;
+use weir_server::session::error::NodeError;
+use weir_server::session::query::ReadResult;
 use weir_server::stream::frame_channel::FrameReceiver;
 
 use crate::mcp::tool::Call;

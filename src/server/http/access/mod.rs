@@ -38,7 +38,7 @@ use crate::http::request::params::query;
 use crate::http::state::AppState;
 use crate::http::transport::connection::Connection;
 use crate::ids::{SessionId, SessionName, SystemVersion};
-use crate::node::{Node, NodeError};
+use crate::node::Node;
 use crate::policy::access::{Caller, Permission, Tenant};
 use crate::policy::names::NameError;
 use crate::policy::quota::{QuotaState, Subject};
@@ -50,6 +50,7 @@ use crate::runtime::event::Event;
 use crate::runtime::measurement::Measurement;
 use crate::runtime::moment::Moment;
 use crate::runtime::origin::Scope;
+use crate::session::error::NodeError;
 
 /// Interval at which the credential of an open stream or a long request is revalidated.
 const REVALIDATION_INTERVAL: Duration = Duration::from_secs(5);

@@ -102,7 +102,7 @@ async fn import(
     access.revalidate().await?;
     imported.tenant = tenant.map_or(imported.tenant, |name| Tenant::new(&name));
     let session = access.node.import(imported).await;
-    let session = session.map_err(|error| explain_import_error(*HttpProblem::from(error).0))?;
+    let session = session.map_err(|error| explain_import_error(error.into()))?;
     let status = access.node.status(session).await?;
     // The name would be looked up in the caller's tenant, which may be another one.
     Ok(HttpResponse::Created()

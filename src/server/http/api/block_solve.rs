@@ -99,11 +99,8 @@ async fn solve_block(
     let mut version = SystemVersion::default();
     // The snapshot is taken only when its turn has come, so that queued requests hold none.
     let prepare = async {
-        let (SystemSnapshot { system_version, matrix, .. }, mut memory) = access
-            .node
-            .reserved_system(session)
-            .await
-            .map_err(|error| *HttpProblem::from(error).0)?;
+        let (SystemSnapshot { system_version, matrix, .. }, mut memory) =
+            access.node.reserved_system(session).await?;
         version = system_version;
         let cancel = cancel_guard.token();
         let (unknowns, values) = (matrix.rows(), b.values.len());

@@ -46,7 +46,7 @@ use crate::protocol::json::MAX_ERRORS;
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::warning::Warning;
 use crate::runtime::measurement::Measurement;
-use crate::session::messages::{SessionError, Unknowns};
+use crate::session::query::Unknowns;
 
 /// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
 /// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).
@@ -252,8 +252,7 @@ fn count_unreadable(access: &Access, problem: &Problem) {
 /// Checks that `session` accepts updates by sending it an empty batch, so that a stream can fail
 /// before it starts.
 async fn check_accepts_updates(access: &Access, session: SessionName) -> Result<(), Problem> {
-    let session =
-        access.node.resolve(Permission::Change, session).await.map_err(SessionError::from)?;
+    let session = access.node.resolve(Permission::Change, session).await?;
     access.node.apply_updates(session, vec![]).await?;
     Ok(())
 }

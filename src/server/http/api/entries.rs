@@ -18,8 +18,7 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::decoder::EntriesJob;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::VersionParams;
-use crate::http::request::params::at_least_param;
+use crate::http::request::params::{VersionParams, at_least_param};
 use crate::policy::access::Permission;
 use crate::policy::request_memory::Purpose;
 use crate::protocol::entries::{
@@ -29,7 +28,7 @@ use crate::protocol::entries::{
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::upload::SystemUpload;
 use crate::runtime::clock::Clock;
-use crate::session::messages::QueryError;
+use crate::session::error::NodeError;
 use crate::session::query::{EntriesQuery, EntriesResult};
 
 pub const GET_ENTRIES: Endpoint = Endpoint {
@@ -124,14 +123,14 @@ async fn query_session(
         let indices = access.node.indices(internal_id, &ids).await?;
         let entries = Vec::from_iter(indices.into_iter().map(|index| index as usize));
         selection.entries = entries.iter().copied().map(Id::Index).collect();
-        let result = access.node.entries(internal_id, EntriesQuery { entries, options }).await;
+        let result = access.node.query(internal_id, EntriesQuery { entries, options }).await;
         if !result.as_ref().is_ok_and(has_moved) {
             break result;
         }
     };
     let state = match result {
         Ok(state) => state,
-        Err(QueryError::OutOfRange { unknowns }) => {
+        Err(NodeError::OutOfRange { unknowns }) => {
             selection.check(unknowns)?;
             return Err(Problem::new(
                 ProblemKind::Internal,

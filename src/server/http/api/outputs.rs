@@ -21,15 +21,14 @@ use crate::http::request::params::{
     WaitParams, WriteParams, parse_session_name, query, split_names,
 };
 use crate::http::request::raw::estimate_json_bytes;
-use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::protocol::costs::CostAcknowledgement;
 use crate::protocol::json::to_reserved_vec;
 use crate::protocol::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
 use crate::protocol::parse::Findings;
 use crate::protocol::problem::ProblemKind;
-use crate::session::messages::Unknowns;
-use crate::session::query::OutputsResult;
+use crate::session::error::NodeError;
+use crate::session::query::{OutputsResult, Unknowns};
 use crate::session::solve::SourcedUpdate;
 
 #[derive(Deserialize, JsonSchema)]

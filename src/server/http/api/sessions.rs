@@ -18,12 +18,12 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::VersionParams;
 use crate::http::request::params::{
-    TenantParams, WaitMs, at_least_param, base_url, params, parse_session_name, query,
+    TenantParams, VersionParams, WaitMs, at_least_param, base_url, params, parse_session_name,
+    query,
 };
 use crate::ids::{SessionName, SystemVersion};
-use crate::node::{Creation, NodeError, SessionList};
+use crate::node::{Creation, SessionList};
 use crate::policy::access::Permission;
 use crate::protocol::parse::describe_string;
 use crate::protocol::problem::{Problem, ProblemKind};
@@ -31,7 +31,8 @@ use crate::protocol::status::{
     ListPosition, NodeOverview, ResidualHistoryResponse, SessionLink, SessionPage, SessionStatus,
 };
 use crate::protocol::timestamp::Timestamp;
-use crate::session::messages::Unknowns;
+use crate::session::error::NodeError;
+use crate::session::query::Unknowns;
 
 /// Default lifetime of a signed link, in seconds.
 const DEFAULT_LINK_TTL_S: u64 = 3_600;

@@ -23,7 +23,6 @@ use crate::http::request::params::{
     WaitParams, decode_name, parse_session_name, query, split_names,
 };
 use crate::ids::{SessionId, SystemVersion};
-use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::policy::durability::epoch_of;
 use crate::policy::request_memory::{MemoryError, Purpose, UNCHARGED_BYTES};
@@ -33,7 +32,8 @@ use crate::protocol::parse::{Findings, Query, describe_string};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::solution::{Residual, SolutionResponse};
 use crate::protocol::status::SessionStatus;
-use crate::session::messages::{ReadResult, Unknowns};
+use crate::session::error::NodeError;
+use crate::session::query::{ReadResult, Unknowns};
 
 /// Number of entries of `x` per chunk of a streamed solution response: 64 KiB in binary, about 150
 /// KiB in JSON.

@@ -16,11 +16,9 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::{Operation, Tag};
 use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::stream_format;
-use crate::http::request::params::VersionParams;
-use crate::http::request::params::{parse_session_name, query, split_names};
+use crate::http::request::params::{VersionParams, parse_session_name, query, split_names};
 use crate::http::request::raw::estimate_json_bytes;
 use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::protocol::follow::{Follow, FollowField};
 use crate::protocol::frame::{EndReason, Frame};
@@ -32,7 +30,7 @@ use crate::protocol::sse::{self, FrameEvent};
 use crate::protocol::status::SessionState;
 use crate::protocol::stream_format::StreamFormat;
 use crate::protocol::watch::{DeadBand, MAX_WATCHED_OUTPUTS, Watch, WatchedField};
-use crate::session::messages::OpenError;
+use crate::session::error::NodeError;
 use crate::stream::frame_channel::ClientSocket;
 
 /// What each subscriber chooses. All other options are fixed when the session is opened.
@@ -193,7 +191,7 @@ async fn open_stream(
             let is_draining = status.end_reason == Some(EndReason::Draining);
             return match (is_draining, format) {
                 (true, StreamFormat::Sse) => Ok(empty_event_stream()),
-                (true, _) => Err(NodeError::Rejected(OpenError::Draining).into()),
+                (true, _) => Err(NodeError::Draining.into()),
                 (false, _) => Ok(HttpResponse::NoContent()
                     .insert_header(("cache-control", "no-store"))
                     .finish()),

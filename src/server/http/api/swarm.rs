@@ -8,11 +8,12 @@ use crate::http::endpoint::Endpoint;
 use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::negotiation::negotiate;
-use crate::node::{Membership, NodeError};
+use crate::node::Membership;
 use crate::policy::access::Permission;
 use crate::protocol::problem::ProblemKind;
 use crate::protocol::status::{SwarmNode, SwarmStatus};
 use crate::runtime::storage::Peer;
+use crate::session::error::NodeError;
 
 pub const GET_SWARM: Endpoint = Endpoint {
     method: Method::GET,

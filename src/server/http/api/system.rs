@@ -20,17 +20,16 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::fair_semaphore::FairPermit;
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::VersionParams;
 use crate::http::request::params::{
-    DEFAULT_WAIT, WriteOptions, WriteParams, params, parse_session_name, query,
+    DEFAULT_WAIT, VersionParams, WriteOptions, WriteParams, params, parse_session_name, query,
 };
 use crate::ids::{SessionName, UpdateSource};
-use crate::node::NodeError;
 use crate::policy::access::Permission;
 use crate::protocol::costs::{CostAcknowledgement, CostOutcome, Receipt, write_acknowledgement};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::system::{ReplacementBody, ReplacementRequest, SystemResponse};
 use crate::protocol::warning::Warning;
+use crate::session::error::NodeError;
 use crate::session::messages::UpdateVerdicts;
 use crate::session::solve::SourcedUpdate;
 

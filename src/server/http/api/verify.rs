@@ -15,8 +15,7 @@ use crate::http::error::HttpProblem;
 use crate::http::openapi::Tag;
 use crate::http::request::body::{BodyKind, content_format};
 use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::VersionParams;
-use crate::http::request::params::at_least_param;
+use crate::http::request::params::{VersionParams, at_least_param};
 use crate::http::request::raw::max_json_items;
 use crate::policy::access::Permission;
 use crate::protocol::json::{FieldError, FieldErrors};
@@ -24,8 +23,8 @@ use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::verification::{
     MAX_ROWS, RowSelection, VerificationResult, VerifyBody, VerifyRequest, VerifyResponse,
 };
-use crate::session::messages::SessionError;
-use crate::session::messages::{Challenge, QueryError};
+use crate::session::error::NodeError;
+use crate::session::messages::Challenge;
 
 /// Upper bound on the decoded size of one JSON array item (a row index or label), in bytes.
 /// Excludes the body itself.
@@ -86,7 +85,7 @@ pub async fn run_verification(
     query: VerifyRequest,
 ) -> Result<VerifyResponse, Problem> {
     let VerifyRequest { session: name, selection, certificate, warnings } = query;
-    let session = access.node.resolve(Permission::Read, name).await.map_err(SessionError::from)?;
+    let session = access.node.resolve(Permission::Read, name).await?;
     // Certify first, because certification waits for a solved state.
     let certification = match certificate {
         Some(request) => {
@@ -100,14 +99,14 @@ pub async fn run_verification(
         }
         RowSelection::Rows(ids) => {
             let rows = access.node.indices(session, ids).await;
-            let rows = BTreeSet::from_iter(rows.map_err(|error| *HttpProblem::from(error).0)?);
+            let rows = BTreeSet::from_iter(rows?);
             Challenge::Rows(rows.into_iter().collect())
         }
         RowSelection::All => Challenge::Exhaustive,
     };
     let verification = match (access.node.verify(session, challenge.clone()).await, &challenge) {
         (Ok(verification), _) => verification,
-        (Err(QueryError::OutOfRange { unknowns }), Challenge::Rows(rows)) => {
+        (Err(NodeError::OutOfRange { unknowns }), Challenge::Rows(rows)) => {
             return Err(rows_out_of_range(rows, unknowns));
         }
         (Err(unavailable), _) => return Err(unavailable.into()),

@@ -168,11 +168,8 @@ pub(super) async fn query_snapshot<T: Send + 'static>(
     let cancel = cancel_guard.token();
     // The snapshot is taken only when its turn has come, so that queued requests hold none.
     let prepare = async {
-        let (SystemSnapshot { system_version, matrix, b, network }, mut memory) = access
-            .node
-            .reserved_system(session)
-            .await
-            .map_err(|error| *HttpProblem::from(error).0)?;
+        let (SystemSnapshot { system_version, matrix, b, network }, mut memory) =
+            access.node.reserved_system(session).await?;
         let (cached, node) = (memory.cached::<WhatIf>(session), access.node.clone());
         let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
         Ok(move || {

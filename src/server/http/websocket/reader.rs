@@ -536,8 +536,7 @@ impl SocketContext {
             return self.reject(&envelope, problem).await;
         }
         let access = self.access();
-        let admitted =
-            access.node.require(Permission::Solve).map_err(|error| *HttpProblem::from(error).0);
+        let admitted = access.node.require(Permission::Solve).map_err(Problem::from);
         if let Err(error) = admitted.and_then(|()| access.check_rate_limit()) {
             return self.reject(&envelope, error).await;
         }

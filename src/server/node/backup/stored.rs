@@ -4,14 +4,15 @@
 use weir_solver::NetworkEdits;
 
 use crate::ids::SessionId;
+use crate::node::Node;
 use crate::node::messages::{IsInMemory, IsStoreComplete, ReadStored};
-use crate::node::{Node, NodeError};
 use crate::policy::request_memory::Reservation;
 use crate::protocol::backup::qualified_name;
 use crate::protocol::feeds::FeedCursor;
 use crate::protocol::record::SessionRecord;
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::storage::{StorageError, StoredSession};
+use crate::session::error::NodeError;
 use crate::session::feed_backlog::apply_backlog;
 use crate::session::messages::FeedStep;
 use crate::session::restore::{RecoveryError, replay_records};

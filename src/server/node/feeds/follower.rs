@@ -12,7 +12,8 @@ use crate::node::messages::GetMemoryAllowance;
 use crate::policy::admission::MemoryAllowance;
 use crate::runtime::feed_log::FeedId;
 use crate::runtime::tasks::race;
-use crate::session::messages::{ApplyFeed, FeedProgress, FeedStep, SessionError, SessionSeed};
+use crate::session::error::NodeError;
+use crate::session::messages::{ApplyFeed, FeedProgress, FeedStep, SessionSeed};
 
 /// The task that reads new updates from the feeds (shared logs of updates) that one session
 /// follows, and delivers them to that session in order.
@@ -52,7 +53,7 @@ impl Follower {
         race(self.progress.closed(), following).await;
     }
 
-    async fn follow(&self, session: &Recipient<ApplyFeed>) -> SessionError {
+    async fn follow(&self, session: &Recipient<ApplyFeed>) -> NodeError {
         let positions = self.progress.borrow().positions.clone();
         let mut tails: Vec<_> =
             positions.iter().map(|(feed, position)| self.hub.follow(feed, *position)).collect();
@@ -61,7 +62,7 @@ impl Follower {
             for (cursor, tail) in tails.iter_mut().enumerate() {
                 match self.advance(cursor, tail, session).await {
                     Ok(was_at_head) => is_idle &= was_at_head,
-                    Err(SessionError::TooManyPending { .. } | SessionError::StoreUnavailable) => {
+                    Err(NodeError::TooManyPending { .. } | NodeError::StoreUnavailable) => {
                         is_idle = false;
                         self.hub.environment.clock.sleep(SLOW_INTERVAL).await;
                     }
@@ -81,23 +82,23 @@ impl Follower {
         cursor: usize,
         TailReader { tail, .. }: &mut TailReader,
         session: &Recipient<ApplyFeed>,
-    ) -> Result<bool, SessionError> {
+    ) -> Result<bool, NodeError> {
         let (feed, position) = self.progress.borrow().positions[cursor].clone();
         let cached = tail.borrow_and_update().after(position);
         let mut steps = match cached {
             Some(steps) => steps,
             None => {
-                self.hub.read(&feed, position).await.map_err(|_| SessionError::StoreUnavailable)?
+                self.hub.read(&feed, position).await.map_err(|_| NodeError::StoreUnavailable)?
             }
         };
         let Some(end) = steps.last().map(|step| step.position) else { return Ok(true) };
         self.allow_growth(&mut steps).await?;
         let (reply, response) = oneshot::channel();
         session.do_send(ApplyFeed { cursor, steps, reply_to: reply });
-        match response.await.unwrap_or(Err(SessionError::Stopped)) {
+        match response.await.unwrap_or(Err(NodeError::Stopped)) {
             // Updates that were not persisted are still applied here. The next owner would read
             // them from the feed again.
-            Ok(_) | Err(SessionError::InDoubt) => {}
+            Ok(_) | Err(NodeError::InDoubt) => {}
             Err(error) => return Err(error),
         }
         self.progress.send_modify(|progress| progress.positions[cursor].1 = end);
@@ -106,14 +107,14 @@ impl Follower {
 
     /// Lets the updates in `steps` grow the system up to the whole memory limit. A feed cannot
     /// retry, so a rejection would lose them. If memory runs short, the directory makes room.
-    async fn allow_growth(&self, steps: &mut [FeedStep]) -> Result<(), SessionError> {
+    async fn allow_growth(&self, steps: &mut [FeedStep]) -> Result<(), NodeError> {
         let updates = steps.iter_mut().flat_map(|step| &mut step.update);
         let growing = Vec::from_iter(updates.filter(|update| update.needs_allowance()));
         if growing.is_empty() {
             return Ok(());
         }
         let current = self.directory.send(GetMemoryAllowance(self.session)).await;
-        let current = current.map_err(|_| SessionError::Stopped)?;
+        let current = current.map_err(|_| NodeError::Stopped)?;
         for update in growing {
             update.allowance = MemoryAllowance { free_bytes: current.limit_bytes, ..current };
         }

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::ids::{SessionId, SessionName};
+use crate::node::Node;
 use crate::node::messages::NameLookup;
 use crate::node::name_registry::{NameState, OwnedName};
-use crate::node::{Node, NodeError};
 use crate::policy::access::Tenant;
 use crate::policy::names::{NameChange, NameKey, displaced_name};
 use crate::protocol::frame::EndReason;
 use crate::protocol::stream_options::StreamOptions;
 use crate::runtime::event::Event;
 use crate::runtime::origin::Scope;
+use crate::session::error::NodeError;
 use crate::session::messages::StopSession;
 
 /// Time for which a renamed session may wait for its worker and its subscribers before it is restored.
@@ -99,7 +100,7 @@ impl Node {
     async fn reopen_as(&self, session: SessionId, name: SessionName) -> Result<(), NodeError> {
         let handle = self.find_or_restore(session).await?;
         if handle.is_persisted && handle.name != name {
-            let evicted = handle.stop.send(StopSession(EndReason::Evicted));
+            let evicted = handle.address.send(StopSession(EndReason::Evicted));
             self.inner.environment.clock.timeout(EVICTION_TIMEOUT, evicted).await;
             self.find_or_restore(session).await?;
         }

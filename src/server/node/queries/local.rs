@@ -1,12 +1,12 @@
 //! Execution of queries on this node's own sessions. Evicted sessions are restored on demand.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use actix::MailboxError;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
-use crate::ids::{SessionId, SystemVersion};
+use crate::ids::SessionId;
 use crate::layout::picture::{self, Picture};
 use crate::node::messages::{
     AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus,
@@ -23,42 +23,44 @@ use crate::protocol::system::SystemSnapshot;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::{AcquireOutcome, StorageError};
 use crate::runtime::traced_message::{Label, Role};
+use crate::session::error::NodeError;
+use crate::session::handle::SessionHandle;
 use crate::session::labels::Labeled;
-use crate::session::messages::{
-    ApplyUpdates, Export, GetLabels, GetResiduals, GetSessionStatus, OpenError, QueryEntries,
-    QueryError, QueryOutputs, QuerySystem, ReadResult, ReadSolution, RequestCertificate,
-    SessionError, SessionHandle, SolutionError, Unknowns, Verify,
+use crate::session::messages::{GetResiduals, RequestCertificate, Verify};
+use crate::session::query::{
+    GetRecord, GetStatus, GetSystem, Query, QueryReply, QueryResult, SessionPicture, TypedQuery,
 };
-use crate::session::query::{NetworkQueryError, SessionPicture};
 use crate::session::solve::SourcedUpdate;
-use crate::swarm::message::{Query, Reply, Response};
-use crate::swarm::node_error::NodeError;
+use crate::swarm::message::{Reply, Response, SessionRequest};
 
 /// Timeout for obtaining a copy of a session's system. A node makes few copies at a time, so this
 /// limits how long one session can block the requests for others.
 const COPY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    pub(in crate::node) async fn query_local(&self, session: SessionId, query: Query) -> Reply {
-        self.require(query.required_permission())?;
-        let _slot = self.link_slot(session, &query)?;
-        if self.at_least.is_some() && query.is_immediate_read() {
+    pub(in crate::node) async fn request_local(
+        &self,
+        session: SessionId,
+        request: SessionRequest,
+    ) -> Reply {
+        self.require(request.required_permission())?;
+        let _slot = self.link_slot(session, &request)?;
+        if self.at_least.is_some() && request.is_immediate_read() {
             self.find_at_version(session).await?;
         }
-        Ok(match query {
-            Query::Status => Response::Status(Box::new(self.status_local(session).await?)),
-            Query::CatchUp => {
-                let status = Box::pin(self.catch_up_local(session)).await?;
-                Response::Status(Box::new(self.with_node_status(status)))
+        Ok(match request {
+            SessionRequest::Query(query) => {
+                Response::Query(self.query_local(session, query).await?)
             }
-            Query::Residuals => {
+            SessionRequest::CatchUp => {
+                let status = Box::pin(self.catch_up_local(session)).await?;
+                Response::Query(QueryResult::Status(Box::new(self.with_node_status(status))))
+            }
+            SessionRequest::Residuals => {
                 let handle = self.find_consistent(Permission::Read, session).await?;
                 Response::Residuals(handle.residuals.send(GetResiduals(session)).await?)
             }
-            Query::Read { min_version, unknowns } => Response::ReadResult(Box::new(
-                self.read_local(session, min_version, unknowns).await?,
-            )),
-            Query::Update(mut updates) => {
+            SessionRequest::Update(mut updates) => {
                 if updates.iter().any(|update| update.report.is_some()) {
                     updates = Box::pin(self.authenticate_reports(session, updates)).await?;
                 }
@@ -72,82 +74,105 @@ impl Node {
                 }
                 let span =
                     self.origin.as_ref().and_then(|it| it.span).filter(|_| !updates.is_empty());
-                Response::Verdicts(ApplyUpdates::send(updates, span, &handle.updates).await?)
+                Response::Verdicts(handle.apply_updates(updates, span).await?)
             }
-            Query::Entries(request) => {
-                let send =
-                    |handle: &SessionHandle| handle.entries.send(QueryEntries(request.clone()));
-                Response::Entries(self.call_session(session, send).await?)
-            }
-            Query::Verify(request) => {
+            SessionRequest::Verify(challenge) => {
                 let recorder = &self.inner.environment.recorder;
                 recorder
                     .trace(session, || Some((Role::Node, Role::Verifier, Label::new("Verify"))));
-                let send = |handle: &SessionHandle| {
-                    let probes = handle.probes.clone();
-                    self.inner.verifier.send(Verify { probes, challenge: request.clone() })
+                let send = |handle: Arc<SessionHandle>| {
+                    let session = handle.address.clone().recipient();
+                    let verify = Verify { session, challenge: challenge.clone() };
+                    async { self.inner.verifier.send(verify).await? }
                 };
                 let result = self.call_session(session, send).await;
                 recorder.trace(session, || Some((Role::Verifier, Role::Node, result.label())));
                 Response::Verification(Box::new(result?))
             }
-            Query::Certificate(request) => Response::Certification(Box::new(
+            SessionRequest::Certificate(request) => Response::Certification(Box::new(
                 Box::pin(self.certify_local(session, request)).await?,
             )),
-            Query::Picture => {
+            SessionRequest::Picture => {
                 Response::Picture(Box::new(Box::pin(self.picture_local(session)).await?))
             }
-            Query::System => {
-                Response::System(Box::new(Box::pin(self.system_local(session)).await?))
+            SessionRequest::Export => {
+                Response::Export(Box::pin(self.export_local(session)).await?.into())
             }
-            Query::Export => Response::Export(Box::pin(self.export_local(session)).await?.into()),
-            Query::Outputs(selection) => {
-                let send = |it: &SessionHandle| it.outputs.send(QueryOutputs(selection.clone()));
-                let outputs = Box::pin(self.call_session(session, send));
-                let outputs = self.inner.environment.clock.timeout(COPY_TIMEOUT, outputs).await;
-                Response::Outputs(outputs.ok_or(QueryError::InSetup)???)
+            SessionRequest::Delete => {
+                self.delete_local(session).await.map(|()| Response::Deleted)?
             }
-            Query::Labels(ids) => {
-                let labels = self.call_session(session, |it| it.labels.send(GetLabels)).await?;
-                let resolved = labels.positions(&ids);
-                Response::Labels(resolved.map_err(|it| NetworkQueryError::Selection(it.into()))?)
-            }
-            Query::Delete => self.delete_local(session).await.map(|()| Response::Deleted)?,
-            Query::BindName => {
+            SessionRequest::BindName => {
                 Box::pin(self.status_local(session)).await?;
                 Response::Binding(Box::pin(self.bind_local(session)).await?)
             }
-            Query::ConfirmName(name) => {
+            SessionRequest::ConfirmName(name) => {
                 Box::pin(self.status_local(session)).await?;
                 Response::Binding(self.confirm_local(session, name))
             }
         })
     }
 
-    /// Sends a read request to a session, retrying if the session is evicted in the meantime.
-    async fn call_session<T, F>(
+    async fn query_local(&self, session: SessionId, query: Query) -> QueryReply {
+        let mut result = match query {
+            Query::Status(_) => {
+                return Ok(QueryResult::Status(Box::new(self.status_local(session).await?)));
+            }
+            // These wait for a version or have a time budget.
+            Query::Solution(_) | Query::Entries(_) => self.ask(session, query).await?,
+            query => Box::pin(self.unless_in_setup(self.ask(session, query))).await?,
+        };
+        if let QueryResult::Solution(read) = &mut result {
+            self.add_node_status(&mut read.status);
+        }
+        Ok(result)
+    }
+
+    async fn ask<Q: TypedQuery + Clone>(
         &self,
         session: SessionId,
-        send: impl Fn(&SessionHandle) -> F,
-    ) -> Result<T, NodeError>
-    where
-        F: Future<Output = Result<Result<T, QueryError>, MailboxError>>,
-    {
+        query: Q,
+    ) -> Result<Q::Result, NodeError> {
+        let send = |handle: Arc<SessionHandle>| {
+            let query = query.clone();
+            async move { handle.query(query).await }
+        };
+        self.call_session(session, send).await
+    }
+
+    /// Sends a read request to a session, retrying if the session is evicted in the meantime.
+    async fn call_session<T, F: Future<Output = Result<T, NodeError>>>(
+        &self,
+        session: SessionId,
+        send: impl Fn(Arc<SessionHandle>) -> F,
+    ) -> Result<T, NodeError> {
         loop {
             let handle = self.find_consistent(Permission::Read, session).await?;
-            match send(&handle).await? {
-                Err(QueryError::Session(SessionError::Evicted)) => {}
-                response => return self.check_lease(&handle).and(response.map_err(Into::into)),
+            match send(Arc::clone(&handle)).await {
+                Err(NodeError::Evicted) => {}
+                response => return self.check_lease(&handle).and(response),
             }
         }
     }
 
-    /// Adds what only the node knows to a session's status: `outdated_ms` and the addresses.
+    /// Waits for `copy` for at most [`COPY_TIMEOUT`].
+    async fn unless_in_setup<T>(
+        &self,
+        copy: impl Future<Output = Result<T, NodeError>>,
+    ) -> Result<T, NodeError> {
+        self.inner.environment.clock.timeout(COPY_TIMEOUT, copy).await.ok_or(NodeError::InSetup)?
+    }
+
     fn with_node_status(&self, mut status: SessionStatus) -> SessionStatus {
+        self.add_node_status(&mut status);
+        status
+    }
+
+    /// Adds what only the node knows to a session's status: `outdated_ms` and the addresses.
+    fn add_node_status(&self, status: &mut SessionStatus) {
         status.outdated_ms = self.outdated_ms();
         // The holder of a signed link may be outside the operator's organization.
         if self.caller.session_scope.is_some() {
-            return status;
+            return;
         }
         let owner = self.inner.store.as_ref().and_then(|store| store.health.own_address());
         status.owner = owner.map(|address| address.to_string());
@@ -159,7 +184,6 @@ impl Node {
                 }
             }
         }
-        status
     }
 
     pub(in crate::node) async fn status_local(
@@ -171,7 +195,7 @@ impl Node {
             return Ok(self.with_node_status(*status));
         }
         let handle = self.find(Permission::Read, session).await?;
-        let status = handle.status.send(GetSessionStatus).await?;
+        let status = handle.query(GetStatus).await?;
         let trend = handle.residuals.send(GetResiduals(session)).await?.trend();
         Ok(SessionStatus { residual_trend: trend.map(Into::into), ..self.with_node_status(status) })
     }
@@ -191,34 +215,13 @@ impl Node {
         handles.retain(|it| is_listed((it.name, it.session), &it.tenant));
         evicted.retain(|it| is_listed(it.position(), &it.tenant));
         handles.sort_by_key(|handle| (handle.name, handle.session));
-        let requests =
-            handles.iter().take(limit).map(|handle| handle.status.send(GetSessionStatus));
+        let requests = handles.iter().take(limit).map(|handle| handle.query(GetStatus));
         // Omit sessions that stopped before replying.
         let mut statuses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
         statuses.extend(evicted);
         statuses.sort_by_key(SessionStatus::position);
         statuses.truncate(limit);
         Ok(statuses.into_iter().map(|status| self.with_node_status(status)).collect())
-    }
-
-    async fn read_local(
-        &self,
-        session: SessionId,
-        min_version: Option<SystemVersion>,
-        unknowns: Unknowns,
-    ) -> Result<ReadResult, NodeError> {
-        let request = ReadSolution { min_version, unknowns };
-        let result: ReadResult = loop {
-            let handle = self.find_consistent(Permission::Read, session).await?;
-            match handle.solution.send(request.clone()).await? {
-                Err(SolutionError::Evicted) => {}
-                result => break self.check_lease(&handle).and(result.map_err(Into::into))?,
-            }
-        };
-        match result.unknown_label {
-            Some(error) => Err(NetworkQueryError::Selection(error).into()),
-            None => Ok(ReadResult { status: self.with_node_status(result.status), ..result }),
-        }
     }
 
     async fn certify_local(
@@ -235,41 +238,33 @@ impl Node {
             clock
                 .timeout(request.timeout, self.catch_up_local(session))
                 .await
-                .ok_or(QueryError::NotCertifiedYet)??;
+                .ok_or(NodeError::NotCertifiedYet)??;
         }
-        let send = |handle: &SessionHandle| {
+        let send = |handle: Arc<SessionHandle>| {
             let (reply, response) = oneshot::channel();
             // The request is resent if the session is evicted, so pass only the remaining time.
             let timeout = deadline.since(clock.now());
             let request = CertificateRequest { timeout, ..request.clone() };
             let (cancel_guard, cancelled) = oneshot::channel();
-            handle.certificate.do_send(RequestCertificate { request, reply_to: reply, cancelled });
+            handle.address.do_send(RequestCertificate { request, reply_to: reply, cancelled });
             async {
                 let _cancel_guard = cancel_guard;
-                response.await.map_err(|_| MailboxError::Closed)
+                response.await.unwrap_or(Err(NodeError::Stopped))
             }
         };
         self.call_session(session, send).await
-    }
-
-    async fn system_local(&self, session: SessionId) -> Result<SystemSnapshot, NodeError> {
-        let response = self.call_session(session, |handle| handle.system.send(QuerySystem));
-        let response = self.inner.environment.clock.timeout(COPY_TIMEOUT, response).await;
-        response.ok_or(QueryError::InSetup)?
     }
 
     async fn export_local(&self, session: SessionId) -> Result<Vec<u8>, NodeError> {
         if let Some((export, _memory)) = self.export_stored(session).await? {
             return Ok(export);
         }
-        let environment = &self.inner.environment;
         let copy = async {
             self.catch_up_local(session).await?;
-            self.call_session(session, |handle| handle.export.send(Export)).await
+            self.ask(session, GetRecord).await
         };
-        let record =
-            environment.clock.timeout(COPY_TIMEOUT, copy).await.ok_or(QueryError::InSetup)??;
-        let (export, _memory) = self.encode_export(*record).await?;
+        let record = self.unless_in_setup(copy).await?;
+        let (export, _memory) = self.encode_export(record).await?;
         Ok(export)
     }
 
@@ -283,7 +278,8 @@ impl Node {
         let _permit = self.inner.picture_permit.acquire().await.map_err(|_| NodeError::Stopped)?;
         let bytes = (picture::BYTES_PER_ENTRY + 12) * (nonzeros + unknowns) as u64;
         let memory = self.reserve(Purpose::Response, bytes)?;
-        let SystemSnapshot { system_version, matrix, .. } = self.system_local(session).await?;
+        let SystemSnapshot { system_version, matrix, .. } =
+            self.unless_in_setup(self.ask(session, GetSystem)).await?;
         let unknowns = matrix.rows();
         let draw = move || {
             let _memory = memory;
@@ -306,7 +302,7 @@ impl Node {
         let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
         let needs_lease = is_persisted && !self.inner.names.is_new(session);
         let check_lease = || match needs_lease && self.outdated_ms().is_some() {
-            true => Err(NodeError::from(SessionError::LeaseExpired)),
+            true => Err(NodeError::from(NodeError::LeaseExpired)),
             false => Ok(()),
         };
         check_lease()?;
@@ -361,7 +357,7 @@ impl Node {
     /// there is no capacity to restore it, and for an administrator also if it is unreadable.
     async fn find_to_delete(&self, session: SessionId) -> Result<(), NodeError> {
         match self.find(Permission::Solve, session).await {
-            Ok(_) | Err(NodeError::Rejected(OpenError::Overloaded(_))) => Ok(()),
+            Ok(_) | Err(NodeError::Overloaded(_)) => Ok(()),
             Err(NodeError::RestoreFailed { .. }) if self.caller.can_access_all() => Ok(()),
             Err(error) => Err(error),
         }

@@ -18,10 +18,9 @@ use crate::node::relay::{Relay, RelayError};
 use crate::runtime::moment::Moment;
 use crate::runtime::storage::{Contact, NodeAddress, Peer};
 use crate::runtime::tasks::race;
-use crate::session::messages::OpenError;
+use crate::session::error::NodeError;
 use crate::swarm::connection::LinkError;
 use crate::swarm::message::Operation;
-use crate::swarm::node_error::NodeError;
 
 /// Maximum number of sessions whose owning node is cached for request forwarding. Each entry takes
 /// about 100 bytes.
@@ -125,7 +124,7 @@ impl<'a> OwnerLookup<'a> {
         let Self { node, relay, session, .. } = *self;
         // A draining node's session state is stale, because its sessions move to other nodes.
         if relay.is_draining() {
-            return Err(RelayError::Local(OpenError::Draining.into()));
+            return Err(RelayError::Local(NodeError::Draining));
         }
         if node.inner.index.get(session).is_some() {
             return Ok(Owner::ThisNode);
@@ -231,12 +230,10 @@ impl<'a> OwnerLookup<'a> {
             RelayError::Local(error) if error.has_moved() && !self.owner_lacks_links(&error) => {
                 error
             }
-            RelayError::Local(error) if error.is_lease_expired() && self.may_recover_soon() => {
-                error
-            }
+            RelayError::Local(error @ NodeError::LeaseExpired) if self.may_recover_soon() => error,
             RelayError::Local(error) => return Err(error),
             // Retry, because this or another node may take over the session.
-            RelayError::Remote(_, error) if error.is_lease_expired() => error,
+            RelayError::Remote(_, error @ NodeError::LeaseExpired) => error,
             RelayError::Remote(_, NodeError::UnknownSession(_))
                 if !self.retried_unknown_session =>
             {

@@ -19,11 +19,10 @@ use crate::runtime::origin::Origin;
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::storage::Contact;
 use crate::runtime::tasks::race;
-use crate::session::messages::OpenError;
+use crate::session::error::NodeError;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
 use crate::swarm::connection::LinkError;
-use crate::swarm::message::{Operation, Query, Reply, Request, Response};
-use crate::swarm::node_error::NodeError;
+use crate::swarm::message::{Operation, Reply, Request, Response, SessionRequest};
 use crate::swarm::responder::{CloseReason, Responder, serve_calls};
 
 /// Delay before the leases are reread for an unknown peer. One read serves all peers that connect
@@ -117,11 +116,11 @@ impl Node {
         memory: &mut Option<Reservation>,
     ) -> Reply {
         if relay.is_draining() {
-            return Err(OpenError::Draining.into());
+            return Err(NodeError::Draining);
         }
         match operation {
-            Operation::Query(session, query) => {
-                self.serve_query(relay, session, query, memory).await
+            Operation::Session(session, request) => {
+                self.serve_request(relay, session, request, memory).await
             }
             Operation::Subscribe(subscription) => {
                 let session = subscription.session;
@@ -169,22 +168,22 @@ impl Node {
         }
     }
 
-    async fn serve_query(
+    async fn serve_request(
         &self,
         relay: &Relay,
         session: SessionId,
-        query: Query,
+        request: SessionRequest,
         memory: &mut Option<Reservation>,
     ) -> Reply {
         let environment = &self.inner.environment;
         environment.recorder.record(Event::Relayed { session, hops: self.hops });
         if environment.has_seeded_bug(SeededBug::RelaysTwice) {
-            return Box::pin(self.query(session, query)).await;
+            return Box::pin(self.request(session, request)).await;
         }
-        let is_read_only = query.required_permission() == Permission::Read;
+        let is_read_only = request.required_permission() == Permission::Read;
         let reply = async {
-            let memory = memory.insert(self.reserve_for_peer(session, &query).await?);
-            let response = self.query_local(session, query).await?;
+            let memory = memory.insert(self.reserve_for_peer(session, &request).await?);
+            let response = self.request_local(session, request).await?;
             if let Response::Export(export) = &response {
                 memory.resize(export.len() as u64)?;
             }
@@ -193,7 +192,7 @@ impl Node {
         let reply: Reply = reply.await;
         // During a drain the session may report that it has ended, although it continues on another
         // node.
-        if is_read_only && relay.is_draining() { Err(OpenError::Draining.into()) } else { reply }
+        if is_read_only && relay.is_draining() { Err(NodeError::Draining) } else { reply }
     }
 }
 

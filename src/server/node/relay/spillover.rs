@@ -25,12 +25,12 @@ use crate::policy::epochs::EpochHistory;
 use crate::protocol::record::{Checkpoint, SessionRecord};
 use crate::protocol::warning::Warning;
 use crate::runtime::storage::{Contact, NodeAddress, Peer};
-use crate::session::messages::{ImportedState, OpenError};
+use crate::session::error::NodeError;
+use crate::session::messages::ImportedState;
 use crate::session::prepared::PreparedSession;
 use crate::session::restore;
 use crate::stream::frame_channel::ClientSocket;
 use crate::swarm::message::{Operation, Response, Subscription};
-use crate::swarm::node_error::NodeError;
 
 /// Memory limit for new sessions in transit to other nodes (256 MiB). Each one is held twice while
 /// it is encoded.
@@ -68,10 +68,10 @@ impl Node {
     ) -> Result<SessionId, NodeError> {
         let OpenFailure { mut error, request } = failure;
         let request = request.filter(|_| !error.is_quota());
-        let (Some(relay), OpenError::Overloaded(overload), Some(request), 0) =
-            (&self.inner.relay, error, request, self.hops)
+        let (Some(relay), &NodeError::Overloaded(overload), Some(request), 0) =
+            (&self.inner.relay, &error, request, self.hops)
         else {
-            return Err(error.into());
+            return Err(error);
         };
         let (memory_bytes, is_import) = (request.memory_bytes(), request.imported.is_some());
         let OpenSession {
@@ -79,10 +79,10 @@ impl Node {
         } = *request;
         // The checkpoint was only needed for this node's store.
         drop(checkpoint);
-        let _reserved = relay.transit_budget.reserve(memory_bytes).ok_or(error)?;
+        let _reserved = relay.transit_budget.reserve(memory_bytes).ok_or(overload)?;
         let peers = self.peers_with_capacity(relay, overload, memory_bytes).await;
         if peers.is_empty() {
-            return Err(error.into());
+            return Err(error);
         }
         let (is_attached, opened_at) = (subscriber.is_some(), relay.clock().wall());
         let follow = stream.follow();
@@ -128,7 +128,7 @@ impl Node {
                 Ok(_) | Err(RelayError::NoResponse(_)) => {
                     return Err(NodeError::Unreachable { owner: peer.address });
                 }
-                Err(RelayError::Remote(_, NodeError::Rejected(quota))) if quota.is_quota() => {
+                Err(RelayError::Remote(_, quota)) if quota.is_quota() => {
                     error = quota;
                 }
                 Err(RelayError::Remote(_, error @ NodeError::ImportFailed(_))) => {
@@ -137,7 +137,7 @@ impl Node {
                 Err(RelayError::Local(_) | RelayError::Remote(..) | RelayError::NotSent(..)) => {}
             }
         }
-        Err(error.into())
+        Err(error)
     }
 
     /// Opens a session that a peer had no capacity for.

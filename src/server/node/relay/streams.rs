@@ -24,14 +24,15 @@ use crate::protocol::status::SessionStatus;
 use crate::runtime::event::{Event, LeaveReason};
 use crate::runtime::seeded_bug::SeededBug;
 use crate::runtime::tasks::race;
-use crate::session::messages::{OpenError, QueryError, SessionHandle, Subscribe};
+use crate::session::error::NodeError;
+use crate::session::handle::SessionHandle;
+use crate::session::messages::Subscribe;
 use crate::session::watchdog::wait_for_disconnect;
 use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender};
 use crate::stream::outbound_queue::FrameBatch;
 use crate::stream::position::StreamPosition;
 use crate::swarm::connection::LinkError;
 use crate::swarm::message::{Operation, Response, Subscription};
-use crate::swarm::node_error::NodeError;
 use crate::swarm::peers::Call;
 
 /// The source of a stream's frames until the session moves or the link fails: a local session or a
@@ -47,8 +48,8 @@ impl Node {
     /// frames.
     ///
     /// # Errors
-    /// [`NodeError::UnknownSession`], [`NodeError::Unreachable`], [`QueryError::Memory`], or
-    /// [`QueryError::OutOfRange`] if a new stream follows an entry that does not exist.
+    /// [`NodeError::UnknownSession`], [`NodeError::Unreachable`], [`NodeError::Memory`], or
+    /// [`NodeError::OutOfRange`] if a new stream follows an entry that does not exist.
     pub async fn subscribe(
         &self,
         session: SessionId,
@@ -63,7 +64,7 @@ impl Node {
             && let SessionStatus { unknowns, .. } = self.status(session).await?
             && index >= unknowns
         {
-            return Err(QueryError::OutOfRange { unknowns }.into());
+            return Err(NodeError::OutOfRange { unknowns });
         }
         if from.is_none() {
             self.indices(session, &follow.labels()).await?;
@@ -129,7 +130,7 @@ impl Node {
         let Subscription { session, follow, from } = subscription;
         match source {
             FrameSource::Local(handle) => {
-                handle.subscribe.send(Subscribe { subscriber, follow, from }).await?
+                handle.address.send(Subscribe { subscriber, follow, from }).await?
             }
             FrameSource::Peer(call) => {
                 let relay = self.inner.relay.as_ref().expect("a call to a peer implies a relay");
@@ -169,7 +170,7 @@ impl Node {
                     Err(NodeError::OwnedElsewhere { owner, .. }) if is_known(owner) => {
                         break EndReason::Moved;
                     }
-                    Err(NodeError::Rejected(OpenError::Overloaded(it))) if it.is_permanent() => {
+                    Err(NodeError::Overloaded(it)) if it.is_permanent() => {
                         break EndReason::MemoryBudget;
                     }
                     Err(_) if relay.is_draining() => break EndReason::Draining,

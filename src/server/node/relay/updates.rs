@@ -9,10 +9,10 @@ use crate::node::relay::owner_lookup::{Owner, OwnerLookup};
 use crate::node::relay::{Relay, RelayError};
 use crate::protocol::costs::Propagation;
 use crate::runtime::seeded_bug::SeededBug;
+use crate::session::error::NodeError;
 use crate::session::messages::UpdateVerdicts;
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
-use crate::swarm::message::{Query, Response};
-use crate::swarm::node_error::NodeError;
+use crate::swarm::message::{Response, SessionRequest};
 
 /// A client's updates on their way to the node that owns the session. An update that must not be
 /// sent or resent is paired with the verdict to report for it.
@@ -77,7 +77,13 @@ impl Node {
                             it.propagation == Propagation::LocalOnly
                         });
                     }
-                    self.query_owner(relay, owner, session, Query::Update(batch.undecided())).await
+                    self.request_owner(
+                        relay,
+                        owner,
+                        session,
+                        SessionRequest::Update(batch.undecided()),
+                    )
+                    .await
                 }
                 Err(failure) => Err(failure),
             };

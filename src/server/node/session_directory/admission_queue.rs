@@ -20,7 +20,8 @@ use crate::runtime::cancellable::Cancellable;
 use crate::runtime::event::Event;
 
 use crate::runtime::seeded_bug::SeededBug;
-use crate::session::messages::{OpenError, SessionSeed};
+use crate::session::error::NodeError;
+use crate::session::messages::SessionSeed;
 use crate::session::timer::run_later;
 
 /// Maximum number of sessions waiting for capacity. Each one already occupies memory.
@@ -53,13 +54,13 @@ enum AdmissionDecision {
     /// The new session is queued, because sessions that are ending or being evicted will free
     /// enough capacity in this pool, unless one declines to be evicted.
     Wait(Pool),
-    Reject(OpenError),
+    Reject(NodeError),
 }
 
 impl SessionDirectory {
     fn decide_admission(&mut self, open: &OpenSession) -> AdmissionDecision {
         if self.is_draining {
-            return AdmissionDecision::Reject(OpenError::Draining);
+            return AdmissionDecision::Reject(NodeError::Draining);
         }
         self.try_admit(open).unwrap_or_else(|overload| AdmissionDecision::Reject(overload.into()))
     }
@@ -102,12 +103,14 @@ impl SessionDirectory {
         Ok(Some(Arc::new(stored)))
     }
 
-    fn reject(&mut self, error: OpenError, open: Box<OpenSession>) -> OpenResult {
+    fn reject(&mut self, error: NodeError, open: Box<OpenSession>) -> OpenResult {
         self.rejected_total += 1;
-        if let OpenError::Overloaded(overload) = error {
+        if let NodeError::Overloaded(overload) = error {
             self.count_exceeded_quota(overload);
         }
-        self.environment.recorder.record(Event::SessionRejected { reason: error.as_str() });
+        if let Some(reason) = error.rejection_reason() {
+            self.environment.recorder.record(Event::SessionRejected { reason });
+        }
         Err(OpenFailure { error, request: Some(open) })
     }
 
@@ -245,7 +248,7 @@ impl Handler<OpenSession> for SessionDirectory {
             AdmissionDecision::Admit(stored) => Ok(self.open(open, stored)),
             AdmissionDecision::Wait(pool) if self.admission_queue.waiting.len() < MAX_QUEUED => {
                 let response = self.enqueue(open, pool, ctx);
-                let stopped = OpenFailure { error: OpenError::Draining, request: None };
+                let stopped = OpenFailure { error: NodeError::Draining, request: None };
                 return Cancellable::new(async move { response.await.unwrap_or(Err(stopped)) });
             }
             AdmissionDecision::Wait(pool) => {

@@ -89,7 +89,7 @@ impl SessionDirectory {
     fn evict(&mut self, session: SessionId) {
         if let Some(entry) = self.sessions.get_mut(&session).filter(|entry| entry.is_evictable()) {
             entry.eviction_waiters = Some(Waiters::default());
-            entry.handle.evict.do_send(Evict);
+            entry.handle.address.do_send(Evict);
             self.update_index(session);
         }
     }

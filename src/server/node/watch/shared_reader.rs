@@ -8,11 +8,12 @@ use tokio::sync::Mutex as AsyncMutex;
 use weir_solver::{Id, OutputSelection};
 
 use crate::ids::SessionId;
-use crate::node::{Node, NodeError};
+use crate::node::Node;
 use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
 use crate::policy::tenant_quota::Share;
 use crate::protocol::id::name_bytes;
 use crate::runtime::moment::Moment;
+use crate::session::error::NodeError;
 use crate::session::query::OutputsResult;
 
 /// Minimum time between two reads of the same outputs.

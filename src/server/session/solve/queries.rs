@@ -11,17 +11,17 @@ use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
 
 use weir_solver::advanced::entries::Deadline;
-use weir_solver::advanced::{Claim, Diagnosis, RowProbe, SolverExt, Work};
+use weir_solver::advanced::{Claim, RowProbe, SolverExt, Work};
 use weir_solver::{CancelToken, Network, OutputSelection};
 
 use crate::policy::scheduling::{Lane, QuantumBudget};
 use crate::policy::verification::{PROBE_ROWS, Verdict};
-use crate::protocol::problem::ProblemKind;
 use crate::protocol::system::SystemSnapshot;
 use crate::runtime::moment::Moment;
 use crate::runtime::stopwatch::Stopwatch;
+use crate::session::error::NodeError;
 use crate::session::query::{
-    EntriesQuery, EntriesResult, NetworkQueryError, OutputsResult, ProbeResult, Query, QueryResult,
+    EntriesQuery, EntriesResult, OutputsResult, ProbeResult, Query, QueryReply, QueryResult,
     RowSample,
 };
 use crate::session::solve::replacement::ANALYSIS_PASSES;
@@ -55,7 +55,7 @@ impl Solve {
     pub fn query_work(&self, queries: &[Query]) -> Work {
         let entries = queries.iter().map(|query| match query {
             Query::Entries(request) => request.entries.len(),
-            Query::Probes(_) | Query::Outputs(_) | Query::Export | Query::System => 0,
+            _ => 0,
         });
         let entries: usize = entries.sum();
         let reads = queries.iter().map(|query| match query {
@@ -67,7 +67,7 @@ impl Solve {
             Query::Probes(RowSample::Rows(rows)) => probe_work(rows.len(), self.size()),
             // The outputs of a system that is not solved may need a factorization.
             Query::Outputs(_) if !self.solver.is_settled() => ANALYSIS_PASSES * self.copy_work(),
-            Query::Outputs(_) | Query::Export | Query::System => self.copy_work(),
+            _ => self.copy_work(),
         });
         let nonzeros = reads.sum();
         let entries_work = self.solver.state().entry_query_work * entries as u64;
@@ -102,8 +102,11 @@ impl Solve {
         entries: &mut Option<(Moment, EntriesResult)>,
         stopwatch: &mut Stopwatch,
         cancel: &CancelToken,
-    ) -> Option<QueryResult> {
+    ) -> Option<QueryReply> {
         Some(match query {
+            Query::Status(_) | Query::Labels(_) | Query::Solution(_) => {
+                unreachable!("the session answers these without a worker")
+            }
             Query::Entries(query) => {
                 let progress = entries.get_or_insert_with(|| {
                     (
@@ -114,20 +117,22 @@ impl Solve {
                 self.query_entries(query, progress, stopwatch, cancel);
                 let (_, result) =
                     entries.take_if(|(_, it)| it.entries.len() == query.entries.len())?;
-                QueryResult::Entries(result)
+                Ok(QueryResult::Entries(Box::new(result)))
             }
-            Query::Probes(sample) => QueryResult::Probes(self.probe(sample, stopwatch)),
+            Query::Probes(sample) => {
+                Ok(QueryResult::Probes(Box::new(self.probe(sample, stopwatch))))
+            }
             Query::Outputs(selection) => {
                 // The token that the solver was given is cancelled once the session has ended.
                 self.solver.set_cancel_token(cancel.clone());
-                QueryResult::Outputs(self.outputs(selection, stopwatch))
+                self.outputs(selection, stopwatch).map(Box::new).map(QueryResult::Outputs)
             }
-            Query::Export => {
+            Query::Record(_) => {
                 let checkpoint = Box::new(self.checkpoint());
                 stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
-                QueryResult::Checkpoint(checkpoint)
+                Ok(QueryResult::Checkpoint(checkpoint))
             }
-            Query::System => QueryResult::System(Box::new(self.copy_system(stopwatch))),
+            Query::System(_) => Ok(QueryResult::System(Box::new(self.copy_system(stopwatch)))),
         })
     }
 
@@ -152,18 +157,12 @@ impl Solve {
         &mut self,
         selection: &OutputSelection,
         stopwatch: &mut Stopwatch,
-    ) -> Result<OutputsResult, NetworkQueryError> {
+    ) -> Result<OutputsResult, NodeError> {
         // A factor for islands is charged only once it exists, so it may at most double the session.
         let max_bytes = self.solver.memory_bytes().max(MIN_FACTOR_BYTES);
         let values = self.solver.outputs_within(selection, max_bytes);
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 2 * self.copy_work() });
-        let values = values.map_err(|error| match error.diagnosis() {
-            Diagnosis::Network(error) => NetworkQueryError::Selection(Box::new(error.clone())),
-            _ => NetworkQueryError::Solver {
-                kind: ProblemKind::from_solver_error(&error),
-                detail: error.to_string(),
-            },
-        })?;
+        let values = values?;
         let (system_version, converged) = (self.system_version(), self.solver.is_settled());
         Ok(OutputsResult { system_version, converged, values })
     }

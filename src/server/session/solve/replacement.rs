@@ -15,8 +15,10 @@ use crate::ids::{SystemVersion, UpdateSource};
 use crate::policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
 use crate::policy::idempotency::AppliedUpdate;
 use crate::policy::stored_bytes::network_bytes;
+use crate::protocol::problem::{Problem, ProblemKind};
 use crate::protocol::system::system_arrays;
 use crate::runtime::moment::Moment;
+use crate::session::error::NodeError;
 use crate::session::solve::growth::InitialSize;
 use crate::session::solve::{Solve, UpdateVerdict};
 
@@ -45,6 +47,21 @@ pub enum ReplacementError {
     /// The system cannot be solved in live mode, for example because of its magnitude.
     Unsupported(String),
     Memory(Overload),
+}
+
+impl From<ReplacementError> for Problem {
+    fn from(error: ReplacementError) -> Self {
+        match error {
+            ReplacementError::Unsuitable(detail) => {
+                let hint = "a session keeps its method and preconditioner; create a new session \
+                            for this system";
+                Self::new(ProblemKind::UnsuitableMethod, detail).with_hint(hint)
+            }
+            ReplacementError::Unsupported(detail) => Self::new(ProblemKind::InvalidSystem, detail)
+                .with_hint("scale the system, or solve it once in a session that is not live"),
+            ReplacementError::Memory(overload) => NodeError::Overloaded(overload).into(),
+        }
+    }
 }
 
 impl Replacement {

@@ -9,7 +9,7 @@ use weir_solver::{Error, ErrorBound, MethodName, PreconditionerName};
 
 use crate::protocol::frame::{Estimates, SystemReplaced, XPartial};
 use crate::protocol::record::{Checkpoint, UpdateRecord};
-use crate::session::query::{ProbeResult, QueryResult};
+use crate::session::query::{ProbeResult, QueryReply};
 use crate::session::solve::UpdateVerdict;
 
 /// The iteration and residual norm of the last published state.
@@ -96,7 +96,7 @@ pub struct QuantumReport {
     /// requested.
     pub checkpoint: Option<Box<Checkpoint>>,
     /// The entries of `x`, row check or copy of `A` for each query given to the worker, in order.
-    pub query_results: Vec<QueryResult>,
+    pub query_results: Vec<QueryReply>,
     pub reports: Vec<Report>,
     /// The outcome, if the solve ended. A live session reports one when it first meets its
     /// tolerance, and then continues.

@@ -1,7 +1,7 @@
 //! The lifecycle states of a session.
 
 use crate::protocol::frame::EndReason;
-use crate::session::messages::SolutionState;
+use crate::session::query::SolutionState;
 use crate::session::solve::Solve;
 use crate::session::state::State;
 

@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use tokio::sync::oneshot;
 
 use crate::protocol::frame::EndReason;
-use crate::session::effect::{Effect, QueryReply};
-use crate::session::messages::{QueryError, SessionError};
-use crate::session::query::{Query, QueryResult};
+use crate::session::effect::Effect;
+use crate::session::error::NodeError;
+use crate::session::query::{Query, QueryReply, QueryResult};
 use crate::session::solve::{QuantumInput, QuantumReport, Solve, WorkerFailure};
 use crate::session::state::State;
 use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
@@ -54,7 +54,7 @@ impl PendingQueries {
             };
             if !query.is_in_range(unknowns) {
                 effects
-                    .push(Effect::ReplyToQuery(reply_to, Err(QueryError::OutOfRange { unknowns })));
+                    .push(Effect::ReplyToQuery(reply_to, Err(NodeError::OutOfRange { unknowns })));
                 continue;
             }
             // Skip queries whose caller has disconnected.
@@ -67,10 +67,10 @@ impl PendingQueries {
     }
 
     /// Fails all pending and in-flight queries with `error`.
-    pub fn reject_all(&mut self, error: SessionError, effects: &mut Vec<Effect>) {
+    pub fn reject_all(&mut self, error: &NodeError, effects: &mut Vec<Effect>) {
         let waiting = self.waiting.drain(..).map(|waiting| waiting.reply_to);
         let senders = self.in_flight.drain(..).chain(waiting);
-        effects.extend(senders.map(|reply_to| Effect::ReplyToQuery(reply_to, Err(error.into()))));
+        effects.extend(senders.map(|reply_to| Effect::ReplyToQuery(reply_to, Err(error.clone()))));
     }
 }
 
@@ -80,20 +80,29 @@ impl State {
     pub(super) fn complete_queries(&mut self, report: &mut QuantumReport, is_ending: bool) {
         let mut results = std::mem::take(&mut report.query_results).into_iter();
         for reply_to in std::mem::take(&mut self.queries.in_flight) {
-            let mut result = results.next().map(|result| match result {
-                QueryResult::Checkpoint(it) => QueryResult::Export(Box::new(self.to_record(*it))),
-                result => result,
-            });
-            if let Some(QueryResult::Probes(probe)) = &mut result {
-                self.count_check(probe);
-                probe.is_being_corrected = !is_ending && self.record_faults(probe);
-            }
-            if let Some(QueryResult::Entries(entries)) = &mut result {
-                entries.missed_feed_updates = self.stream.has_missed_feed_updates();
-            }
             // A quantum that was cancelled before it started has no results.
-            let result = result.ok_or(SessionError::Ended.into());
+            let result = results.next().unwrap_or(Err(NodeError::Ended));
+            let result = result.map(|result| self.complete_query(result, is_ending));
             self.effects.push(Effect::ReplyToQuery(reply_to, result));
+        }
+    }
+
+    /// Adds what only the session knows to a worker's `result`.
+    fn complete_query(&mut self, result: QueryResult, is_ending: bool) -> QueryResult {
+        match result {
+            QueryResult::Checkpoint(checkpoint) => {
+                QueryResult::Record(Box::new(self.to_record(*checkpoint)))
+            }
+            QueryResult::Probes(mut probe) => {
+                self.count_check(&probe);
+                probe.is_being_corrected = !is_ending && self.record_faults(&probe);
+                QueryResult::Probes(probe)
+            }
+            QueryResult::Entries(mut entries) => {
+                entries.missed_feed_updates = self.stream.has_missed_feed_updates();
+                QueryResult::Entries(entries)
+            }
+            result => result,
         }
     }
 
@@ -115,8 +124,8 @@ impl State {
         &mut self,
         result: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
     ) {
-        let error = self.update_rejection().unwrap_or(SessionError::Ended);
-        self.log.reject_all(error, &mut self.effects);
+        let error = self.update_rejection().unwrap_or(NodeError::Ended);
+        self.log.reject_all(&error, &mut self.effects);
         match result {
             Ok((solve, mut report)) if solve.is_retired() => {
                 if let Some(lane) = solve.unfinished_lane() {
@@ -129,7 +138,7 @@ impl State {
                 }
             }
             Ok(_) | Err(_) => {
-                self.queries.reject_all(error, &mut self.effects);
+                self.queries.reject_all(&error, &mut self.effects);
                 self.set_ended_solve(EndedSolve::Dropped);
                 self.report_freed_memory();
             }
@@ -143,12 +152,24 @@ impl State {
     }
 
     pub(super) fn on_query(&mut self, query: Query, reply_to: oneshot::Sender<QueryReply>) {
+        let reply = match query {
+            Query::Status(_) => Ok(QueryResult::Status(Box::new(self.status()))),
+            Query::Labels(ids) => {
+                self.indices(&ids).map(|indices| QueryResult::Labels(indices.into()))
+            }
+            Query::Solution(request) => return self.on_read(request, reply_to),
+            query => return self.queue_query(query, reply_to),
+        };
+        self.effects.push(Effect::ReplyToQuery(reply_to, reply));
+    }
+
+    fn queue_query(&mut self, query: Query, reply_to: oneshot::Sender<QueryReply>) {
         self.queries.waiting.retain(|waiting| !waiting.reply_to.is_closed());
         if let Some(error) = self.query_rejection(&query) {
             return self.effects.push(Effect::ReplyToQuery(reply_to, Err(error)));
         }
         // Regular backups must not keep an abandoned session alive.
-        let is_passive = query == Query::Export && !self.eviction.is_in_progress();
+        let is_passive = matches!(query, Query::Record(_)) && !self.eviction.is_in_progress();
         if !self.verification.is_in_flight() && !is_passive {
             self.record_activity();
         }
@@ -158,28 +179,24 @@ impl State {
         self.expedite();
     }
 
-    fn query_rejection(&self, query: &Query) -> Option<QueryError> {
+    fn query_rejection(&self, query: &Query) -> Option<NodeError> {
         let error = match (query, &self.lifecycle) {
-            (Query::Entries(_) | Query::Export, _) => self.update_rejection(),
+            (Query::Entries(_) | Query::Record(_), _) => self.update_rejection(),
             (Query::Probes(_) | Query::Outputs(_), Lifecycle::Ended { reason, .. })
                 if self.stream.live && reason.is_expiry() =>
             {
-                Some(SessionError::Ended)
+                Some(NodeError::Ended)
             }
-            (Query::Probes(_) | Query::Outputs(_) | Query::System, lifecycle) => match lifecycle {
+            (_, lifecycle) => match lifecycle {
                 Lifecycle::Local(_) | Lifecycle::OnWorker(_) | Lifecycle::Lost => None,
                 Lifecycle::Ended { .. } if self.can_verify() => None,
                 Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
-                    Some(SessionError::Evicted)
+                    Some(NodeError::Evicted)
                 }
-                Lifecycle::Ending(_) | Lifecycle::Ended { .. } => Some(SessionError::Ended),
+                Lifecycle::Ending(_) | Lifecycle::Ended { .. } => Some(NodeError::Ended),
             },
         };
-        if let Some(error) = error {
-            return Some(error.into());
-        }
-
         let waiting = self.queries.waiting.len();
-        (waiting >= MAX_PENDING_QUERIES).then_some(QueryError::TooManyWaiting { waiting })
+        error.or((waiting >= MAX_PENDING_QUERIES).then_some(NodeError::TooManyWaiting { waiting }))
     }
 }

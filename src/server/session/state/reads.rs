@@ -6,16 +6,16 @@
 use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
-use weir_solver::Accuracy;
-use weir_solver::advanced::{Labels, SolverExt};
+use weir_solver::advanced::SolverExt;
+use weir_solver::{Accuracy, Id};
 
 use crate::ids::SystemVersion;
 use crate::protocol::frame::EndReason;
 use crate::protocol::status::{SessionState, SessionStatus};
-use crate::runtime::moment::Moment;
-use crate::session::effect::{Effect, ReadReply};
-use crate::session::messages::{
-    QueryError, ReadResult, ReadSolution, SessionError, SolutionError, SolutionState, Unknowns,
+use crate::session::effect::Effect;
+use crate::session::error::NodeError;
+use crate::session::query::{
+    QueryReply, QueryResult, ReadResult, ReadSolution, SolutionState, Unknowns,
 };
 use crate::session::state::State;
 use crate::session::state::lifecycle::{Lifecycle, WorkerTask};
@@ -29,7 +29,7 @@ pub const MAX_WAITING_READERS: usize = 256;
 /// system version is solved.
 pub struct PendingRead {
     request: ReadSolution,
-    reply_to: oneshot::Sender<ReadReply>,
+    reply_to: oneshot::Sender<QueryReply>,
 }
 
 /// A weak reference to the last copy of `x`, so that concurrent readers and subscribers share one
@@ -134,30 +134,40 @@ impl State {
         }
     }
 
-    fn read(&mut self, unknowns: &Unknowns) -> ReadResult {
-        let result = self.locate(unknowns);
-        let indices = result.indices.as_deref();
-        let state = match &self.lifecycle {
-            Lifecycle::Ended { solution, .. } => solution.as_ref().map(|it| select(it, indices)),
+    fn read(&mut self, unknowns: &Unknowns) -> Result<ReadResult, NodeError> {
+        let result = self.locate(unknowns)?;
+        let state = self.state_at(result.indices.as_deref());
+        Ok(ReadResult { state, ..result })
+    }
+
+    fn state_at(&mut self, indices: Option<&[u32]>) -> Option<SolutionState> {
+        match &self.lifecycle {
+            Lifecycle::Ended { solution, .. } => {
+                solution.as_ref().map(|state| select(state, indices))
+            }
             _ => self.selected_state(indices),
-        };
-        ReadResult { state, ..result }
+        }
     }
 
     /// Returns the result of a read, without its state.
-    fn locate(&self, Unknowns { ids, with_labels }: &Unknowns) -> ReadResult {
+    fn locate(&self, Unknowns { ids, with_labels }: &Unknowns) -> Result<ReadResult, NodeError> {
         let all = &self.summary.labels;
-        let (indices, unknown_label) = match ids.as_ref().map(|ids| all.positions(ids)).transpose()
-        {
-            Ok(indices) => (indices, None),
-            Err(error) => (Some(vec![]), Some(Box::new(error))),
-        };
+        let indices = ids.as_ref().map(|ids| all.positions(ids)).transpose()?;
         let labels = match &indices {
             _ if !with_labels => None,
             Some(indices) => all.select(indices).map(Arc::new),
             None => all.all(),
         };
-        ReadResult { status: self.status(), state: None, indices, labels, unknown_label }
+        Ok(ReadResult { status: self.status(), state: None, indices, labels })
+    }
+
+    fn reply_to_read(
+        &mut self,
+        reply_to: oneshot::Sender<QueryReply>,
+        result: Result<ReadResult, NodeError>,
+    ) {
+        let reply = result.map(|result| QueryResult::Solution(Box::new(result)));
+        self.effects.push(Effect::ReplyToQuery(reply_to, reply));
     }
 
     /// Returns whether any client is waiting for the solution or for a certificate.
@@ -177,40 +187,41 @@ impl State {
         for PendingRead { request, reply_to } in served {
             let result = match request.unknowns.ids {
                 None => {
-                    let state = whole.get_or_insert_with(|| self.read(Unknowns::ALL).state).clone();
-                    ReadResult { state, ..self.locate(&request.unknowns) }
+                    let state = whole.get_or_insert_with(|| self.state_at(None)).clone();
+                    self.locate(&request.unknowns).map(|result| ReadResult { state, ..result })
                 }
                 Some(_) => self.read(&request.unknowns),
             };
-            self.effects.push(Effect::ReplyToRead(reply_to, Box::new(Ok(result))));
+            self.reply_to_read(reply_to, result);
         }
     }
 
     /// Replies to all waiting readers with the final state of an ended session.
     pub(super) fn serve_remaining_readers(&mut self, state: Option<SolutionState>) {
         for PendingRead { request, reply_to } in std::mem::take(&mut self.readers) {
-            let result = self.locate(&request.unknowns);
-            let state = state.as_ref().map(|state| select(state, result.indices.as_deref()));
-            let reply = match self.is_evicted() {
-                true => Err(SolutionError::Evicted),
-                false => Ok(ReadResult { state, ..result }),
+            let result = match self.is_evicted() {
+                true => Err(NodeError::Evicted),
+                false => self.locate(&request.unknowns).map(|result| {
+                    let state =
+                        state.as_ref().map(|state| select(state, result.indices.as_deref()));
+                    ReadResult { state, ..result }
+                }),
             };
-            self.effects.push(Effect::ReplyToRead(reply_to, Box::new(reply)));
+            self.reply_to_read(reply_to, result);
         }
     }
 
     /// Serves a read now if possible, and otherwise queues it. Rejects it if the session was
     /// evicted or too many readers are waiting.
-    pub(super) fn on_read(&mut self, request: ReadSolution, reply_to: oneshot::Sender<ReadReply>) {
+    pub(super) fn on_read(&mut self, request: ReadSolution, reply_to: oneshot::Sender<QueryReply>) {
         let min_version = request.min_version;
         self.record_activity();
         if self.is_evicted() {
-            let evicted = Err(SolutionError::Evicted);
-            return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(evicted)));
+            return self.reply_to_read(reply_to, Err(NodeError::Evicted));
         }
         if self.can_serve_read(min_version) {
             let result = self.read(&request.unknowns);
-            return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(Ok(result))));
+            return self.reply_to_read(reply_to, result);
         }
         if self.readers.len() >= MAX_WAITING_READERS {
             self.readers.retain(|reader| !reader.reply_to.is_closed());
@@ -221,28 +232,19 @@ impl State {
             |reader: &&PendingRead| reader.request.min_version.is_some() == min_version.is_some();
         let waiting = self.readers.iter().filter(is_same_kind).count();
         if waiting >= MAX_WAITING_READERS {
-            let full = Err(SolutionError::TooManyReaders { waiting });
-            return self.effects.push(Effect::ReplyToRead(reply_to, Box::new(full)));
+            return self.reply_to_read(reply_to, Err(NodeError::TooManyReaders { waiting }));
         }
         self.readers.push(PendingRead { request, reply_to });
         self.expedite();
     }
 
-    /// Returns the labels of the unknowns.
-    ///
-    /// # Errors
-    /// Fails if the session has been evicted, because its system may since have been replaced.
-    pub fn labels(&self) -> Result<Labels, QueryError> {
+    /// Returns the indices of unknowns. Fails if the session has been evicted, because its system
+    /// may since have been replaced.
+    pub(super) fn indices(&self, ids: &[Id]) -> Result<Vec<u32>, NodeError> {
         if self.is_evicted() {
-            return Err(SessionError::Evicted.into());
+            return Err(NodeError::Evicted);
         }
-        Ok(self.summary.labels.clone())
-    }
-
-    /// Returns the session's status at the time `now`.
-    pub fn status_at(&mut self, now: Moment) -> SessionStatus {
-        self.now = now;
-        self.status()
+        Ok(self.summary.labels.positions(ids)?)
     }
 
     pub(super) fn status(&self) -> SessionStatus {

@@ -15,7 +15,7 @@ use crate::protocol::frame::{
 use crate::protocol::status::NetworkStatus;
 use crate::protocol::stream_options::StreamOptions;
 use crate::protocol::warning::Warning;
-use crate::session::messages::SolutionState;
+use crate::session::query::SolutionState;
 use crate::session::solve::{LiveReport, Solve, StateReport};
 
 /// Properties of a session's system and method, cached for use while a worker holds the solve.

@@ -14,7 +14,9 @@ use crate::protocol::frame::{End, EndReason, FrameBody, StreamError};
 use crate::protocol::problem::ProblemKind;
 use crate::runtime::event::Event;
 use crate::session::effect::Effect;
-use crate::session::messages::{SessionEnded, SessionError, SolutionState};
+use crate::session::error::NodeError;
+use crate::session::messages::SessionEnded;
+use crate::session::query::SolutionState;
 use crate::session::solve::{Solve, WorkerFailure};
 use crate::session::state::State;
 use crate::session::state::lifecycle::{EndedSolve, Lifecycle, WorkerTask};
@@ -108,13 +110,13 @@ impl State {
         let last = self.published.sequence.next();
         self.log.persist_close(last, self.now, &mut self.effects);
         // None of the in-flight updates was persisted, so they can be retried safely.
-        self.reject_pending(SessionError::Evicted);
+        self.reject_pending(NodeError::Evicted);
         self.end(EndReason::Evicted);
     }
 
-    fn reject_pending(&mut self, error: SessionError) {
-        self.log.reject_all(error, &mut self.effects);
-        self.queries.reject_all(error, &mut self.effects);
+    fn reject_pending(&mut self, error: NodeError) {
+        self.log.reject_all(&error, &mut self.effects);
+        self.queries.reject_all(&error, &mut self.effects);
     }
 
     pub(super) fn end(&mut self, reason: EndReason) {
@@ -199,10 +201,10 @@ impl State {
         if !is_on_worker {
             let will_resume = reason == EndReason::Draining && self.log.survives_restart();
             self.reject_pending(match will_resume {
-                true => SessionError::Draining,
+                true => NodeError::Draining,
                 // The caller retries at the new owner.
-                false if reason == EndReason::Moved => SessionError::Evicted,
-                false => SessionError::Ended,
+                false if reason == EndReason::Moved => NodeError::Evicted,
+                false => NodeError::Ended,
             });
         }
         let last_state = match reason {

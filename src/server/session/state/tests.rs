@@ -14,7 +14,8 @@ use crate::runtime::clock::Clock;
 use crate::runtime::environment::tests::environment;
 use crate::runtime::storage::StoredSession;
 use crate::session::effect::UpdateReply;
-use crate::session::messages::{QueryError, SessionEnded, StoreWrite};
+use crate::session::error::NodeError;
+use crate::session::messages::{SessionEnded, StoreWrite};
 use crate::session::prepared::PreparedSession;
 use crate::session::query::{Query, QueryResult, RowSample};
 use crate::session::restore::{self, RestoredSession};
@@ -364,7 +365,7 @@ fn queries_see_the_system_that_was_current_when_they_arrived() {
         panic!("the first query should succeed")
     };
     assert_eq!(before.system_version, SystemVersion(1));
-    assert_eq!(replies[1].try_recv(), Ok(Err(QueryError::OutOfRange { unknowns: 4 })));
+    assert_eq!(replies[1].try_recv(), Ok(Err(NodeError::OutOfRange { unknowns: 4 })));
 }
 
 #[test]

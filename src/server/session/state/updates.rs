@@ -9,7 +9,8 @@ use crate::runtime::measurement::Measurement;
 use crate::runtime::origin::SpanIds;
 use crate::runtime::storage::StorageError;
 use crate::session::effect::{Effect, Timer, UpdateReply};
-use crate::session::messages::{SessionError, UpdateVerdicts};
+use crate::session::error::NodeError;
+use crate::session::messages::UpdateVerdicts;
 use crate::session::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
 use crate::session::state::State;
 use crate::session::state::lifecycle::Lifecycle;
@@ -48,19 +49,19 @@ impl State {
     }
 
     /// Returns the error with which the session currently rejects updates, if any.
-    pub fn update_rejection(&self) -> Option<SessionError> {
+    pub fn update_rejection(&self) -> Option<NodeError> {
         match &self.lifecycle {
-            _ if !self.stream.live => Some(SessionError::NotLive),
+            _ if !self.stream.live => Some(NodeError::NotLive),
             Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
-                Some(SessionError::Evicted)
+                Some(NodeError::Evicted)
             }
             Lifecycle::Ended { reason: EndReason::Draining, .. }
             | Lifecycle::Ending(EndReason::Draining)
                 if self.log.survives_restart() =>
             {
-                Some(SessionError::Draining)
+                Some(NodeError::Draining)
             }
-            Lifecycle::Ended { .. } | Lifecycle::Ending(_) => Some(SessionError::Ended),
+            Lifecycle::Ended { .. } | Lifecycle::Ending(_) => Some(NodeError::Ended),
             Lifecycle::Local(_) | Lifecycle::OnWorker(_) | Lifecycle::Lost => None,
         }
     }

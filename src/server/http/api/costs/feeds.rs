@@ -1,11 +1,10 @@
 //! Acknowledgements of updates that are published to a feed.
 
-use crate::http::error::HttpProblem;
-use crate::node::{FeedReceipt, NodeError};
+use crate::node::FeedReceipt;
 use crate::protocol::costs::{CostOutcome, Receipt};
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::feed_log::{AppendOutcome, FeedError};
-use crate::session::messages::SessionError;
+use crate::session::error::NodeError;
 
 /// Returns the outcome to report to the client for the update at `index` in a batch that was
 /// published to a feed (a named stream of updates that sessions follow).
@@ -29,9 +28,9 @@ pub fn feed_outcome(
             ),
         },
         Err(NodeError::Feed(error @ FeedError::Store(_))) => {
-            Problem { detail: error.to_string(), ..SessionError::InDoubt.into() }
+            Problem { detail: error.to_string(), ..NodeError::InDoubt.into() }
         }
-        Err(error) => *HttpProblem::from(error.clone()).0,
+        Err(error) => error.clone().into(),
     };
     CostOutcome::Rejected(Box::new(problem))
 }

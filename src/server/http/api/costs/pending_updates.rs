@@ -20,7 +20,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use crate::http::access::Access;
 use crate::http::api::costs::{BYTES_PER_ITEM, feeds, max_outcome_bytes};
 use crate::ids::SessionName;
-use crate::node::{FeedReceipt, NodeError};
+use crate::node::FeedReceipt;
 use crate::policy::access::Permission;
 use crate::policy::durability::Persistence;
 use crate::policy::request_memory::{Reservation, UNCHARGED_BYTES};
@@ -29,7 +29,8 @@ use crate::protocol::costs::{
 };
 use crate::protocol::problem::{Problem, ProblemKind};
 use crate::runtime::measurement::Measurement;
-use crate::session::messages::{OpenError, SessionError, UpdateVerdicts};
+use crate::session::error::NodeError;
+use crate::session::messages::UpdateVerdicts;
 use crate::session::solve::{SourcedUpdate, UpdateVerdict};
 
 /// Maximum number of unacknowledged updates before backpressure applies.
@@ -50,7 +51,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A session's reply to a batch of updates: whether each was accepted, a duplicate or rejected, or
 /// an error for the whole batch.
-type Verdicts = Result<UpdateVerdicts, SessionError>;
+type Verdicts = Result<UpdateVerdicts, NodeError>;
 
 /// The reply to a batch of updates to `A` or `b`: a session's verdict on each update, or a feed's
 /// receipt for publishing them.
@@ -206,31 +207,21 @@ impl PendingUpdates {
     }
 
     fn record_verdicts(&mut self, numbers: &[u64], verdicts: Verdicts, values: CurrentValues) {
-        let unavailable = verdicts.as_ref().err().copied();
+        let unavailable = verdicts.as_ref().err().cloned().map(Problem::from);
+        if let Err(error) = &verdicts
+            && ends_stream(error)
+        {
+            self.fatal_error.get_or_insert_with(|| error.clone().into());
+        }
         let (verdicts, persistence) = match verdicts {
             Ok(UpdateVerdicts { verdicts, persistence }) => (verdicts, persistence),
             Err(_) => (vec![], None),
         };
-        if let Some(error) = unavailable
-            && !matches!(
-                error,
-                SessionError::TooManyPending { .. }
-                    | SessionError::Unreachable(_)
-                    | SessionError::InDoubt
-                    | SessionError::Evicted
-                    | SessionError::StoreUnavailable
-                    | SessionError::LeaseExpired
-                    | SessionError::StoreFull
-                    | SessionError::Rejected(OpenError::Overloaded(_))
-            )
-        {
-            self.fatal_error.get_or_insert_with(|| error.into());
-        }
         let mut verdicts = verdicts.into_iter();
         for number in numbers {
             let slot = &mut self.slots[(number - self.first_number) as usize];
-            slot.outcome = Some(match unavailable {
-                Some(unavailable) => CostOutcome::Rejected(Box::new(unavailable.into())),
+            slot.outcome = Some(match &unavailable {
+                Some(unavailable) => CostOutcome::Rejected(Box::new(unavailable.clone())),
                 None => session_outcome(&slot.receipt, verdicts.next(), persistence, values),
             });
         }
@@ -318,15 +309,31 @@ pub async fn apply_with_retry(
     let started = clock.now();
     while clock.now().since(started) < timeout {
         match node.apply_updates(session, updates.clone()).await {
-            Err(SessionError::TooManyPending { .. } | SessionError::ReplacementPending) => {
+            Err(NodeError::TooManyPending { .. } | NodeError::ReplacementPending) => {
                 clock.sleep(RETRY_INTERVAL).await;
             }
             // The session was evicted while the batch was in flight. The retry restores it.
-            Err(SessionError::Evicted) => {}
+            Err(NodeError::Evicted) => {}
             verdicts => return verdicts,
         }
     }
     node.apply_updates(session, updates).await
+}
+
+/// Returns whether the later updates of a stream would fail with `error` as well.
+fn ends_stream(error: &NodeError) -> bool {
+    !matches!(
+        error,
+        NodeError::TooManyPending { .. }
+            | NodeError::Unreachable { .. }
+            | NodeError::InDoubt
+            | NodeError::Evicted
+            | NodeError::Store(_)
+            | NodeError::StoreUnavailable
+            | NodeError::LeaseExpired
+            | NodeError::StoreFull
+            | NodeError::Overloaded(_)
+    )
 }
 
 /// Converts a session's verdict on an update to the outcome that its sender receives.
@@ -359,10 +366,10 @@ pub fn session_outcome(
                 "the reply from the session's node was lost, so the update may or may not have \
                  been applied"
                     .to_owned(),
-            ..SessionError::InDoubt.into()
+            ..NodeError::InDoubt.into()
         }),
         Some(UpdateVerdict::OwnedElsewhere(session, owner)) => {
-            reject(SessionError::OwnedElsewhere(session, owner).into())
+            reject(NodeError::OwnedElsewhere { session, owner }.into())
         }
         None => reject(Problem::new(
             ProblemKind::Internal,

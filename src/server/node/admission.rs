@@ -1,0 +1,150 @@
+//! Opening a new session on this node, or on a peer if this node is full.
+
+use crate::ids::SessionId;
+use crate::node::Node;
+use crate::node::messages::{DeleteSession, FlushStore, OpenSession};
+use crate::policy::access::Permission;
+use crate::policy::admission::Overload;
+use crate::policy::request_memory::{Purpose, Reservation};
+use crate::protocol::record::Checkpoint;
+use crate::protocol::stream_options::StreamOptions;
+use crate::protocol::warning::Warning;
+use crate::runtime::measurement::Measurement;
+use crate::session::error::NodeError;
+use crate::session::messages::ImportedState;
+use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
+use crate::swarm::message::Subscription;
+use std::sync::Arc;
+use weir_solver::Solver;
+
+/// A request to open a session: the solver with its system `A x = b`, the stream options, warnings
+/// for the client and an optional first subscriber.
+pub struct NewSession {
+    pub solver: Box<Solver>,
+    pub stream: StreamOptions,
+    pub warnings: Vec<Warning>,
+    /// The socket of the client that opens the session, if that client is to receive the session's
+    /// stream from the first frame.
+    pub subscriber: Option<ClientSocket>,
+}
+
+/// The ID of a newly opened session, with its frame stream if the caller subscribed.
+#[derive(Debug)]
+pub struct OpenedSession {
+    pub session: SessionId,
+    pub frames: Option<FrameReceiver>,
+}
+
+impl Node {
+    /// Opens a session without binding its name.
+    pub(super) async fn open_new(
+        &self,
+        request: NewSession,
+        imported: Option<Box<ImportedState>>,
+    ) -> Result<OpenedSession, NodeError> {
+        let follow = request.stream.follow();
+        let OpenedSession { session, frames } = self.admit(request, imported).await?;
+        let subscription = Subscription { session, follow, from: None };
+        Ok(OpenedSession {
+            session,
+            frames: frames.map(|frames| self.with_resumption(frames, subscription)),
+        })
+    }
+
+    pub(super) async fn admit(
+        &self,
+        request: NewSession,
+        imported: Option<Box<ImportedState>>,
+    ) -> Result<OpenedSession, NodeError> {
+        self.require(Permission::Solve)?;
+        let NewSession { solver, mut stream, warnings, subscriber } = request;
+        if stream.live || stream.name.is_some() {
+            self.check_writable(None)?;
+        }
+        let connect =
+            |socket| self.subscriber_channel(&socket, self.reserve_for_follow(&stream.follow())?);
+        let (subscriber, frames) = subscriber.map(connect).transpose()?.unzip();
+        self.init_cursors(&mut stream.feeds).await?;
+        let (solver, imported, checkpoint) = match self.inner.store.is_some() && stream.live {
+            true => {
+                // The checkpoint copies the whole system, so build it on the blocking pool.
+                let mut solver = solver;
+                let copied = self.inner.environment.spawn_blocking(move || {
+                    let ImportedState { accepted, reports } = *imported.clone().unwrap_or_default();
+                    let checkpoint =
+                        Checkpoint { accepted, reports, ..Checkpoint::from_solver(&mut solver) };
+                    (solver, imported, Some(Box::new(checkpoint)))
+                });
+                copied.await.map_err(|_| NodeError::Stopped)?
+            }
+            false => (solver, imported, None),
+        };
+        let is_import = imported.is_some();
+        let restored = None;
+        let tenant = self.caller.tenant.clone();
+        let origin = self.origin.clone();
+        let open = OpenSession {
+            tenant,
+            origin,
+            solver,
+            stream,
+            warnings,
+            subscriber,
+            restored,
+            checkpoint,
+            imported,
+        };
+        let (is_durable, is_persistent) = (open.checkpoint.is_some(), open.stream.persistent);
+        let session = match self.inner.directory.send(open).await? {
+            Ok(session) => session,
+            Err(failure) => {
+                let opened = Box::pin(self.open_on_peer(failure)).await;
+                let reason = opened.as_ref().err().and_then(NodeError::rejection_reason);
+                if let (Some(reason), 0) = (reason, self.hops) {
+                    self.inner
+                        .environment
+                        .recorder
+                        .measure(Measurement::SessionRejected { reason });
+                }
+                return Ok(OpenedSession { session: opened?, frames });
+            }
+        };
+        if is_import {
+            Box::pin(self.persist_import(session)).await?;
+        } else if let Some(store) = self
+            .inner
+            .store
+            .as_ref()
+            .filter(|store| is_durable && (store.is_sync() || is_persistent))
+        {
+            // Once the session replies, it has sent its first checkpoint to the store. Write
+            // failures are reported elsewhere.
+            let _ = self.status_local(session).await;
+            let _ = store.address.send(FlushStore { session, deletes: false }).await;
+            if store.health.oversized().contains(&session) {
+                self.inner.directory.send(DeleteSession(session)).await?;
+                return Err(NodeError::StoreFull);
+            }
+        }
+        Ok(OpenedSession { session, frames })
+    }
+
+    /// Creates a frame channel for a subscriber, subject to the stream limit. A subscriber counts
+    /// against the node that it is connected to, so that its stream can resume at any owner.
+    pub(super) fn subscriber_channel(
+        &self,
+        socket: &ClientSocket,
+        follow_memory: Reservation,
+    ) -> Result<(FrameSender, FrameReceiver), NodeError> {
+        let (sender, receiver) = frame_channel(socket);
+        let receiver = receiver.with_follow_memory(follow_memory);
+        sender.charge_to(self.reservation(Purpose::Response));
+        if socket.is_remote() {
+            return Ok((sender, receiver));
+        }
+        let permit = Arc::clone(&self.inner.stream_permits)
+            .try_acquire_owned()
+            .map_err(|_| Overload::Streams { limit: self.inner.max_streams })?;
+        Ok((sender, receiver.with_permit(permit)))
+    }
+}

@@ -1,0 +1,294 @@
+//! Starting and draining a node. This is the only module that knows every actor.
+//!
+//! actix stops an actor when its last address is dropped, possibly before the actor has handled a
+//! message sent through that address. Each worker therefore holds its own address, and the
+//! directory retains a session's handle until the session has no work in flight.
+
+use crate::ids::{NodeId, WorkerId};
+use crate::node::agents::Agents;
+use crate::node::creation::CreationLocks;
+use crate::node::failover_supervisor::FailoverSupervisor;
+use crate::node::feeds::hub::FeedHub;
+use crate::node::messages::{CloseStore, Drain};
+use crate::node::name_registry::Names;
+use crate::node::placement::{Executor, Placement};
+use crate::node::relay::Relay;
+use crate::node::session_directory::SessionDirectory;
+use crate::node::session_factory::{SessionFactory, SessionThread};
+use crate::node::slots::Slots;
+use crate::node::solver_worker::SolverWorker;
+use crate::node::store_handle::StoreHandle;
+use crate::node::verifier::Verifier;
+use crate::node::work_queue::WorkQueue;
+use crate::node::{Node, NodeInner, watch};
+use crate::policy::access::{Caller, Permission};
+use crate::policy::request_memory::RequestMemory;
+use crate::policy::scheduling::Lane;
+use crate::runtime::clock::Clock;
+use crate::runtime::config::NodeConfig;
+use crate::runtime::entropy::Entropy;
+use crate::runtime::environment::{Environment, FaultInjector};
+use crate::runtime::keyring::Keyring;
+use crate::runtime::links::Links;
+use crate::runtime::recorder::Recorder;
+use crate::runtime::stopwatch::WorkCost;
+use crate::runtime::storage::Storage;
+use crate::runtime::tasks::{Spawner, TaskHost};
+use crate::runtime::watched::Watched;
+use crate::session::error::NodeError;
+use crate::session::session_index::SessionIndex;
+use crate::telemetry::{Telemetry, TelemetryConfig};
+use actix::dev::channel::channel;
+use actix::{Actor, Addr, Context};
+use futures_util::future::{LocalBoxFuture, OptionFuture, join};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// The default capacity of an actor's mailbox, which actix does not export.
+const MAILBOX_CAPACITY: usize = 16;
+
+/// The optional components of a node that runs in real time.
+#[derive(Default)]
+pub struct NodeParts {
+    pub id: NodeId,
+    /// Where live sessions are persisted.
+    pub storage: Option<Box<dyn Storage>>,
+    /// The connector to the nodes that share the storage.
+    pub links: Option<Arc<dyn Links>>,
+    /// The validators and this node's signing key.
+    pub keys: Option<Arc<Keyring>>,
+    pub telemetry: TelemetryConfig,
+    pub fault_injector: Option<Arc<dyn FaultInjector>>,
+}
+
+impl Node {
+    /// Starts a node's actors. With a `storage`, live sessions survive a restart. Must be called
+    /// inside a running actix system.
+    pub fn start(
+        config: &NodeConfig,
+        environment: Environment,
+        placement: Placement,
+        storage: Option<Box<dyn Storage>>,
+    ) -> Self {
+        let lease = storage.as_ref().and_then(|storage| storage.lease());
+        let node = Self {
+            inner: Arc::new(NodeInner::start(config, environment, placement, storage)),
+            caller: Caller::anonymous(),
+            hops: 0,
+            at_least: None,
+            origin: None,
+            telemetry: None,
+        };
+        node.supervise_failover(lease);
+        node.watch_lease(lease);
+        node.maintain_names();
+        node.expire_caches(lease);
+        node.settle_name_conflicts(lease);
+        node
+    }
+
+    /// Starts the failover supervisor if the store is shared with other nodes.
+    fn supervise_failover(&self, lease: Option<Duration>) {
+        let (Some(store), Some(interval)) = (&self.inner.store, lease) else { return };
+        let node = self.clone();
+        let take_over = move |session| {
+            let node = node.clone();
+            let lookup = async move {
+                // The startup may be waiting to acquire the same session, and would open it twice.
+                node.restored().await;
+                let found = node.find(Permission::Admin, session).await;
+                matches!(found, Ok(_) | Err(NodeError::OwnedElsewhere { .. }))
+            };
+            Box::pin(lookup) as LocalBoxFuture<'static, bool>
+        };
+        let supervisor = FailoverSupervisor {
+            clock: self.inner.environment.clock.clone(),
+            interval: interval / 3,
+            status: self.inner.directory.clone().recipient(),
+            orphans: store.address.clone().recipient(),
+            take_over: Box::new(take_over),
+            resolved: Default::default(),
+        };
+        supervisor.start();
+    }
+
+    /// Starts a node with the system clock, operating system randomness, and metrics.
+    /// Must be called inside a running actix system.
+    pub fn launch(config: &NodeConfig, node: NodeId) -> Self {
+        Self::launch_with(config, NodeParts { id: node, ..NodeParts::default() })
+    }
+
+    /// Starts a node like [`launch`](Self::launch), with optional components.
+    pub fn launch_with(config: &NodeConfig, parts: NodeParts) -> Self {
+        let NodeParts { id: node, storage, links, keys, telemetry, fault_injector } = parts;
+        let clock = Clock::system();
+        let telemetry = Telemetry::start(telemetry, clock.clone());
+        let environment = Environment {
+            node,
+            entropy: Entropy::system(node),
+            recorder: Recorder::new(node, clock.clone(), telemetry.clone()),
+            clock,
+            work_cost: WorkCost::Measured,
+            links,
+            keys,
+            fault_injector,
+        };
+        let started = Self::start(config, environment, Placement::Threads, storage);
+        started.watch_store();
+        Self { telemetry: Some(telemetry), ..started }
+    }
+
+    /// Shuts down gracefully: stops admitting sessions and ends the running ones. Resolves when
+    /// every stream has received its end frame or the drain timeout has expired, and a final commit
+    /// has been attempted.
+    ///
+    /// Returns the number of sessions with a failed write plus the number of writes still pending,
+    /// which is 0 if everything was persisted.
+    pub async fn drain(&self) -> usize {
+        let relay = self.inner.relay.as_deref();
+        // Renewing the lease detects recent data loss in the store while the sessions can still
+        // rewrite their state.
+        OptionFuture::from(relay.map(Relay::refresh_peers)).await;
+        // Drain the relay first, so that other nodes do not see a session as ended.
+        let sessions = async { self.inner.directory.send(Drain).await };
+        // A node that has stopped has nothing left to drain.
+        let _ = join(OptionFuture::from(relay.map(Relay::drain)), sessions).await;
+        let not_durable = match &self.inner.store {
+            Some(store) => store.address.send(CloseStore).await.unwrap_or(0),
+            None => 0,
+        };
+        OptionFuture::from(relay.map(Relay::close_links)).await;
+        // Events still queued when the process exits would be lost.
+        OptionFuture::from(self.telemetry().map(Telemetry::flush)).await;
+        not_durable
+    }
+}
+
+impl NodeInner {
+    fn start(
+        config: &NodeConfig,
+        environment: Environment,
+        placement: Placement,
+        storage: Option<Box<dyn Storage>>,
+    ) -> Self {
+        let Threads { event_loops, shared, queue, sessions } =
+            Threads::start(config, &environment, placement);
+        let verifier = Verifier::new(&environment);
+        let verifier = shared.start(|_| verifier);
+        let feeds = Arc::new(FeedHub::new(
+            environment.clone(),
+            storage.as_deref(),
+            config.max_session_duration,
+        ));
+        let lease = storage.as_ref().and_then(|storage| storage.lease());
+        // The store and the sessions need the directory's address before it can be started.
+        let (sender, mailbox) = channel(MAILBOX_CAPACITY);
+        let directory = Addr::<SessionDirectory>::new(sender);
+        let store = storage.map(|storage| {
+            StoreHandle::start(storage, config.durability, &environment, placement, &directory)
+        });
+        let relay = store
+            .clone()
+            .zip(lease)
+            .and_then(|(store, lease)| Relay::start(config, &environment, placement, store, lease));
+        let coordinators = relay.as_ref().and_then(Relay::coordinator_context);
+        let factory = SessionFactory {
+            config: config.clone(),
+            environment: environment.clone(),
+            threads: sessions,
+            feeds: Arc::clone(&feeds),
+            queue,
+            directory: directory.clone(),
+            verifier: verifier.clone(),
+            store: store.clone(),
+            coordinators: coordinators.map(|context| (placement.executor(), context)),
+        };
+        let index = SessionIndex::default();
+        let shared_store =
+            store.as_ref().filter(|store| store.is_shared).map(|store| &store.address);
+        let names = Arc::new(Names::new(index.clone(), shared_store.cloned().map(Addr::recipient)));
+        let actor = SessionDirectory::new(
+            environment.clone(),
+            config,
+            Box::new(factory.into_fn()),
+            store.as_ref().map(|store| store.address.clone().recipient()),
+            shared_store.cloned().map(Addr::recipient),
+            index.clone(),
+            Arc::clone(&names),
+        );
+        Spawner(shared.start(|_| TaskHost))
+            .spawn(|| Context::with_receiver(mailbox).into_future(actor));
+        let max_streams = config.max_streams.min(Semaphore::MAX_PERMITS);
+        Self {
+            event_loops,
+            relay,
+            directory,
+            index,
+            names,
+            creation_locks: CreationLocks::default(),
+            max_persistent_sessions: config.max_persistent_sessions,
+            feeds,
+            verifier,
+            store,
+            environment,
+            max_session_duration: config.max_session_duration,
+            stream_permits: Arc::new(Semaphore::new(max_streams)),
+            max_streams,
+            picture_permit: Semaphore::new(1),
+            output_readers: watch::SharedReaders::default(),
+            agents: Agents::new(config.agents.clone()),
+            quotas: config.quotas.clone(),
+            request_memory: RequestMemory::new(
+                config.max_request_memory_bytes,
+                config.quotas.clone(),
+            ),
+            uploads: Slots::new(),
+            link_slots: Slots::new(),
+            max_local_feed_bytes: config.max_local_feed_bytes,
+            is_restoring: Watched::default(),
+        }
+    }
+}
+
+/// A node's event loops and solver workers.
+struct Threads {
+    event_loops: Vec<Spawner>,
+    /// The thread of the actors that all sessions share.
+    shared: Executor,
+    queue: Addr<WorkQueue>,
+    sessions: Vec<SessionThread>,
+}
+
+impl Threads {
+    fn start(config: &NodeConfig, environment: &Environment, placement: Placement) -> Self {
+        let executors =
+            Vec::from_iter((0..config.event_loops.max(1)).map(|_| placement.executor()));
+        let event_loops =
+            executors.iter().map(|executor| Spawner(executor.start(|_| TaskHost))).collect();
+        // With one or two event loops, the shared actors run on the first, so that its sessions reach
+        // them without waking another thread.
+        let shared = match executors.as_slice() {
+            [first] | [first, _] => first.clone(),
+            _ => placement.executor(),
+        };
+        let queue = WorkQueue::default();
+        let lanes = [
+            (Lane::Short, config.workers),
+            (Lane::Heavy, config.heavy_workers + 1),
+            (Lane::Setup, config.heavy_workers + 1),
+            (Lane::Brief, config.workers),
+        ];
+        let lanes = lanes.map(|(lane, count)| vec![(lane, queue.length(lane)); count.into()]);
+        let queue = shared.start(|_| queue);
+        let mut worker_ids = (0..).map(WorkerId);
+        for (lane, id) in lanes.concat().into_iter().zip(&mut worker_ids) {
+            let worker =
+                SolverWorker::new(id, lane, environment.clone(), queue.clone().recipient());
+            placement.executor().start(|_| worker);
+        }
+        let sessions = executors.into_iter().zip(worker_ids);
+        let sessions = sessions.map(|(executor, id)| SessionThread::start(executor, id)).collect();
+        Self { event_loops, shared, queue, sessions }
+    }
+}

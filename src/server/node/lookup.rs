@@ -1,0 +1,89 @@
+//! Finding one of this node's sessions for a caller.
+
+use crate::ids::SessionId;
+use crate::node::Node;
+use crate::node::messages::{
+    CapacityShortfall, FindSession, GetEvictedStatus, RestoreError, SessionLookup,
+};
+use crate::policy::access::{Permission, Tenant};
+use crate::session::error::NodeError;
+use crate::session::handle::SessionHandle;
+use std::sync::Arc;
+
+impl Node {
+    /// Fails with `UnknownSession` if the caller cannot access this session of `tenant`.
+    pub(super) fn check_visible(
+        &self,
+        session: SessionId,
+        tenant: &Tenant,
+    ) -> Result<(), NodeError> {
+        match self.caller.can_access(session, tenant) {
+            true => Ok(()),
+            false => Err(NodeError::UnknownSession(session)),
+        }
+    }
+
+    /// Checks `permission` and returns a session's handle, restoring the session from the store if
+    /// necessary.
+    pub(super) async fn find(
+        &self,
+        permission: Permission,
+        session: SessionId,
+    ) -> Result<Arc<SessionHandle>, NodeError> {
+        self.require(permission)?;
+        let handle = match self.inner.index.get(session) {
+            Some(handle) => handle,
+            None => {
+                // Do not restore a session for a caller that is known to have no access to it.
+                let evicted = self.inner.directory.send(GetEvictedStatus(session)).await?;
+                evicted.map_or(Ok(()), |status| self.check_visible(session, &status.tenant))?;
+                Box::pin(self.find_or_restore(session)).await?
+            }
+        };
+        self.check_visible(session, &handle.tenant)?;
+        Ok(handle)
+    }
+
+    /// Looks up a session in the directory, waiting for an eviction to finish and restoring the
+    /// session if necessary.
+    pub(super) async fn find_or_restore(
+        &self,
+        session: SessionId,
+    ) -> Result<Arc<SessionHandle>, NodeError> {
+        loop {
+            match self.inner.directory.send(FindSession(session)).await? {
+                SessionLookup::Local(handle) => return Ok(handle),
+                SessionLookup::NotFound => return Err(NodeError::UnknownSession(session)),
+                SessionLookup::Draining => return Err(NodeError::Draining),
+                SessionLookup::InTransit { done, claim } => {
+                    if let Some(claim) = claim {
+                        self.spawn_restore(session, claim.accept());
+                    }
+                    match done.await {
+                        // The notification carries no handle, so repeat the lookup.
+                        Ok(Ok(())) | Err(_) => {}
+                        Ok(Err(RestoreError::Expired | RestoreError::Missing)) => {
+                            return Err(NodeError::UnknownSession(session));
+                        }
+                        Ok(Err(RestoreError::OwnedElsewhere(owner))) => {
+                            return Err(NodeError::OwnedElsewhere { session, owner });
+                        }
+                        Ok(Err(RestoreError::NoCapacity(CapacityShortfall {
+                            tenant,
+                            overload,
+                            ..
+                        }))) => {
+                            self.check_visible(session, &tenant)?;
+                            return Err(overload.into());
+                        }
+                        Ok(Err(RestoreError::Rejected(error))) => return Err(error),
+                        Ok(Err(RestoreError::Store(error))) => return Err(error.into()),
+                        Ok(Err(RestoreError::Unreadable(error))) => {
+                            return Err(NodeError::RestoreFailed { session, error });
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

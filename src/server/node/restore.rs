@@ -1,0 +1,232 @@
+//! Restoring sessions from the store, at startup and on demand.
+
+use crate::ids::SessionId;
+use crate::node::Node;
+use crate::node::messages::{
+    AcquireSession, CapacityShortfall, CheckCapacity, ListStored, OpenSession, RegisterEvicted,
+    ReleaseSession, RestoreError, RestoreFailed,
+};
+use crate::node::store_handle::StoreHandle;
+use crate::runtime::event::Event;
+use crate::runtime::origin::Scope;
+use crate::runtime::storage::{AcquireOutcome, StorageError};
+use crate::session::error::NodeError;
+use crate::session::messages::DeleteStored;
+use crate::session::prepared::PreparedSession;
+use crate::session::restore::{self, RestoredSession};
+use futures_util::future::OptionFuture;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Polling interval while waiting for another node's lease to expire.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Maximum time to wait to take over a session from a failed node. It exceeds the longest lease.
+pub(super) const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// How many stored sessions were restored at startup, left in the store or deleted as expired, and
+/// which were unreadable or lost their last write.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RestoreSummary {
+    pub restored: usize,
+    /// Sessions left in the store because the node lacked capacity or the store was unavailable.
+    /// They are restored on demand.
+    pub evicted: usize,
+    /// Sessions deleted because they had exceeded the maximum session duration.
+    pub expired: usize,
+    /// Unreadable sessions, each with its error. Their records are left untouched.
+    pub failed: Vec<(SessionId, String)>,
+    /// Sessions restored without their last write, which was incomplete.
+    pub truncated: Vec<SessionId>,
+}
+
+impl Node {
+    /// Restores the stored sessions one at a time. A session that cannot be restored is reported in
+    /// the summary, and its records are left untouched. The node [is restoring](Self::is_restoring)
+    /// from this call until it has succeeded.
+    ///
+    /// # Errors
+    /// [`NodeError::Store`] if the stored sessions cannot be listed.
+    pub fn restore(&self) -> impl Future<Output = Result<RestoreSummary, NodeError>> {
+        self.inner.is_restoring.replace(true);
+        async move {
+            let summary = self.restore_all().await?;
+            self.inner.is_restoring.replace(false);
+            Ok(summary)
+        }
+    }
+
+    /// Returns whether the node is restoring its sessions, and must not be sent requests for them.
+    pub fn is_restoring(&self) -> bool {
+        *self.inner.is_restoring.borrow()
+    }
+
+    /// Waits while the node is restoring its sessions.
+    pub async fn restored(&self) {
+        self.inner.is_restoring.wait_for(|is_restoring| (!is_restoring).then_some(())).await;
+    }
+
+    async fn restore_all(&self) -> Result<RestoreSummary, NodeError> {
+        let mut summary = RestoreSummary::default();
+        let Some(store) = &self.inner.store else { return Ok(summary) };
+        for session in store.address.send(ListStored).await?? {
+            match self.restore_session(store, session).await {
+                Ok(is_truncated) => {
+                    summary.restored += 1;
+                    summary.truncated.extend(is_truncated.then_some(session));
+                }
+                Err(RestoreError::Expired) => {
+                    store.address.do_send(DeleteStored(session));
+                    summary.expired += 1;
+                }
+                Err(
+                    error @ (RestoreError::Rejected(_)
+                    | RestoreError::NoCapacity(_)
+                    | RestoreError::Store(_)),
+                ) => {
+                    // An upper bound. The session's actual age is checked when it is restored.
+                    let is_unread = matches!(error, RestoreError::Store(_));
+                    let expires_after = match is_unread || self.inner.names.is_persistent(session) {
+                        true => Duration::MAX,
+                        false => self.inner.max_session_duration,
+                    };
+                    let stored = match error {
+                        RestoreError::NoCapacity(it) => Some((it.tenant, it.stored_bytes)),
+                        _ => None,
+                    };
+                    let evicted = RegisterEvicted { session, expires_after, stored };
+                    self.inner.directory.send(evicted).await?;
+                    summary.evicted += 1;
+                }
+                // The session was deleted, or another node took it over first.
+                Err(RestoreError::Missing | RestoreError::OwnedElsewhere(_)) => {
+                    self.inner.names.disown(session)
+                }
+                Err(RestoreError::Unreadable(error)) => {
+                    self.record_unreadable(store, session, &error);
+                    summary.failed.push((session, error));
+                }
+            }
+        }
+        Ok(summary)
+    }
+
+    fn record_unreadable(&self, store: &StoreHandle, session: SessionId, error: &str) {
+        let event = Event::RestoreFailed { session, error: error.to_owned() };
+        // The session's tenant is in the records that cannot be read.
+        self.record(&Scope { tenant: None, ..self.scope() }, event);
+        store.unreadable().insert(session);
+        store.address.do_send(ReleaseSession(session));
+    }
+
+    /// Converts the error of a restore. A session in an unknown format counts as unavailable instead
+    /// of lost, so that neither a client nor this node replaces it.
+    fn recovery_error(&self, session: SessionId, error: &restore::RecoveryError) -> RestoreError {
+        if !error.is_unsupported_format() {
+            return RestoreError::Unreadable(error.to_string());
+        }
+        let event = Event::RestoreFailed { session, error: error.to_string() };
+        self.record(&Scope { tenant: None, ..self.scope() }, event);
+        RestoreError::Store(StorageError::new(error))
+    }
+
+    /// Acquires a stored session and reopens it. Returns whether its last write was incomplete.
+    async fn restore_session(
+        &self,
+        store: &StoreHandle,
+        session: SessionId,
+    ) -> Result<bool, RestoreError> {
+        fn unreadable(error: impl std::fmt::Display) -> RestoreError {
+            RestoreError::Unreadable(error.to_string())
+        }
+        let started = self.inner.environment.clock.now();
+        let stored = loop {
+            let acquired = store.address.send(AcquireSession(session)).await.map_err(unreadable)?;
+            let waited = self.inner.environment.clock.now().since(started);
+            match acquired.map_err(RestoreError::Store)? {
+                AcquireOutcome::RetryLater if waited > TAKEOVER_TIMEOUT => {
+                    let error = "timed out waiting for the lease needed to take over the session";
+                    return Err(RestoreError::Store(StorageError::new(error)));
+                }
+                AcquireOutcome::Acquired(stored) => break stored,
+                AcquireOutcome::Missing => return Err(RestoreError::Missing),
+                AcquireOutcome::OwnedBy(owner) => return Err(RestoreError::OwnedElsewhere(owner)),
+                AcquireOutcome::RetryLater => {
+                    self.inner.environment.clock.sleep(POLL_INTERVAL).await
+                }
+            }
+        };
+        let (now, is_truncated) = (self.inner.environment.clock.wall(), stored.is_truncated);
+        let ready =
+            self.inner.environment.spawn_blocking(move || restore::restore(session, &stored, now));
+        let ready = ready
+            .await
+            .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
+            .map_err(|error| self.recovery_error(session, &error))?;
+        if !ready.prepared.stream.is_long_lived()
+            && ready.restored.age >= self.inner.max_session_duration
+        {
+            return Err(RestoreError::Expired);
+        }
+        let RestoredSession { prepared, restored, checkpoint } = ready;
+        let PreparedSession { solver, mut stream, warnings } = prepared;
+        let (tenant, needed_bytes) = (restored.tenant.clone(), solver.memory_bytes());
+        self.restore_name(session, &tenant, &mut stream).await;
+        let open = OpenSession {
+            tenant: tenant.clone(),
+            origin: self.origin.clone(),
+            solver,
+            stream,
+            warnings,
+            subscriber: None,
+            restored: Some(restored),
+            imported: None,
+            checkpoint: Some(checkpoint),
+        };
+        let stored_bytes = open.stored_bytes();
+        let opened = self.inner.directory.send(open).await.map_err(unreadable)?;
+        match opened.map_err(|failure| failure.error) {
+            Ok(_) => {}
+            Err(NodeError::Overloaded(overload)) => {
+                let shortfall = CapacityShortfall { tenant, needed_bytes, stored_bytes, overload };
+                return Err(self.hand_off(session, shortfall).await);
+            }
+            Err(error) => return Err(RestoreError::Rejected(error)),
+        }
+        store.restored.fetch_add(1, Ordering::Relaxed);
+        Ok(is_truncated)
+    }
+
+    /// Restores an evicted session in the background, even if the caller disconnects.
+    pub(super) fn spawn_restore(&self, session: SessionId, shortfall: Option<CapacityShortfall>) {
+        let node = self.clone();
+        actix_rt::spawn(async move {
+            let shortfall = OptionFuture::from(shortfall.map(|it| node.recheck(it))).await;
+            let result = match (&node.inner.store, shortfall.flatten()) {
+                // The session still does not fit. Acquiring it again would waste a full read and an
+                // epoch.
+                (_, Some(shortfall)) => Err(node.hand_off(session, shortfall).await),
+                (Some(store), None) => node.restore_session(store, session).await.map(drop),
+                (None, None) => Err(RestoreError::Unreadable("no store is configured".to_owned())),
+            };
+            if let Err(error) = result {
+                if let (Some(store), RestoreError::Unreadable(error)) = (&node.inner.store, &error)
+                {
+                    node.record_unreadable(store, session, error);
+                }
+                node.inner.directory.do_send(RestoreFailed { session, error });
+            }
+        });
+    }
+
+    /// Returns what a session that did not fit earlier still lacks, or `None` if it fits now.
+    async fn recheck(&self, shortfall: CapacityShortfall) -> Option<CapacityShortfall> {
+        let (tenant, needed_bytes) = (shortfall.tenant.clone(), shortfall.needed_bytes);
+        match self.inner.directory.send(CheckCapacity { tenant, needed_bytes }).await {
+            Ok(checked) => {
+                checked.err().map(|overload| CapacityShortfall { overload, ..shortfall })
+            }
+            Err(_) => Some(shortfall),
+        }
+    }
+}

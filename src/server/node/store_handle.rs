@@ -1,0 +1,148 @@
+//! A node's connection to its store, and what the store reports about the cluster.
+
+use crate::ids::SessionId;
+use crate::node::Node;
+use crate::node::lease::{Lease, LeaseRenewer};
+use crate::node::name_registry::lock;
+use crate::node::placement::Placement;
+use crate::node::session_directory::SessionDirectory;
+use crate::node::session_store::SessionStore;
+use crate::node::store_health::Membership;
+use crate::node::store_health::StoreHealth;
+use crate::policy::durability::{Durability, StoreActivity};
+use crate::runtime::environment::Environment;
+use crate::runtime::moment::Moment;
+use crate::runtime::storage::Storage;
+use crate::session::actor::StoreLink;
+use crate::session::write_queue::WriteQueue;
+use actix::Addr;
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// The address, settings and shared state of the node's session store.
+#[derive(Debug, Clone)]
+pub(super) struct StoreHandle {
+    pub writes: WriteQueue,
+    pub address: Addr<SessionStore>,
+    /// Present if the store is shared.
+    pub renewer: Option<Addr<LeaseRenewer>>,
+    pub durability: Durability,
+    pub store_activity: StoreActivity,
+    pub health: Arc<StoreHealth>,
+    pub restored: Arc<AtomicUsize>,
+    /// The sessions that this node has failed to restore, and not deleted since.
+    unreadable: Arc<Mutex<BTreeSet<SessionId>>>,
+    /// Whether other nodes use the same store.
+    pub is_shared: bool,
+    warnings: Arc<Vec<String>>,
+}
+
+impl StoreHandle {
+    /// Starts the store's actor, and for a shared store the actor that renews the node's lease.
+    pub fn start(
+        mut storage: Box<dyn Storage>,
+        durability: Durability,
+        environment: &Environment,
+        placement: Placement,
+        directory: &Addr<SessionDirectory>,
+    ) -> Self {
+        let lease_duration = storage.lease();
+        let warnings = Arc::new(storage.warnings());
+        let store_activity = StoreActivity::default();
+        let health = Arc::<StoreHealth>::default();
+        let lease = storage.take_leases().zip(lease_duration).map(|(leases, duration)| {
+            Lease::acquire(leases, duration, environment.clone(), Arc::clone(&health))
+        });
+        let store = SessionStore::new(
+            storage,
+            durability,
+            environment.clone(),
+            directory.clone().recipient(),
+            store_activity.clone(),
+            Arc::clone(&health),
+            lease.clone(),
+        );
+        let writes = store.writes.clone();
+        let address = placement.executor().start(|_| store);
+        let renewer = lease.map(|lease| {
+            let renewer = LeaseRenewer::new(lease, address.downgrade().recipient());
+            placement.executor().start(|_| renewer)
+        });
+        Self {
+            writes,
+            address,
+            renewer,
+            durability,
+            store_activity,
+            health,
+            restored: Arc::default(),
+            unreadable: Arc::default(),
+            is_shared: lease_duration.is_some(),
+            warnings,
+        }
+    }
+
+    /// Returns a new session's connection to the store.
+    pub fn link(&self) -> StoreLink {
+        StoreLink {
+            writes: self.writes.clone(),
+            queued: self.address.clone().recipient(),
+            delete: self.address.clone().recipient(),
+            durability: self.durability,
+            store_activity: self.store_activity.clone(),
+        }
+    }
+
+    pub fn unreadable(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+        lock(&self.unreadable)
+    }
+
+    /// Returns whether writes must be durable before they are acknowledged.
+    pub fn is_sync(&self) -> bool {
+        self.durability == Durability::Sync
+    }
+
+    /// Returns whether a deletion must be committed before it is acknowledged. This holds for
+    /// synchronous durability, so that a restart cannot bring the session back, and for a shared
+    /// store, where another node may own the session.
+    pub fn flushes_deletes(&self) -> bool {
+        self.is_sync() || self.is_shared
+    }
+}
+
+impl Node {
+    /// Returns this node's latest view of the cluster, or `None` if it has no shared store.
+    pub fn membership(&self) -> Option<Membership> {
+        self.inner.store.as_ref()?.health.membership()
+    }
+
+    /// Returns the milliseconds since this node's lease expired, or `None` if it is valid or
+    /// the store is not shared.
+    pub fn outdated_ms(&self) -> Option<u32> {
+        let now = self.inner.environment.clock.now().since(Moment::default());
+        let store = self.inner.store.as_ref().filter(|store| store.is_shared)?;
+        // A node that has never renewed its lease has none.
+        let outdated =
+            store.health.with_lease(|lease| lease.stale_for(now)).unwrap_or(Some(now))?;
+        Some(u32::try_from(outdated.as_millis()).unwrap_or(u32::MAX))
+    }
+
+    /// Returns warnings about store and cluster settings that put sessions at risk.
+    pub fn store_warnings(&self) -> Vec<String> {
+        let mut warnings =
+            self.inner.store.as_ref().map_or(vec![], |store| store.warnings.to_vec());
+        if let Some(Membership { own, others, .. }) = self.membership()
+            && own.address.socket.ip().is_loopback()
+            && let Some(other) =
+                others.iter().find(|other| !other.address.socket.ip().is_loopback())
+        {
+            warnings.push(format!(
+                "the node at {} cannot reach this node, which advertises the loopback address {}; \
+                 set `--advertise` to an address that other nodes can reach",
+                other.address.socket, own.address.socket
+            ));
+        }
+        warnings
+    }
+}

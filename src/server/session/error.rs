@@ -1,0 +1,352 @@
+//! [`NodeError`], the error of every request to a node or one of its sessions, and the problem that
+//! a client receives for it.
+
+use std::time::Duration;
+
+use actix::MailboxError;
+use serde::{Deserialize, Serialize};
+use weir_solver::NetworkError;
+use weir_solver::advanced::{ByteSize, Diagnosis};
+
+use crate::ids::SessionId;
+use crate::policy::access::Permission;
+use crate::policy::admission::Overload;
+use crate::policy::epochs::VersionError;
+use crate::policy::names::NameError;
+use crate::policy::request_memory::MemoryError;
+use crate::protocol::problem::{Problem, ProblemKind};
+use crate::runtime::feed_log::FeedError;
+use crate::runtime::storage::{NodeAddress, StorageError};
+
+/// `Retry-After` for a condition that ends when the requests in progress complete.
+const SHORT_RETRY: Duration = Duration::from_secs(1);
+/// `Retry-After` for an overloaded or unavailable server.
+const LONG_RETRY: Duration = Duration::from_secs(2);
+
+/// The reason why a node could not carry out a request from a client or another node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
+pub enum NodeError {
+    // The request.
+    #[error("the `{0}` permission is required; use an API key or token that grants it")]
+    Forbidden(Permission),
+    #[error("session {0} not found; check the session ID, or open a new session")]
+    UnknownSession(SessionId),
+    #[error(transparent)]
+    Name(#[from] NameError),
+    #[error(transparent)]
+    Version(#[from] VersionError),
+    #[error("index out of range: expected an index below {unknowns}, the number of unknowns")]
+    OutOfRange { unknowns: usize },
+    /// The request names an unknown or an output that the system does not have.
+    #[error("{0}")]
+    Selection(Box<NetworkError>),
+
+    // The session.
+    #[error("this request requires a live session, but the session was not opened with `live`")]
+    NotLive,
+    #[error("the session has ended; open a new session")]
+    Ended,
+    #[error("the session is being moved to the store or to another node; retry shortly")]
+    Evicted,
+    #[error("the session is busy with a long setup; retry later")]
+    InSetup,
+    #[error(
+        "no solution is available; check `GET /api/v1/status/{{id}}`: if the session is still \
+         running, retry when its setup has finished; if it has ended, open a new session"
+    )]
+    NoSolution,
+    /// The solver failed, for example because a factorization does not fit in memory.
+    #[error("{detail}")]
+    Solver { kind: ProblemKind, detail: String },
+    #[error(
+        "the session is not certified: it was opened without `swarm_enabled`, or its server has \
+         no validator list"
+    )]
+    NotCertified,
+    #[error("timed out before the requested version was solved and submitted to the validators")]
+    NotCertifiedYet,
+
+    // Limits.
+    #[error(transparent)]
+    Overloaded(#[from] Overload),
+    #[error(transparent)]
+    Memory(#[from] MemoryError),
+    #[error("too many requests are waiting for this session's solution ({waiting}); retry later")]
+    TooManyReaders { waiting: usize },
+    #[error("too many queries are waiting for this session ({waiting}); retry later")]
+    TooManyWaiting { waiting: usize },
+    #[error(
+        "too many edits are pending for this session ({pending}, limit {max_pending}); wait for \
+         acknowledgements, then retry"
+    )]
+    TooManyPending { pending: usize, max_pending: usize },
+    #[error("another replacement of this session's system is waiting to be applied; retry later")]
+    ReplacementPending,
+
+    // The store.
+    #[error(
+        "cannot read from the store ({0}); retry later, and if this persists, check the server's \
+         `--store`"
+    )]
+    Store(#[from] StorageError),
+    #[error("the store that holds the session is unavailable; retry later")]
+    StoreUnavailable,
+    #[error("the store is full, so nothing was created or applied")]
+    StoreFull,
+    /// The store failed, and another node may take over the session without these updates.
+    #[error("the store is unavailable, so the outcome of these updates is unknown")]
+    InDoubt,
+    #[error(transparent)]
+    Feed(#[from] FeedError),
+    #[error("session {session} cannot be restored from the store ({error}); open a new session")]
+    RestoreFailed { session: SessionId, error: String },
+    #[error(
+        "session {} is unreadable in the store ({error}); an administrator can delete it with \
+         `DELETE /api/v1/sessions/{session}`, and restore it from an earlier backup",
+        name.clone().unwrap_or_else(|| session.to_string())
+    )]
+    ExportFailed {
+        session: SessionId,
+        /// `TENANT/NAME`, if that part of the records can be read.
+        name: Option<String>,
+        error: String,
+    },
+    #[error(
+        "the session was not imported, because it could not be made durable ({0}); check the \
+         server's store, and retry"
+    )]
+    ImportFailed(StorageError),
+    #[error("session {session} has ended but could not be deleted from the store: {error}")]
+    DeleteFailed { session: SessionId, error: StorageError },
+
+    // The node and its cluster.
+    #[error("session {session} is owned by node {owner}; send the request to that node")]
+    OwnedElsewhere { session: SessionId, owner: NodeAddress },
+    #[error(
+        "node {owner} may own the session but is unreachable from this node; retry later or send \
+         the request to that node"
+    )]
+    Unreachable { owner: NodeAddress },
+    /// Replaces the two errors above for a caller that may not learn addresses.
+    #[error("the node that owns the session is unreachable; retry later")]
+    OwnerUnavailable,
+    #[error("the server's lease has expired, so another server may have taken over the session")]
+    LeaseExpired,
+    /// A request forwarded to another node failed because the response exceeds the message size
+    /// limit, or because the two nodes disagree about what is a valid request or response.
+    #[error(
+        "cannot relay the response from another node; send the request directly to the session's \
+         owner (`owner` in the session's status), or check that all nodes run the same version \
+         of weir"
+    )]
+    RelayFailed,
+    #[error("the server is shutting down; retry later or use another server")]
+    Draining,
+    #[error(
+        "the request was interrupted by a server shutdown or an internal failure; retry later or \
+         use another server"
+    )]
+    Stopped,
+}
+
+impl NodeError {
+    /// Returns whether the session has left the node, in which case the request had no effect.
+    pub fn has_moved(&self) -> bool {
+        matches!(self, Self::OwnedElsewhere { .. } | Self::Evicted)
+    }
+
+    /// Returns whether the session was deleted or cannot be restored.
+    pub fn is_gone(&self) -> bool {
+        matches!(self, Self::UnknownSession(_) | Self::RestoreFailed { .. })
+    }
+
+    /// Returns whether the request failed because the session has lost, for example in a failover,
+    /// the update that produced the system version that the client requires.
+    pub fn is_update_lost(&self) -> bool {
+        matches!(self, Self::Version(VersionError::Lost { .. }))
+    }
+
+    /// Returns whether the node is shutting down or has stopped, so that another node may take over
+    /// the session.
+    pub fn is_draining(&self) -> bool {
+        matches!(self, Self::Draining | Self::Stopped)
+    }
+
+    /// Returns whether a quota of the tenant, and not a limit of the node, rejected the session.
+    pub fn is_quota(&self) -> bool {
+        matches!(self, Self::Overloaded(Overload::Quota(_)))
+    }
+
+    /// Returns the label for metrics and logs, if this error is the rejection of a new session.
+    pub fn rejection_reason(&self) -> Option<&'static str> {
+        match self {
+            Self::Overloaded(Overload::Quota(_)) => Some("quota"),
+            Self::Overloaded(_) => Some("overloaded"),
+            Self::Draining => Some("draining"),
+            _ => None,
+        }
+    }
+
+    /// Returns the error without the addresses of nodes and the messages of the store.
+    #[must_use]
+    pub fn redacted(self) -> Self {
+        match self {
+            Self::OwnedElsewhere { .. } | Self::Unreachable { .. } => Self::OwnerUnavailable,
+            Self::Store(StorageError::Full) | Self::ImportFailed(StorageError::Full) => {
+                Self::StoreFull
+            }
+            Self::Store(_) | Self::ImportFailed(_) | Self::Feed(_) | Self::DeleteFailed { .. } => {
+                Self::StoreUnavailable
+            }
+            Self::RestoreFailed { session, .. } | Self::ExportFailed { session, .. } => {
+                Self::RestoreFailed { session, error: "its records are unreadable".to_owned() }
+            }
+            error => error,
+        }
+    }
+}
+
+impl From<MailboxError> for NodeError {
+    fn from(_: MailboxError) -> Self {
+        Self::Stopped
+    }
+}
+
+impl From<NetworkError> for NodeError {
+    fn from(error: NetworkError) -> Self {
+        Self::Selection(Box::new(error))
+    }
+}
+
+impl From<weir_solver::Error> for NodeError {
+    fn from(error: weir_solver::Error) -> Self {
+        match error.diagnosis() {
+            Diagnosis::Network(error) => error.clone().into(),
+            _ => Self::Solver {
+                kind: ProblemKind::from_solver_error(&error),
+                detail: error.to_string(),
+            },
+        }
+    }
+}
+
+impl From<NodeError> for Problem {
+    fn from(error: NodeError) -> Self {
+        use NodeError as Error;
+        use ProblemKind as Kind;
+        let detail = error.to_string();
+        let problem = |kind| Self::new(kind, &detail);
+        let temporary = |kind, retry_after| problem(kind).with_retry_after(retry_after);
+        match error {
+            Error::Forbidden(permission) => Self::forbidden(permission),
+            Error::UnknownSession(_)
+            | Error::Name(NameError::Unknown(_))
+            | Error::RestoreFailed { .. }
+            | Error::ExportFailed { .. } => problem(Kind::UnknownSession),
+            Error::Name(NameError::Taken(name)) => problem(Kind::SessionExists).with_hint(format!(
+                "use the existing session, replace its system (`PUT \
+                 /api/v1/sessions/{name}/system`, or `Live.replace` in Python), or delete it first \
+                 to change its options"
+            )),
+            Error::Name(NameError::TooManyPersistent { .. }) => problem(
+                Kind::TooManyPersistentSessions,
+            )
+            .with_hint("delete one, or start the server with a larger `--max-persistent-sessions`"),
+            Error::Name(NameError::NoStore) => problem(Kind::InvalidRequest).with_hint(
+                "start the server with `--store`, or omit `persistent` (in Python, `name`)",
+            ),
+            Error::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {
+                problem(Kind::UpdateLost).with_hint(
+                    "resend the lost updates in order; those with a `sequence` or `update_id` are \
+                     applied only once",
+                )
+            }
+            Error::Version(VersionError::NotReached { .. }) => {
+                temporary(Kind::VersionNotReached, SHORT_RETRY).with_hint(
+                    "retry shortly; if this persists, check that `at_least` is the \
+                     `system_version` of an acknowledged update of this session",
+                )
+            }
+            Error::OutOfRange { .. } => problem(Kind::InvalidRequest),
+            Error::Selection(error) => Self::from(&*error),
+            Error::NotLive => problem(Kind::NotLive).with_hint(
+                "create a session with `\"options\": {\"live\": true}`, or with `weir.live` in \
+                 Python",
+            ),
+            Error::Ended => problem(Kind::SessionEnded),
+            Error::InSetup | Error::NoSolution | Error::TooManyReaders { .. } => {
+                temporary(Kind::SolutionNotReady, LONG_RETRY)
+            }
+            Error::Solver { kind, .. } => problem(kind),
+            Error::NotCertified => problem(Kind::NotCertified).with_hint(
+                "create the session with `swarm_enabled`, and start every node with \
+                 `--validators`, including the `owner` shown in the session's status",
+            ),
+            Error::NotCertifiedYet => temporary(Kind::SolutionNotReady, LONG_RETRY)
+                .with_hint("retry, or increase `wait_ms`"),
+            Error::Overloaded(Overload::Sessions { .. }) => {
+                temporary(Kind::TooManySessions, LONG_RETRY)
+            }
+            Error::Overloaded(Overload::Streams { .. }) => {
+                temporary(Kind::TooManyStreams, LONG_RETRY)
+            }
+            Error::Overloaded(overload @ Overload::Memory { needed_bytes, limit_bytes, .. })
+                if overload.is_permanent() =>
+            {
+                let detail = format!(
+                    "the session needs {}, but the server's memory limit is {}",
+                    ByteSize(needed_bytes),
+                    ByteSize(limit_bytes)
+                );
+                Self::new(Kind::InsufficientMemory, detail)
+                    .with_hint("start the server with a larger `--max-memory`")
+            }
+            Error::Overloaded(Overload::Memory { .. }) => {
+                temporary(Kind::InsufficientMemory, LONG_RETRY)
+            }
+            Error::Overloaded(Overload::Quota(error)) => error.into(),
+            Error::Memory(error) => error.into(),
+            Error::TooManyWaiting { .. } => temporary(Kind::Busy, SHORT_RETRY),
+            Error::TooManyPending { .. } | Error::ReplacementPending => {
+                temporary(Kind::TooManyUpdates, SHORT_RETRY)
+            }
+            Error::StoreFull => problem(Kind::StoreFull)
+                .with_hint("delete sessions or feeds, or raise `maxmemory` in Redis"),
+            Error::Store(StorageError::Full)
+            | Error::ImportFailed(StorageError::Full)
+            | Error::Feed(FeedError::Full) => Error::StoreFull.into(),
+            Error::Store(_) | Error::ImportFailed(_) => {
+                temporary(Kind::StoreUnavailable, LONG_RETRY)
+            }
+            Error::Evicted | Error::StoreUnavailable => {
+                temporary(Kind::StoreUnavailable, SHORT_RETRY)
+            }
+            Error::InDoubt => temporary(Kind::OutcomeUnknown, SHORT_RETRY).with_hint(
+                "retry if the update has a `sequence` or `update_id`; without one, a retry may \
+                 apply it twice, so set the affected entries to their intended values instead",
+            ),
+            Error::Feed(FeedError::TooMany(_)) => {
+                problem(Kind::TooManyFeeds).with_hint("use an existing feed, or delete one")
+            }
+            Error::Feed(FeedError::OverQuota { .. }) => problem(Kind::TooManyFeeds)
+                .with_hint("delete a feed, or ask the operator about the `stored_bytes` quota"),
+            Error::Feed(FeedError::Store(_)) => temporary(Kind::StoreUnavailable, LONG_RETRY)
+                .with_hint("retry later; meanwhile, you can read solutions without `settled`"),
+            Error::DeleteFailed { .. } => temporary(Kind::StoreUnavailable, LONG_RETRY).with_hint(
+                "retry until the response is 204 or 404; until then, the session could reappear \
+                 after a server crash",
+            ),
+            Error::OwnedElsewhere { owner, .. } => {
+                problem(Kind::NotSessionOwner).with_owner(owner.to_string())
+            }
+            Error::Unreachable { owner } => {
+                temporary(Kind::OwnerUnreachable, SHORT_RETRY).with_owner(owner.to_string())
+            }
+            Error::OwnerUnavailable => temporary(Kind::OwnerUnreachable, SHORT_RETRY),
+            Error::LeaseExpired => temporary(Kind::LeaseExpired, SHORT_RETRY)
+                .with_hint("retry on another node, or when Redis is reachable again"),
+            Error::RelayFailed => problem(Kind::Internal),
+            Error::Draining | Error::Stopped => temporary(Kind::Draining, LONG_RETRY),
+        }
+    }
+}
