@@ -1,5 +1,4 @@
-//! The standard benchmark systems. Their names appear on the command line, in the output and in the
-//! files for `benches/peers`.
+//! The standard benchmark systems. Their names appear on the command line and in the output.
 
 use std::fmt;
 use std::fs::File;
