@@ -7,10 +7,13 @@ those of other `variants` of weir, in milliseconds. A solver that failed or was 
 import argparse
 import json
 import os
+import re
+import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Collection
+from contextlib import contextmanager
 from datetime import datetime, timezone
 from fnmatch import fnmatch
 from pathlib import Path
@@ -25,6 +28,7 @@ os.environ.update(dict.fromkeys(THREAD_LIMITS.split(), "1"))
 os.environ["OMPI_MCA_ess_singleton_isolated"] = "1"
 
 ROOT = Path(__file__).parents[1]
+SERVER = os.environ.get("WEIR_BIN", ROOT / "target/dist/weir")
 RESULTS = ROOT / "benches/results.json"
 COMPARISON_COLUMNS = "weir (ms)", "fastest alternative (ms)", "speedup"
 
@@ -41,6 +45,22 @@ def timed(function: Callable[..., T], *arguments: object, **options: object) -> 
 def cpu_time(pid: int) -> float:
     """Returns the CPU time of another process, in seconds."""
     return time.clock_gettime((~pid << 3) | 2)  # What clock_getcpuclockid returns on Linux.
+
+
+@contextmanager
+def running_server():
+    """Yields a client of a server without a store, and a function that returns that server's CPU time."""
+    import weir
+
+    if not shutil.which(SERVER):
+        raise SystemExit(f"{SERVER} is missing; run `cargo build --profile dist`")
+    command = [SERVER, "serve", "--bind", "127.0.0.1:0", "--store", "none"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        try:
+            with weir.connect(re.search(rb"http://[0-9.:]+", process.stdout.readline())[0].decode()) as server:
+                yield server, lambda: cpu_time(process.pid)
+        finally:
+            process.terminate()
 
 
 # Tables

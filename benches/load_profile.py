@@ -1,12 +1,14 @@
-"""Runs `cargo bench --bench server -- load` and `storm` for report.py, and condenses their output into tables."""
+"""Runs the server benchmarks `load`, `storm` and `overhead`, and condenses their output into tables."""
 
+import argparse
 import re
 import shlex
 import subprocess
 
+import common
 from common import ORIGINAL_ENVIRONMENT, table
 
-COMMAND = "cargo bench --bench server --"
+COMMAND = "cargo bench --profile dist --bench server --"
 DURATION = "--ramp-up 20 --seconds 30"
 SCALES = {"full load": 1, "half": 0.5, "a quarter": 0.25, "a tenth": 0.1}
 STORMS = {"all of `x`": "", "100 entries": "--follow 100"}
@@ -31,6 +33,7 @@ def parse(output: str) -> dict:
         "failed": sum(int(rejected) + int(unfinished) for _, rejected, unfinished in requests),
         "cores": float(re.search(r"([\d.]+) cores", totals)[1]),
         "cpu": {name: int(time) for name, time in re.findall(r"  (.+): (\d+) µs each", totals)},
+        "updates": dict(re.findall(r"time until an update is (\w+): (.+), max", totals)),
         "servers": parse_latencies(servers),
         "client": parse_latencies(client),
     }
@@ -75,6 +78,8 @@ def markdown(server: dict) -> str:
     failed = (f"**{run['failed']:,}**" if run["failed"] else "0" for run in runs)
     throughput.append(["rejected or unfinished requests", "0", *failed])
     throughput.append(["cores used by the nodes and Redis", "", *(f"{run['cores']:.2f}" for run in runs)])
+    for event in full["updates"]:
+        throughput.append([f"time until an update is {event}", "", *(run["updates"][event] for run in runs)])
     parts = [table(["throughput", "target", *results], throughput)]
     for load, run in results.items():
         rows = []
@@ -103,3 +108,14 @@ def changes(stored: dict, results: dict) -> str:
     return table(
         ["row", "stored", "now"], [[name, before.get(name, "–"), now] for name, now in rows_of(results).items()]
     )
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--server-bench", default=COMMAND, metavar="COMMAND", help="default: %(default)s")
+    common.add_store_option(parser)
+    arguments = parser.parse_args()
+    results = run(arguments.server_bench)
+    print(markdown(results))
+    if arguments.store:
+        common.store("server", results)

@@ -1,6 +1,6 @@
 """N-1 screening of a DC power grid from Python: CPU time per outage, for weir and for the alternatives.
 
-    WEIR_BIN=target/release/weir python benches/n1.py [case1354pegase case9241pegase ...]
+    WEIR_BIN=target/dist/weir python benches/n1.py [case1354pegase case9241pegase ...]
 
 Each contender starts from a loaded grid, and its time includes its factorization. weir evaluates all outages with
 limits, bridges and error bounds, and a server's CPU time is added to the client's. The alternatives compute only flows,
@@ -12,13 +12,8 @@ import common  # isort: skip
 
 import argparse
 import logging
-import os
-import re
-import shutil
-import subprocess
 import time
 import warnings
-from contextlib import contextmanager
 
 import numpy as np
 import pandapower
@@ -33,7 +28,6 @@ from scipy.sparse.linalg import splu
 
 TIMED_OUTAGES, CHECKED_OUTAGES, ROUNDS = 2_000, 30, 3
 CASES = "case1354pegase", "case9241pegase"
-SERVER = os.environ.get("WEIR_BIN", common.ROOT / "target/release/weir")
 BLOCK = 16
 """Right-hand sides per solve of the rank-one method."""
 
@@ -101,18 +95,6 @@ def screen(grid, server, clock, checked):
     return screened - start, converted - start, flows.reshape(len(checked), -1)[:, : len(grid.weight)]
 
 
-@contextmanager
-def running_server():
-    """Yield a client, and a function that returns the CPU time of this process and the server."""
-    command = [SERVER, "serve", "--bind", "127.0.0.1:0", "--store", "none"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
-        try:
-            with weir.connect(re.search(rb"http://[0-9.:]+", process.stdout.readline())[0].decode()) as server:
-                yield server, lambda: time.process_time() + common.cpu_time(process.pid)
-        finally:
-            process.terminate()
-
-
 def compare(name, server, total_clock):
     grid, rng = Grid(name), np.random.default_rng(1)
     results = weir.from_pandapower(grid.net).what_if("each_edge")
@@ -147,8 +129,8 @@ def compare(name, server, total_clock):
 def run(cases=CASES):
     warnings.filterwarnings("ignore", module="pandapower|lightsim2grid")
     logging.disable(logging.WARNING)
-    with running_server() as (client, clock):
-        return {case: compare(case, client, clock) for case in cases}
+    with common.running_server() as (client, clock):
+        return {case: compare(case, client, lambda: time.process_time() + clock()) for case in cases}
 
 
 def markdown(results):
@@ -165,7 +147,4 @@ def markdown(results):
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("cases", nargs="*", default=CASES, help="grids of pandapower.networks")
-    cases = parser.parse_args().cases
-    if not shutil.which(SERVER):
-        parser.error(f"{SERVER} is missing; run `cargo build --release`")
-    print(markdown(run(cases)))
+    print(markdown(run(parser.parse_args().cases)))

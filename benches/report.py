@@ -26,6 +26,7 @@ import load_profile
 import loop
 import matrices
 import n1
+import newton
 from common import RESULTS, ROOT
 from peers.in_process import library_versions
 
@@ -41,8 +42,8 @@ PACKAGES = {
 }
 # Applications and cold solves fork, so they run before this process has used any solver.
 PYTHON_PARTS = {"applications": applications, "cold": cold, "loop": loop}
-PARTS = PYTHON_PARTS | {"matrices": matrices, "what_if": n1, "server": load_profile}
-CHANGES = {"matrices": matrices.changes, "server": load_profile.changes}
+PARTS = PYTHON_PARTS | {"matrices": matrices, "what_if": n1, "newton": newton, "server": load_profile}
+CHANGES = {"matrices": matrices.changes, "newton": newton.changes, "server": load_profile.changes}
 """The parts that `common.changes` cannot compare."""
 
 
@@ -53,14 +54,14 @@ def run_matrices(sequences: dict[str, list[Path]]) -> dict:
 
 
 def run(server_bench: str, sequences: dict[str, list[Path]] | None) -> dict:
-    hints = {n1.SERVER: "run `cargo build --release`", "redis-server": "install it"}
+    hints = {common.SERVER: "run `cargo build --profile dist`", "redis-server": "install it"}
     for program, hint in (hints | dict.fromkeys(shlex.split(server_bench)[:1], "see --server-bench")).items():
         if not shutil.which(program):
             raise SystemExit(f"{program} is missing; {hint}")
     started = time.monotonic()
     results = {"matrices": run_matrices(sequences)} if sequences else {}
     results |= {name: part.run() for name, part in PYTHON_PARTS.items()}
-    results |= {"what_if": n1.run(), "server": load_profile.run(server_bench)}
+    results |= {"what_if": n1.run(), "newton": newton.run(), "server": load_profile.run(server_bench)}
     results["setup"] = {
         "date": common.today(),
         "measured_separately": {},
@@ -100,7 +101,7 @@ def write_page(results: dict) -> None:
 
 
 def print_results(results: dict, stored: dict | None) -> None:
-    for name in filter(results.get, ["server", "what_if", "matrices", *PYTHON_PARTS]):
+    for name in filter(results.get, ["server", "newton", "what_if", "matrices", *PYTHON_PARTS]):
         changes = CHANGES.get(name, common.changes)
         table = changes(stored.get(name, {}), results[name]) if stored else PARTS[name].markdown(results[name])
         print(f"## {name}\n\n{table}\n")

@@ -1,6 +1,6 @@
 // Compares the time of a solve in WebAssembly with that of `weir solve` on one thread, and prints the module's size.
 //
-//   cargo build --release && clients/javascript/scripts/build-wasm && node benches/wasm.mjs [WEIR]
+//   cargo build --profile dist && clients/javascript/scripts/build-wasm && node benches/wasm.mjs [WEIR]
 
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { solve } from '../clients/javascript/src/index.js';
 import { assertSolves, parseMatrixMarket } from '../clients/javascript/test/systems.js';
 
 const RUNS = 7;
-const binary = process.argv[2] ?? 'target/release/weir', directory = mkdtempSync(join(tmpdir(), 'weir-'));
+const binary = process.argv[2] ?? 'target/dist/weir', directory = mkdtempSync(join(tmpdir(), 'weir-'));
 const weir = (...words) => execFileSync(binary, words, { env: { RAYON_NUM_THREADS: '1' }, stdio: 'pipe' });
 
 function generate(family) {

@@ -10,7 +10,7 @@ ARG BINARY
 FROM rust:1.95-bookworm AS binary
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked --bin weir && strip -o /weir target/release/weir
+RUN cargo build --profile dist --locked --bin weir && strip -o /weir target/dist/weir
 
 FROM scratch AS binary-prebuilt
 ARG BINARY

@@ -62,7 +62,7 @@ jobs:
       - run: cargo nextest run --locked --package weir-solver --package weir-formats
       - uses: PyO3/maturin-action@v1
         with:
-          args: --locked --release --strip --manifest-path clients/python/Cargo.toml --out dist
+          args: --locked --profile dist --strip --manifest-path clients/python/Cargo.toml --out dist
           manylinux: auto
           rust-toolchain: "1.95"
       - run: pip install dist/*.whl pytest pytest-xdist mypy networkx pandas distributed ipykernel joblib

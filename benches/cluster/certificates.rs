@@ -17,12 +17,12 @@ pub fn run(updates: u32, requests: u32) {
         .expect("a temporary directory can be created");
     std::env::set_current_dir(&dir).expect("the directory exists");
     let redis = Process::redis();
-    let nodes = Process::validators(&redis, |_| String::new());
+    let nodes = Process::validators(4, &redis, |_| String::new());
     print_cpu_times(&nodes, updates);
     print_latencies(&nodes[0], requests);
 }
 
-fn print_cpu_times(nodes: &[Process; 4], updates: u32) {
+fn print_cpu_times(nodes: &[Process], updates: u32) {
     println!("| system, pace | owner without certificates | owner | validator | ratio |");
     println!("|---|---|---|---|---|");
     for name in [System::Dominant10k, System::PowerGrid] {
@@ -44,7 +44,7 @@ fn print_cpu_times(nodes: &[Process; 4], updates: u32) {
 /// Returns the CPU time per update of the owner and of the busiest other node, until the last
 /// update is solved or certified.
 fn cpu_times(
-    nodes: &[Process; 4],
+    nodes: &[Process],
     system: &LinearSystem,
     is_certified: bool,
     rate: Option<u64>,
@@ -56,7 +56,7 @@ fn cpu_times(
         if is_certified { "/certificate?settled=1" } else { "/solution?indices=0&settled=1" };
     let settle = || connect().request(&session.target("GET", result), "");
     settle();
-    let before = nodes.each_ref().map(Process::cpu_time);
+    let before = Vec::from_iter(nodes.iter().map(Process::cpu_time));
     Storm::run(nodes[0].address, &session, system, rate, updates as usize);
     settle();
     let used = |node: usize| nodes[node].cpu_time().saturating_sub(before[node]) / updates;

@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use serde_json::{Value, json};
-use weir_server::protocol::request_encoder::json_request;
+use weir_protocol::request_encoder::json_request;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::random::{uniform_index, uniform_signed};
 use weir_solver::gallery;
+
+pub const HOST: &str = "host: localhost\r\n";
 
 /// An update of one entry of `b`.
 pub const SMALL_UPDATE: &str = r#"{"delta_costs": {"indices": [7], "values": [0.001]}}"#;
@@ -31,14 +33,22 @@ pub fn live_request(system: &LinearSystem, extra: &Value) -> Vec<u8> {
     json_request(system, "hybrid", &options)
 }
 
-/// Returns the bytes of a request. `target` is the method and the path.
+/// Returns the bytes of a request. `target` is the method and the path. `headers` includes `host`.
 pub fn encode_request(target: &str, headers: &str, body: &[u8]) -> Vec<u8> {
     let length = body.len();
     let head = format!(
-        "{target} HTTP/1.1\r\nhost: localhost\r\n{headers}content-type: application/json\r\n\
+        "{target} HTTP/1.1\r\n{headers}content-type: application/json\r\n\
          content-length: {length}\r\n\r\n"
     );
     [head.as_bytes(), body].concat()
+}
+
+/// Returns the head of a request with a chunked NDJSON body.
+pub fn encode_upload(target: &str, headers: &str) -> String {
+    format!(
+        "{target} HTTP/1.1\r\n{headers}content-type: application/x-ndjson\r\n\
+         transfer-encoding: chunked\r\n\r\n"
+    )
 }
 
 /// A persistent connection.
@@ -57,7 +67,7 @@ impl Client {
 
     /// Sends a request without reading the response. `target` is the method and the path.
     pub fn send(&mut self, target: &str, body: impl AsRef<[u8]>) {
-        self.write(&encode_request(target, &self.headers, body.as_ref()));
+        self.write(&encode_request(target, &format!("{HOST}{}", self.headers), body.as_ref()));
     }
 
     /// Sends a request, and returns the status and the body of the response.
@@ -119,11 +129,7 @@ impl Client {
     /// Starts a request with a chunked NDJSON body, and returns a second handle for reading the
     /// response.
     pub fn start_upload(&mut self, target: &str) -> Self {
-        let head = format!(
-            "{target} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\n\
-             transfer-encoding: chunked\r\n\r\n"
-        );
-        self.write(head.as_bytes());
+        self.write(encode_upload(target, HOST).as_bytes());
         let socket = self.reader.get_ref().try_clone().expect("the socket is open");
         Self { reader: BufReader::with_capacity(1 << 16, socket), headers: String::new() }
     }
@@ -136,38 +142,8 @@ impl Client {
         count: usize,
         line: impl FnMut(usize) -> String,
     ) -> Vec<Instant> {
-        self.try_upload(pace, count, line).expect("the connection is open")
-    }
-
-    /// Uploads like [`upload`](Self::upload), but returns an error if the connection closes.
-    pub fn try_upload(
-        &mut self,
-        (start, rate): (Instant, Option<u64>),
-        count: usize,
-        mut line: impl FnMut(usize) -> String,
-    ) -> io::Result<Vec<Instant>> {
-        const MAX_CHUNK_LINES: usize = 256;
-        const MIN_PAUSE: Duration = Duration::from_micros(500);
-        let mut due = Vec::with_capacity(count);
-        while due.len() < count {
-            let now = Instant::now();
-            let due_at = |index| rate.map_or(now, |rate| due_time(start, rate, index));
-            let mut chunk = String::new();
-            let next = due.len()..count.min(due.len() + MAX_CHUNK_LINES);
-            for index in next.take_while(|&index| due_at(index) <= now) {
-                chunk += &line(index);
-                due.push(due_at(index));
-            }
-            if !chunk.is_empty() {
-                let chunk = format!("{:x}\r\n{chunk}\r\n", chunk.len());
-                self.reader.get_mut().write_all(chunk.as_bytes())?;
-            }
-            if due_at(due.len()) > now {
-                std::thread::sleep((due_at(due.len()) - now).max(MIN_PAUSE));
-            }
-        }
-        self.reader.get_mut().write_all(b"0\r\n\r\n")?;
-        Ok(due)
+        let write = |bytes: &[u8]| self.reader.get_mut().write_all(bytes);
+        upload_lines(write, pace, count, line).expect("the connection is open")
     }
 
     pub fn into_socket(self) -> TcpStream {
@@ -194,6 +170,37 @@ impl Client {
     fn write(&mut self, bytes: &[u8]) {
         self.reader.get_mut().write_all(bytes).expect("the connection is open");
     }
+}
+
+/// Passes the chunks of an [`upload`](Client::upload) to `write`, until that fails.
+pub fn upload_lines(
+    mut write: impl FnMut(&[u8]) -> io::Result<()>,
+    (start, rate): (Instant, Option<u64>),
+    count: usize,
+    mut line: impl FnMut(usize) -> String,
+) -> io::Result<Vec<Instant>> {
+    const MAX_CHUNK_LINES: usize = 256;
+    const MIN_PAUSE: Duration = Duration::from_micros(500);
+    let mut due = Vec::with_capacity(count);
+    while due.len() < count {
+        let now = Instant::now();
+        let due_at = |index| rate.map_or(now, |rate| due_time(start, rate, index));
+        let mut chunk = String::new();
+        let next = due.len()..count.min(due.len() + MAX_CHUNK_LINES);
+        for index in next.take_while(|&index| due_at(index) <= now) {
+            chunk += &line(index);
+            due.push(due_at(index));
+        }
+        if !chunk.is_empty() {
+            let chunk = format!("{:x}\r\n{chunk}\r\n", chunk.len());
+            write(chunk.as_bytes())?;
+        }
+        if due_at(due.len()) > now {
+            std::thread::sleep((due_at(due.len()) - now).max(MIN_PAUSE));
+        }
+    }
+    write(b"0\r\n\r\n")?;
+    Ok(due)
 }
 
 pub struct Session {

@@ -17,7 +17,7 @@ pub struct Process {
 impl Process {
     /// Starts `weir serve` on a free port.
     pub fn weir(arguments: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        let mut command = weir();
         command.args(["serve", "--port", "0"]).args(arguments);
         let mut child = command.stdout(Stdio::piped()).spawn().expect("weir starts");
         let line = first_line_with(&mut child, "://");
@@ -25,20 +25,20 @@ impl Process {
         Self { child, address: address.expect("the startup line ends with the address") }
     }
 
-    /// Starts a cluster of four validators, with their keys and ledgers in the current directory.
-    /// `extra` returns further arguments for node 1 to 4, separated by spaces.
-    pub fn validators(redis: &Self, extra: impl Fn(u32) -> String) -> [Self; 4] {
-        let (nodes, store) = ([1, 2, 3, 4], redis.redis_url());
-        for node in nodes {
-            let mut keygen = Command::new(env!("CARGO_BIN_EXE_weir"));
-            let output = keygen.args(["keygen", &format!("{node}.key"), "--add", "list"]).output();
+    /// Starts a cluster of `count` validators, with their keys and ledgers in the current directory.
+    /// `extra` returns further arguments for node 1, 2 and so on, separated by spaces.
+    pub fn validators(count: u32, redis: &Self, extra: impl Fn(u32) -> String) -> Vec<Self> {
+        for node in 1..=count {
+            let output = weir().args(["keygen", &format!("{node}.key"), "--add", "list"]).output();
             assert!(output.is_ok_and(|output| output.status.success()));
         }
-        nodes.map(|node| {
+        let store = redis.redis_url();
+        let start = |node| {
             let line =
                 format!("--store {store} --validators list --key {node}.key {}", extra(node));
             Self::weir(&Vec::from_iter(line.split_whitespace()))
-        })
+        };
+        (1..=count).map(start).collect()
     }
 
     /// Starts Redis without persistence on a free port.
@@ -99,6 +99,11 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Returns the command `weir`. `WEIR_BIN` selects another build, for a comparison.
+pub fn weir() -> Command {
+    Command::new(std::env::var_os("WEIR_BIN").unwrap_or(env!("CARGO_BIN_EXE_weir").into()))
 }
 
 fn first_line_with(child: &mut Child, text: &str) -> String {

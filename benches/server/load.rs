@@ -1,33 +1,38 @@
-//! The load profile: heavy, light and idle users arrive at four validators during a ramp-up.
-//! The steady state then offers the target throughput open-loop, and `weir report` compares the
-//! latencies with their targets.
+//! The load profile: heavy, light and idle users arrive at a cluster during a ramp-up. The steady
+//! state then offers the target throughput open-loop, and `weir report` compares the latencies with
+//! their targets.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, BufReader};
-use std::net::{Shutdown, SocketAddr};
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncWriteExt, BufReader};
 use tokio::runtime::Handle;
-use weir_server::protocol::cluster::TimedOperation;
-use weir_server::runtime::measurement::LatencySample;
-use weir_server::telemetry::LatencyHistograms;
+use weir_protocol::cluster::TimedOperation;
+use weir_runtime::measurement::LatencySample;
 use weir_solver::gallery;
+use weir_telemetry::LatencyHistograms;
 
-use crate::http::{Client, Session, SolvedTimes, due_time, live_request, number_after, slow_solve};
+use crate::endpoint::Endpoint;
+use crate::harness::percentiles;
+use crate::http::{
+    Client, Session, SolvedTimes, due_time, encode_upload, is_frame, live_request, number_after, slow_solve,
+    upload_lines,
+};
 use crate::open_loop::{
     Failure, Outcome, Response, TIMEOUT, fetch, offer, read_line, sleep_until, start_runtime,
     subscribe, with_timeout,
 };
-use crate::process::Process;
+use crate::process::{Process, weir};
 
 const HEAVY: usize = 10_000;
 const LIGHT: usize = 1_000;
 
+/// The number of cores for which the targets are specified.
+const TARGET_CORES: f64 = 8.0;
 /// Targets, per second.
 const MATRIX_UPDATES: f64 = 50_000.0;
 const PROBES: f64 = 1_000.0;
@@ -51,9 +56,17 @@ pub struct Arguments {
     /// Duration of the steady state in seconds
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Fraction of the target rates of iterations, matrix updates and probes to offer
-    #[arg(long, default_value_t = 1.0)]
-    scale: f64,
+    /// Fraction of the target rates of iterations, matrix updates and probes to offer [default: the
+    /// cores divided by 8, up to 1; with --url, 1]
+    #[arg(long)]
+    scale: Option<f64>,
+    /// Number of validator nodes to start [default: half of the cores, and at least 4]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64))]
+    nodes: Option<u32>,
+    /// A node or the load balancer of a running cluster, which is used instead. Repeat it for each
+    /// node. WEIR_KEY is the API key, and SSL_CERT_FILE names private certificate authorities
+    #[arg(long = "url", value_name = "URL", value_parser = Endpoint::from_url, conflicts_with = "nodes")]
+    endpoints: Vec<Endpoint>,
     /// Fraction of the 1,000 sessions to open
     #[arg(long, default_value_t = 1.0)]
     users: f64,
@@ -67,15 +80,25 @@ type Period = (Instant, Instant);
 type Requests<'a> = dyn Fn(Period, usize) -> Vec<Outcome> + Sync + 'a;
 
 struct User {
-    address: SocketAddr,
+    /// The index of `node` in the cluster.
+    node_index: usize,
+    node: Endpoint,
     session: Session,
     order: usize,
 }
 
 struct Cluster {
     runtime: Handle,
-    nodes: [Process; 4],
-    redis: Process,
+    endpoints: Vec<Endpoint>,
+    /// The nodes and Redis, unless the cluster runs elsewhere.
+    processes: Vec<Process>,
+}
+
+/// The outcomes of the same updates, up to two points in time.
+#[derive(Default)]
+struct UpdateOutcomes {
+    acknowledged: Vec<Outcome>,
+    solved: Vec<Outcome>,
 }
 
 pub fn run(arguments: &Arguments) {
@@ -83,44 +106,75 @@ pub fn run(arguments: &Arguments) {
     let _ = std::fs::remove_dir_all(&dir);
     std::fs::create_dir_all(&dir).expect("the directory can be created");
     std::env::set_current_dir(&dir).expect("the directory exists");
-    let (redis, origin) = (Process::redis(), Instant::now());
-    let limits = "--max-sessions 4000 --max-streams 4000 --drain-timeout 5s --log-level error";
-    let nodes = Process::validators(&redis, |node| format!("{limits} --record node-{node}.ndjson"));
-    let cluster = Cluster { runtime: start_runtime(), nodes, redis };
-
-    let (users, streams) = cluster.ramp_up(arguments);
-    assert!(!users.is_empty(), "no user could open a session");
-    let (start, end) = cluster.steady_state(arguments, &users, streams);
-
-    cluster.nodes.iter().for_each(Process::terminate);
-    let deadline = Instant::now() + 3 * TIMEOUT;
-    cluster.nodes.into_iter().for_each(|node| node.wait_until(deadline));
-    let [from, to] = [start, end].map(|time| (time - origin).as_millis());
-    println!("\nLatencies measured by the servers");
-    report(&format!(
-        "node-1.ndjson node-2.ndjson node-3.ndjson node-4.ndjson --from {from}ms --to {to}ms \
-         -o server.html --histograms server.hlog"
-    ));
+    match arguments.endpoints.as_slice() {
+        [] => run_local(arguments),
+        endpoints => run_deployed(arguments, endpoints),
+    }
     println!("\nLatencies measured by the client, from the due time");
     report("client.hlog -o client.html");
     println!("\nfiles: {}", dir.display());
 }
 
+fn run_local(arguments: &Arguments) {
+    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+    let count = arguments.nodes.unwrap_or((cores / 2).clamp(4, 64));
+    let scale = arguments.scale.unwrap_or((f64::from(cores) / TARGET_CORES).min(1.0));
+    println!("{count} nodes on {cores} cores, at {scale} times the target rates");
+    let redis = Process::redis();
+    let origin = Instant::now();
+    let limits = "--max-sessions 4000 --max-streams 4000 --drain-timeout 5s --log-level error";
+    let mut processes =
+        Process::validators(count, &redis, |node| format!("{limits} --record node-{node}.ndjson"));
+    let endpoints = processes.iter().map(|node| Endpoint::local(node.address)).collect();
+    processes.push(redis);
+    let mut cluster = Cluster { runtime: start_runtime(), endpoints, processes };
+    let (users, streams, _) = cluster.ramp_up(arguments);
+    let (start, end) = cluster.steady_state(arguments, scale, &users, streams);
+
+    let nodes = Vec::from_iter(cluster.processes.drain(..count as usize));
+    nodes.iter().for_each(Process::terminate);
+    let deadline = Instant::now() + 3 * TIMEOUT;
+    nodes.into_iter().for_each(|node| node.wait_until(deadline));
+    let [from, to] = [start, end].map(|time| (time - origin).as_millis());
+    let recordings = String::from_iter((1..=count).map(|node| format!("node-{node}.ndjson ")));
+    println!("\nLatencies measured by the servers");
+    report(&format!(
+        "{recordings}--from {from}ms --to {to}ms -o server.html --histograms server.hlog"
+    ));
+}
+
+fn run_deployed(arguments: &Arguments, endpoints: &[Endpoint]) {
+    let cluster =
+        Cluster { runtime: start_runtime(), endpoints: endpoints.to_vec(), processes: vec![] };
+    assert!(
+        cluster.sessions().is_ok(),
+        "cannot list the sessions; check WEIR_KEY, and SSL_CERT_FILE for a private certificate authority"
+    );
+    let (users, streams, idle) = cluster.ramp_up(arguments);
+    cluster.steady_state(arguments, arguments.scale.unwrap_or(1.0), &users, streams);
+    let delete = |User { node, session, .. }: &User| {
+        let target = session.target("DELETE", "");
+        cluster.runtime.block_on(with_timeout(fetch(node, &target, "", b"")))
+    };
+    let left = users.iter().chain(&idle).filter(|user| delete(user).is_err()).count();
+    println!("\nsessions that could not be deleted: {left}");
+}
+
 impl Cluster {
-    fn address(&self, index: usize) -> SocketAddr {
-        self.nodes[index % self.nodes.len()].address
+    fn node(&self, index: usize) -> (usize, Endpoint) {
+        let index = index % self.endpoints.len();
+        (index, self.endpoints[index].clone())
     }
 
     /// Returns the CPU time of the nodes and Redis during `work`, and its result.
     fn cpu_time_during<T>(&self, work: impl FnOnce() -> T) -> (Duration, T) {
-        let total =
-            || self.nodes.iter().chain([&self.redis]).map(Process::cpu_time).sum::<Duration>();
+        let total = || self.processes.iter().map(Process::cpu_time).sum::<Duration>();
         let (before, result) = (total(), work());
         (total().saturating_sub(before), result)
     }
 
-    /// Opens the sessions, and returns the users that are not idle, with their streams.
-    fn ramp_up(&self, arguments: &Arguments) -> (Vec<User>, Vec<Response>) {
+    /// Opens the sessions, and returns the active users, their streams, and the idle users.
+    fn ramp_up(&self, arguments: &Arguments) -> (Vec<User>, Vec<Response>, Vec<User>) {
         let request = |order, is_certified| {
             let system = gallery::diagonally_dominant(order, 5 * order, 1).expect("sizes in range");
             (order, Arc::new(live_request(&system, &json!({"swarm_enabled": is_certified}))))
@@ -136,26 +190,34 @@ impl Cluster {
                 _ if k.is_multiple_of(10) => heavy.clone(),
                 _ => light.clone(),
             };
-            let address = self.address(k % 10 + k / 10 + k / 100);
+            let (node_index, node) = self.node(k % 10 + k / 10 + k / 100);
             async move {
-                let session = open_session(address, &body).await?;
-                if k % 10 >= 6 {
-                    return Ok(None);
-                }
-                let stream = subscribe(address, session.target("GET", STREAM)).await?;
-                Ok(Some((User { address, session, order }, stream)))
+                let session = open_session(&node, &body).await?;
+                let stream = match k % 10 < 6 {
+                    true => Some(subscribe(&node, session.target("GET", STREAM)).await?),
+                    false => None,
+                };
+                Ok((User { node_index, node, session, order }, stream))
             }
         });
         sleep_until(end);
         print_outcomes("arrivals", &arrivals);
-        arrivals.into_iter().filter_map(|it| it.result.ok().flatten()).unzip()
+        let (active, idle): (Vec<_>, Vec<_>) = arrivals
+            .into_iter()
+            .filter_map(|arrival| arrival.result.ok())
+            .partition(|(_, stream)| stream.is_some());
+        assert!(!active.is_empty(), "no user could open a session");
+        let (users, streams): (_, Vec<_>) = active.into_iter().unzip();
+        let idle = idle.into_iter().map(|(user, _)| user).collect();
+        (users, streams.into_iter().flatten().collect(), idle)
     }
 
     /// Offers the load, prints the throughput and writes `client.hlog`. Returns when the steady
     /// state started and ended.
     fn steady_state(
         &self,
-        &Arguments { seconds, scale, users: fraction, entries, .. }: &Arguments,
+        &Arguments { seconds, users: fraction, entries, .. }: &Arguments,
+        scale: f64,
         users: &[User],
         streams: Vec<Response>,
     ) -> Period {
@@ -165,18 +227,20 @@ impl Cluster {
             (rate(MATRIX_UPDATES, entries), rate(PROBES, PROBES_PER_REQUEST));
         let solve_rate = rate(ITERATIONS, ITERATIONS_PER_SOLVE);
         let verify = |index: usize| {
-            let &User { address, ref session, .. } = &users[index % users.len()];
+            let User { node, session, .. } = &users[index % users.len()];
+            let node = node.clone();
             let body = json!({"session_id": session.id, "probe_count": PROBES_PER_REQUEST});
             let body = body.to_string().into_bytes();
-            async move { fetch(address, "POST /api/v1/verify", "", &body).await.map(drop) }
+            async move { fetch(&node, "POST /api/v1/verify", "", &body).await.map(drop) }
         };
         let connect = |index: usize| {
-            let &User { address, ref session, .. } = &users[index % users.len()];
+            let User { node, session, .. } = &users[index % users.len()];
+            let node = node.clone();
             let target = session.target("GET", STREAM);
-            async move { subscribe(address, target).await.map(drop) }
+            async move { subscribe(&node, target).await.map(drop) }
         };
         let request = slow_solve(ITERATIONS_PER_SOLVE as u32);
-        let solve = |index| iterate(self.address(index), request.clone());
+        let solve = |index| iterate(self.node(index).1, request.clone());
         let runtime = &self.runtime;
         let count = |rate, (start, end): Period| rate * (end - start).as_secs() as usize;
         let requests: [(usize, &Requests<'_>); 3] = [
@@ -187,7 +251,8 @@ impl Cluster {
             (solve_rate, &|period, rate| offer(runtime, period, count(rate, period), solve)),
         ];
 
-        let (before, period @ (start, end)) = (self.sessions(), from_now(seconds));
+        let before = self.sessions();
+        let period @ (start, end) = from_now(seconds);
         let (cpu, (updates, [verifications, subscriptions, solves])) = self.cpu_time_during(|| {
             std::thread::scope(|scope| {
                 let threads =
@@ -199,6 +264,7 @@ impl Cluster {
         let sessions =
             before.ok().zip(self.sessions().ok()).map(|(before, after)| before.min(after));
 
+        let UpdateOutcomes { acknowledged, solved: updates } = updates;
         print_outcomes("solves", &solves);
         let mut histograms = LatencyHistograms::default();
         for (name, operation, outcomes) in [
@@ -210,6 +276,10 @@ impl Cluster {
             for elapsed in outcomes.iter().map(Outcome::latency) {
                 histograms.record(LatencySample { operation, elapsed, count: 1 });
             }
+        }
+        for (event, outcomes) in [("acknowledged", &acknowledged), ("solved", &updates)] {
+            let latencies = Vec::from_iter(outcomes.iter().map(Outcome::latency));
+            println!("time until an update is {event}: {}", percentiles(&latencies));
         }
         std::fs::write("client.hlog", histograms.to_log(end - start)).expect("a writable file");
 
@@ -234,6 +304,9 @@ impl Cluster {
         print_row("verification probes per second", PROBES, Some(probes), probed);
         print_row("bandwidth in Mbit/s", 1e3, None, Some(self.bandwidth(users)));
 
+        if self.processes.is_empty() {
+            return period;
+        }
         let alone = |offer: &Requests<'_>| {
             let period = from_now(ALONE_SECONDS);
             self.cpu_time_during(|| (offer(period, ALONE_RATE), sleep_until(period.1))).0
@@ -266,17 +339,23 @@ impl Cluster {
         period: Period,
         rate: usize,
         entries: usize,
-    ) -> Vec<Outcome> {
+    ) -> UpdateOutcomes {
         let mut groups = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (user, stream) in users.iter().zip(streams) {
-            groups.entry(user.address).or_default().extend([(user, stream)]);
+            groups.entry(user.node_index).or_default().extend([(user, stream)]);
         }
         let rate = rate.div_ceil(groups.len()) as u64;
         std::thread::scope(|scope| {
             let threads = Vec::from_iter(groups.into_values().map(|(users, streams)| {
-                scope.spawn(move || update(&self.runtime, &users, streams, period, rate, entries))
+                scope.spawn(move || update(&self.runtime, &users, streams, period, rate, entries, "all"))
             }));
-            threads.into_iter().flat_map(|it| it.join().expect("no sender panics")).collect()
+            let mut all = UpdateOutcomes::default();
+            for thread in threads {
+                let outcomes = thread.join().expect("no sender panics");
+                all.acknowledged.extend(outcomes.acknowledged);
+                all.solved.extend(outcomes.solved);
+            }
+            all
         })
     }
 
@@ -284,11 +363,12 @@ impl Cluster {
     fn bandwidth(&self, users: &[User]) -> f64 {
         let end = Instant::now() + DOWNLOAD_TIME;
         let downloads = users.iter().filter(|user| user.order == HEAVY).take(4).map(|user| {
-            let (address, target, mut bytes) =
-                (user.address, user.session.target("GET", "/solution"), 0);
+            let node = user.node.clone();
+            let target = user.session.target("GET", "/solution");
+            let mut bytes = 0;
             self.runtime.spawn(async move {
                 let download =
-                    || fetch(address, &target, "accept: application/octet-stream\r\n", b"");
+                    || fetch(&node, &target, "accept: application/octet-stream\r\n", b"");
                 while Instant::now() < end {
                     let body = tokio::time::timeout_at(end.into(), download()).await;
                     bytes += body.ok().and_then(Result::ok).map_or(0, |body| body.len());
@@ -300,21 +380,26 @@ impl Cluster {
         8e-6 * bytes as f64 / DOWNLOAD_TIME.as_secs_f64()
     }
 
-    /// Returns the number of running sessions on all nodes.
+    /// Returns the number of sessions in the memory of all nodes.
     fn sessions(&self) -> Result<f64, Failure> {
-        let of_node = |node: &Process| {
-            let body = with_timeout(fetch(node.address, "GET /metrics", "", b""));
-            let text = String::from_utf8(self.runtime.block_on(body)?).expect("metrics are text");
-            let prefixes = ["active", "idle"].map(|it| format!(r#"weir_sessions{{state="{it}""#));
-            let lines = text.lines().filter(|line| prefixes.iter().any(|it| line.starts_with(it)));
-            Ok(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>())
-        };
-        self.nodes.iter().map(of_node).sum()
+        let mut count = 0;
+        let mut after = String::new();
+        loop {
+            let target = format!("GET /api/v1/sessions?limit=1000{after}");
+            let body =
+                self.runtime.block_on(with_timeout(fetch(&self.endpoints[0], &target, "", b"")))?;
+            let page: Value = serde_json::from_slice(&body).map_err(|_| Failure::Unfinished)?;
+            let states =
+                page["sessions"].as_array().into_iter().flatten().map(|session| &session["state"]);
+            count += states.filter(|state| *state == "live" || *state == "running").count();
+            let Some(next) = page["next"].as_str() else { return Ok(count as f64) };
+            after = format!("&after={next}");
+        }
     }
 }
 
-/// Sends `rate` updates per second round-robin to the users of one node, through one request. An update is
-/// complete when the user's subscriber reads a solution that includes it.
+/// Sends `rate` updates per second round-robin to the users of one node, through one request. An
+/// update is solved when the user's subscriber reads a solution that includes it.
 fn update(
     runtime: &Handle,
     users: &[&User],
@@ -322,48 +407,74 @@ fn update(
     (start, end): Period,
     rate: u64,
     entries: usize,
-) -> Vec<Outcome> {
-    let (count, deadline) = ((rate * (end - start).as_secs()) as usize, end + TIMEOUT);
+    acknowledge: &str,
+) -> UpdateOutcomes {
+    let count = (rate * (end - start).as_secs()) as usize;
+    let deadline = end + TIMEOUT;
     let indices = |user| (user..count).step_by(users.len());
     let readers =
         Vec::from_iter(streams.into_iter().enumerate().map(|(user, stream)| {
             runtime.spawn(read_stream(stream, indices(user).len(), deadline))
         }));
-    let mut client = Client::connect(users[0].address);
-    let target = "POST /api/v1/swarm/costs?acknowledge=rejected";
-    let socket = client.start_upload(target).into_socket();
+    let node = &users[0].node;
+    let (response, mut request) =
+        tokio::io::split(runtime.block_on(node.connect()).expect("the node is listening"));
+    let acknowledgements = runtime.spawn(read_acknowledgements(response, deadline));
+    let mut write = |bytes: &[u8]| {
+        runtime.block_on(async {
+            let write = async { request.write_all(bytes).await.and(request.flush().await) };
+            tokio::time::timeout_at(deadline.into(), write).await?
+        })
+    };
     let line = |k| update_line(users[k % users.len()], k / users.len(), entries);
-    let (solved, rejected) = std::thread::scope(|scope| {
-        scope.spawn(|| client.try_upload((start, Some(rate)), count, line));
-        let rejected = scope.spawn(|| {
-            let lines = BufReader::new(&socket).lines().map_while(Result::ok);
-            BTreeSet::from_iter(lines.filter_map(|line| number_after(&line, r#""line":"#)))
-        });
-        let solved = runtime.block_on(join_all(readers));
-        // Unblocks both threads if the server has stopped reading.
-        let _ = socket.shutdown(Shutdown::Both);
-        (solved, rejected.join().expect("the reader does not panic"))
-    });
+    let target = format!("POST /api/v1/swarm/costs?acknowledge={acknowledge}");
+    // If this fails, the remaining updates are counted as unfinished.
+    let _ = write(encode_upload(&target, node.headers()).as_bytes())
+        .and_then(|()| upload_lines(write, (start, Some(rate)), count, line));
+    let acknowledgements = runtime.block_on(acknowledgements).expect("the reader does not panic");
 
-    let mut outcomes = Vec::with_capacity(count);
-    for (user, solved) in solved.into_iter().enumerate() {
+    let mut outcomes = UpdateOutcomes::default();
+    let unfinished = (deadline, Err(Failure::Unfinished));
+    for (user, solved) in runtime.block_on(join_all(readers)).into_iter().enumerate() {
         let mut times = solved.expect("no reader panics").0.into_iter();
-        outcomes.extend(indices(user).map(|index| {
+        for index in indices(user) {
             let due = due_time(start, rate, index);
-            let (ended, result) = if rejected.contains(&(index as u64 + 1)) {
-                (due, Err(Failure::Rejected))
-            } else {
-                times.next().map_or((deadline, Err(Failure::Unfinished)), |it| (it, Ok(())))
+            let outcome = |(ended, result)| Outcome { due, ended, result };
+            let acknowledged = acknowledgements.get(&index).copied().unwrap_or(unfinished);
+            let solved = match acknowledged {
+                (_, Err(Failure::Rejected)) => acknowledged,
+                _ => times.next().map_or(unfinished, |time| (time, Ok(()))),
             };
-            Outcome { due, ended, result }
-        }));
+            outcomes.acknowledged.push(outcome(acknowledged));
+            outcomes.solved.push(outcome(solved));
+        }
     }
     outcomes
 }
 
+/// Returns when each update was accepted or rejected, by its index.
+async fn read_acknowledgements(
+    response: impl AsyncRead + Unpin,
+    deadline: Instant,
+) -> BTreeMap<usize, (Instant, Result<(), Failure>)> {
+    let mut response = BufReader::new(response);
+    let mut acknowledgements = BTreeMap::new();
+    let read = async {
+        while let Ok(line) = read_line(&mut response).await && !is_frame(&line, "end")
+        {
+            let Some(number) = number_after(&line, r#""line":"#) else { continue };
+            let result =
+                line.contains(r#""status":"accepted""#).then_some(()).ok_or(Failure::Rejected);
+            acknowledgements.insert(number as usize - 1, (Instant::now(), result));
+        }
+    };
+    let _ = tokio::time::timeout_at(deadline.into(), read).await;
+    acknowledgements
+}
+
 /// Streams a [`slow_solve`] to its end.
-async fn iterate(address: SocketAddr, request: Vec<u8>) -> Result<(), Failure> {
-    let body = fetch(address, "POST /api/v1/solve-stream", "", &request).await?;
+async fn iterate(node: Endpoint, request: Vec<u8>) -> Result<(), Failure> {
+    let body = fetch(&node, "POST /api/v1/solve-stream", "", &request).await?;
     let end = String::from_utf8_lossy(&body[body.len().saturating_sub(1_000)..]);
     end.contains(r#""reason":"max_iterations""#).then_some(()).ok_or(Failure::Unfinished)
 }
@@ -381,13 +492,14 @@ pub fn overhead(rate: u64) {
     let address = server.address;
     let open = |_| {
         let session = Client::connect(address).open_session(&system, json!({}));
-        let stream = runtime.block_on(subscribe(address, session.target("GET", STREAM)));
-        (User { address, session, order: LIGHT }, stream.expect("the session exists"))
+        let node = Endpoint::local(address);
+        let stream = runtime.block_on(subscribe(&node, session.target("GET", STREAM)));
+        (User { node_index: 0, node, session, order: LIGHT }, stream.expect("the session exists"))
     };
     let (users, streams): (Vec<_>, _) = (0..200).map(open).unzip();
     let users = Vec::from_iter(&users);
     let (cpu, outcomes) =
-        server.cpu_time_during(|| update(&runtime, &users, streams, from_now(10), rate, 10));
+        server.cpu_time_during(|| update(&runtime, &users, streams, from_now(10), rate, 10, "rejected").solved);
     print_outcomes("updates", &outcomes);
     println!("in a stream: {} µs each", (cpu / outcomes.len() as u32).as_micros());
 
@@ -406,8 +518,8 @@ pub fn overhead(rate: u64) {
     println!("as requests: {} µs each", (cpu / count as u32).as_micros());
 }
 
-async fn open_session(address: SocketAddr, request: &[u8]) -> Result<Session, Failure> {
-    let body = fetch(address, "POST /api/v1/sessions?wait_ms=5000", "", request).await?;
+async fn open_session(node: &Endpoint, request: &[u8]) -> Result<Session, Failure> {
+    let body = fetch(node, "POST /api/v1/sessions?wait_ms=5000", "", request).await?;
     let opened: Value = serde_json::from_slice(&body).map_err(|_| Failure::Unfinished)?;
     let id = opened["session_id"].as_str().expect("the response has a session ID");
     Ok(Session { id: id.to_owned() })
@@ -453,7 +565,6 @@ fn print_row(name: &str, target: f64, offered: Option<usize>, achieved: Option<f
 }
 
 fn report(arguments: &str) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-    let status = command.arg("report").args(arguments.split(' ')).status();
+    let status = weir().arg("report").args(arguments.split(' ')).status();
     assert!(status.is_ok_and(|status| status.success()), "weir report {arguments} failed");
 }

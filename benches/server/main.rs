@@ -8,6 +8,7 @@ mod http;
 #[path = "../harness/process.rs"]
 mod process;
 
+mod endpoint;
 mod fanout;
 mod load;
 mod open_loop;
@@ -56,7 +57,7 @@ enum Benchmark {
     },
     /// Latency and memory with many sessions and subscribers
     Fanout(fanout::Arguments),
-    /// Throughput and latency of four validators under 1,000 sessions. Requires redis-server
+    /// Throughput and latency of a cluster under 1,000 sessions. Requires redis-server or --url
     Load(load::Arguments),
     /// Latency of /verify, and CPU time of a session's automatic checks
     Verification {

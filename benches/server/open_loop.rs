@@ -2,21 +2,20 @@
 //! server neither reduces the offered load nor hides samples (coordinated omission).
 
 use std::io;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::runtime::{Builder, Handle};
 
+use crate::endpoint::{Connection, Endpoint};
 use crate::http::{encode_request, number_after};
 
 /// Time after which a request is abandoned.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection from which the body of a response can be read.
-pub type Response = BufReader<TcpStream>;
+pub type Response = BufReader<Box<dyn Connection>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
@@ -87,34 +86,38 @@ pub async fn with_timeout<T>(work: impl Future<Output = Result<T, Failure>>) -> 
 
 /// Sends a request, and returns the body of its response.
 pub async fn fetch(
-    address: SocketAddr,
+    node: &Endpoint,
     target: &str,
     headers: &str,
     body: &[u8],
 ) -> Result<Vec<u8>, Failure> {
-    let request = encode_request(target, &format!("connection: close\r\n{headers}"), body);
+    let headers = format!("{}connection: close\r\n{headers}", node.headers());
+    let mut response = send(node, &encode_request(target, &headers, body)).await?;
     let mut body = vec![];
-    send(address, &request).await?.read_to_end(&mut body).await?;
-    Ok(body)
+    match response.read_to_end(&mut body).await {
+        // A TLS server may close the connection without an alert.
+        Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error.into()),
+        _ => Ok(body),
+    }
 }
 
 /// Opens a stream, and waits for its first frame.
-pub async fn subscribe(address: SocketAddr, target: String) -> Result<Response, Failure> {
-    let mut response = send(address, &encode_request(&target, "", b"")).await?;
+pub async fn subscribe(node: &Endpoint, target: String) -> Result<Response, Failure> {
+    let mut response = send(node, &encode_request(&target, node.headers(), b"")).await?;
     while !read_line(&mut response).await?.starts_with('{') {}
     Ok(response)
 }
 
-pub async fn read_line(response: &mut Response) -> Result<String, Failure> {
+pub async fn read_line(response: &mut (impl AsyncBufRead + Unpin)) -> Result<String, Failure> {
     let mut line = String::new();
     if response.read_line(&mut line).await? == 0 { Err(Failure::Unfinished) } else { Ok(line) }
 }
 
 /// Sends a request on a new connection, and reads the head of the response.
-async fn send(address: SocketAddr, request: &[u8]) -> Result<Response, Failure> {
-    let mut response = BufReader::new(TcpStream::connect(address).await?);
-    response.get_ref().set_nodelay(true)?;
+async fn send(node: &Endpoint, request: &[u8]) -> Result<Response, Failure> {
+    let mut response = BufReader::new(node.connect().await?);
     response.write_all(request).await?;
+    response.flush().await?;
     let status = number_after(&read_line(&mut response).await?, "HTTP/1.1 ");
     while read_line(&mut response).await? != "\r\n" {}
     if status.is_some_and(|status| status < 300) { Ok(response) } else { Err(Failure::Rejected) }

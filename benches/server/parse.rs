@@ -1,10 +1,10 @@
 //! Compares weir's validating JSON reader with parsing into a `serde_json::Value`.
 
 use serde_json::{Value, json};
-use weir_server::ids::SessionId;
-use weir_server::protocol::costs::read_line;
-use weir_server::protocol::request_encoder::json_request;
-use weir_server::protocol::solve::SolveRequest;
+use weir_policy::ids::SessionId;
+use weir_protocol::costs::read_line;
+use weir_protocol::request_encoder::json_request;
+use weir_protocol::solve::SolveRequest;
 use weir_solver::gallery;
 
 use crate::harness::{Contender, interleave, print_comparison};

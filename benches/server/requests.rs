@@ -4,7 +4,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use serde_json::json;
-use weir_server::protocol::access_file::KeyHash;
+use weir_protocol::access_file::KeyHash;
 
 use crate::harness::{Contender, interleave, print_comparison, wall_time};
 use crate::http::{Client, SMALL_UPDATE, small_system};

@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
-use weir_server::layout::sparsity::DensityGrid;
-use weir_server::runtime::system_files::{FileError, read_matrix_file};
+use weir_layout::sparsity::DensityGrid;
+use weir_runtime::system_files::{FileError, read_matrix_file};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
 

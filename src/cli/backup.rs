@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use weir_server::protocol::backup::{BackupError, qualified_name};
-use weir_server::protocol::record::SessionRecord;
+use server::Server;
+use weir_protocol::backup::{BackupError, qualified_name};
+use weir_protocol::record::SessionRecord;
 
 use crate::cli::api_client::ApiError;
 use crate::cli::{OutputFormat, fail};
-use server::Server;
 
 /// Write the live sessions of a running server or cluster to a file
 ///

@@ -11,8 +11,8 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::{Either, select};
 use tokio::signal::unix::{SignalKind, signal};
-use weir_server::policy::quorum::quorum_size;
-use weir_server::runtime::clock::Clock;
+use weir_policy::quorum::quorum_size;
+use weir_runtime::clock::Clock;
 
 use crate::cli::duration::parse_lease;
 use crate::cli::keygen::{

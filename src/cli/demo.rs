@@ -13,12 +13,12 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
-use weir_server::http::server::{HttpConfig, RunningServer, serve};
-use weir_server::ids::NodeId;
-use weir_server::node::Node;
-use weir_server::protocol::request_encoder::json_request;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::config::NodeConfig;
+use weir_http::server::{HttpConfig, RunningServer, serve};
+use weir_node::Node;
+use weir_policy::ids::NodeId;
+use weir_protocol::request_encoder::json_request;
+use weir_runtime::clock::Clock;
+use weir_runtime::config::NodeConfig;
 use weir_solver::advanced::LinearSystem;
 
 use crate::cli::demo::client::{ClientError, SolveResponse, StreamSummary};

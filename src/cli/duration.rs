@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use weir_server::protocol::duration::parse_duration;
+pub use weir_protocol::duration::parse_duration;
 
 /// Parses a timeout of at least 1 ms. A zero timeout would expire immediately.
 ///

@@ -10,12 +10,12 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use clap::Args;
 use rand::RngExt;
-use weir_server::ids::NodeId;
-use weir_server::policy::access::Permission;
-use weir_server::protocol::access_file::{
+use weir_policy::access::Permission;
+use weir_policy::ids::NodeId;
+use weir_protocol::access_file::{
     AccessFileError, AccessSettings, KEY_PREFIX, KeyHash, parse_request_limit, parse_stream_limit,
 };
-use weir_server::runtime::entropy::Entropy;
+use weir_runtime::entropy::Entropy;
 
 use crate::cli::{OutputFormat, fail};
 

@@ -9,10 +9,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use rand::RngExt;
-use weir_server::ids::NodeId;
-use weir_server::protocol::keys::{Hex, SigningKey};
-use weir_server::protocol::validators::{ValidatorInfo, ValidatorSet};
-use weir_server::runtime::entropy::Entropy;
+use weir_policy::ids::NodeId;
+use weir_protocol::keys::{Hex, SigningKey};
+use weir_protocol::validators::{ValidatorInfo, ValidatorSet};
+use weir_runtime::entropy::Entropy;
 
 use super::{OutputFormat, fail};
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use clap::Args;
 use tracing::level_filters::LevelFilter;
-use weir_server::http::server::HttpConfig;
-use weir_server::ids::NodeId;
-use weir_server::node::Node;
-use weir_server::protocol::byte_size::parse_bytes;
-use weir_server::runtime::config::NodeConfig;
-use weir_server::telemetry::{LogFormat, LogWriter};
+use weir_http::server::HttpConfig;
+use weir_node::Node;
+use weir_policy::ids::NodeId;
+use weir_protocol::byte_size::parse_bytes;
+use weir_runtime::config::NodeConfig;
+use weir_telemetry::{LogFormat, LogWriter};
 
 use crate::cli::memory::MemoryLimit;
 
@@ -55,7 +55,7 @@ pub fn run(arguments: &McpArguments) -> ExitCode {
     let limits = HttpConfig::new(([127, 0, 0, 1], 0).into(), cores);
     let system = actix::System::new();
     let served = system.block_on(async {
-        crate::mcp::serve_stdio(&limits, Node::launch(&config, NodeId::default()), Path::new("."))
+        weir_mcp::serve_stdio(&limits, Node::launch(&config, NodeId::default()), Path::new("."))
             .await
     });
     // Dropping the system would wait for the thread that reads standard input.

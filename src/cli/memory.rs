@@ -1,7 +1,7 @@
 //! The memory that this process may use, and how it is divided by default.
 
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System, get_current_pid};
-use weir_server::protocol::byte_size::parse_bytes;
+use weir_protocol::byte_size::parse_bytes;
 
 /// The least limit that may be requested.
 pub const MIN_LIMIT_BYTES: u64 = 128 << 20;

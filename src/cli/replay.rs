@@ -6,14 +6,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use weir_server::runtime::seeded_bug::SeededBug;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_simulation::details::{Detail, MAX_STEPS};
+use weir_simulation::duration::ScenarioDuration;
+use weir_simulation::protocol_trace::{self, Granularity, Line};
 
 use crate::cli::output::write_output;
 use crate::cli::simulate::{LoadedScenario, describe_violation, parse_bug};
 use crate::cli::text::format_count;
-use crate::simulation::details::{Detail, MAX_STEPS};
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::protocol_trace::{self, Granularity, Line};
 
 const EXAMPLES: &str = "\
 Examples:

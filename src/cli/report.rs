@@ -10,13 +10,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-
-use crate::cli::output::{check_distinct, write_file, write_output};
-use crate::cli::text::{format_duration, plural};
-use crate::simulation::duration::ScenarioDuration;
 use input::{Contents, Input};
 use page::{Page, latency_table};
 use timeline::microseconds;
+use weir_simulation::duration::ScenarioDuration;
+
+use crate::cli::output::{check_distinct, write_file, write_output};
+use crate::cli::text::{format_duration, plural};
 
 const EXAMPLES: &str = "\
 Examples:

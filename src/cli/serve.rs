@@ -21,16 +21,16 @@ use std::time::Duration;
 use clap::{Args, Command, FromArgMatches};
 use futures_util::future::{Either, select};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use weir_server::http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
-use weir_server::http::transport::tls::TlsAcceptor;
-use weir_server::ids::NodeId;
-use weir_server::node::{Node, NodeParts, RestoreSummary};
-use weir_server::protocol::byte_size::parse_bytes;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::config::NodeConfig;
-use weir_server::runtime::links::tls::TlsLinks;
-use weir_server::runtime::recording::Recording;
-use weir_server::session::error::NodeError;
+use weir_http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
+use weir_http::transport::tls::TlsAcceptor;
+use weir_node::{Node, NodeParts, RestoreSummary};
+use weir_policy::ids::NodeId;
+use weir_protocol::byte_size::parse_bytes;
+use weir_runtime::clock::Clock;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::links::tls::TlsLinks;
+use weir_runtime::recording::Recording;
+use weir_session::error::NodeError;
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::address::{parse_address, parse_host};
@@ -252,7 +252,7 @@ impl ServeArguments {
             usize::try_from(limits.max_body_memory.unwrap_or(memory.buffers()))
                 .unwrap_or(usize::MAX);
         let http = HttpConfig {
-            extra_routes: crate::mcp::register,
+            extra_routes: weir_mcp::register,
             max_body_bytes,
             max_total_body_bytes: max_total_body_bytes.max(max_body_bytes),
             keep_alive: limits.keep_alive,

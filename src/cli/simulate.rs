@@ -10,18 +10,18 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use weir_server::runtime::seeded_bug::SeededBug;
-use weir_server::telemetry::LatencyHistograms;
+pub(super) use loaded_scenario::{LoadedScenario, parse_bug};
+use sweep::SeedRange;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_simulation::details::Detail;
+use weir_simulation::findings::Violation;
+use weir_simulation::runner::RunOutcome;
+use weir_simulation::scenario::Scenario;
+use weir_telemetry::LatencyHistograms;
 
 use crate::cli::output::{check_distinct, write_file, write_output};
 use crate::cli::report::page::latency_table;
 use crate::cli::text::format_duration;
-use crate::simulation::details::Detail;
-use crate::simulation::findings::Violation;
-use crate::simulation::runner::RunOutcome;
-use crate::simulation::scenario::Scenario;
-pub(super) use loaded_scenario::{LoadedScenario, parse_bug};
-use sweep::SeedRange;
 
 const EXAMPLES: &str = "\
 Exit codes:

@@ -15,11 +15,16 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use driver::{Limits, drive};
+use input::{Input, NetworkArguments};
+use output::{check_writable, write_solution};
+use progress::ProgressDisplay;
+use report::{Report, Timing};
 use signal_hook::flag;
 use weir_formats::edge_table::EdgeTableError;
-use weir_server::protocol::byte_size::parse_bytes;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::system_files::{FileError, read_vector};
+use weir_protocol::byte_size::parse_bytes;
+use weir_runtime::clock::Clock;
+use weir_runtime::system_files::{FileError, read_vector};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::entries::EntrySolveError;
 use weir_solver::advanced::{Mode, OptionError, SolverExt};
@@ -27,11 +32,6 @@ use weir_solver::{ErrorKind, MethodName, Options, PreconditionerName, Solver, Sw
 
 use crate::cli::duration::parse_duration;
 use crate::cli::{OutputFormat, fail};
-use driver::{Limits, drive};
-use input::{Input, NetworkArguments};
-use output::{check_writable, write_solution};
-use progress::ProgressDisplay;
-use report::{Report, Timing};
 
 const EXIT_CODES: &str = "\
 Exit codes:

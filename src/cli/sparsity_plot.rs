@@ -7,10 +7,10 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use weir_server::layout::sparsity::DensityGrid;
+use canvas::{Canvas, Color};
+use weir_layout::sparsity::DensityGrid;
 
 use crate::cli::text::format_count;
-use canvas::{Canvas, Color};
 
 /// Maximum side length, in pixels, of the square image of a matrix's sparsity pattern.
 const MAX_PIXELS: usize = 800;

@@ -6,10 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use comfy_table::{CellAlignment, Table};
 use serde_json::{Value, json};
-use weir_server::protocol::cluster::{
-    ClusterNode, ClusterStatus, DepartedNode, NodeReport, Severity,
-};
-use weir_server::protocol::status::HealthStatus;
+use weir_protocol::cluster::{ClusterNode, ClusterStatus, DepartedNode, NodeReport, Severity};
+use weir_protocol::status::HealthStatus;
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::api_client::{ApiClient, ApiError};

@@ -6,12 +6,12 @@ use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use weir_server::ids::{SessionName, SystemVersion};
-use weir_server::protocol::problem::Problem;
-use weir_server::protocol::solve::SolveRequest;
-use weir_server::protocol::what_if::{CaseLine, Screening, WhatIfLine, WhatIfRequest, WorstCases};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::system_files::read_system;
+use weir_policy::ids::{SessionName, SystemVersion};
+use weir_protocol::problem::Problem;
+use weir_protocol::solve::SolveRequest;
+use weir_protocol::what_if::{CaseLine, Screening, WhatIfLine, WhatIfRequest, WorstCases};
+use weir_runtime::clock::Clock;
+use weir_runtime::system_files::read_system;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{CancelToken, Network, Options, OutputSelection, OutputValue, Report, WhatIf};
 

@@ -12,9 +12,9 @@ use std::process::ExitCode;
 
 use clap::{Args, Command};
 use serde_json::Value;
+pub use spec::{Agent, Requirement, Workflow};
 
 use crate::cli::{OutputFormat, fail};
-pub use spec::{Agent, Requirement, Workflow};
 
 const EXAMPLES: &str = "\
 Examples:

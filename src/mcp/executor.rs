@@ -6,8 +6,8 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
-use weir_server::http::access::Access;
-use weir_server::runtime::tasks::race;
+use weir_http::access::Access;
+use weir_runtime::tasks::race;
 
 type Job = Box<dyn FnOnce(Access) -> LocalBoxFuture<'static, ()> + Send>;
 

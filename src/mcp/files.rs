@@ -4,18 +4,14 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use weir_formats::numpy::inflated_bytes;
-use weir_server::http::request::raw::{
-    estimate_file_bytes, estimate_json_bytes, estimate_table_bytes,
-};
-use weir_server::policy::request_memory::Reservation;
-use weir_server::protocol::network::NetworkParts;
-use weir_server::protocol::options::RequestOptions;
-use weir_server::protocol::problem::{Problem, ProblemKind};
-use weir_server::protocol::solve::{PreparedSolve, SolveRequest};
-use weir_server::protocol::warning::Warning;
-use weir_server::runtime::system_files::{
-    BSource, open, read_matrix_file, read_system, sibling_b_path,
-};
+use weir_http::request::raw::{estimate_file_bytes, estimate_json_bytes, estimate_table_bytes};
+use weir_policy::request_memory::Reservation;
+use weir_protocol::network::NetworkParts;
+use weir_protocol::options::RequestOptions;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solve::{PreparedSolve, SolveRequest};
+use weir_protocol::warning::Warning;
+use weir_runtime::system_files::{BSource, open, read_matrix_file, read_system, sibling_b_path};
 use weir_solver::advanced::LinearSystem;
 
 /// Memory that is reserved per byte of a decompressed file until its contents are known.

@@ -13,18 +13,18 @@ use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler};
 use rmcp_actix_web::transport::on_request_extensions;
 use serde_json::json;
-use weir_server::http::access::Access;
-use weir_server::http::error::HttpProblem;
-use weir_server::protocol::problem::ProblemKind;
-use weir_server::runtime::tasks::race;
+use weir_http::access::Access;
+use weir_http::error::HttpProblem;
+use weir_protocol::problem::ProblemKind;
+use weir_runtime::tasks::race;
 
-use crate::mcp::executor::Executor;
-use crate::mcp::files::FileRoot;
-use crate::mcp::output::{describe, shorten, to_result};
-use crate::mcp::pages;
-use crate::mcp::summary::resource_uri;
-use crate::mcp::tool::{Call, Outcome, Tool};
-use crate::mcp::tools::{TOOLS, list_page};
+use crate::executor::Executor;
+use crate::files::FileRoot;
+use crate::output::{describe, shorten, to_result};
+use crate::pages;
+use crate::summary::resource_uri;
+use crate::tool::{Call, Outcome, Tool};
+use crate::tools::{TOOLS, list_page};
 
 const INSTRUCTIONS: &str = "weir solves sparse linear systems A x = b, with an error bound on \
     every answer. Use it instead of doing linear algebra yourself. `sublinear_solver_stream` \

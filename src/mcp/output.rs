@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Serialize;
 use serde_json::Value;
-use weir_server::protocol::problem::{Problem, ProblemKind};
+use weir_protocol::problem::{Problem, ProblemKind};
 use weir_solver::OutputValue;
 
 /// Maximum size of a result in JSON, which leaves room for the envelope within 20,000 characters.

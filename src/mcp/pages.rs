@@ -1,20 +1,20 @@
 //! The resource that holds a session's `x`, in pages.
 
 use serde::{Deserialize, Serialize};
-use weir_server::http::access::Access;
-use weir_server::http::api::solution::read_current;
-use weir_server::http::error::HttpProblem;
-use weir_server::http::request::params::DEFAULT_WAIT;
-use weir_server::ids::{SessionName, SystemVersion};
-use weir_server::policy::access::Permission;
-use weir_server::protocol::accuracy::ErrorBoundDef;
-use weir_server::protocol::json::is_default;
-use weir_server::protocol::problem::{Problem, ProblemKind};
-use weir_server::session::query::{ReadResult, Unknowns};
+use weir_http::access::Access;
+use weir_http::api::solution::read_current;
+use weir_http::error::HttpProblem;
+use weir_http::request::params::DEFAULT_WAIT;
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionName, SystemVersion};
+use weir_protocol::accuracy::ErrorBoundDef;
+use weir_protocol::json::is_default;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_session::query::{ReadResult, Unknowns};
 use weir_solver::ErrorBound;
 
-use crate::mcp::summary::{self, resource_uri};
-use crate::mcp::tool::{invalid_arguments, session_name};
+use crate::summary::{self, resource_uri};
+use crate::tool::{invalid_arguments, session_name};
 
 pub const TEMPLATE: &str = "weir://sessions/{session_id}/x{?start,version}";
 pub const DESCRIPTION: &str = "The solution x of a session, 500 entries at a time from index \

@@ -13,16 +13,16 @@ use tokio::io::{
     AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex,
 };
 use tokio::sync::watch;
-use weir_server::http::access::Access;
-use weir_server::http::request::raw::estimate_tree_bytes;
-use weir_server::http::server::{HttpConfig, app_state};
-use weir_server::node::Node;
-use weir_server::policy::request_memory::{Purpose, Reservation};
-use weir_server::runtime::clock::Clock;
+use weir_http::access::Access;
+use weir_http::request::raw::estimate_tree_bytes;
+use weir_http::server::{HttpConfig, app_state};
+use weir_node::Node;
+use weir_policy::request_memory::{Purpose, Reservation};
+use weir_runtime::clock::Clock;
 
-use crate::mcp::executor::Executor;
-use crate::mcp::files::FileRoot;
-use crate::mcp::handler::Handler;
+use crate::executor::Executor;
+use crate::files::FileRoot;
+use crate::handler::Handler;
 
 const BUFFER_BYTES: usize = 1 << 16;
 const PARSE_ERROR: i32 = -32_700;

@@ -4,19 +4,19 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use weir_server::http::api::solution::check_not_expired;
-use weir_server::ids::{SessionName, SystemVersion};
-use weir_server::protocol::accuracy::ErrorBoundDef;
-use weir_server::protocol::frame::EndReason;
-use weir_server::protocol::json::string_bytes;
-use weir_server::protocol::problem::{Problem, ProblemKind};
-use weir_server::protocol::solution::Residual;
-use weir_server::protocol::warning::Warning;
-use weir_server::session::query::{ReadResult, SolutionState, Unknowns};
+use weir_http::api::solution::check_not_expired;
+use weir_policy::ids::{SessionName, SystemVersion};
+use weir_protocol::accuracy::ErrorBoundDef;
+use weir_protocol::frame::EndReason;
+use weir_protocol::json::string_bytes;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solution::Residual;
+use weir_protocol::warning::Warning;
+use weir_session::query::{ReadResult, SolutionState, Unknowns};
 use weir_solver::{ErrorBound, Id, MethodName};
 
-use crate::mcp::output::shorten;
-use crate::mcp::tool::invalid_arguments;
+use crate::output::shorten;
+use crate::tool::invalid_arguments;
 
 pub const MAX_ENTRIES: usize = 100;
 /// Number of entries that are shown if the caller asks for none.

@@ -8,16 +8,16 @@ use rmcp::{Peer, RoleServer};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use weir_server::http::access::Access;
-use weir_server::http::error::HttpProblem;
-use weir_server::ids::{SessionId, SessionName};
-use weir_server::policy::access::Permission;
-use weir_server::protocol::problem::{Problem, ProblemKind};
-use weir_server::protocol::spelling::closest;
+use weir_http::access::Access;
+use weir_http::error::HttpProblem;
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionId, SessionName};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::spelling::closest;
 
-use crate::mcp::files::FileRoot;
-use crate::mcp::output::Output;
-use crate::mcp::schema;
+use crate::files::FileRoot;
+use crate::output::Output;
+use crate::schema;
 
 pub type Outcome = Result<Output, HttpProblem>;
 
@@ -125,7 +125,7 @@ fn argument_hint(path: &str, schema: &Map<String, Value>) -> String {
 }
 
 pub fn session_name(name: &str) -> Result<SessionName, HttpProblem> {
-    weir_server::http::request::params::parse_session_name(name)
+    weir_http::request::params::parse_session_name(name)
 }
 
 pub fn invalid_arguments(detail: impl Into<String>) -> Problem {

@@ -12,7 +12,7 @@ mod what_if;
 
 pub use list::list_page;
 
-use crate::mcp::tool::Tool;
+use crate::tool::Tool;
 
 /// The order is stable, so that clients can cache the prompts that contain this list.
 pub static TOOLS: [Tool; 9] = [

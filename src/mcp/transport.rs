@@ -13,15 +13,15 @@ use bytes::Bytes;
 use futures_util::stream::poll_fn;
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
 use rmcp_actix_web::transport::StreamableHttpService;
-use weir_server::http::access::{Access, AccessRule, AccessRules};
-use weir_server::http::api::resource_metadata::{MCP_PATH, add_to_challenge};
-use weir_server::http::error::{HttpProblem, method_not_allowed};
-use weir_server::http::request::body::{self, BodyKind};
-use weir_server::http::request::raw::estimate_tree_bytes;
-use weir_server::policy::request_memory::Reservation;
+use weir_http::access::{Access, AccessRule, AccessRules};
+use weir_http::api::resource_metadata::{MCP_PATH, add_to_challenge};
+use weir_http::error::{HttpProblem, method_not_allowed};
+use weir_http::request::body::{self, BodyKind};
+use weir_http::request::raw::estimate_tree_bytes;
+use weir_policy::request_memory::Reservation;
 
-use crate::mcp::executor::{Executor, ExecutorGuard};
-use crate::mcp::handler::Handler;
+use crate::executor::{Executor, ExecutorGuard};
+use crate::handler::Handler;
 
 /// The SDK parses a message into a tree of values on the HTTP thread, so it must be much smaller
 /// than other bodies.

@@ -1,12 +1,12 @@
 //! What the response to an update has promised its sender.
 
-use weir_server::ids::SystemVersion;
-use weir_server::policy::durability::{Persistence, epoch_of};
-use weir_server::runtime::moment::Moment;
-use weir_server::session::messages::UpdateVerdicts;
-use weir_server::session::solve::UpdateVerdict;
+use weir_policy::durability::{Persistence, epoch_of};
+use weir_policy::ids::SystemVersion;
+use weir_runtime::moment::Moment;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::UpdateVerdict;
 
-use crate::simulation::store::Rollback;
+use crate::store::Rollback;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acknowledgement {

@@ -2,10 +2,10 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_server::policy::cost_merge::CostAggregation;
-use weir_server::policy::reports::MAX_AGENTS;
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::reports::MAX_AGENTS;
 
-use crate::simulation::duration::ScenarioDuration;
+use crate::duration::ScenarioDuration;
 
 /// Scenario settings for simulated agents, honest and Byzantine, that report values for the first
 /// three entries of `b` to a session, one agent at a time.
@@ -30,7 +30,7 @@ pub struct AgentsPlan {
 impl AgentsPlan {
     /// Describes, for an error message, the first requirement that a scenario's `agents` section
     /// does not meet: an honest agent and a round, at most 64 agents, and a known `aggregation`.
-    pub(super) fn unmet_requirement(&self) -> Option<&'static str> {
+    pub(crate) fn unmet_requirement(&self) -> Option<&'static str> {
         match () {
             () if self.honest == 0 || self.rounds == 0 => {
                 Some("`honest` and `rounds` to be at least 1")
@@ -45,7 +45,7 @@ impl AgentsPlan {
         }
     }
 
-    pub(super) fn aggregation(&self) -> Option<CostAggregation> {
+    pub(crate) fn aggregation(&self) -> Option<CostAggregation> {
         self.aggregation.parse().ok()
     }
 }

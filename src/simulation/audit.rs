@@ -13,25 +13,25 @@ mod history;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use weir_server::ids::{NodeId, SessionId, SystemVersion};
-use weir_server::policy::durability::epoch_of;
-use weir_server::policy::invariants::Invariant::{
+use weir_policy::durability::epoch_of;
+use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_policy::invariants::Invariant::{
     self, NoFalseCertificates, QuorumsAreValid, ReplicasAreEqual,
 };
-use weir_server::protocol::certificate::{
+use weir_protocol::certificate::{
     Certificate, Digest, Statement, ValidatorSignature, Vote, VoteKind,
 };
-use weir_server::protocol::validators::ValidatorSet;
-use weir_server::runtime::event::Event;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::recorder::Record;
+use weir_protocol::validators::ValidatorSet;
+use weir_runtime::event::Event;
+use weir_runtime::moment::Moment;
+use weir_runtime::recorder::Record;
 use weir_solver::advanced::LinearSystem;
 
 use self::history::SystemHistory;
-use crate::simulation::checker::{ReferenceModel, vector_digest};
-use crate::simulation::findings::{CheckFailure, Findings};
-use crate::simulation::store::Store;
-use crate::simulation::trace::{TraceEntry, TraceLog};
+use crate::checker::{ReferenceModel, vector_digest};
+use crate::findings::{CheckFailure, Findings};
+use crate::store::Store;
+use crate::trace::{TraceEntry, TraceLog};
 
 /// Collects the votes that validators sign during a simulation, and checks at the end that no false
 /// or conflicting statement about a solution could have been certified. Clones share state. The

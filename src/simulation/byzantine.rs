@@ -16,27 +16,27 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::LocalBoxFuture;
-use weir_server::ids::{NodeId, PublicKey, SessionId, SystemVersion};
-use weir_server::policy::durability::{epoch_of, epoch_start};
-use weir_server::protocol::certificate::{
+use weir_policy::durability::{epoch_of, epoch_start};
+use weir_policy::ids::{NodeId, PublicKey, SessionId, SystemVersion};
+use weir_protocol::certificate::{
     Statement, ValidatorSignature, Vote, VoteKind, matrix_digest, vector_digest,
 };
-use weir_server::protocol::keys::SigningKey;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::links::{ByteStream, Links};
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::traced_message::Label;
-use weir_server::swarm::message::{CallId, Message, Operation, Request, Response};
-use weir_server::swarm::validator_message::{Proposal, ValidatorReply, ValidatorRequest};
+use weir_protocol::keys::SigningKey;
+use weir_runtime::clock::Clock;
+use weir_runtime::links::{ByteStream, Links};
+use weir_runtime::moment::Moment;
+use weir_runtime::traced_message::Label;
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{LinearSystem, Replica};
+use weir_swarm::message::{CallId, Message, Operation, Request, Response};
+use weir_swarm::validator_message::{Proposal, ValidatorReply, ValidatorRequest};
 
 use self::stream::ByzantineStream;
-use crate::simulation::audit::Auditor;
-use crate::simulation::details::Activity;
-use crate::simulation::faults::{FaultKind, NodeFault};
-use crate::simulation::store::node_at;
-use crate::simulation::trace::Trace;
+use crate::audit::Auditor;
+use crate::details::Activity;
+use crate::faults::{FaultKind, NodeFault};
+use crate::store::node_at;
+use crate::trace::Trace;
 
 /// Amount that a simulated Byzantine node adds to `x[0]` before it asks validators to certify the
 /// falsified solution.

@@ -4,18 +4,18 @@
 
 use std::time::Duration;
 
-use weir_server::ids::{SessionId, SystemVersion};
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::certificate::Statement;
-use weir_server::protocol::certification::{CertificateRequest, Freshness};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::traced_message::Label;
-use weir_server::session::error::NodeError;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::invariants::Invariant;
+use weir_protocol::certificate::Statement;
+use weir_protocol::certification::{CertificateRequest, Freshness};
+use weir_runtime::clock::Clock;
+use weir_runtime::traced_message::Label;
+use weir_session::error::NodeError;
 
-use crate::simulation::audit::Auditor;
-use crate::simulation::findings::{CheckFailure, SharedFindings};
-use crate::simulation::pool::MachinePool;
-use crate::simulation::trace::Trace;
+use crate::audit::Auditor;
+use crate::findings::{CheckFailure, SharedFindings};
+use crate::pool::MachinePool;
+use crate::trace::Trace;
 
 /// Timeout of a simulated client's request for a certificate, and the delay before a retry.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(200);

@@ -8,16 +8,16 @@
 
 use std::collections::BTreeMap;
 
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::certificate::Digest;
-use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
-use weir_server::protocol::keys::Hex;
-use weir_server::session::query::SolutionState;
-use weir_server::session::solve::SourcedUpdate;
+use weir_policy::invariants::Invariant;
+use weir_protocol::certificate::Digest;
+use weir_protocol::frame::{EndReason, Frame, FrameBody};
+use weir_protocol::keys::Hex;
+use weir_session::query::SolutionState;
+use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::{Edit, LinearSystem};
 use weir_solver::{BoundKind, Change, ErrorBound, Update};
 
-use crate::simulation::findings::CheckFailure;
+use crate::findings::CheckFailure;
 
 /// Largest number of unknowns n for which error bounds are checked with a dense solve (n³ / 3
 /// operations). Larger systems are checked by residual only.
@@ -50,6 +50,11 @@ impl ReferenceModel {
     /// Returns the number of unknowns.
     pub fn order(&self) -> usize {
         self.b.len()
+    }
+
+    /// Iterates over the positions and values of the entries of `A`, in row-major order.
+    pub fn entries(&self) -> impl Iterator<Item = ((usize, usize), f64)> {
+        self.entries.iter().map(|(&position, &value)| (position, value))
     }
 
     /// Applies an update or a replacement. Returns `false`, and changes nothing, if an index is out
@@ -191,7 +196,7 @@ impl ReferenceModel {
 
 /// Solves the dense system `[A | b]` by Gaussian elimination with partial pivoting. Returns `None` on
 /// a zero pivot.
-pub(super) fn solve_augmented(mut rows: Vec<Vec<f64>>) -> Option<Vec<f64>> {
+pub(crate) fn solve_augmented(mut rows: Vec<Vec<f64>>) -> Option<Vec<f64>> {
     let n = rows.len();
     for k in 0..n {
         let pivot = (k..n).max_by(|&i, &j| rows[i][k].abs().total_cmp(&rows[j][k].abs()))?;
@@ -332,9 +337,9 @@ fn proven_bound(state: &SolutionState) -> Option<ErrorBound> {
 mod tests {
     use std::sync::Arc;
 
-    use weir_server::ids::{FrameSequence, SessionId, SystemVersion};
-    use weir_server::protocol::frame::CostsAccepted;
-    use weir_server::protocol::timestamp::Timestamp;
+    use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
+    use weir_protocol::frame::CostsAccepted;
+    use weir_protocol::timestamp::Timestamp;
     use weir_solver::{Accuracy, ErrorBound, gallery};
 
     use super::*;

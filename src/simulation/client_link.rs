@@ -9,9 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::watched::Watched;
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
+use weir_runtime::watched::Watched;
 
 /// Extra latency of each message on a slow link.
 const SLOW_LINK_DELAY: Duration = Duration::from_millis(20);

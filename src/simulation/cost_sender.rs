@@ -10,30 +10,30 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use weir_server::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
-use weir_server::policy::access::Permission;
-use weir_server::policy::durability::{Persistence, epoch_of};
-use weir_server::policy::invariants::Invariant;
-use weir_server::policy::names::NameError;
-use weir_server::protocol::frame::{Frame, FrameBody};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::traced_message::Label;
-use weir_server::session::error::NodeError;
-use weir_server::session::messages::UpdateVerdicts;
-use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_policy::access::Permission;
+use weir_policy::durability::{Persistence, epoch_of};
+use weir_policy::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
+use weir_policy::invariants::Invariant;
+use weir_policy::names::NameError;
+use weir_protocol::frame::{Frame, FrameBody};
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
+use weir_runtime::traced_message::Label;
+use weir_session::error::NodeError;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::{Change, Update};
 
-use crate::simulation::acknowledgement::Acknowledgement;
-use crate::simulation::certificate_client::CertificateClient;
-use crate::simulation::checker::ReferenceModel;
-use crate::simulation::findings::{CheckFailure, LossCause, SharedFindings};
-use crate::simulation::machine::Process;
-use crate::simulation::pool::MachinePool;
-use crate::simulation::session_plan::{CostsPlan, SessionPlan};
-use crate::simulation::store::ChangeKind;
-use crate::simulation::trace::Trace;
-use crate::simulation::unkeyed::UnkeyedUpdates;
+use crate::acknowledgement::Acknowledgement;
+use crate::certificate_client::CertificateClient;
+use crate::checker::ReferenceModel;
+use crate::findings::{CheckFailure, LossCause, SharedFindings};
+use crate::machine::Process;
+use crate::pool::MachinePool;
+use crate::session_plan::{CostsPlan, SessionPlan};
+use crate::store::ChangeKind;
+use crate::trace::Trace;
+use crate::unkeyed::UnkeyedUpdates;
 
 /// The part of a simulated client that sends updates to a live session.
 pub struct CostSender {
@@ -114,6 +114,9 @@ impl CostSender {
             let is_nth = |every: u32| every > 0 && (index + 1).is_multiple_of(every as usize);
             let update = match is_nth(plan.replace_every) {
                 true => SourcedUpdate::from_system(self.random_system(), None),
+                false if is_nth(plan.assign_every) => {
+                    SourcedUpdate::new(self.random_assignments(), None)
+                }
                 false => SourcedUpdate::new(self.random_update(plan), None),
             };
             self.model.apply_sent(&update);

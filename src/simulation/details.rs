@@ -1,13 +1,13 @@
 //! What a run records on request, for protocol traces and reports. None of it affects the run or
 //! the text of its trace.
 
-use weir_server::ids::NodeId;
-use weir_server::runtime::measurement::LatencySample;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::recording::RecordedEvent;
-use weir_server::runtime::traced_message::{Label, Party, TracedMessage};
+use weir_policy::ids::NodeId;
+use weir_runtime::measurement::LatencySample;
+use weir_runtime::moment::Moment;
+use weir_runtime::recording::RecordedEvent;
+use weir_runtime::traced_message::{Label, Party, TracedMessage};
 
-use crate::simulation::faults::{FaultKind, NodeFault};
+use crate::faults::{FaultKind, NodeFault};
 
 /// Maximum number of messages and notes of one run, which take about 100 MB.
 pub const MAX_STEPS: usize = 400_000;
@@ -50,7 +50,7 @@ pub enum Activity {
 }
 
 impl Details {
-    pub(super) fn push_step(&mut self, at: Moment, step: Step) {
+    pub(crate) fn push_step(&mut self, at: Moment, step: Step) {
         match self.steps.len() < MAX_STEPS {
             true => self.steps.push((at, step)),
             false => self.omitted_steps += 1,

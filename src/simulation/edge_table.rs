@@ -5,7 +5,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir_solver::{Edge, Id, Limits, Network, NetworkDefinition, Output, Update};
 
-use crate::simulation::checker::solve_augmented;
+use crate::checker::solve_augmented;
 
 /// Name of the plain output `x[1] − x[0]`, which follows the edges.
 const SPREAD: &str = "spread";

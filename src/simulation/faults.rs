@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::simulation::duration::ScenarioDuration;
+use crate::duration::ScenarioDuration;
 
 /// A fault that the simulator injects into one node, such as a crash, a partition or a store
 /// outage, with its start time and duration.

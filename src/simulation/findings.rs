@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::moment::Moment;
+use weir_policy::invariants::Invariant;
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
 
 /// A failed correctness check in a simulation: the invariant that was violated, the client or node
 /// concerned, and a description.

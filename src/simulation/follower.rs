@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use weir_server::ids::{FrameSequence, SessionId};
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::frame::{Frame, FrameBody};
-use weir_server::runtime::clock::Clock;
-use weir_server::stream::frame_channel::ClientSocket;
-use weir_server::swarm::labels;
+use weir_policy::ids::{FrameSequence, SessionId};
+use weir_policy::invariants::Invariant;
+use weir_protocol::frame::{Frame, FrameBody};
+use weir_runtime::clock::Clock;
+use weir_stream::frame_channel::ClientSocket;
+use weir_swarm::labels;
 
-use crate::simulation::findings::SharedFindings;
-use crate::simulation::pool::MachinePool;
-use crate::simulation::subscriber_copy::{Selection, SubscriberCopy};
-use crate::simulation::trace::Trace;
+use crate::findings::SharedFindings;
+use crate::pool::MachinePool;
+use crate::subscriber_copy::{Selection, SubscriberCopy};
+use crate::trace::Trace;
 
 /// Probability that the connection drops after a frame.
 const DROP_PROBABILITY: f64 = 0.03;

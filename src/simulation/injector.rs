@@ -6,17 +6,17 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use weir_server::ids::{NodeId, SessionId, SystemVersion};
-use weir_server::runtime::environment::FaultInjector;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::seeded_bug::SeededBug;
-use weir_server::runtime::traced_message::{Label, Party, Role};
+use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_runtime::environment::FaultInjector;
+use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::traced_message::{Label, Party, Role};
 use weir_solver::advanced::MemoryFault;
 
-use crate::simulation::session_plan::MemoryFaultPlan;
-use crate::simulation::store::Store;
-use crate::simulation::subscriber_copy::{Selection, StateDigest};
-use crate::simulation::trace::Trace;
+use crate::session_plan::MemoryFaultPlan;
+use crate::store::Store;
+use crate::subscriber_copy::{Selection, StateDigest};
+use crate::trace::Trace;
 
 /// Factor by which work takes longer on a slow node.
 const SLOWDOWN_FACTOR: u32 = 20;

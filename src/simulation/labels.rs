@@ -1,16 +1,16 @@
 //! The labels of what clients receive, for protocol traces.
 
-use weir_server::node::{FeedReceipt, OpenedSession};
-use weir_server::protocol::certification::Certification;
-use weir_server::protocol::frame::{Frame, FrameBody};
-use weir_server::protocol::status::SessionStatus;
-use weir_server::runtime::traced_message::{Label, variant_name};
-use weir_server::session::labels::Labeled;
-use weir_server::session::messages::{UpdateVerdicts, Verification};
-use weir_server::session::query::{ReadResult, SolutionState};
-use weir_server::stream::frame_channel::FrameReceiver;
+use weir_node::{FeedReceipt, OpenedSession};
+use weir_protocol::certification::Certification;
+use weir_protocol::frame::{Frame, FrameBody};
+use weir_protocol::status::SessionStatus;
+use weir_runtime::traced_message::{Label, variant_name};
+use weir_session::labels::Labeled;
+use weir_session::messages::{UpdateVerdicts, Verification};
+use weir_session::query::{ReadResult, SolutionState};
+use weir_stream::frame_channel::FrameReceiver;
 
-use crate::simulation::frame_format::describe;
+use crate::frame_format::describe;
 
 /// A node's response to a client.
 pub trait ClientResponse {

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::clock::Clock;
+use weir_policy::invariants::Invariant;
+use weir_runtime::clock::Clock;
 
-use crate::simulation::findings::CheckFailure;
-use crate::simulation::machine::Machine;
+use crate::findings::CheckFailure;
+use crate::machine::Machine;
 
 /// Maximum time for a node to release the resources of deleted sessions.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -18,28 +18,28 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use tokio::task::LocalSet;
-use weir_server::ids::{NodeId, SessionId};
-use weir_server::node::{Node, Placement};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::config::NodeConfig;
-use weir_server::runtime::environment::Environment;
-use weir_server::runtime::links::Links;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::origin::Scope;
-use weir_server::runtime::recorder::{EventSink, Record, Recorder};
-use weir_server::runtime::storage::Storage;
-use weir_server::runtime::traced_message::{Party, Role, TracedMessage};
-use weir_server::runtime::watched::Watched;
+use weir_node::{Node, Placement};
+use weir_policy::ids::{NodeId, SessionId};
+use weir_runtime::clock::Clock;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::environment::Environment;
+use weir_runtime::links::Links;
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::Scope;
+use weir_runtime::recorder::{EventSink, Record, Recorder};
+use weir_runtime::storage::Storage;
+use weir_runtime::traced_message::{Party, Role, TracedMessage};
+use weir_runtime::watched::Watched;
 
-use crate::simulation::client_link::ClientLink;
-use crate::simulation::faults::FaultKind;
-use crate::simulation::injector::PlannedInjector;
-use crate::simulation::network::{Network, Port};
-use crate::simulation::phase::{Phase, PhaseTracker};
-use crate::simulation::session_plan::MemoryFaultPlan;
-use crate::simulation::store::Store;
-use crate::simulation::trace::Trace;
-use crate::simulation::validators::SimulatedValidators;
+use crate::client_link::ClientLink;
+use crate::faults::FaultKind;
+use crate::injector::PlannedInjector;
+use crate::network::{Network, Port};
+use crate::phase::{Phase, PhaseTracker};
+use crate::session_plan::MemoryFaultPlan;
+use crate::store::Store;
+use crate::trace::Trace;
+use crate::validators::SimulatedValidators;
 
 /// A simulated machine, which runs one node process at a time. Clones share state.
 #[derive(Clone)]

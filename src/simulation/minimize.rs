@@ -7,14 +7,14 @@
 
 use std::time::Duration;
 
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::seeded_bug::SeededBug;
+use weir_policy::invariants::Invariant;
+use weir_runtime::seeded_bug::SeededBug;
 
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::faults::NodeFault;
-use crate::simulation::findings::Violation;
-use crate::simulation::runner::{self, RunError};
-use crate::simulation::scenario::Scenario;
+use crate::duration::ScenarioDuration;
+use crate::faults::NodeFault;
+use crate::findings::Violation;
+use crate::runner::{self, RunError};
+use crate::scenario::Scenario;
 
 /// Maximum number of simulation runs spent on shrinking one failing scenario.
 const MAX_RUNS: usize = 400;

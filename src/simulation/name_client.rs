@@ -8,26 +8,26 @@ use std::time::Duration;
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_server::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
-use weir_server::node::{NewSession, Node};
-use weir_server::policy::invariants::Invariant;
-use weir_server::policy::names::NameError;
-use weir_server::protocol::frame::EndReason;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::tasks::race;
-use weir_server::session::error::NodeError;
-use weir_server::session::import::ImportedSession;
-use weir_server::session::prepared::PreparedSession;
-use weir_server::session::query::GetSystem;
-use weir_server::session::solve::SourcedUpdate;
+use weir_node::{NewSession, Node};
+use weir_policy::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
+use weir_policy::invariants::Invariant;
+use weir_policy::names::NameError;
+use weir_protocol::frame::EndReason;
+use weir_runtime::clock::Clock;
+use weir_runtime::tasks::race;
+use weir_session::error::NodeError;
+use weir_session::import::ImportedSession;
+use weir_session::prepared::PreparedSession;
+use weir_session::query::GetSystem;
+use weir_session::solve::SourcedUpdate;
 use weir_solver::{Change, Update};
 
-use crate::simulation::acknowledgement::Acknowledgement;
-use crate::simulation::findings::{LossCause, SharedFindings};
-use crate::simulation::pool::MachinePool;
-use crate::simulation::session_plan::ReusePlan;
-use crate::simulation::store::ChangeKind;
-use crate::simulation::trace::Trace;
+use crate::acknowledgement::Acknowledgement;
+use crate::findings::{LossCause, SharedFindings};
+use crate::pool::MachinePool;
+use crate::session_plan::ReusePlan;
+use crate::store::ChangeKind;
+use crate::trace::Trace;
 
 /// Delay before a request is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(10);

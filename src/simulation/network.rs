@@ -16,15 +16,15 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::{mpsc, oneshot};
-use weir_server::ids::{NodeId, PublicKey};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::links::{ByteStream, Links};
-use weir_server::runtime::moment::Moment;
+use weir_policy::ids::{NodeId, PublicKey};
+use weir_runtime::clock::Clock;
+use weir_runtime::links::{ByteStream, Links};
+use weir_runtime::moment::Moment;
 
 use self::connection::{Connection, Socket};
 pub use self::decoder::Decoder;
-use crate::simulation::store::node_at;
-use crate::simulation::trace::Trace;
+use crate::store::node_at;
+use crate::trace::Trace;
 
 /// The simulated TCP-like network between the nodes of a cluster, with a fixed latency and
 /// injectable partitions, lost replies and slow readers. Clones share state.
@@ -224,8 +224,8 @@ mod tests {
     use futures_util::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::task::{LocalSet, spawn_local};
-    use weir_server::protocol::timestamp::Timestamp;
-    use weir_server::runtime::timeline::Timeline;
+    use weir_protocol::timestamp::Timestamp;
+    use weir_runtime::timeline::Timeline;
 
     use super::*;
 

@@ -12,29 +12,27 @@ use futures_util::FutureExt;
 use futures_util::future::join3;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_server::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
-use weir_server::node::NewSession;
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::watch::Watch;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::tasks::race;
-use weir_server::runtime::traced_message::Label;
-use weir_server::session::error::NodeError;
-use weir_server::session::messages::UpdateVerdicts;
-use weir_server::session::prepared::PreparedSession;
-use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_node::NewSession;
+use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
+use weir_policy::invariants::Invariant;
+use weir_protocol::watch::Watch;
+use weir_runtime::clock::Clock;
+use weir_runtime::tasks::race;
+use weir_runtime::traced_message::Label;
+use weir_session::error::NodeError;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::prepared::PreparedSession;
+use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::{OutputSelection, Update};
 
-use crate::simulation::acknowledgement::Acknowledgement;
-use crate::simulation::edge_table::EdgeTable;
-use crate::simulation::findings::{LossCause, SharedFindings};
-use crate::simulation::network_client::checks::{
-    Comparison, Expectation, check_outputs, check_states,
-};
-use crate::simulation::network_client::readers::Reported;
-use crate::simulation::pool::MachinePool;
-use crate::simulation::session_plan::CostsPlan;
-use crate::simulation::trace::Trace;
+use crate::acknowledgement::Acknowledgement;
+use crate::edge_table::EdgeTable;
+use crate::findings::{LossCause, SharedFindings};
+use crate::network_client::checks::{Comparison, Expectation, check_outputs, check_states};
+use crate::network_client::readers::Reported;
+use crate::pool::MachinePool;
+use crate::session_plan::CostsPlan;
+use crate::trace::Trace;
 
 /// Delay before a request is retried, or the watches are compared again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_server::ids::SessionId;
-use weir_server::runtime::event::Event;
+use weir_policy::ids::SessionId;
+use weir_runtime::event::Event;
 
 /// What a session was doing when the simulator injected a fault: opening, solving, running a
 /// background setup or idling. Used for coverage statistics.

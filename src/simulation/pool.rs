@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use weir_server::ids::{NodeId, SessionId};
-use weir_server::protocol::frame::Frame;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::event::Event;
-use weir_server::runtime::measurement::Measurement;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::origin::Scope;
-use weir_server::runtime::traced_message::{Label, Party, TracedMessage};
+use weir_policy::ids::{NodeId, SessionId};
+use weir_protocol::frame::Frame;
+use weir_runtime::clock::Clock;
+use weir_runtime::event::Event;
+use weir_runtime::measurement::Measurement;
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::Scope;
+use weir_runtime::traced_message::{Label, Party, TracedMessage};
 
-use crate::simulation::findings::LossCause;
-use crate::simulation::injector::PlannedInjector;
-use crate::simulation::labels::{ClientResponse, frame_label};
-use crate::simulation::machine::{Machine, Process};
-use crate::simulation::store::{ChangeKind, Excuse, Rollback};
-use crate::simulation::trace::Trace;
+use crate::findings::LossCause;
+use crate::injector::PlannedInjector;
+use crate::labels::{ClientResponse, frame_label};
+use crate::machine::{Machine, Process};
+use crate::store::{ChangeKind, Excuse, Rollback};
+use crate::trace::Trace;
 
 /// Delay before polling again when no machine has a running process.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

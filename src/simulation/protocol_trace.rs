@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use weir_server::ids::SessionId;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::traced_message::{Label, Party, Role, TracedMessage};
+use weir_policy::ids::SessionId;
+use weir_runtime::moment::Moment;
+use weir_runtime::traced_message::{Label, Party, Role, TracedMessage};
 
-use crate::simulation::details::Step;
-use crate::simulation::trace::TraceLog;
+use crate::details::Step;
+use crate::trace::TraceLog;
 
 /// Maximum number of messages in a loop.
 const MAX_LOOP_LENGTH: usize = 24;

@@ -8,17 +8,17 @@ use std::path::Path;
 use rand::RngExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_server::ids::NodeId;
-use weir_server::policy::durability::Durability;
-use weir_server::runtime::entropy::Entropy;
+use weir_policy::durability::Durability;
+use weir_policy::ids::NodeId;
+use weir_runtime::entropy::Entropy;
 
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::faults::{FaultKind, NodeFault, RandomFaults};
-use crate::simulation::scenario_error::ScenarioError;
-use crate::simulation::serde_defaults::is_default;
-use crate::simulation::serde_defaults::serialize_non_default;
-use crate::simulation::session_plan::SessionPlan;
-use crate::simulation::system_plan::SystemPlan;
+use crate::duration::ScenarioDuration;
+use crate::faults::{FaultKind, NodeFault, RandomFaults};
+use crate::scenario_error::ScenarioError;
+use crate::serde_defaults::is_default;
+use crate::serde_defaults::serialize_non_default;
+use crate::session_plan::SessionPlan;
+use crate::system_plan::SystemPlan;
 
 /// The description of a simulation, as written in a YAML file: its nodes, network latencies,
 /// sessions and clients, the faults to inject and the events to expect.
@@ -454,7 +454,7 @@ sessions:
 
     #[test]
     fn yaml_round_trips() {
-        let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
+        let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios");
         let files = std::fs::read_dir(shipped).unwrap().map(|file| file.unwrap().path());
         let files =
             files.filter(|path| path.extension().is_some_and(|extension| extension == "yaml"));

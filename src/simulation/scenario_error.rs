@@ -52,8 +52,8 @@ pub enum ScenarioError {
     MaxNodes { found: u16, min: u16, limit: u16 },
     #[error(
         "session `{session}`: `subscriber_node`, `sender_node`, `load_balanced`, \
-         `unkeyed_every` and `replace_every` require a client that reconnects; set \
-         `client.reconnects_after`"
+         `unkeyed_every`, `replace_every` and `assign_every` require a client that reconnects; \
+         set `client.reconnects_after`"
     )]
     NeedsReconnect { session: String },
     #[error("`{field}.max_count` must be 1 to {limit}, found {found}")]

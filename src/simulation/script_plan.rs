@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::serde_defaults::is_default;
+use crate::duration::ScenarioDuration;
+use crate::serde_defaults::is_default;
 
 /// One request of a script. It is sent once, at `at` or as soon as the session is open and a node is
 /// running, even if earlier ones have no response yet.

@@ -2,12 +2,12 @@
 
 use serde::{Serialize, Serializer};
 
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
 /// Serializes only the fields that differ from their defaults.
-pub(super) fn serialize_non_default<T: Default + Serialize, S: Serializer>(
+pub(crate) fn serialize_non_default<T: Default + Serialize, S: Serializer>(
     value: &T,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {

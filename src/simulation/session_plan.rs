@@ -8,19 +8,19 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_server::ids::{FeedName, FeedPosition, SessionName};
-use weir_server::policy::publish_interval::UpdateEvery;
-use weir_server::protocol::feeds::FeedCursor;
-use weir_server::protocol::stream_options::StreamOptions;
+use weir_policy::ids::{FeedName, FeedPosition, SessionName};
+use weir_policy::publish_interval::UpdateEvery;
+use weir_protocol::feeds::FeedCursor;
+use weir_protocol::stream_options::StreamOptions;
 use weir_solver::advanced::{FaultTarget, MemoryFault, PartialXLimit};
 use weir_solver::{MethodName, Options, PreconditionerName};
 
-use crate::simulation::agents_plan::AgentsPlan;
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::scenario_error::ScenarioError;
-use crate::simulation::script_plan::{Action, ScriptStep};
-use crate::simulation::serde_defaults::{is_default, serialize_non_default};
-use crate::simulation::system_plan::SystemPlan;
+use crate::agents_plan::AgentsPlan;
+use crate::duration::ScenarioDuration;
+use crate::scenario_error::ScenarioError;
+use crate::script_plan::{Action, ScriptStep};
+use crate::serde_defaults::{is_default, serialize_non_default};
+use crate::system_plan::SystemPlan;
 
 /// A scenario's description of one session: its linear system, solver options, updates and memory
 /// faults, and the simulated client that opens it and subscribes to it.
@@ -185,16 +185,24 @@ pub struct CostsPlan {
     /// with between 3 and about twice as many unknowns as the initial system.
     #[serde(default, skip_serializing_if = "is_default")]
     pub replace_every: u32,
+    /// Makes every `assign_every`-th update a bulk update, with new values for all of `A` and `b`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub assign_every: u32,
     /// Whether the seed randomizes `every`, `burst`, `hot_rows`, `decades` and `stale_every`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub randomized: bool,
 }
 
 impl CostsPlan {
+    /// Returns whether some updates overwrite earlier ones, so that the result depends on their order.
+    fn overwrites(self) -> bool {
+        self.replace_every > 0 || self.assign_every > 0
+    }
+
     /// Returns a copy of a simulated client's update settings with a random pace, burst length, hot
     /// rows, stale updates and range of sizes. Changes to `A` keep their magnitude, so that a
     /// system becomes unsolvable only if the scenario asks for it.
-    pub(super) fn randomize(self, rng: &mut ChaCha8Rng) -> Self {
+    pub(crate) fn randomize(self, rng: &mut ChaCha8Rng) -> Self {
         let pace = 2_f64.powi(rng.random_range(-3..=1));
         let burst = if rng.random() { rng.random_range(2..=16) } else { self.burst };
         let hot_rows = if rng.random() { rng.random_range(1..=4) } else { self.hot_rows };
@@ -262,7 +270,7 @@ const MAX_DECADES: f64 = 100.0;
 
 impl SessionPlan {
     /// Returns one session per user.
-    pub(super) fn per_user(&self) -> impl Iterator<Item = Self> {
+    pub(crate) fn per_user(&self) -> impl Iterator<Item = Self> {
         (0..self.users).map(|index| {
             let mut plan = Self { users: 1, ramp_up: ScenarioDuration::default(), ..self.clone() };
             let arrival = self.ramp_up.0 * index / self.users;
@@ -275,12 +283,12 @@ impl SessionPlan {
         })
     }
 
-    pub(super) fn validate_client(&self) -> Result<(), ScenarioError> {
+    pub(crate) fn validate_client(&self) -> Result<(), ScenarioError> {
         let ClientPlan { subscriber_node, sender_node, load_balanced, reconnects_after, .. } =
             self.client;
         let changes_node = load_balanced || subscriber_node.or(sender_node).is_some();
         let needs_final_check =
-            self.costs.is_some_and(|costs| costs.unkeyed_every > 0 || costs.replace_every > 0);
+            self.costs.is_some_and(|costs| costs.unkeyed_every > 0 || costs.overwrites());
         match (changes_node || needs_final_check) && reconnects_after.is_none() {
             true => Err(ScenarioError::NeedsReconnect { session: self.name.clone() }),
             false => Ok(()),
@@ -288,7 +296,7 @@ impl SessionPlan {
     }
 
     /// Returns whether the client can tell which update produced each version of the system.
-    pub(super) fn has_known_versions(&self) -> bool {
+    pub(crate) fn has_known_versions(&self) -> bool {
         self.agents.is_none()
             && self.costs.is_none_or(|costs| {
                 costs.unkeyed_every == 0
@@ -297,7 +305,7 @@ impl SessionPlan {
             })
     }
 
-    pub(super) fn validate_agents(&self) -> Result<(), ScenarioError> {
+    pub(crate) fn validate_agents(&self) -> Result<(), ScenarioError> {
         let requirement =
             self.agents.as_ref().and_then(|agents| match self.client.reconnects_after {
                 _ if self.costs.is_some() => Some("a session without `costs`; remove one of them"),
@@ -309,17 +317,17 @@ impl SessionPlan {
         })
     }
 
-    pub(super) fn is_network(&self) -> bool {
+    pub(crate) fn is_network(&self) -> bool {
         matches!(self.system, SystemPlan::Network { .. })
     }
 
     /// Checks that a network's session has only the settings that its client follows.
     /// `is_supported` is whether the scenario has synchronous durability and no validators.
-    pub(super) fn validate_network(&self, is_supported: bool) -> Result<(), ScenarioError> {
+    pub(crate) fn validate_network(&self, is_supported: bool) -> Result<(), ScenarioError> {
         let SystemPlan::Network { buses } = self.system else { return Ok(()) };
         let is_plain = |it: CostsPlan| {
             let counts = [it.costs, it.entries, it.hot_rows];
-            let periods = [it.stale_every, it.unkeyed_every, it.replace_every];
+            let periods = [it.stale_every, it.unkeyed_every, it.replace_every, it.assign_every];
             (counts, periods, it.decades, it.randomized) == Default::default()
         };
         let client = ClientPlan { opens_at: self.client.opens_at, ..ClientPlan::default() };
@@ -341,7 +349,7 @@ impl SessionPlan {
 
     /// Checks that a session with `reuse` has only the settings that its client follows.
     /// `is_supported` is as for a network.
-    pub(super) fn validate_reuse(&self, is_supported: bool) -> Result<(), ScenarioError> {
+    pub(crate) fn validate_reuse(&self, is_supported: bool) -> Result<(), ScenarioError> {
         let has_other_client = self.costs.is_some()
             || self.agents.is_some()
             || !self.script.is_empty()
@@ -361,7 +369,7 @@ impl SessionPlan {
         Err(ScenarioError::Reuse { session: self.name.clone(), requirement })
     }
 
-    pub(super) fn validate_costs(&self) -> Result<(), ScenarioError> {
+    pub(crate) fn validate_costs(&self) -> Result<(), ScenarioError> {
         let Some(costs) = self.costs else { return Ok(()) };
         let invalid = |field, expected, found: String| {
             Err(ScenarioError::Costs { session: self.name.clone(), field, expected, found })
@@ -382,11 +390,14 @@ impl SessionPlan {
             () if !(0.0..=MAX_DECADES).contains(&costs.decades) => {
                 invalid("decades", "0 to 100", costs.decades.to_string())
             }
-            () if costs.replace_every > 0
+            () if costs.overwrites()
                 && (costs.unkeyed_every > 0 || !self.memory_faults.is_empty()) =>
             {
                 let expected = "0 in a session with `unkeyed_every` or `memory_faults`";
-                invalid("replace_every", expected, costs.replace_every.to_string())
+                match costs.replace_every {
+                    0 => invalid("assign_every", expected, costs.assign_every.to_string()),
+                    every => invalid("replace_every", expected, every.to_string()),
+                }
             }
             () if costs.burst == 0 => invalid("burst", "at least 1", costs.burst.to_string()),
             () => Ok(()),

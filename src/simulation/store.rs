@@ -19,31 +19,31 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rand::RngExt;
-use rand_chacha::ChaCha8Rng;
-use weir_server::ids::{NodeId, PublicKey, SessionId, SessionName};
-use weir_server::policy::access::Tenant;
-use weir_server::policy::names::{Binding, NameChange, NameKey, NameTable};
-use weir_server::policy::ownership::{Ownership, StoreRun, next_token};
-use weir_server::policy::roster::{Roster, RosterChange};
-use weir_server::protocol::record::{SessionRecord, UpdateRecord, split_cursors};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::seeded_bug::SeededBug;
-use weir_server::runtime::storage::{
-    AcquireOutcome, LeaseStore, NodeAddress, Orphans, Storage, StorageError, StorageWrite,
-    StoredSession, WriteFailures, fail_all,
-};
-
-use crate::simulation::findings::LossCause;
-use crate::simulation::scenario::StorePlan;
 use connections::{Connection, Outage};
 use leases::MountedLeases;
 use losses::Loss;
 pub use losses::Rollback;
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
 use repetitions::LostChange;
 pub use repetitions::{ChangeKind, Excuse};
 use shutdowns::Shutdown;
+use weir_policy::access::Tenant;
+use weir_policy::ids::{NodeId, PublicKey, SessionId, SessionName};
+use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
+use weir_policy::ownership::{Ownership, StoreRun, next_token};
+use weir_policy::roster::{Roster, RosterChange};
+use weir_protocol::record::{SessionRecord, UpdateRecord, split_cursors};
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::{
+    AcquireOutcome, LeaseStore, NodeAddress, Orphans, Storage, StorageError, StorageWrite,
+    StoredSession, WriteFailures, fail_all,
+};
+
+use crate::findings::LossCause;
+use crate::scenario::StorePlan;
 
 /// A simulated store, which survives crashes of the processes that write to it. Clones share state.
 #[derive(Debug, Clone)]
@@ -811,8 +811,8 @@ impl Storage for MountedStore {
 #[cfg(test)]
 mod tests {
     use rand::SeedableRng;
-    use weir_server::protocol::timestamp::Timestamp;
-    use weir_server::runtime::timeline::Timeline;
+    use weir_protocol::timestamp::Timestamp;
+    use weir_runtime::timeline::Timeline;
 
     use super::*;
 

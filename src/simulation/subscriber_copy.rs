@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::RangeInclusive;
 
-use weir_server::ids::SystemVersion;
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::follow::Follow;
-use weir_server::protocol::frame::{Frame, FrameBody, XPartial};
+use weir_policy::ids::SystemVersion;
+use weir_policy::invariants::Invariant;
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::{Frame, FrameBody, XPartial};
 
-use crate::simulation::findings::CheckFailure;
+use crate::findings::CheckFailure;
 
 /// The indices that a subscriber follows with [`Selection::Listed`].
 const LISTED: [u32; 3] = [0, 2, 5];

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_server::runtime::system_files::{FileError, read_system};
+use weir_runtime::system_files::{FileError, read_system};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
-use crate::simulation::edge_table::EdgeTable;
+use crate::edge_table::EdgeTable;
 
 /// A generated test system, or a system read from a file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -64,7 +64,7 @@ pub enum SystemError {
 
 impl SystemPlan {
     /// Returns the edges of the system that [`build`](Self::build) generates, if it is a network.
-    pub(super) fn edge_table(&self, seed: u64) -> Option<EdgeTable> {
+    pub(crate) fn edge_table(&self, seed: u64) -> Option<EdgeTable> {
         let Self::Network { buses } = *self else { return None };
         Some(EdgeTable::generate(buses, seed))
     }

@@ -6,20 +6,20 @@ use std::fmt::{self, Write as _};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use weir_server::ids::{NodeId, SessionId, SystemVersion};
-use weir_server::policy::durability::epoch_of;
-use weir_server::protocol::frame::{Frame, FrameBody, XPartial};
-use weir_server::runtime::event::Event;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::origin::Scope;
-use weir_server::runtime::recorder::{EventSink, Record};
-use weir_server::runtime::recording::{RecordedEvent, notice};
-use weir_server::runtime::traced_message::{Label, Party, Role, TracedMessage};
+use weir_policy::durability::epoch_of;
+use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_protocol::frame::{Frame, FrameBody, XPartial};
+use weir_runtime::event::Event;
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::Scope;
+use weir_runtime::recorder::{EventSink, Record};
+use weir_runtime::recording::{RecordedEvent, notice};
+use weir_runtime::traced_message::{Label, Party, Role, TracedMessage};
 
-use crate::simulation::details::{Activity, Detail, Details, Step};
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::frame_format::describe;
-use crate::simulation::scenario::Expectation;
+use crate::details::{Activity, Detail, Details, Step};
+use crate::duration::ScenarioDuration;
+use crate::frame_format::describe;
+use crate::scenario::Expectation;
 
 /// Length of a session ID in text form.
 const SESSION_ID_LENGTH: usize = 36;

@@ -5,16 +5,16 @@
 //! applied, `A x − b`, for a `b` without the unkeyed updates, shows how many were applied in each
 //! row.
 
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::moment::Moment;
-use weir_server::session::error::NodeError;
-use weir_server::session::messages::UpdateVerdicts;
-use weir_server::session::solve::UpdateVerdict;
+use weir_policy::invariants::Invariant;
+use weir_runtime::moment::Moment;
+use weir_session::error::NodeError;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::UpdateVerdict;
 use weir_solver::{Change, Update};
 
-use crate::simulation::acknowledgement::Acknowledgement;
-use crate::simulation::findings::CheckFailure;
-use crate::simulation::store::Rollback;
+use crate::acknowledgement::Acknowledgement;
+use crate::findings::CheckFailure;
+use crate::store::Rollback;
 
 /// Tracks the outcomes of the updates that a simulated client has sent to one session without an
 /// idempotency key, to check that none is applied twice or wrongly lost.
@@ -106,8 +106,8 @@ impl UnkeyedUpdates {
 
 #[cfg(test)]
 mod tests {
-    use weir_server::ids::SystemVersion;
-    use weir_server::policy::durability::epoch_start;
+    use weir_policy::durability::epoch_start;
+    use weir_policy::ids::SystemVersion;
 
     use super::*;
 

@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rand::RngExt;
-use weir_server::ids::NodeId;
-use weir_server::protocol::keys::SigningKey;
-use weir_server::protocol::validators::{ValidatorInfo, ValidatorSet};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::entropy::Entropy;
-use weir_server::runtime::keyring::{Keyring, Signer};
-use weir_server::runtime::ledger::{Disk, Ledger};
+use weir_policy::ids::NodeId;
+use weir_protocol::keys::SigningKey;
+use weir_protocol::validators::{ValidatorInfo, ValidatorSet};
+use weir_runtime::clock::Clock;
+use weir_runtime::entropy::Entropy;
+use weir_runtime::keyring::{Keyring, Signer};
+use weir_runtime::ledger::{Disk, Ledger};
 
-use crate::simulation::audit::Auditor;
-use crate::simulation::byzantine::Adversary;
-use crate::simulation::scenario::Scenario;
-use crate::simulation::trace::Trace;
+use crate::audit::Auditor;
+use crate::byzantine::Adversary;
+use crate::scenario::Scenario;
+use crate::trace::Trace;
 
 /// The signing keys and ledger disks of a simulation's validators, with the checker of their votes
 /// and the controller of the Byzantine ones. Each validator has the same name as its node.

@@ -10,24 +10,24 @@ use std::task::{Context, Poll, Waker};
 
 use actix_web::http::header::HeaderValue;
 use weir_formats::matrix_market::{ReadLimits, read_b, read_matrix, write_matrix, write_vector};
-use weir_server::http::access::{Authenticator, Credential, KeySource};
-use weir_server::ids::SessionId;
-use weir_server::policy::verification::MAX_PROBES;
-use weir_server::protocol::access_file::AccessSettings;
-use weir_server::protocol::costs::{
+use weir_http::access::{Authenticator, Credential, KeySource};
+use weir_policy::ids::SessionId;
+use weir_policy::verification::MAX_PROBES;
+use weir_protocol::access_file::AccessSettings;
+use weir_protocol::costs::{
     CostBody, CostOutcome, CostUpdate, InvalidUpdate, Line, LineBuffer, MAX_EDITS, MAX_NAME_BYTES,
     ParsedUpdate, read_body, read_line, write_acknowledgement, write_acknowledgements,
 };
-use weir_server::protocol::options::RequestOptions;
-use weir_server::protocol::problem::Problem;
-use weir_server::protocol::solve::SolveRequest;
-use weir_server::protocol::verification::{MAX_ROWS, RowSelection, VerifyRequest};
-use weir_server::runtime::clock::Clock;
-use weir_server::session::prepared::PreparedSession;
-use weir_server::swarm::chunk::ChunkReader;
-use weir_server::swarm::message::Message;
+use weir_protocol::options::RequestOptions;
+use weir_protocol::problem::Problem;
+use weir_protocol::solve::SolveRequest;
+use weir_protocol::verification::{MAX_ROWS, RowSelection, VerifyRequest};
+use weir_runtime::clock::Clock;
+use weir_session::prepared::PreparedSession;
 use weir_solver::advanced::{Edit, LinearSystem, Rows, SolverExt, assemble};
 use weir_solver::{Change, CsrMatrix, Update};
+use weir_swarm::chunk::ChunkReader;
+use weir_swarm::message::Message;
 
 /// Limits that are low enough to bound the fuzzer's memory and for the fuzzer to reach them.
 const LIMITS: ReadLimits = ReadLimits { max_order: 1 << 20, max_entries: 1 << 20 };
@@ -170,11 +170,11 @@ fn is_accepted(outcome: &CostOutcome) -> bool {
     matches!(outcome, CostOutcome::Accepted(..))
 }
 
-fn outcome_for(parsed: ParsedUpdate) -> (weir_server::protocol::costs::Receipt, CostOutcome) {
+fn outcome_for(parsed: ParsedUpdate) -> (weir_protocol::costs::Receipt, CostOutcome) {
     match parsed {
         Ok(update) => {
             assert_valid_update(&update);
-            (update.receipt, CostOutcome::Accepted(weir_server::ids::SystemVersion(1), None))
+            (update.receipt, CostOutcome::Accepted(weir_policy::ids::SystemVersion(1), None))
         }
         Err(invalid) => {
             let InvalidUpdate { receipt, problem } = *invalid;
@@ -186,7 +186,7 @@ fn outcome_for(parsed: ParsedUpdate) -> (weir_server::protocol::costs::Receipt, 
 
 fn assert_valid_update(update: &CostUpdate) {
     let CostUpdate { delta: changes, source, receipt, .. } = update;
-    assert!(changes.len() <= MAX_EDITS && receipt.additions <= changes.b().len());
+    assert!(changes.len() <= MAX_EDITS && receipt.counts.delta_costs <= changes.b().len());
     assert_finite(changes);
     if let Some(source) = source {
         assert!((1..=MAX_NAME_BYTES).contains(&source.node.len()));

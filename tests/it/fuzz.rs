@@ -167,7 +167,7 @@ fn fuzz_cluster_message_decoder() {
 #[test]
 fn cluster_message_encoding_is_stable() {
     for bytes in corpus("link") {
-        let message = weir_server::swarm::message::Message::from_bytes(&bytes).unwrap();
+        let message = weir_swarm::message::Message::from_bytes(&bytes).unwrap();
         assert!(message.to_bytes(usize::MAX) == Some(bytes), "{message:?}");
     }
 }

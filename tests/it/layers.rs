@@ -1,26 +1,9 @@
-//! Architecture tests: each layer imports only lower layers, pure layers use no clock or I/O, and a
-//! node's actors do not import each other. Violations are reported with their file and line.
+//! Architecture tests: no layer has an import cycle, pure layers use no clock or I/O, and a node's
+//! actors do not import each other. Each layer is a crate, so Cargo enforces their order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// The layers, lowest first. Layers on the same level must not import each other.
-const LEVELS: [&[&str]; 13] = [
-    &["ids"],
-    &["solver"],
-    &["formats", "layout"],
-    &["policy"],
-    &["protocol"],
-    &["runtime"],
-    &["stream", "telemetry"],
-    &["session"],
-    &["swarm"],
-    &["node"],
-    &["http"],
-    &["mcp", "simulation"],
-    &["cli"],
-];
 
 /// Folders whose files are also checked for import cycles.
 const GROUPS: [&str; 4] = ["http::api", "http::middleware", "http::request", "http::transport"];
@@ -56,28 +39,6 @@ const BANNED_IMPORTS: [(&str, &[&str]); 3] = [
     ("protocol", &["actix", "tokio", "std::fs", "std::net", "std::env", "std::thread"]),
 ];
 
-fn level(layer: &str) -> Option<usize> {
-    LEVELS.iter().position(|layers| layers.contains(&layer))
-}
-
-#[test]
-fn layers_import_only_lower_layers() {
-    let mut violations = Vec::new();
-    // Cargo checks the layers that are crates.
-    for source in sources().into_iter().filter(|it| !["solver", "formats"].contains(&&*it.layer)) {
-        let own_level = level(&source.layer)
-            .unwrap_or_else(|| panic!("unknown layer `{}`; add it to `LEVELS`", source.layer));
-        for (number, line) in source.lines() {
-            for import in names_after(line, "crate::") {
-                if import != source.layer && level(import).is_some_and(|level| level >= own_level) {
-                    violations.push(source.violation(number, &format!("imports `{import}`")));
-                }
-            }
-        }
-    }
-    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
-}
-
 #[test]
 fn layers_have_no_import_cycles() {
     let mut graph = BTreeMap::<(String, String), BTreeSet<String>>::new();
@@ -86,11 +47,8 @@ fn layers_have_no_import_cycles() {
         let code: String = source.lines().map(|(_, line)| line.to_owned() + "\n").collect();
         // Test modules may import anything.
         let code = code.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
-        // The solver and the formats are crates of their own.
-        let is_crate = ["solver", "formats"].contains(&source.layer.as_str());
-        let prefix =
-            if is_crate { "crate::".to_owned() } else { format!("crate::{}::", source.layer) };
-        let imported = names_after(code, &prefix).into_iter();
+        let prefix = if source.layer == "cli" { "crate::cli::" } else { "crate::" };
+        let imported = names_after(code, prefix).into_iter();
         let others = imported.filter(|imported| **imported != module).map(str::to_owned);
         graph.entry((source.layer.clone(), module.clone())).or_default().extend(others);
         // In the `GROUPS` folders, also check the imports between files.
@@ -165,21 +123,27 @@ fn pure_layers_use_no_clock_or_io() {
 fn node_actors_do_not_import_each_other() {
     let mut violations = Vec::new();
     for source in sources().into_iter().filter(|source| source.layer == "node") {
-        // `mod.rs` wires the actors together. These other modules are parts of `Node` itself, not
+        // `lifecycle` wires the actors together. These other modules are parts of `Node` itself, not
         // actors.
         let is_actor = |module: &String| {
             ![
+                "admission",
                 "agents",
                 "backup",
                 "consistency",
                 "creation",
                 "feeds",
+                "lifecycle",
                 "link_holders",
+                "lookup",
                 "monitoring",
                 "names",
                 "queries",
                 "relay",
                 "reservations",
+                "restore",
+                "session_factory",
+                "store_handle",
                 "uploads",
                 "watch",
             ]
@@ -187,7 +151,7 @@ fn node_actors_do_not_import_each_other() {
         };
         let Some(module) = source.module().filter(is_actor) else { continue };
         for (number, line) in source.lines() {
-            for import in names_after(line, "crate::node::") {
+            for import in names_after(line, "crate::") {
                 let shared = ["lease", "messages", "name_registry", "store_health"];
                 if import != module && !shared.contains(&import) {
                     violations.push(source.violation(number, &format!("imports `{import}`")));

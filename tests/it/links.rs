@@ -7,19 +7,17 @@ use std::time::Duration;
 use bytes::BytesMut;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use weir_server::ids::{PublicKey, SessionId};
-use weir_server::policy::access::Caller;
-use weir_server::protocol::follow::Follow;
-use weir_server::runtime::links::tls::TlsLinks;
-use weir_server::runtime::links::{ByteStream, Links};
-use weir_server::runtime::storage::Storage;
-use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage};
-use weir_server::session::error::NodeError;
-use weir_server::session::query::{GetStatus, Query, QueryResult, ReadSolution, Unknowns};
-use weir_server::swarm::chunk::{
-    ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk,
-};
-use weir_server::swarm::message::{
+use weir_policy::access::Caller;
+use weir_policy::ids::{PublicKey, SessionId};
+use weir_protocol::follow::Follow;
+use weir_runtime::links::tls::TlsLinks;
+use weir_runtime::links::{ByteStream, Links};
+use weir_runtime::storage::Storage;
+use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_session::error::NodeError;
+use weir_session::query::{GetStatus, Query, QueryResult, ReadSolution, Unknowns};
+use weir_swarm::chunk::{ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
+use weir_swarm::message::{
     CallId, Message, Operation, Reply, Request, Response, SessionRequest, Subscription, VERSION,
 };
 

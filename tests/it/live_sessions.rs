@@ -3,19 +3,19 @@
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use weir_server::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
-use weir_server::node::{NewSession, Node, OpenedSession};
-use weir_server::protocol::follow::Follow;
-use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
-use weir_server::protocol::status::SessionState;
-use weir_server::protocol::stream_options::StreamOptions;
-use weir_server::runtime::config::NodeConfig;
-use weir_server::session::error::NodeError;
-use weir_server::session::query::Unknowns;
-use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
-use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_node::{NewSession, Node, OpenedSession};
+use weir_policy::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::{EndReason, Frame, FrameBody};
+use weir_protocol::status::SessionState;
+use weir_protocol::stream_options::StreamOptions;
+use weir_runtime::config::NodeConfig;
+use weir_session::error::NodeError;
+use weir_session::query::Unknowns;
+use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::advanced::{EditError, LinearSystem, Mode, PartialXLimit, SolverExt};
 use weir_solver::{BoundKind, Change, MethodName, Options, Solver, Update, gallery};
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::support::{dense_solution, to_dense};
 

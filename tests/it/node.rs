@@ -4,18 +4,18 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use weir_server::ids::{NodeId, SessionId};
-use weir_server::node::{NewSession, Node, OpenedSession};
-use weir_server::policy::publish_interval::UpdateEvery;
-use weir_server::protocol::follow::Follow;
-use weir_server::protocol::frame::{EndReason, Frame, FrameBody};
-use weir_server::protocol::stream_options::StreamOptions;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::config::NodeConfig;
-use weir_server::session::error::NodeError;
-use weir_server::stream::frame_channel::ClientSocket;
+use weir_node::{NewSession, Node, OpenedSession};
+use weir_policy::ids::{NodeId, SessionId};
+use weir_policy::publish_interval::UpdateEvery;
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::{EndReason, Frame, FrameBody};
+use weir_protocol::stream_options::StreamOptions;
+use weir_runtime::clock::Clock;
+use weir_runtime::config::NodeConfig;
+use weir_session::error::NodeError;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, PartialXLimit, SolverExt};
 use weir_solver::{MethodName, Options, Solver, gallery};
+use weir_stream::frame_channel::ClientSocket;
 
 fn solver(side: usize, options: Options) -> Box<Solver> {
     let system = gallery::poisson_2d(side, 3).unwrap();

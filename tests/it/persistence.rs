@@ -3,20 +3,20 @@
 
 use std::sync::atomic::Ordering;
 
-use weir_server::ids::SystemVersion;
-use weir_server::node::{NewSession, Node, NodeParts};
-use weir_server::policy::durability::{Durability, Persistence};
-use weir_server::protocol::frame::FrameBody;
-use weir_server::protocol::record::{SessionRecord, UpdateRecord};
-use weir_server::protocol::stream_options::StreamOptions;
-use weir_server::runtime::config::NodeConfig;
-use weir_server::runtime::storage::Storage;
-use weir_server::session::error::NodeError;
-use weir_server::session::messages::UpdateVerdicts;
-use weir_server::session::solve::{SourcedUpdate, UpdateVerdict};
-use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_node::{NewSession, Node, NodeParts};
+use weir_policy::durability::{Durability, Persistence};
+use weir_policy::ids::SystemVersion;
+use weir_protocol::frame::FrameBody;
+use weir_protocol::record::{SessionRecord, UpdateRecord};
+use weir_protocol::stream_options::StreamOptions;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::storage::Storage;
+use weir_session::error::NodeError;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::support::SharedStorage;
 

@@ -3,14 +3,12 @@
 use std::mem::take;
 use std::time::Duration;
 
-use weir_server::policy::publish_interval::UpdateEvery;
-use weir_server::policy::scheduling::{Lane, QuantumBudget};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::stopwatch::{Stopwatch, WorkCost};
-use weir_server::session::query::{
-    EntriesQuery, GetRecord, GetSystem, Query, QueryResult, RowSample,
-};
-use weir_server::session::solve::{QuantumInput, QuantumReport, Solve, SourcedUpdate};
+use weir_policy::publish_interval::UpdateEvery;
+use weir_policy::scheduling::{Lane, QuantumBudget};
+use weir_runtime::clock::Clock;
+use weir_runtime::stopwatch::{Stopwatch, WorkCost};
+use weir_session::query::{EntriesQuery, GetRecord, GetSystem, Query, QueryResult, RowSample};
+use weir_session::solve::{QuantumInput, QuantumReport, Solve, SourcedUpdate};
 use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{CancelToken, MethodName, Options, OutputSelection, Solver, Update, gallery};

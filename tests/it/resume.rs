@@ -3,17 +3,17 @@
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_server::ids::{FrameSequence, NodeId, SessionId};
-use weir_server::node::{NewSession, Node};
-use weir_server::protocol::follow::Follow;
-use weir_server::protocol::frame::{FrameBody, Gap};
-use weir_server::protocol::status::SessionState;
-use weir_server::protocol::stream_options::StreamOptions;
-use weir_server::runtime::config::NodeConfig;
-use weir_server::session::solve::SourcedUpdate;
-use weir_server::stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_node::{NewSession, Node};
+use weir_policy::ids::{FrameSequence, NodeId, SessionId};
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::{FrameBody, Gap};
+use weir_protocol::status::SessionState;
+use weir_protocol::stream_options::StreamOptions;
+use weir_runtime::config::NodeConfig;
+use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;

@@ -11,16 +11,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use weir_server::ids::{PublicKey, SessionId, SessionName, SystemVersion};
-use weir_server::policy::access::Tenant;
-use weir_server::policy::names::{Binding, NameChange, NameKey, NameTable};
-use weir_server::policy::ownership::Ownership;
-use weir_server::policy::roster::{Roster, RosterChange};
-use weir_server::protocol::record::UpdateRecord;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::storage::folder::FolderStorage;
-use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage};
-use weir_server::runtime::storage::{
+use weir_policy::access::Tenant;
+use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
+use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
+use weir_policy::ownership::Ownership;
+use weir_policy::roster::{Roster, RosterChange};
+use weir_protocol::record::UpdateRecord;
+use weir_runtime::clock::Clock;
+use weir_runtime::storage::folder::FolderStorage;
+use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_runtime::storage::{
     AcquireOutcome, NodeAddress, Storage, StorageError, StorageWrite, StoredSession, WriteFailures,
 };
 use weir_solver::{Change, Update};

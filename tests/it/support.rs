@@ -8,15 +8,14 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use weir_server::ids::SessionId;
-use weir_server::policy::access::Tenant;
-use weir_server::policy::roster::{Roster, RosterChange};
-use weir_server::runtime::storage::folder::FolderStorage;
-use weir_server::runtime::storage::{
+pub use oracle::*;
+use weir_policy::access::Tenant;
+use weir_policy::ids::SessionId;
+use weir_policy::roster::{Roster, RosterChange};
+use weir_runtime::storage::folder::FolderStorage;
+use weir_runtime::storage::{
     AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
 };
-
-pub use oracle::*;
 
 /// A folder store that successive nodes can share, and whose writes fail as on a full disk while
 /// `is_full` is set.

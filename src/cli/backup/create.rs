@@ -11,12 +11,12 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use bytes::Bytes;
-use weir_server::ids::SessionId;
-use weir_server::protocol::backup::{
+use weir_policy::ids::SessionId;
+use weir_protocol::backup::{
     BackupError, BackupHeader, BackupReader, BackupWriter, ManifestEntry, decode_session,
     from_export,
 };
-use weir_server::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 
 use super::server::Server;
 use super::{Error, name_of};

@@ -5,8 +5,8 @@ use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::process::ExitCode;
 
-use weir_server::protocol::backup::{BackupError, BackupHeader, BackupReader, decode_session};
-use weir_server::protocol::timestamp::Timestamp;
+use weir_protocol::backup::{BackupError, BackupHeader, BackupReader, decode_session};
+use weir_protocol::timestamp::Timestamp;
 use weir_solver::Network;
 use weir_solver::advanced::ByteSize;
 

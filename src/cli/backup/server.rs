@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use weir_server::ids::SessionId;
-use weir_server::protocol::backup::{BackupManifest, EXPORT_MEDIA_TYPE, ManifestEntry};
-use weir_server::protocol::problem::ProblemKind::{self, *};
-use weir_server::protocol::status::SessionStatus;
-use weir_server::runtime::clock::Clock;
+use weir_policy::ids::SessionId;
+use weir_protocol::backup::{BackupManifest, EXPORT_MEDIA_TYPE, ManifestEntry};
+use weir_protocol::problem::ProblemKind::{self, *};
+use weir_protocol::status::SessionStatus;
+use weir_runtime::clock::Clock;
 
 use crate::cli::api_client::{ApiClient, ApiError};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use serde_json::Value;
-use weir_server::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 
 /// Size limit for a buffered response body.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;

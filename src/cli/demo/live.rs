@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use serde_json::Value;
-use weir_server::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 use weir_solver::advanced::LinearSystem;
 
 use crate::cli::demo::client::{self, parse_numbers, request};

@@ -4,8 +4,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use owo_colors::{OwoColorize, Stream};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::moment::Moment;
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
 
 use crate::cli::demo::plot::ResidualPlot;
 use crate::cli::output::Stdout;

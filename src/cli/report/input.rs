@@ -6,13 +6,13 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
 
-use weir_server::protocol::timestamp::Timestamp;
-use weir_server::runtime::recording::{RecordedEvent, RecordedLine};
-use weir_server::telemetry::LatencyHistograms;
+use weir_protocol::timestamp::Timestamp;
+use weir_runtime::recording::{RecordedEvent, RecordedLine};
+use weir_simulation::details::Activity;
+use weir_telemetry::LatencyHistograms;
 
 use crate::cli::report::timeline::Timeline;
 use crate::cli::text::plural;
-use crate::simulation::details::Activity;
 
 const MAX_LINE_BYTES: u64 = 1 << 20;
 const MAX_LOG_BYTES: u64 = 256 << 20;

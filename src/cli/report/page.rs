@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
-use weir_server::telemetry::{LatencyHistograms, LatencySummary};
+use weir_telemetry::{LatencyHistograms, LatencySummary};
 
 use crate::cli::output::write_file;
 use crate::cli::report::timeline::Timeline;

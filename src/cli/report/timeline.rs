@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use weir_server::ids::SessionId;
-use weir_server::runtime::recording::RecordedEvent;
+use weir_policy::ids::SessionId;
+use weir_runtime::recording::RecordedEvent;
+use weir_simulation::details::Activity;
+use weir_simulation::faults::{FaultKind, NodeFault};
 
 use crate::cli::text::{format_duration, plural};
-use crate::simulation::details::Activity;
-use crate::simulation::faults::{FaultKind, NodeFault};
 
 /// Maximum length of each list. Longer ones are thinned out evenly, except for spans.
 const MAX_ITEMS: usize = 2_000;

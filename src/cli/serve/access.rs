@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use clap::{ArgAction, Args};
 use rand::RngExt;
-use weir_server::http::access::{Authenticator, KeySource, TrustedProxy};
-use weir_server::ids::NodeId;
-use weir_server::policy::quota::{Limit, Quota};
-use weir_server::protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::entropy::Entropy;
-use weir_server::runtime::storage::Storage;
+use weir_http::access::{Authenticator, KeySource, TrustedProxy};
+use weir_policy::ids::NodeId;
+use weir_policy::quota::{Limit, Quota};
+use weir_protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
+use weir_runtime::clock::Clock;
+use weir_runtime::entropy::Entropy;
+use weir_runtime::storage::Storage;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Authentication")]

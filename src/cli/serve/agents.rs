@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use weir_server::policy::roster::Roster;
-use weir_server::protocol::agents::roster_from_json;
+use weir_policy::roster::Roster;
+use weir_protocol::agents::roster_from_json;
 
 /// Reads the agent roster, a JSON file with the names and public keys of the agents that may report
 /// entries of `b`. On failure, prints the error and returns exit code 2.

@@ -3,11 +3,11 @@
 use std::num::NonZeroU64;
 
 use clap::{ArgAction, Args, ValueEnum, value_parser};
-use weir_server::http::server::RequestDefaults;
-use weir_server::policy::verification::{DEFAULT_INTERVAL, DEFAULT_PROBES, MAX_PROBES};
-use weir_server::protocol::options::RequestOptions;
-use weir_server::protocol::parse::Query;
-use weir_server::protocol::stream_format::StreamFormat;
+use weir_http::server::RequestDefaults;
+use weir_policy::verification::{DEFAULT_INTERVAL, DEFAULT_PROBES, MAX_PROBES};
+use weir_protocol::options::RequestOptions;
+use weir_protocol::parse::Query;
+use weir_protocol::stream_format::StreamFormat;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Defaults for requests")]

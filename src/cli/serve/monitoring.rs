@@ -8,8 +8,8 @@ use clap::{ArgAction, Args, ValueEnum};
 use rustix::system::uname;
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::WorkerGuard;
-use weir_server::http::server::PathAlias;
-use weir_server::telemetry::{Destination, LogFormat, LogWriter, TelemetryConfig, TraceExporter};
+use weir_http::server::PathAlias;
+use weir_telemetry::{Destination, LogFormat, LogWriter, TelemetryConfig, TraceExporter};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Monitoring")]

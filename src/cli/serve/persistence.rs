@@ -9,12 +9,12 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use rand::RngExt;
 use rustix::system::uname;
-use weir_server::ids::{NodeId, PublicKey};
-use weir_server::policy::durability::Durability;
-use weir_server::runtime::entropy::Entropy;
-use weir_server::runtime::storage::folder::FolderStorage;
-use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage, RedisUrl};
-use weir_server::runtime::storage::{Storage, StorageError};
+use weir_policy::durability::Durability;
+use weir_policy::ids::{NodeId, PublicKey};
+use weir_runtime::entropy::Entropy;
+use weir_runtime::storage::folder::FolderStorage;
+use weir_runtime::storage::redis::{NodeIdentity, RedisStorage, RedisUrl};
+use weir_runtime::storage::{Storage, StorageError};
 
 use crate::cli::address::parse_reachable;
 use crate::cli::duration::{parse_lease, parse_limit};

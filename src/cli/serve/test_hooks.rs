@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use weir_server::ids::{SessionId, SystemVersion};
-use weir_server::runtime::environment::FaultInjector;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_runtime::environment::FaultInjector;
 
 pub fn alert_interval() -> Option<Duration> {
     number("WEIR_TEST_ALERT_INTERVAL_MS").map(Duration::from_millis)

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use weir_server::protocol::byte_size::parse_bytes;
-use weir_server::protocol::keys::Hex;
-use weir_server::protocol::validators::ValidatorSet;
-use weir_server::runtime::keyring::{Keyring, Signer};
-use weir_server::runtime::ledger::Ledger;
+use weir_protocol::byte_size::parse_bytes;
+use weir_protocol::keys::Hex;
+use weir_protocol::validators::ValidatorSet;
+use weir_runtime::keyring::{Keyring, Signer};
+use weir_runtime::ledger::Ledger;
 
 use crate::cli::keygen::{read_key, read_validators, with_path};
 

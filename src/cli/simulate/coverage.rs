@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use weir_server::policy::invariants::Invariant;
+use weir_policy::invariants::Invariant;
+use weir_simulation::faults::FaultKind;
+use weir_simulation::machine::FaultStats;
+use weir_simulation::phase::Phase;
 
 use crate::cli::text::{format_count, table};
-use crate::simulation::faults::FaultKind;
-use crate::simulation::machine::FaultStats;
-use crate::simulation::phase::Phase;
 
 /// Formats a table of how often the simulator injected each kind of fault, in total and by session
 /// phase. An injection is counted under every phase that some session was in at the time.

@@ -3,13 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use weir_server::protocol::spelling::closest;
-use weir_server::runtime::seeded_bug::SeededBug;
-
-use crate::simulation::details::Detail;
-use crate::simulation::minimize::{MinimalCase, minimize};
-use crate::simulation::runner::{self, RunOutcome};
-use crate::simulation::scenario::Scenario;
+use weir_protocol::spelling::closest;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_simulation::details::Detail;
+use weir_simulation::minimize::{MinimalCase, minimize};
+use weir_simulation::runner::{self, RunOutcome};
+use weir_simulation::scenario::Scenario;
 
 pub struct LoadedScenario {
     pub path: PathBuf,

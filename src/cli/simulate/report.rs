@@ -3,21 +3,21 @@
 
 use std::time::Duration;
 
-use weir_server::ids::NodeId;
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::moment::Moment;
-use weir_server::telemetry::LatencyHistograms;
+use weir_policy::ids::NodeId;
+use weir_policy::invariants::Invariant;
+use weir_runtime::moment::Moment;
+use weir_simulation::details::{Activity, Detail};
+use weir_simulation::findings::Findings;
+use weir_simulation::minimize::MinimalCase;
+use weir_simulation::protocol_trace::{self, Granularity};
+use weir_simulation::runner::RunOutcome;
+use weir_simulation::scenario::Scenario;
+use weir_telemetry::LatencyHistograms;
 
 use crate::cli::report::page::{Failure, InvariantRow, MessageRow, Page, Simulation};
 use crate::cli::report::timeline::{Timeline, microseconds};
 use crate::cli::simulate::LoadedScenario;
 use crate::cli::text::{format_duration, plural};
-use crate::simulation::details::{Activity, Detail};
-use crate::simulation::findings::Findings;
-use crate::simulation::minimize::MinimalCase;
-use crate::simulation::protocol_trace::{self, Granularity};
-use crate::simulation::runner::RunOutcome;
-use crate::simulation::scenario::Scenario;
 
 const MAX_MESSAGES: usize = 10_000;
 

@@ -9,9 +9,15 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::clock::Clock;
-use weir_server::telemetry::LatencyHistograms;
+use weir_policy::invariants::Invariant;
+use weir_runtime::clock::Clock;
+use weir_simulation::details::Detail;
+use weir_simulation::faults::FaultKind;
+use weir_simulation::findings::LossCause;
+use weir_simulation::machine::FaultStats;
+use weir_simulation::minimize::MinimalCase;
+use weir_simulation::runner::RunOutcome;
+use weir_telemetry::LatencyHistograms;
 
 use crate::cli::output::write_file;
 use crate::cli::report::page::latency_table;
@@ -19,12 +25,6 @@ use crate::cli::simulate::{
     LoadedScenario, SimulateArguments, coverage, describe_violation, has_passed, report,
 };
 use crate::cli::text::{format_count, format_duration};
-use crate::simulation::details::Detail;
-use crate::simulation::faults::FaultKind;
-use crate::simulation::findings::LossCause;
-use crate::simulation::machine::FaultStats;
-use crate::simulation::minimize::MinimalCase;
-use crate::simulation::runner::RunOutcome;
 
 /// An inclusive range of random seeds, written `FIRST..LAST`. A scenario is simulated once with
 /// each.

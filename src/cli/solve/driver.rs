@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::stopwatch::{Stopwatch, WorkCost};
+use weir_runtime::clock::Clock;
+use weir_runtime::stopwatch::{Stopwatch, WorkCost};
 use weir_solver::advanced::{MethodSwitch, Preparation, Progress, SolverExt, StepReport};
 use weir_solver::{Error, Solver};
 

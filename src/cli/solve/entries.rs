@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use weir_server::protocol::entries::{
+use weir_protocol::entries::{
     ComputedEntries, EntriesOptions, EntriesSource, MAX_ENTRIES, compute, to_json,
 };
-use weir_server::protocol::warning::Warning;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::system_files::{BSource, read_system};
+use weir_protocol::warning::Warning;
+use weir_runtime::clock::Clock;
+use weir_runtime::system_files::{BSource, read_system};
 use weir_solver::advanced::Decimal;
 use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryOptions, EntryOutcome, EntryResult,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use clap::Args;
 use weir_formats::edge_table::{self, EdgeTable, EdgeTableError, Injection};
-use weir_server::runtime::system_files::{BSource, read_system};
+use weir_runtime::system_files::{BSource, read_system};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Edge, Id, Options, Undetermined, solve};
 

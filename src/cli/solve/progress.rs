@@ -5,9 +5,9 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use weir_server::policy::convergence::{ConvergenceTracker, Measurement};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::moment::Moment;
+use weir_policy::convergence::{ConvergenceTracker, Measurement};
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
 use weir_solver::Solver;
 use weir_solver::advanced::{MethodSwitch, Preparation, Progress, SolverExt};
 

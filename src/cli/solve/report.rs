@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use owo_colors::{AnsiColors, OwoColorize, Stream};
 use serde::Serialize;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::system_files::BSource;
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
+use weir_runtime::system_files::BSource;
 use weir_solver::advanced::Decimal;
 use weir_solver::advanced::analysis::{Analysis, Definiteness, DominanceKind};
 use weir_solver::advanced::{LinearSystem, MethodSwitch, SolverExt};

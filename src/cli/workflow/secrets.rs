@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 use serde_json::{Value, json};
-use weir_server::protocol::access_file::{AccessSettings, KeyHash};
+use weir_protocol::access_file::{AccessSettings, KeyHash};
 
 use super::kubernetes::{object, workload_name};
 use super::spec::Workflow;

@@ -6,9 +6,9 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command};
-use weir_server::policy::quorum::quorum_size;
-use weir_server::protocol::validators::MAX_VALIDATORS;
-use weir_server::runtime::config::NodeConfig;
+use weir_policy::quorum::quorum_size;
+use weir_protocol::validators::MAX_VALIDATORS;
+use weir_runtime::config::NodeConfig;
 
 use super::document::{Document, Field};
 use super::fields::{FIXED_FIELDS, FLAG_FIELDS, REQUESTS, SESSIONS, TOKENS};

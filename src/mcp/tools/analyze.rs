@@ -6,20 +6,20 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
-use weir_server::http::api::system::download_slot;
-use weir_server::http::error::HttpProblem;
-use weir_server::policy::access::Permission;
-use weir_server::policy::request_memory::{Purpose, Reservation};
-use weir_server::protocol::matrix::Matrix;
-use weir_server::protocol::problem::Problem;
-use weir_server::protocol::solve::SolveRequest;
-use weir_server::protocol::system::SystemSnapshot;
+use weir_http::api::system::download_slot;
+use weir_http::error::HttpProblem;
+use weir_policy::access::Permission;
+use weir_policy::request_memory::{Purpose, Reservation};
+use weir_protocol::matrix::Matrix;
+use weir_protocol::problem::Problem;
+use weir_protocol::solve::SolveRequest;
+use weir_protocol::system::SystemSnapshot;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
 
-use crate::mcp::output::Output;
-use crate::mcp::schema;
-use crate::mcp::tool::{Call, Effect, Outcome, Tool, invalid_arguments, request_body};
+use crate::output::Output;
+use crate::schema;
+use crate::tool::{Call, Effect, Outcome, Tool, invalid_arguments, request_body};
 
 pub const TOOL: Tool = Tool {
     name: "analyze_matrix",

@@ -3,11 +3,11 @@
 use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_server::policy::access::Permission;
+use weir_policy::access::Permission;
 
-use crate::mcp::output::Output;
-use crate::mcp::schema;
-use crate::mcp::tool::{Call, Effect, Outcome, Tool};
+use crate::output::Output;
+use crate::schema;
+use crate::tool::{Call, Effect, Outcome, Tool};
 
 pub const TOOL: Tool = Tool {
     name: "delete_session",

@@ -5,16 +5,16 @@ use std::fmt::Write as _;
 use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_server::http::access::Access;
-use weir_server::http::api::sessions::parse_position;
-use weir_server::http::error::HttpProblem;
-use weir_server::ids::{SessionName, SystemVersion};
-use weir_server::policy::access::Permission;
-use weir_server::protocol::status::{ListedSession, SessionPage, SessionState};
+use weir_http::access::Access;
+use weir_http::api::sessions::parse_position;
+use weir_http::error::HttpProblem;
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionName, SystemVersion};
+use weir_protocol::status::{ListedSession, SessionPage, SessionState};
 
-use crate::mcp::output::Output;
-use crate::mcp::schema;
-use crate::mcp::tool::{Call, Effect, Outcome, Tool, invalid_arguments};
+use crate::output::Output;
+use crate::schema;
+use crate::tool::{Call, Effect, Outcome, Tool, invalid_arguments};
 
 const PAGE_SIZE: usize = 40;
 

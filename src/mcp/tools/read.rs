@@ -3,14 +3,14 @@
 use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use weir_server::policy::access::Permission;
+use weir_policy::access::Permission;
 use weir_solver::Id;
 
-use crate::mcp::output::Output;
-use crate::mcp::pages::read_named;
-use crate::mcp::schema;
-use crate::mcp::summary::{MAX_ENTRIES, Selection, Summary};
-use crate::mcp::tool::{Call, Effect, Outcome, Tool, session_name};
+use crate::output::Output;
+use crate::pages::read_named;
+use crate::schema;
+use crate::summary::{MAX_ENTRIES, Selection, Summary};
+use crate::tool::{Call, Effect, Outcome, Tool, session_name};
 
 pub const TOOL: Tool = Tool {
     name: "read_entries",

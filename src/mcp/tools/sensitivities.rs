@@ -6,15 +6,13 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
-use weir_server::http::api::sensitivities::compute_sensitivities;
-use weir_server::policy::access::Permission;
-use weir_server::protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
+use weir_http::api::sensitivities::compute_sensitivities;
+use weir_policy::access::Permission;
+use weir_protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
 
-use crate::mcp::output::{Output, describe_value};
-use crate::mcp::schema;
-use crate::mcp::tool::{
-    Call, Effect, Outcome, Tool, invalid_arguments, request_body, session_name,
-};
+use crate::output::{Output, describe_value};
+use crate::schema;
+use crate::tool::{Call, Effect, Outcome, Tool, invalid_arguments, request_body, session_name};
 
 const MAX_LARGEST: u32 = 50;
 

@@ -6,20 +6,20 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use weir_server::http::api::costs::PendingUpdates;
-use weir_server::http::error::HttpProblem;
-use weir_server::http::request::params::DEFAULT_WAIT;
-use weir_server::ids::{SessionName, SystemVersion};
-use weir_server::policy::access::Permission;
-use weir_server::protocol::costs::{CostOutcome, SparseMatrix, SparseVector, read_line};
-use weir_server::protocol::problem::Problem;
-use weir_server::protocol::warning::Warning;
+use weir_http::api::costs::PendingUpdates;
+use weir_http::error::HttpProblem;
+use weir_http::request::params::DEFAULT_WAIT;
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionName, SystemVersion};
+use weir_protocol::costs::{CostOutcome, SparseMatrix, SparseVector, read_line};
+use weir_protocol::problem::Problem;
+use weir_protocol::warning::Warning;
 use weir_solver::{Id, LimitState, OutputSelection, OutputValue};
 
-use crate::mcp::output::{Output, describe_value};
-use crate::mcp::schema;
-use crate::mcp::summary::{MAX_ENTRIES, Selection, Summary};
-use crate::mcp::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
+use crate::output::{Output, describe_value};
+use crate::schema;
+use crate::summary::{MAX_ENTRIES, Selection, Summary};
+use crate::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
 
 /// How long an update is retried while its session's queue is full.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(10);

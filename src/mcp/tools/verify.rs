@@ -6,14 +6,14 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
-use weir_server::http::api::verify::run_verification;
-use weir_server::policy::access::Permission;
-use weir_server::policy::verification::{DEFAULT_PROBES, MAX_PROBES};
-use weir_server::protocol::verification::{VerifyRequest, VerifyResponse};
+use weir_http::api::verify::run_verification;
+use weir_policy::access::Permission;
+use weir_policy::verification::{DEFAULT_PROBES, MAX_PROBES};
+use weir_protocol::verification::{VerifyRequest, VerifyResponse};
 
-use crate::mcp::output::Output;
-use crate::mcp::schema;
-use crate::mcp::tool::{Call, Effect, Outcome, Tool, request_body};
+use crate::output::Output;
+use crate::schema;
+use crate::tool::{Call, Effect, Outcome, Tool, request_body};
 
 pub const TOOL: Tool = Tool {
     name: "solver_verification",

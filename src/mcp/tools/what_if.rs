@@ -6,14 +6,14 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use weir_server::http::api::what_if::WhatIfRun;
-use weir_server::ids::SystemVersion;
-use weir_server::policy::access::Permission;
-use weir_server::protocol::what_if::{CaseLine, Counts, Started, WhatIfRequest, WorstCases};
+use weir_http::api::what_if::WhatIfRun;
+use weir_policy::access::Permission;
+use weir_policy::ids::SystemVersion;
+use weir_protocol::what_if::{CaseLine, Counts, Started, WhatIfRequest, WorstCases};
 
-use crate::mcp::output::{Output, describe, describe_value};
-use crate::mcp::schema;
-use crate::mcp::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
+use crate::output::{Output, describe, describe_value};
+use crate::schema;
+use crate::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
 
 const MAX_CASES: usize = 10;
 /// The number of values that the listed cases share.

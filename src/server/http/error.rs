@@ -8,8 +8,7 @@ use actix_web::http::header::{
     WWW_AUTHENTICATE,
 };
 use actix_web::{HttpResponse, ResponseError};
-
-use crate::protocol::problem::{Problem, ProblemKind};
+use weir_protocol::problem::{Problem, ProblemKind};
 
 /// A [`Problem`] that handlers can return as an HTTP error response.
 #[derive(Debug)]

@@ -7,16 +7,16 @@ use actix_web::http::Method;
 use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse, ResponseError};
 use serde_json::{Value, json};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::schema::Components;
 
-use crate::http::access::{AccessControl, AccessRule, AccessRules};
-use crate::http::api::*;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::{HttpProblem, method_not_allowed};
-use crate::http::openapi::{self, Operation, Tag};
-use crate::http::transport::text_body::static_text_body;
-use crate::http::websocket;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::schema::Components;
+use crate::access::{AccessControl, AccessRule, AccessRules};
+use crate::api::*;
+use crate::endpoint::Endpoint;
+use crate::error::{HttpProblem, method_not_allowed};
+use crate::openapi::{self, Operation, Tag};
+use crate::transport::text_body::static_text_body;
+use crate::websocket;
 
 /// All endpoints. Paths are matched in this order, so the most frequently used come first.
 static ENDPOINTS: &[Endpoint] = &[
@@ -107,7 +107,7 @@ impl PathAlias {
 
 /// Adds the routes of all API endpoints to the actix application, with a 404 handler for any other
 /// path.
-pub(super) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
+pub(crate) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
     let mut paths = vec![];
     // Routes are tried in order, and one with parameters costs a search with a regular expression.
     let mut endpoints = Vec::from_iter(ENDPOINTS);

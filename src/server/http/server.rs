@@ -1,6 +1,5 @@
 //! The HTTP server: configuration, startup and graceful shutdown.
 
-use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -16,34 +15,35 @@ use actix_web::middleware::Next;
 use actix_web::web::{Data, ServiceConfig};
 use actix_web::{App, Error, middleware};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use socket2::{Domain, Socket, Type};
 use tokio::sync::{oneshot, watch};
+use weir_node::Node;
+use weir_runtime::clock::Clock;
+use weir_runtime::event::Event;
+use weir_runtime::links::tls::TlsLinks;
+use weir_runtime::origin::Scope;
 
-use crate::http::access::{self, AccessControl, Authenticator, TrustedProxy};
-use crate::http::api::system::MAX_DOWNLOADS;
-use crate::http::middleware::cors::{self, AllowedOrigins};
-use crate::http::middleware::hosts::{self, AllowedHosts};
-use crate::http::middleware::unread_body::{LINGER, TrackedBody, discard_body};
-use crate::http::middleware::{final_newline, observe};
-use crate::http::request::body::BodyLimits;
-use crate::http::request::decoder::DecoderPools;
-use crate::http::request::fair_semaphore::FairSemaphore;
-use crate::http::router;
-pub use crate::http::router::PathAlias;
-use crate::http::state::AppState;
-pub use crate::http::state::RequestDefaults;
-use crate::http::transport::acceptor::PortAcceptor;
-use crate::http::transport::connection::{Connection, CountedBody};
-use crate::http::transport::connection_limits::ConnectionLimits;
-use crate::http::transport::listener;
-use crate::http::transport::request_timer::Timeouts;
-use crate::http::transport::tls::{TlsAcceptor, Transport};
-use crate::http::websocket::in_memory;
-pub use crate::http::websocket::in_memory::{MessageReceiver, MessageSender};
-use crate::node::Node;
-use crate::runtime::clock::Clock;
-use crate::runtime::event::Event;
-use crate::runtime::links::tls::TlsLinks;
-use crate::runtime::origin::Scope;
+use crate::access::{self, AccessControl, Authenticator, TrustedProxy};
+use crate::api::system::MAX_DOWNLOADS;
+use crate::middleware::cors::{self, AllowedOrigins};
+use crate::middleware::hosts::{self, AllowedHosts};
+use crate::middleware::unread_body::{LINGER, TrackedBody, discard_body};
+use crate::middleware::{final_newline, observe};
+use crate::request::body::BodyLimits;
+use crate::request::decoder::DecoderPools;
+use crate::request::fair_semaphore::FairSemaphore;
+use crate::router;
+pub use crate::router::PathAlias;
+use crate::state::AppState;
+pub use crate::state::RequestDefaults;
+use crate::transport::acceptor::PortAcceptor;
+use crate::transport::connection::{Connection, CountedBody};
+use crate::transport::connection_limits::ConnectionLimits;
+use crate::transport::listener;
+use crate::transport::request_timer::Timeouts;
+use crate::transport::tls::{TlsAcceptor, Transport};
+use crate::websocket::in_memory;
+pub use crate::websocket::in_memory::{MessageReceiver, MessageSender};
 
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use weir_policy::verification::DEFAULT_PROBES;
+use weir_protocol::options::RequestOptions;
+use weir_protocol::stream_format::StreamFormat;
+use weir_runtime::clock::Clock;
 
-use crate::http::request::decoder::DecoderPools;
-use crate::http::request::fair_semaphore::FairSemaphore;
-use crate::policy::verification::DEFAULT_PROBES;
-use crate::protocol::options::RequestOptions;
-use crate::protocol::stream_format::StreamFormat;
-use crate::runtime::clock::Clock;
+use crate::request::decoder::DecoderPools;
+use crate::request::fair_semaphore::FairSemaphore;
 
 /// What a request gets if it does not choose.
 #[derive(Debug, Clone)]
@@ -37,14 +37,14 @@ impl Default for RequestDefaults {
 /// The pools, clock and settings that all handlers share.
 #[derive(Debug, Clone)]
 pub struct AppState {
-    pub(super) decoder_pools: Arc<DecoderPools>,
+    pub(crate) decoder_pools: Arc<DecoderPools>,
     pub defaults: RequestDefaults,
     pub clock: Clock,
     /// Limits the copies of whole systems that are being sent to clients.
-    pub(super) download_slots: Arc<FairSemaphore>,
-    pub(super) max_subscriptions: usize,
-    pub(super) ping_interval: Duration,
-    pub(super) idle_timeout: Duration,
+    pub(crate) download_slots: Arc<FairSemaphore>,
+    pub(crate) max_subscriptions: usize,
+    pub(crate) ping_interval: Duration,
+    pub(crate) idle_timeout: Duration,
     /// Becomes `true` during shutdown, once all sessions have ended.
-    pub(super) draining: watch::Receiver<bool>,
+    pub(crate) draining: watch::Receiver<bool>,
 }

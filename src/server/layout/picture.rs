@@ -9,14 +9,13 @@ mod graph;
 mod grid;
 mod multilevel;
 
-use serde::{Deserialize, Serialize};
-use weir_solver::CsrMatrix;
-use weir_solver::advanced::Rows;
-
 use coarsening::CoarseGraph;
 use graph::Graph;
 use grid::Grid;
 use multilevel::Layout;
+use serde::{Deserialize, Serialize};
+use weir_solver::CsrMatrix;
+use weir_solver::advanced::Rows;
 
 /// Maximum number of matrix entries for which a picture (a 2D layout of the unknowns) is computed.
 pub const MAX_ENTRIES: usize = 8_000_000;

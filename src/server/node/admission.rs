@@ -1,21 +1,23 @@
 //! Opening a new session on this node, or on a peer if this node is full.
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::node::messages::{DeleteSession, FlushStore, OpenSession};
-use crate::policy::access::Permission;
-use crate::policy::admission::Overload;
-use crate::policy::request_memory::{Purpose, Reservation};
-use crate::protocol::record::Checkpoint;
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::warning::Warning;
-use crate::runtime::measurement::Measurement;
-use crate::session::error::NodeError;
-use crate::session::messages::ImportedState;
-use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
-use crate::swarm::message::Subscription;
 use std::sync::Arc;
+
+use weir_policy::access::Permission;
+use weir_policy::admission::Overload;
+use weir_policy::ids::SessionId;
+use weir_policy::request_memory::{Purpose, Reservation};
+use weir_protocol::record::Checkpoint;
+use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::warning::Warning;
+use weir_runtime::measurement::Measurement;
+use weir_session::error::NodeError;
+use weir_session::messages::ImportedState;
 use weir_solver::Solver;
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
+use weir_swarm::message::Subscription;
+
+use crate::Node;
+use crate::messages::{DeleteSession, FlushStore, OpenSession};
 
 /// A request to open a session: the solver with its system `A x = b`, the stream options, warnings
 /// for the client and an optional first subscriber.
@@ -37,7 +39,7 @@ pub struct OpenedSession {
 
 impl Node {
     /// Opens a session without binding its name.
-    pub(super) async fn open_new(
+    pub(crate) async fn open_new(
         &self,
         request: NewSession,
         imported: Option<Box<ImportedState>>,
@@ -51,7 +53,7 @@ impl Node {
         })
     }
 
-    pub(super) async fn admit(
+    pub(crate) async fn admit(
         &self,
         request: NewSession,
         imported: Option<Box<ImportedState>>,
@@ -131,7 +133,7 @@ impl Node {
 
     /// Creates a frame channel for a subscriber, subject to the stream limit. A subscriber counts
     /// against the node that it is connected to, so that its stream can resume at any owner.
-    pub(super) fn subscriber_channel(
+    pub(crate) fn subscriber_channel(
         &self,
         socket: &ClientSocket,
         follow_memory: Reservation,

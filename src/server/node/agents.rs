@@ -13,18 +13,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::ids::{PublicKey, SessionId};
-use crate::node::Node;
-use crate::node::messages::SyncRoster;
-use crate::policy::access::{Permission, Tenant};
-use crate::policy::reports::{Author, CostReport, MAX_CLOCK_SKEW};
-use crate::policy::roster::{Roster, RosterChange, RosterError};
-use crate::protocol::costs::signed_bytes;
-use crate::protocol::keys::{Hex, VerifyingKey};
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::moment::Moment;
-use crate::session::error::NodeError;
-use crate::session::solve::SourcedUpdate;
+use weir_policy::access::{Permission, Tenant};
+use weir_policy::ids::{PublicKey, SessionId};
+use weir_policy::reports::{Author, CostReport, MAX_CLOCK_SKEW};
+use weir_policy::roster::{Roster, RosterChange, RosterError};
+use weir_protocol::costs::signed_bytes;
+use weir_protocol::keys::{Hex, VerifyingKey};
+use weir_protocol::timestamp::Timestamp;
+use weir_runtime::moment::Moment;
+use weir_session::error::NodeError;
+use weir_session::solve::SourcedUpdate;
+
+use crate::Node;
+use crate::messages::SyncRoster;
 
 /// How long a node caches a tenant's roster (its registered agents and their public keys). An agent
 /// removed on another node can keep signing reports for this long, or longer while the store is
@@ -35,7 +36,7 @@ const ROSTER_CACHE_TTL: Duration = Duration::from_secs(1);
 const ROSTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub(super) struct Agents {
+pub(crate) struct Agents {
     static_roster: Option<Arc<Roster>>,
     /// Each tenant's roster (its registered agents and their public keys) as last read, with the
     /// time at which it must be read again.
@@ -123,7 +124,7 @@ impl Node {
 
     /// Sets the `author` of each agent's cost report in `updates`: the registered agent that sent
     /// it, or why it is not authenticated, such as an unknown agent, a bad signature or clock skew.
-    pub(super) async fn authenticate_reports(
+    pub(crate) async fn authenticate_reports(
         &self,
         session: SessionId,
         mut updates: Vec<SourcedUpdate>,

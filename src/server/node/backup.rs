@@ -4,21 +4,22 @@ mod stored;
 
 use std::collections::BTreeMap;
 
-use crate::ids::SessionId;
-use crate::node::messages::{ConfirmStored, ListAllStored};
-use crate::node::{Creation, NewSession, Node, SessionList};
-use crate::policy::access::Permission;
-use crate::policy::names::{NameError, NameKey};
-use crate::policy::request_memory::{MemoryError, Reservation};
-use crate::protocol::backup::{
+use weir_policy::access::Permission;
+use weir_policy::ids::SessionId;
+use weir_policy::names::{NameError, NameKey};
+use weir_policy::request_memory::{MemoryError, Reservation};
+use weir_protocol::backup::{
     BackupHeader, BackupManifest, ManifestEntry, encode_session, qualified_name, to_export,
 };
-use crate::protocol::record::SessionRecord;
-use crate::protocol::status::{SessionState, SessionStatus};
-use crate::session::error::NodeError;
-use crate::session::import::ImportedSession;
-use crate::session::prepared::PreparedSession;
-use crate::swarm::message::{Response, SessionRequest};
+use weir_protocol::record::SessionRecord;
+use weir_protocol::status::{SessionState, SessionStatus};
+use weir_session::error::NodeError;
+use weir_session::import::ImportedSession;
+use weir_session::prepared::PreparedSession;
+use weir_swarm::message::{Response, SessionRequest};
+
+use crate::messages::{ConfirmStored, ListAllStored};
+use crate::{Creation, NewSession, Node, SessionList};
 
 impl Node {
     /// Lists the live sessions of all tenants, whether they are in the store, in memory, or both.
@@ -84,7 +85,7 @@ impl Node {
     }
 
     /// Encodes a session on the blocking pool, and returns it with its reservation.
-    pub(super) async fn encode_export(
+    pub(crate) async fn encode_export(
         &self,
         mut record: SessionRecord,
     ) -> Result<(Vec<u8>, Reservation), NodeError> {
@@ -130,7 +131,7 @@ impl Node {
     }
 
     /// Waits until a session that was just imported on this node is durable, or else deletes it.
-    pub(super) async fn persist_import(&self, session: SessionId) -> Result<(), NodeError> {
+    pub(crate) async fn persist_import(&self, session: SessionId) -> Result<(), NodeError> {
         let Some(store) = &self.inner.store else { return Ok(()) };
         // Once the session replies, it has sent its first checkpoint to the store.
         let _ = self.status_local(session).await;

@@ -8,16 +8,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::node::Node;
-use crate::node::messages::ListSessions;
-use crate::policy::access::Permission;
-use crate::policy::epochs::VersionError;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::session::error::NodeError;
-use crate::session::handle::SessionHandle;
-use crate::session::messages::Outdated;
-use crate::session::query::GetStatus;
+use weir_policy::access::Permission;
+use weir_policy::epochs::VersionError;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_runtime::seeded_bug::SeededBug;
+use weir_session::error::NodeError;
+use weir_session::handle::SessionHandle;
+use weir_session::messages::Outdated;
+use weir_session::query::GetStatus;
+
+use crate::Node;
+use crate::messages::ListSessions;
 
 impl Node {
     /// Returns a handle whose requests fail if their session has lost `version`, for example in a
@@ -30,7 +31,7 @@ impl Node {
     /// Finds a session that this node still owns and that has not lost the version set with
     /// `at_least`. A session handle belongs to one epoch, so the version check holds for every
     /// response that comes through it.
-    pub(super) async fn find_consistent(
+    pub(crate) async fn find_consistent(
         &self,
         permission: Permission,
         session: SessionId,
@@ -43,7 +44,7 @@ impl Node {
 
     /// Finds a session for a read that does not wait. Unlike `find_consistent`, it also fails if
     /// the session has not yet reached the version set with `at_least`.
-    pub(super) async fn find_at_version(
+    pub(crate) async fn find_at_version(
         &self,
         session: SessionId,
     ) -> Result<Arc<SessionHandle>, NodeError> {
@@ -58,7 +59,7 @@ impl Node {
 
     /// Fails if another node may have taken over the session. Reads repeat this check after
     /// waiting.
-    pub(super) fn check_lease(&self, handle: &SessionHandle) -> Result<(), NodeError> {
+    pub(crate) fn check_lease(&self, handle: &SessionHandle) -> Result<(), NodeError> {
         let is_outdated = handle.is_persisted && self.outdated_ms().is_some();
         let (environment, store) = (&self.inner.environment, &self.inner.store);
         let is_ignored = environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
@@ -70,7 +71,7 @@ impl Node {
     }
 
     /// Fails if the store cannot accept a new session, or an update of `session`.
-    pub(super) fn check_writable(&self, session: Option<SessionId>) -> Result<(), NodeError> {
+    pub(crate) fn check_writable(&self, session: Option<SessionId>) -> Result<(), NodeError> {
         let Some(store) = &self.inner.store else { return Ok(()) };
         if store.health.is_full(session) {
             return Err(NodeError::StoreFull);
@@ -84,7 +85,7 @@ impl Node {
     /// Spawns a task that tells the subscribers of persisted sessions that their data may be
     /// outdated while this node's lease in the shared store is expired. The lease's thread cannot
     /// do this, because it may be blocked on I/O.
-    pub(super) fn watch_lease(&self, lease: Option<Duration>) {
+    pub(crate) fn watch_lease(&self, lease: Option<Duration>) {
         let (Some(relay), Some(lease)) = (&self.inner.relay, lease) else { return };
         let node = self.clone();
         relay.spawn_until_drain(move || async move {

@@ -5,17 +5,17 @@
 //! one that fails to bind the name deletes its session, which no client has seen.
 
 use tokio::sync::Mutex;
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::names::{Binding, NameChange, NameError, NameKey};
+use weir_protocol::frame::EndReason;
+use weir_protocol::record::request_digest;
+use weir_runtime::storage::StorageError;
+use weir_session::error::NodeError;
+use weir_session::messages::ImportedState;
+use weir_swarm::message::SessionRequest;
 
-use crate::ids::{SessionId, SessionName};
-use crate::node::{NewSession, Node, OpenedSession};
-use crate::policy::access::Permission;
-use crate::policy::names::{Binding, NameChange, NameError, NameKey};
-use crate::protocol::frame::EndReason;
-use crate::protocol::record::request_digest;
-use crate::runtime::storage::StorageError;
-use crate::session::error::NodeError;
-use crate::session::messages::ImportedState;
-use crate::swarm::message::SessionRequest;
+use crate::{NewSession, Node, OpenedSession};
 
 /// Number of named sessions that a node can create concurrently.
 const LOCKS: usize = 32;
@@ -29,7 +29,7 @@ pub enum Creation {
 
 /// Serializes the creations of one name on a node, so that a retry waits for the first attempt.
 #[derive(Debug, Default)]
-pub(super) struct CreationLocks([Mutex<()>; LOCKS]);
+pub(crate) struct CreationLocks([Mutex<()>; LOCKS]);
 
 impl CreationLocks {
     fn for_key(&self, NameKey { tenant, name }: &NameKey) -> &Mutex<()> {
@@ -53,7 +53,7 @@ impl Node {
         self.create_with(request, None).await
     }
 
-    pub(super) async fn create_with(
+    pub(crate) async fn create_with(
         &self,
         request: NewSession,
         imported: Option<Box<ImportedState>>,

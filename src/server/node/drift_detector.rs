@@ -1,15 +1,14 @@
 //! Residual drift detection. The detector records the residuals that sessions publish and notifies
-//! a session when its residual drifts. [`policy::correction`](crate::policy::correction) chooses
+//! a session when its residual drifts. [`policy::correction`](weir_policy::correction) chooses
 //! the correction, and the session applies it.
 
 use std::collections::BTreeMap;
 
 use actix::{Actor, Context, Handler, MessageResult};
-
-use crate::ids::SessionId;
-use crate::policy::correction::{Drift, DriftKind};
-use crate::policy::residuals::{DriftMonitor, ResidualHistory};
-use crate::session::messages::{ClearResiduals, DriftDetected, GetResiduals, Observe};
+use weir_policy::correction::{Drift, DriftKind};
+use weir_policy::ids::SessionId;
+use weir_policy::residuals::{DriftMonitor, ResidualHistory};
+use weir_session::messages::{ClearResiduals, DriftDetected, GetResiduals, Observe};
 
 /// The actor that records each session's residual norms and notifies the session of drift: a rising
 /// norm, or a gap between the solver's running residual and the true `b − A x`. It uses at most 24

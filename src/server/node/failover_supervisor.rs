@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Recipient, WrapFuture};
 use futures_util::future::{LocalBoxFuture, join_all};
+use weir_policy::ids::SessionId;
+use weir_protocol::status::NodeStatus;
+use weir_runtime::clock::Clock;
+use weir_session::timer::run_later;
 
-use crate::ids::SessionId;
-use crate::node::messages::{GetNodeStatus, ListOrphans};
-use crate::protocol::status::NodeStatus;
-use crate::runtime::clock::Clock;
-use crate::session::timer::run_later;
+use crate::messages::{GetNodeStatus, ListOrphans};
 
 /// Maximum number of sessions that a node takes over from failed nodes in one periodic scan of the
 /// shared store.

@@ -4,21 +4,22 @@
 //! session's cursor (`follower`). The session persists the cursor together with the updates that it
 //! applied (`session/state/feeds.rs`).
 
-pub(super) mod follower;
-pub(super) mod hub;
+pub(crate) mod follower;
+pub(crate) mod hub;
 
-use crate::ids::{FeedName, SessionId};
-use crate::node::Node;
-use crate::policy::access::Permission;
-use crate::policy::durability::Persistence;
-use crate::protocol::feeds::{FeedCursor, FeedSummary};
-use crate::protocol::status::SessionStatus;
-use crate::runtime::feed_log::{AppendOutcome, AppendResult, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
-use crate::session::error::NodeError;
-use crate::session::handle::SessionHandle;
-use crate::session::messages::FeedProgress;
-use crate::session::query::GetStatus;
-use crate::session::solve::SourcedUpdate;
+use weir_policy::access::Permission;
+use weir_policy::durability::Persistence;
+use weir_policy::ids::{FeedName, SessionId};
+use weir_protocol::feeds::{FeedCursor, FeedSummary};
+use weir_protocol::status::SessionStatus;
+use weir_runtime::feed_log::{AppendOutcome, AppendResult, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
+use weir_session::error::NodeError;
+use weir_session::handle::SessionHandle;
+use weir_session::messages::FeedProgress;
+use weir_session::query::GetStatus;
+use weir_session::solve::SourcedUpdate;
+
+use crate::Node;
 
 /// The reply to publishing updates to a feed (a log of updates that sessions follow): whether each
 /// one, in order, was accepted, a duplicate or a key conflict, and whether they are durable.
@@ -83,7 +84,7 @@ impl Node {
 
     /// Sets a new session's read position in each feed (a shared log of updates) to the feed's
     /// current end, so that it receives only later updates.
-    pub(super) async fn init_cursors(&self, cursors: &mut [FeedCursor]) -> Result<(), NodeError> {
+    pub(crate) async fn init_cursors(&self, cursors: &mut [FeedCursor]) -> Result<(), NodeError> {
         for cursor in cursors {
             // An empty append extends the feed's time to live, so that the feed outlives the
             // session.
@@ -94,7 +95,7 @@ impl Node {
 
     /// Waits until a local session has processed everything currently in its feeds, or has ended,
     /// and returns its status.
-    pub(super) async fn catch_up_local(
+    pub(crate) async fn catch_up_local(
         &self,
         session: SessionId,
     ) -> Result<SessionStatus, NodeError> {
@@ -103,9 +104,9 @@ impl Node {
             match self.await_follower(&handle).await? {
                 Some(NodeError::Evicted) => {}
                 None | Some(NodeError::Ended) => {
-                    return Ok(handle.query(GetStatus).await?);
+                    return handle.query(GetStatus).await;
                 }
-                Some(error) => return Err(error.into()),
+                Some(error) => return Err(error),
             }
         }
     }

@@ -6,17 +6,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use actix::{Actor, Context, Handler, WeakRecipient};
+use weir_policy::ids::PublicKey;
+use weir_runtime::environment::Environment;
+use weir_runtime::measurement::{Measurement, StoreOperation};
+use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::{Contact, LeaseStore, StorageError};
+use weir_runtime::traced_message::{Label, Role};
+use weir_session::timer::run_later;
 
-use crate::ids::PublicKey;
-use crate::node::messages::{CheckStore, RefreshPeers, RevokeLease};
-use crate::node::store_health::StoreHealth;
-use crate::runtime::environment::Environment;
-use crate::runtime::measurement::{Measurement, StoreOperation};
-use crate::runtime::moment::Moment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::{Contact, LeaseStore, StorageError};
-use crate::runtime::traced_message::{Label, Role};
-use crate::session::timer::run_later;
+use crate::messages::{CheckStore, RefreshPeers, RevokeLease};
+use crate::store_health::StoreHealth;
 
 /// Number of revoked leases to remember, more than the number of nodes in any cluster.
 const MAX_REVOKED: usize = 1_000;

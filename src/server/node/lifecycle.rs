@@ -4,46 +4,48 @@
 //! message sent through that address. Each worker therefore holds its own address, and the
 //! directory retains a session's handle until the session has no work in flight.
 
-use crate::ids::{NodeId, WorkerId};
-use crate::node::agents::Agents;
-use crate::node::creation::CreationLocks;
-use crate::node::failover_supervisor::FailoverSupervisor;
-use crate::node::feeds::hub::FeedHub;
-use crate::node::messages::{CloseStore, Drain};
-use crate::node::name_registry::Names;
-use crate::node::placement::{Executor, Placement};
-use crate::node::relay::Relay;
-use crate::node::session_directory::SessionDirectory;
-use crate::node::session_factory::{SessionFactory, SessionThread};
-use crate::node::slots::Slots;
-use crate::node::solver_worker::SolverWorker;
-use crate::node::store_handle::StoreHandle;
-use crate::node::verifier::Verifier;
-use crate::node::work_queue::WorkQueue;
-use crate::node::{Node, NodeInner, watch};
-use crate::policy::access::{Caller, Permission};
-use crate::policy::request_memory::RequestMemory;
-use crate::policy::scheduling::Lane;
-use crate::runtime::clock::Clock;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::entropy::Entropy;
-use crate::runtime::environment::{Environment, FaultInjector};
-use crate::runtime::keyring::Keyring;
-use crate::runtime::links::Links;
-use crate::runtime::recorder::Recorder;
-use crate::runtime::stopwatch::WorkCost;
-use crate::runtime::storage::Storage;
-use crate::runtime::tasks::{Spawner, TaskHost};
-use crate::runtime::watched::Watched;
-use crate::session::error::NodeError;
-use crate::session::session_index::SessionIndex;
-use crate::telemetry::{Telemetry, TelemetryConfig};
+use std::sync::Arc;
+use std::time::Duration;
+
 use actix::dev::channel::channel;
 use actix::{Actor, Addr, Context};
 use futures_util::future::{LocalBoxFuture, OptionFuture, join};
-use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::Semaphore;
+use weir_policy::access::{Caller, Permission};
+use weir_policy::ids::{NodeId, WorkerId};
+use weir_policy::request_memory::RequestMemory;
+use weir_policy::scheduling::Lane;
+use weir_runtime::clock::Clock;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::entropy::Entropy;
+use weir_runtime::environment::{Environment, FaultInjector};
+use weir_runtime::keyring::Keyring;
+use weir_runtime::links::Links;
+use weir_runtime::recorder::Recorder;
+use weir_runtime::stopwatch::WorkCost;
+use weir_runtime::storage::Storage;
+use weir_runtime::tasks::{Spawner, TaskHost};
+use weir_runtime::watched::Watched;
+use weir_session::error::NodeError;
+use weir_session::session_index::SessionIndex;
+use weir_telemetry::{Telemetry, TelemetryConfig};
+
+use crate::agents::Agents;
+use crate::creation::CreationLocks;
+use crate::failover_supervisor::FailoverSupervisor;
+use crate::feeds::hub::FeedHub;
+use crate::messages::{CloseStore, Drain};
+use crate::name_registry::Names;
+use crate::placement::{Executor, Placement};
+use crate::relay::Relay;
+use crate::session_directory::SessionDirectory;
+use crate::session_factory::{SessionFactory, SessionThread};
+use crate::slots::Slots;
+use crate::solver_worker::SolverWorker;
+use crate::store_handle::StoreHandle;
+use crate::verifier::Verifier;
+use crate::work_queue::WorkQueue;
+use crate::{Node, NodeInner, watch};
 
 /// The default capacity of an actor's mailbox, which actix does not export.
 const MAILBOX_CAPACITY: usize = 16;

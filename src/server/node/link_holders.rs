@@ -1,19 +1,20 @@
 //! Restrictions on the holders of signed links, who may be outside the operator's organization.
 //! They get half of each of a session's queues, and never learn an address.
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::node::slots::Slot;
-use crate::protocol::certification::Freshness;
-use crate::session::error::NodeError;
-use crate::session::query::Query;
-use crate::session::state::{MAX_PENDING_QUERIES, MAX_WAITING_READERS};
-use crate::swarm::consensus_coordinator as coordinator;
-use crate::swarm::message::SessionRequest;
+use weir_policy::ids::SessionId;
+use weir_protocol::certification::Freshness;
+use weir_session::error::NodeError;
+use weir_session::query::Query;
+use weir_session::state::{MAX_PENDING_QUERIES, MAX_WAITING_READERS};
+use weir_swarm::consensus_coordinator as coordinator;
+use weir_swarm::message::SessionRequest;
+
+use crate::Node;
+use crate::slots::Slot;
 
 /// A bounded queue in which the requests for one session wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum WaitQueue {
+pub(crate) enum WaitQueue {
     CurrentReads,
     VersionReads,
     Queries,
@@ -50,7 +51,7 @@ impl WaitQueue {
 
 impl Node {
     /// Takes a slot for a link holder's `request` on the session's owner. Other callers need none.
-    pub(super) fn link_slot(
+    pub(crate) fn link_slot(
         &self,
         session: SessionId,
         request: &SessionRequest,
@@ -68,7 +69,7 @@ impl Node {
     }
 
     /// Replaces an error that can name a node or the store, if the caller holds a link.
-    pub(super) fn redact(&self, error: NodeError) -> NodeError {
+    pub(crate) fn redact(&self, error: NodeError) -> NodeError {
         if self.caller.session_scope.is_some() { error.redacted() } else { error }
     }
 }

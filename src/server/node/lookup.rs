@@ -1,18 +1,20 @@
 //! Finding one of this node's sessions for a caller.
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::node::messages::{
+use std::sync::Arc;
+
+use weir_policy::access::{Permission, Tenant};
+use weir_policy::ids::SessionId;
+use weir_session::error::NodeError;
+use weir_session::handle::SessionHandle;
+
+use crate::Node;
+use crate::messages::{
     CapacityShortfall, FindSession, GetEvictedStatus, RestoreError, SessionLookup,
 };
-use crate::policy::access::{Permission, Tenant};
-use crate::session::error::NodeError;
-use crate::session::handle::SessionHandle;
-use std::sync::Arc;
 
 impl Node {
     /// Fails with `UnknownSession` if the caller cannot access this session of `tenant`.
-    pub(super) fn check_visible(
+    pub(crate) fn check_visible(
         &self,
         session: SessionId,
         tenant: &Tenant,
@@ -25,7 +27,7 @@ impl Node {
 
     /// Checks `permission` and returns a session's handle, restoring the session from the store if
     /// necessary.
-    pub(super) async fn find(
+    pub(crate) async fn find(
         &self,
         permission: Permission,
         session: SessionId,
@@ -46,7 +48,7 @@ impl Node {
 
     /// Looks up a session in the directory, waiting for an eviction to finish and restoring the
     /// session if necessary.
-    pub(super) async fn find_or_restore(
+    pub(crate) async fn find_or_restore(
         &self,
         session: SessionId,
     ) -> Result<Arc<SessionHandle>, NodeError> {

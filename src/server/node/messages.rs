@@ -8,26 +8,25 @@ use std::time::Duration;
 
 use actix::{Message, Recipient};
 use tokio::sync::oneshot;
+use weir_policy::access::Tenant;
+use weir_policy::admission::{FreeCapacity, MemoryAllowance, Overload};
+use weir_policy::ids::{SessionId, SessionName, WorkerId};
+use weir_policy::names::{Binding, NameChange, NameKey};
+use weir_policy::roster::{Roster, RosterChange};
+use weir_policy::scheduling::Lane;
+use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes};
+use weir_protocol::record::Checkpoint;
+use weir_protocol::status::{NodeStatus, SessionStatus};
+use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::warning::Warning;
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::Origin;
+use weir_runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError, StoredSession};
+use weir_session::error::NodeError;
+use weir_session::handle::SessionHandle;
+use weir_session::messages::{ImportedState, RestoredState, RunQuantum, RunSetup};
 use weir_solver::Solver;
-
-use crate::ids::{SessionId, SessionName, WorkerId};
-use crate::policy::access::Tenant;
-use crate::policy::admission::{FreeCapacity, MemoryAllowance, Overload};
-use crate::policy::names::{Binding, NameChange, NameKey};
-use crate::policy::roster::{Roster, RosterChange};
-use crate::policy::scheduling::Lane;
-use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes};
-use crate::protocol::record::Checkpoint;
-use crate::protocol::status::{NodeStatus, SessionStatus};
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::warning::Warning;
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::Origin;
-use crate::runtime::storage::{AcquireOutcome, Contact, NodeAddress, StorageError, StoredSession};
-use crate::session::error::NodeError;
-use crate::session::handle::SessionHandle;
-use crate::session::messages::{ImportedState, RestoredState, RunQuantum, RunSetup};
-use crate::stream::frame_channel::FrameSender;
+use weir_stream::frame_channel::FrameSender;
 
 /// Node → SessionDirectory: starts a new or restored session for a prepared solver, if the node has
 /// capacity. The reply is the session's ID or the rejection.

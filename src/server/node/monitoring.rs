@@ -5,23 +5,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rustix::system::uname;
+use weir_policy::access::Permission;
+use weir_policy::quorum::quorum_size;
+use weir_protocol::cluster::{ClusterNode, ClusterStatus, DepartedNode, NodeReport, SessionCounts};
+use weir_protocol::status::{Health, NodeStatus, StoreStatus};
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::measurement::Measurement;
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::Scope;
+use weir_runtime::storage::StorageError;
+use weir_session::error::NodeError;
+use weir_telemetry::{Gauges, LATENCY_WINDOW, LatencyCounts, Telemetry};
 
-use crate::node::Node;
-use crate::node::messages::GetNodeStatus;
-use crate::policy::access::Permission;
-use crate::policy::quorum::quorum_size;
-use crate::protocol::cluster::{
-    ClusterNode, ClusterStatus, DepartedNode, NodeReport, SessionCounts,
-};
-use crate::protocol::status::{Health, NodeStatus, StoreStatus};
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::Scope;
-use crate::runtime::storage::StorageError;
-use crate::session::error::NodeError;
-use crate::telemetry::{Gauges, LATENCY_WINDOW, LatencyCounts, Telemetry};
+use crate::Node;
+use crate::messages::GetNodeStatus;
 
 const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Duration of one call to the store beyond which the store counts as failing.
@@ -31,7 +29,7 @@ const DEPARTED_RETENTION: Duration = Duration::from_secs(3_600);
 
 impl Node {
     /// Reports what the store's thread cannot: that it is blocked, or that the lease has expired.
-    pub(super) fn watch_store(&self) {
+    pub(crate) fn watch_store(&self) {
         let Some(store) = &self.inner.store else { return };
         let (health, activity) = (Arc::downgrade(&store.health), store.store_activity.clone());
         let Environment { clock, recorder, .. } = self.inner.environment.clone();
@@ -136,7 +134,7 @@ impl Node {
             .collect()
     }
 
-    pub(super) async fn report(&self) -> Result<(NodeReport, LatencyCounts), NodeError> {
+    pub(crate) async fn report(&self) -> Result<(NodeReport, LatencyCounts), NodeError> {
         let report = self.to_report(self.health().await?);
         Ok((report, self.telemetry().map(Telemetry::recent_latencies).unwrap_or_default()))
     }

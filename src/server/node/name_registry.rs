@@ -10,14 +10,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use actix::{Message, Recipient};
+use weir_policy::access::Tenant;
+use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
+use weir_protocol::stream_options::StreamOptions;
+use weir_session::error::NodeError;
+use weir_session::session_index::SessionIndex;
 
-use crate::ids::{SessionId, SessionName};
-use crate::node::messages::{NameLookup, SyncName};
-use crate::policy::access::Tenant;
-use crate::policy::names::{Binding, NameChange, NameKey, NameTable};
-use crate::protocol::stream_options::StreamOptions;
-use crate::session::error::NodeError;
-use crate::session::session_index::SessionIndex;
+use crate::messages::{NameLookup, SyncName};
 
 /// Maximum number of names that a cluster node caches. Each takes about 150 bytes.
 const MAX_CACHED_NAMES: usize = 1 << 16;
@@ -37,7 +37,7 @@ pub struct MaintainNames {
 #[derive(Debug)]
 pub struct Names {
     /// All names, or a cache of them if there is a `shared` store.
-    pub(super) table: Mutex<NameTable>,
+    pub(crate) table: Mutex<NameTable>,
     /// The names of the sessions that this node owns, including evicted ones.
     owned: Mutex<BTreeMap<SessionId, OwnedName>>,
     released: Mutex<VecDeque<(NameKey, SessionId)>>,
@@ -239,6 +239,6 @@ impl Names {
     }
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
+use weir_policy::access::{Caller, Permission};
+use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::names::{Binding, NameChange, NameError, NameKey};
+use weir_protocol::status::{SessionState, StoredSessionStatus};
+use weir_runtime::storage::StorageError;
+use weir_session::error::NodeError;
+use weir_swarm::message::SessionRequest;
 
-use crate::ids::{SessionId, SessionName};
-use crate::node::Node;
-use crate::node::messages::{GetEvictedStatus, IsStoreComplete, ListPersistent, NameLookup};
-use crate::node::name_registry::{MaintainNames, NameState, OwnedName, lock};
-use crate::node::restore::{POLL_INTERVAL, TAKEOVER_TIMEOUT};
-use crate::node::session_store::SessionStore;
-use crate::policy::access::{Caller, Permission};
-use crate::policy::names::{Binding, NameChange, NameError, NameKey};
-use crate::protocol::status::{SessionState, StoredSessionStatus};
-use crate::runtime::storage::StorageError;
-use crate::session::error::NodeError;
-use crate::swarm::message::SessionRequest;
+use crate::Node;
+use crate::messages::{GetEvictedStatus, IsStoreComplete, ListPersistent, NameLookup};
+use crate::name_registry::{MaintainNames, NameState, OwnedName, lock};
+use crate::restore::{POLL_INTERVAL, TAKEOVER_TIMEOUT};
+use crate::session_store::SessionStore;
 
 /// Minimum number of lease periods for which an unused route or name stays cached.
 const CACHE_LEASES: u32 = 20;
@@ -63,7 +63,7 @@ impl Node {
         evicted.ok().flatten().is_some_and(|status| self.caller.can_access(session, &status.tenant))
     }
 
-    pub(super) fn maintain_names(&self) {
+    pub(crate) fn maintain_names(&self) {
         if let Some(store) = self.shared_store() {
             let names = Arc::downgrade(&self.inner.names);
             store.do_send(MaintainNames { names, interval: self.inner.max_session_duration / 2 });
@@ -72,7 +72,7 @@ impl Node {
 
     /// Periodically forgets unused routes and their names, because a node does not learn that
     /// another one has deleted a session. Both are retained while the store is unavailable.
-    pub(super) fn expire_caches(&self, lease: Option<Duration>) {
+    pub(crate) fn expire_caches(&self, lease: Option<Duration>) {
         let Some((relay, lease)) = self.inner.relay.clone().zip(lease) else { return };
         let node = self.clone();
         Arc::clone(&relay).spawn_until_drain(move || async move {
@@ -89,7 +89,7 @@ impl Node {
     }
 
     /// Returns the binding of a name. Falls back to the cache while a shared store is unavailable.
-    pub(super) async fn find_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
+    pub(crate) async fn find_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
         let names = &self.inner.names;
         let Some(store) = self.inner.store.as_ref().filter(|store| store.is_shared) else {
             return Ok(names.cached(key));
@@ -143,13 +143,13 @@ impl Node {
 
     /// Returns the binding of one of this node's sessions if it still has `name`. No other session gets
     /// the name of a session whose owner has a lease, whatever the store has lost.
-    pub(super) fn confirm_local(&self, session: SessionId, name: SessionName) -> Option<Binding> {
+    pub(crate) fn confirm_local(&self, session: SessionId, name: SessionName) -> Option<Binding> {
         self.inner.names.confirmed(session, name).filter(|_| self.outdated_ms().is_none())
     }
 
     /// Binds the name of a new session of this node, once the store is complete. Returns the binding
     /// that the name then has, or `None` if the tenant has too many persistent sessions.
-    pub(super) async fn bind_local(
+    pub(crate) async fn bind_local(
         &self,
         session: SessionId,
     ) -> Result<Option<Binding>, NodeError> {
@@ -174,7 +174,7 @@ impl Node {
     }
 
     /// Frees a name if `session`, to which it is bound, no longer exists. Returns whether it did.
-    pub(super) async fn release_if_gone(
+    pub(crate) async fn release_if_gone(
         &self,
         key: &NameKey,
         session: SessionId,
@@ -191,7 +191,7 @@ impl Node {
 
     /// Returns the caller's sessions that exist according to their names, whether or not a node has
     /// loaded them: the persistent ones in a cluster, and all named ones otherwise.
-    pub(super) async fn list_bound(&self) -> Result<Vec<StoredSessionStatus>, NodeError> {
+    pub(crate) async fn list_bound(&self) -> Result<Vec<StoredSessionStatus>, NodeError> {
         let (names, tenant) = (&self.inner.names, &self.caller.tenant);
         let mut bound = match self.shared_store() {
             Some(store) => {
@@ -231,7 +231,7 @@ impl Node {
     }
 
     /// Waits until the nodes have repaired what a shared store may have lost.
-    pub(super) async fn await_complete_store(&self) -> Result<(), NodeError> {
+    pub(crate) async fn await_complete_store(&self) -> Result<(), NodeError> {
         let Some(store) = self.shared_store() else { return Ok(()) };
         let complete = async {
             while !store.send(IsStoreComplete).await? {

@@ -13,7 +13,7 @@ pub enum Placement {
 }
 
 impl Placement {
-    pub(super) fn executor(self) -> Executor {
+    pub(crate) fn executor(self) -> Executor {
         match self {
             Self::Threads => Executor::Thread(Arbiter::new().handle()),
             Self::OneThread => Executor::Current,
@@ -23,14 +23,14 @@ impl Placement {
 
 /// The thread on which an actor is started.
 #[derive(Debug, Clone)]
-pub(super) enum Executor {
+pub(crate) enum Executor {
     Thread(ArbiterHandle),
     /// Starts the actor on the calling thread instead of a dedicated one.
     Current,
 }
 
 impl Executor {
-    pub(super) fn start<A: Actor<Context = Context<A>>>(
+    pub(crate) fn start<A: Actor<Context = Context<A>>>(
         &self,
         factory: impl FnOnce(&mut Context<A>) -> A + Send + 'static,
     ) -> Addr<A> {

@@ -6,21 +6,21 @@ mod local;
 
 use std::time::Duration;
 
-use weir_solver::Id;
-
-use crate::ids::{SessionId, SystemVersion};
-use crate::node::Node;
-use crate::policy::names::Binding;
-use crate::policy::residuals::ResidualHistory;
-use crate::protocol::certification::{CertificateRequest, Certification};
-use crate::protocol::status::SessionStatus;
-use crate::session::error::NodeError;
-use crate::session::messages::{Challenge, UpdateVerdicts, Verification};
-use crate::session::query::{
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::names::Binding;
+use weir_policy::residuals::ResidualHistory;
+use weir_protocol::certification::{CertificateRequest, Certification};
+use weir_protocol::status::SessionStatus;
+use weir_session::error::NodeError;
+use weir_session::messages::{Challenge, UpdateVerdicts, Verification};
+use weir_session::query::{
     GetStatus, ReadResult, ReadSolution, SessionPicture, SolutionState, TypedQuery, Unknowns,
 };
-use crate::session::solve::SourcedUpdate;
-use crate::swarm::message::{Response, SessionRequest};
+use weir_session::solve::SourcedUpdate;
+use weir_solver::Id;
+use weir_swarm::message::{Response, SessionRequest};
+
+use crate::Node;
 
 /// Sends a request and extracts the payload of the expected `Response` variant. Returns from the
 /// enclosing function on an error.
@@ -34,7 +34,7 @@ macro_rules! response {
 }
 
 impl Node {
-    /// Reads a session. [`Query`](crate::session::query::Query) lists the types of `query`.
+    /// Reads a session. [`Query`](weir_session::query::Query) lists the types of `query`.
     ///
     /// # Errors
     /// [`NodeError::UnknownSession`], or the session's reason for not answering, such as
@@ -103,7 +103,7 @@ impl Node {
     ///
     /// # Errors
     /// Any error of [`read`](Self::read), or a
-    /// [`VersionError`](crate::policy::epochs::VersionError) if the version was lost.
+    /// [`VersionError`](weir_policy::epochs::VersionError) if the version was lost.
     pub async fn read_solved(
         &self,
         session: SessionId,
@@ -182,7 +182,7 @@ impl Node {
     }
 
     /// Sends a query about a session's name to its owner.
-    pub(super) async fn query_binding(
+    pub(crate) async fn query_binding(
         &self,
         session: SessionId,
         request: SessionRequest,

@@ -23,30 +23,30 @@ use std::time::Duration;
 
 use actix::Addr;
 use futures_util::future::{join, join_all};
-use tokio::sync::watch;
-
-use crate::ids::SessionId;
-use crate::node::lease::LeaseRenewer;
-use crate::node::messages::{RefreshPeers, RevokeLease};
-use crate::node::{Node, Placement, StoreHandle};
-use crate::policy::access::Permission;
-use crate::protocol::cluster::NodeReport;
-use crate::protocol::status::{
-    ListPosition, ListedSession, RejectedLinks, SessionPage, SessionStatus,
-};
-use crate::runtime::clock::Clock;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::environment::Environment;
-use crate::runtime::storage::{Contact, NodeAddress, Peer};
-use crate::runtime::tasks::{Spawner, TaskHost, race};
-use crate::runtime::watched::Watched;
-use crate::session::error::NodeError;
-use crate::swarm::connection::{LinkContext, LinkError};
-use crate::swarm::message::{Operation, Reply, Request, Response, SessionRequest};
-use crate::swarm::peers::{Call, Peers};
-use crate::telemetry::LatencyCounts;
 use owner_lookup::{Owner, OwnerLookup, Route};
 use spillover::TransitBudget;
+use tokio::sync::watch;
+use weir_policy::access::Permission;
+use weir_policy::ids::SessionId;
+use weir_protocol::cluster::NodeReport;
+use weir_protocol::status::{
+    ListPosition, ListedSession, RejectedLinks, SessionPage, SessionStatus,
+};
+use weir_runtime::clock::Clock;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::environment::Environment;
+use weir_runtime::storage::{Contact, NodeAddress, Peer};
+use weir_runtime::tasks::{Spawner, TaskHost, race};
+use weir_runtime::watched::Watched;
+use weir_session::error::NodeError;
+use weir_swarm::connection::{LinkContext, LinkError};
+use weir_swarm::message::{Operation, Reply, Request, Response, SessionRequest};
+use weir_swarm::peers::{Call, Peers};
+use weir_telemetry::LatencyCounts;
+
+use crate::lease::LeaseRenewer;
+use crate::messages::{RefreshPeers, RevokeLease};
+use crate::{Node, Placement, StoreHandle};
 
 /// A cluster node's connections, route cache and other state for reaching its peers.
 pub struct Relay {
@@ -130,7 +130,7 @@ impl fmt::Debug for Relay {
 impl Relay {
     /// Sets up request forwarding to other cluster nodes and starts the task that discovers them.
     /// Returns `None` if no transport between nodes is configured.
-    pub(super) fn start(
+    pub(crate) fn start(
         config: &NodeConfig,
         environment: &Environment,
         placement: Placement,
@@ -168,7 +168,7 @@ impl Relay {
     }
 
     /// Runs a background task until the node starts to drain.
-    pub(super) fn spawn_until_drain<F: Future<Output = ()> + 'static>(
+    pub(crate) fn spawn_until_drain<F: Future<Output = ()> + 'static>(
         self: &Arc<Self>,
         operation: impl FnOnce() -> F + Send + 'static,
     ) {
@@ -207,7 +207,7 @@ impl Relay {
         &self.link_context.environment.clock
     }
 
-    pub(super) fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.draining.has_started()
     }
 
@@ -280,7 +280,7 @@ impl Node {
         })
     }
 
-    pub(super) async fn list_after(
+    pub(crate) async fn list_after(
         &self,
         after: Option<ListPosition>,
         limit: usize,
@@ -308,7 +308,7 @@ impl Node {
     }
 
     /// Returns each other node with its report, unless it does not respond within `REPORT_TIMEOUT`.
-    pub(super) async fn peer_reports(&self) -> Vec<(Peer, Option<(NodeReport, LatencyCounts)>)> {
+    pub(crate) async fn peer_reports(&self) -> Vec<(Peer, Option<(NodeReport, LatencyCounts)>)> {
         const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
         let Some(relay) = &self.inner.relay else { return vec![] };
         let request = async |peer: &Peer| {
@@ -324,7 +324,7 @@ impl Node {
     }
 
     /// Executes a request on the session's owner, which may be this node.
-    pub(super) async fn request(&self, session: SessionId, request: SessionRequest) -> Reply {
+    pub(crate) async fn request(&self, session: SessionId, request: SessionRequest) -> Reply {
         self.require(request.required_permission())?;
         // The relay futures are boxed, so that a standalone server does not pay for their size.
         let reply = match (&self.inner.relay, request) {

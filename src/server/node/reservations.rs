@@ -1,19 +1,19 @@
 //! Reservations of request memory, and the queries whose results grow with a session. Each reserves
 //! an estimate from the session's status first, and corrects it once the result is known.
 
+use weir_policy::ids::SessionId;
+use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
+use weir_policy::stored_bytes::checkpoint_bytes;
+use weir_protocol::follow::Follow;
+use weir_protocol::outputs::BYTES_PER_OUTPUT;
+use weir_protocol::status::SessionStatus;
+use weir_protocol::system::SystemSnapshot;
+use weir_session::error::NodeError;
+use weir_session::query::{GetSystem, OutputsResult, Query, Unknowns};
 use weir_solver::{Id, Network, OutputSelection, OutputValue};
+use weir_swarm::message::SessionRequest;
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
-use crate::policy::stored_bytes::checkpoint_bytes;
-use crate::protocol::follow::Follow;
-use crate::protocol::outputs::BYTES_PER_OUTPUT;
-use crate::protocol::status::SessionStatus;
-use crate::protocol::system::SystemSnapshot;
-use crate::session::error::NodeError;
-use crate::session::query::{GetSystem, OutputsResult, Query, Unknowns};
-use crate::swarm::message::SessionRequest;
+use crate::Node;
 
 impl Node {
     /// Returns an empty reservation.
@@ -31,7 +31,7 @@ impl Node {
     }
 
     /// Reserves what a subscriber with `follow` holds for as long as it is subscribed.
-    pub(super) fn reserve_for_follow(&self, follow: &Follow) -> Result<Reservation, MemoryError> {
+    pub(crate) fn reserve_for_follow(&self, follow: &Follow) -> Result<Reservation, MemoryError> {
         self.reserve(Purpose::Response, follow.memory_bytes())
     }
 
@@ -77,7 +77,7 @@ impl Node {
     }
 
     /// Reserves the copy that an export makes of the session with this `status`.
-    pub(super) fn reserve_export_of(
+    pub(crate) fn reserve_export_of(
         &self,
         status: Result<SessionStatus, NodeError>,
     ) -> Result<Reservation, NodeError> {
@@ -91,13 +91,13 @@ impl Node {
     }
 
     /// Reserves `bytes`. A backup may use the whole budget, whatever its administrator's quota.
-    pub(super) fn reserve_for_export(&self, bytes: u64) -> Result<Reservation, MemoryError> {
+    pub(crate) fn reserve_for_export(&self, bytes: u64) -> Result<Reservation, MemoryError> {
         let is_backup = self.caller.can_access_all();
         self.reserve(if is_backup { Purpose::Input } else { Purpose::Response }, bytes)
     }
 
     /// Reserves the copy that a session's owner makes to answer another node's `request`.
-    pub(super) async fn reserve_for_peer(
+    pub(crate) async fn reserve_for_peer(
         &self,
         session: SessionId,
         request: &SessionRequest,

@@ -1,28 +1,30 @@
 //! Restoring sessions from the store, at startup and on demand.
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::node::messages::{
-    AcquireSession, CapacityShortfall, CheckCapacity, ListStored, OpenSession, RegisterEvicted,
-    ReleaseSession, RestoreError, RestoreFailed,
-};
-use crate::node::store_handle::StoreHandle;
-use crate::runtime::event::Event;
-use crate::runtime::origin::Scope;
-use crate::runtime::storage::{AcquireOutcome, StorageError};
-use crate::session::error::NodeError;
-use crate::session::messages::DeleteStored;
-use crate::session::prepared::PreparedSession;
-use crate::session::restore::{self, RestoredSession};
-use futures_util::future::OptionFuture;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
+use weir_policy::ids::SessionId;
+use weir_runtime::event::Event;
+use weir_runtime::origin::Scope;
+use weir_runtime::storage::{AcquireOutcome, StorageError};
+use weir_session::error::NodeError;
+use weir_session::messages::DeleteStored;
+use weir_session::prepared::PreparedSession;
+use weir_session::restore::{self, RestoredSession};
+
+use crate::Node;
+use crate::messages::{
+    AcquireSession, CapacityShortfall, CheckCapacity, ListStored, OpenSession, RegisterEvicted,
+    ReleaseSession, RestoreError, RestoreFailed,
+};
+use crate::store_handle::StoreHandle;
+
 /// Polling interval while waiting for another node's lease to expire.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Maximum time to wait to take over a session from a failed node. It exceeds the longest lease.
-pub(super) const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(12);
+pub(crate) const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// How many stored sessions were restored at startup, left in the store or deleted as expired, and
 /// which were unreadable or lost their last write.
@@ -198,7 +200,7 @@ impl Node {
     }
 
     /// Restores an evicted session in the background, even if the caller disconnects.
-    pub(super) fn spawn_restore(&self, session: SessionId, shortfall: Option<CapacityShortfall>) {
+    pub(crate) fn spawn_restore(&self, session: SessionId, shortfall: Option<CapacityShortfall>) {
         let node = self.clone();
         actix_rt::spawn(async move {
             let shortfall = OptionFuture::from(shortfall.map(|it| node.recheck(it))).await;

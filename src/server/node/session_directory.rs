@@ -19,37 +19,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Actor, Context, Handler, MessageResult, Recipient, ResponseFuture};
+use admission_queue::AdmissionQueue;
+use evicted::{EvictedEntry, Waiters};
 use futures_util::future::join_all;
 use rand_chacha::ChaCha8Rng;
-
-use crate::ids::SessionId;
-use crate::node::messages::{
-    DeleteOutcome, DeleteSession, Drain, FindSession, GetCapacity, GetMemoryAllowance,
-    GetNodeStatus, ListSessions, ReleaseAll, SessionLookup,
-};
-use crate::node::name_registry::Names;
-use crate::policy::access::Tenant;
-use crate::policy::admission::{
+use weir_policy::access::Tenant;
+use weir_policy::admission::{
     self, Capacity, FreeCapacity, GrowthDecision, Load, MemoryAllowance, Overload,
 };
-use crate::policy::stored_bytes::{StoredBytes, StoredTotals};
-use crate::policy::tenant_quota::SharedQuotas;
-use crate::protocol::frame::EndReason;
-use crate::protocol::status::NodeStatus;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::environment::Environment;
-use crate::runtime::event::{Event, RemovalReason};
-use crate::runtime::moment::Moment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::session::handle::SessionHandle;
-use crate::session::messages::{
+use weir_policy::ids::SessionId;
+use weir_policy::stored_bytes::{StoredBytes, StoredTotals};
+use weir_policy::tenant_quota::SharedQuotas;
+use weir_protocol::frame::EndReason;
+use weir_protocol::status::NodeStatus;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::environment::Environment;
+use weir_runtime::event::{Event, RemovalReason};
+use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_session::handle::SessionHandle;
+use weir_session::messages::{
     ClearResiduals, DeleteStored, OverQuota, SessionEnded, SessionMemoryChanged, SessionSeed,
     StopSession,
 };
-use crate::session::session_index::SessionIndex;
-use crate::session::timer::run_later;
-use admission_queue::AdmissionQueue;
-use evicted::{EvictedEntry, Waiters};
+use weir_session::session_index::SessionIndex;
+use weir_session::timer::run_later;
+
+use crate::messages::{
+    DeleteOutcome, DeleteSession, Drain, FindSession, GetCapacity, GetMemoryAllowance,
+    GetNodeStatus, ListSessions, ReleaseAll, SessionLookup,
+};
+use crate::name_registry::Names;
 
 /// A factory that starts a session actor and returns its handle.
 pub type StartSession = Box<dyn Fn(SessionSeed) -> SessionHandle + Send>;

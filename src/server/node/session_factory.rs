@@ -1,29 +1,31 @@
 //! Starting a session's actors and connecting them to the rest of the node.
 
-use crate::ids::WorkerId;
-use crate::node::drift_detector::DriftDetector;
-use crate::node::feeds::follower::Follower;
-use crate::node::feeds::hub::FeedHub;
-use crate::node::placement::Executor;
-use crate::node::session_directory::SessionDirectory;
-use crate::node::store_handle::StoreHandle;
-use crate::node::verifier::Verifier;
-use crate::node::work_queue::WorkQueue;
-use crate::policy::scheduling::place_session;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::environment::Environment;
-use crate::runtime::origin::Scope;
-use crate::session::actor::{Session, SessionLinks};
-use crate::session::handle::SessionHandle;
-use crate::session::messages::{SessionSeed, StaleSince};
-use crate::swarm::consensus_coordinator::{ConsensusCoordinator, CoordinatorContext};
-use actix::{Addr, AsyncContext, Context};
 use std::sync::{Arc, OnceLock};
 use std::thread::ThreadId;
 
+use actix::{Addr, AsyncContext, Context};
+use weir_policy::ids::WorkerId;
+use weir_policy::scheduling::place_session;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::environment::Environment;
+use weir_runtime::origin::Scope;
+use weir_session::actor::{Session, SessionLinks};
+use weir_session::handle::SessionHandle;
+use weir_session::messages::{SessionSeed, StaleSince};
+use weir_swarm::consensus_coordinator::{ConsensusCoordinator, CoordinatorContext};
+
+use crate::drift_detector::DriftDetector;
+use crate::feeds::follower::Follower;
+use crate::feeds::hub::FeedHub;
+use crate::placement::Executor;
+use crate::session_directory::SessionDirectory;
+use crate::store_handle::StoreHandle;
+use crate::verifier::Verifier;
+use crate::work_queue::WorkQueue;
+
 /// A thread that hosts sessions. The actors that sessions call most often run on it too, to avoid
 /// cross-thread wakeups.
-pub(super) struct SessionThread {
+pub(crate) struct SessionThread {
     id: Arc<OnceLock<ThreadId>>,
     executor: Executor,
     /// The ID under which quanta on this thread are recorded.
@@ -44,7 +46,7 @@ impl SessionThread {
 }
 
 /// The threads that a node's sessions run on, and the services that each is connected to.
-pub(super) struct SessionFactory {
+pub(crate) struct SessionFactory {
     pub config: NodeConfig,
     pub environment: Environment,
     pub threads: Vec<SessionThread>,

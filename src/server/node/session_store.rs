@@ -14,33 +14,33 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient, WrapFuture};
+use unwritten::UnwrittenCheckpoints;
+use weir_policy::durability::{self, Durability, StoreActivity};
+use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::names::Binding;
+use weir_policy::ownership::{FINAL_TOKEN, LeaseState};
+use weir_policy::roster::Roster;
+use weir_protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::measurement::{Measurement, StoreOperation};
+use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::{
+    AcquireOutcome, Orphans, Storage, StorageError, StorageWrite, WriteFailures,
+};
+use weir_runtime::traced_message::{Label, Role};
+use weir_session::messages::{DeleteStored, Persist, PersistDone, StoreWrite, WritesQueued};
+use weir_session::timer::run_later;
+use weir_session::write_queue::WriteQueue;
 
-use crate::ids::{SessionId, SessionName};
-use crate::node::lease::Lease;
-use crate::node::messages::{
+use crate::lease::Lease;
+use crate::messages::{
     AcquireSession, CloseStore, FlushStore, ListAllStored, ListOrphans, ListPersistent, ListStored,
     OfferSession, ReleaseAll, ReleaseSession, StoredSessionChanged, SyncRoster,
 };
-use crate::node::name_registry::Names;
-use crate::node::store_health::StoreHealth;
-use crate::policy::durability::{self, Durability, StoreActivity};
-use crate::policy::names::Binding;
-use crate::policy::ownership::{FINAL_TOKEN, LeaseState};
-use crate::policy::roster::Roster;
-use crate::protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::measurement::{Measurement, StoreOperation};
-use crate::runtime::moment::Moment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::{
-    AcquireOutcome, Orphans, Storage, StorageError, StorageWrite, WriteFailures,
-};
-use crate::runtime::traced_message::{Label, Role};
-use crate::session::messages::{DeleteStored, Persist, PersistDone, StoreWrite, WritesQueued};
-use crate::session::timer::run_later;
-use crate::session::write_queue::WriteQueue;
-use unwritten::UnwrittenCheckpoints;
+use crate::name_registry::Names;
+use crate::store_health::StoreHealth;
 
 /// Number of deleted sessions, and of sessions taken over by other nodes, that are remembered so
 /// that their late writes are not stored. It is more than can have writes in flight.

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use crate::node::name_registry::lock;
+use crate::name_registry::lock;
 
 /// The slots in use. Their number for a key is the reference count of its [`Slot`].
 #[derive(Debug)]
-pub(super) struct Slots<K>(Mutex<BTreeMap<K, Weak<()>>>);
+pub(crate) struct Slots<K>(Mutex<BTreeMap<K, Weak<()>>>);
 
 /// Counts as one request until it is dropped.
 #[derive(Debug)]

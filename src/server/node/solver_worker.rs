@@ -9,19 +9,19 @@ use std::time::Duration;
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, Addr, AsyncContext, Context, Handler, Recipient};
+use weir_policy::ids::{SessionId, WorkerId};
+use weir_policy::scheduling::{Lane, QueueLength};
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::origin::Scope;
+use weir_runtime::panics;
+use weir_runtime::stopwatch::Stopwatch;
+use weir_session::messages::{RunQuantum, RunSetup, SetupDone};
+use weir_session::quantum_run::QuantumRun;
+use weir_session::solve::{FinishedSetup, WorkerFailure};
 use weir_solver::advanced::{Strategy, Work};
 
-use crate::ids::{SessionId, WorkerId};
-use crate::node::messages::WorkerReady;
-use crate::policy::scheduling::{Lane, QueueLength};
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::origin::Scope;
-use crate::runtime::panics;
-use crate::runtime::stopwatch::Stopwatch;
-use crate::session::messages::{RunQuantum, RunSetup, SetupDone};
-use crate::session::quantum_run::QuantumRun;
-use crate::session::solve::{FinishedSetup, WorkerFailure};
+use crate::messages::WorkerReady;
 
 /// The actor that runs quanta (time slices of a solve) and background setups.
 pub struct SolverWorker {
@@ -162,10 +162,14 @@ impl Handler<RunSetup> for SolverWorker {
 mod tests {
 
     use tokio::sync::mpsc;
+    use weir_policy::ids::NodeId;
+    use weir_runtime::clock::Clock;
+    use weir_runtime::entropy::Entropy;
+    use weir_runtime::origin::Scope;
+    use weir_runtime::recorder::{EventSink, Record, Recorder};
+    use weir_runtime::stopwatch::WorkCost;
 
     use super::*;
-    use crate::runtime::clock::Clock;
-    use crate::runtime::environment::tests::environment;
 
     /// A fake work queue that holds no strong address of its worker.
     struct WeakQueue(mpsc::UnboundedSender<actix::WeakRecipient<RunQuantum>>);
@@ -179,6 +183,26 @@ mod tests {
 
         fn handle(&mut self, ready: WorkerReady, _: &mut Self::Context) {
             self.0.send(ready.run.downgrade()).unwrap();
+        }
+    }
+
+    struct NullSink;
+
+    impl EventSink for NullSink {
+        fn accept(&self, _: Record, _: &Scope) {}
+    }
+
+    fn environment(clock: Clock) -> Environment {
+        let node = NodeId::default();
+        Environment {
+            node,
+            entropy: Entropy::seeded(1, node),
+            recorder: Recorder::new(node, clock.clone(), std::sync::Arc::new(NullSink)),
+            clock,
+            work_cost: WorkCost::Measured,
+            links: None,
+            keys: None,
+            fault_injector: None,
         }
     }
 

@@ -1,28 +1,30 @@
 //! A node's connection to its store, and what the store reports about the cluster.
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::node::lease::{Lease, LeaseRenewer};
-use crate::node::name_registry::lock;
-use crate::node::placement::Placement;
-use crate::node::session_directory::SessionDirectory;
-use crate::node::session_store::SessionStore;
-use crate::node::store_health::Membership;
-use crate::node::store_health::StoreHealth;
-use crate::policy::durability::{Durability, StoreActivity};
-use crate::runtime::environment::Environment;
-use crate::runtime::moment::Moment;
-use crate::runtime::storage::Storage;
-use crate::session::actor::StoreLink;
-use crate::session::write_queue::WriteQueue;
-use actix::Addr;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use actix::Addr;
+use weir_policy::durability::{Durability, StoreActivity};
+use weir_policy::ids::SessionId;
+use weir_runtime::environment::Environment;
+use weir_runtime::moment::Moment;
+use weir_runtime::storage::Storage;
+use weir_session::actor::StoreLink;
+use weir_session::write_queue::WriteQueue;
+
+use crate::Node;
+use crate::lease::{Lease, LeaseRenewer};
+use crate::name_registry::lock;
+use crate::placement::Placement;
+use crate::session_directory::SessionDirectory;
+use crate::session_store::SessionStore;
+use crate::store_health::Membership;
+use crate::store_health::StoreHealth;
+
 /// The address, settings and shared state of the node's session store.
 #[derive(Debug, Clone)]
-pub(super) struct StoreHandle {
+pub(crate) struct StoreHandle {
     pub writes: WriteQueue,
     pub address: Addr<SessionStore>,
     /// Present if the store is shared.

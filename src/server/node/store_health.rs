@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::ids::SessionId;
-use crate::policy::ownership::{LeaseState, StoreView};
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::moment::Moment;
-use crate::runtime::recorder::Recorder;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::{Contact, LeaseRenewal, NodeAddress, Peer, StorageError};
+use weir_policy::ids::SessionId;
+use weir_policy::ownership::{LeaseState, StoreView};
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::moment::Moment;
+use weir_runtime::recorder::Recorder;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::{Contact, LeaseRenewal, NodeAddress, Peer, StorageError};
 
 const MAX_DEPARTED: usize = 32;
 

@@ -1,9 +1,10 @@
 //! The `uploads` quota: counts the large request bodies that each tenant is sending to this node.
 
-use crate::node::Node;
-use crate::node::slots::Slot;
-use crate::policy::tenant_quota::{QuotaError, QuotaKind, Share};
-use crate::runtime::measurement::Measurement;
+use weir_policy::tenant_quota::{QuotaError, QuotaKind, Share};
+use weir_runtime::measurement::Measurement;
+
+use crate::Node;
+use crate::slots::Slot;
 
 impl Node {
     /// Returns the share that the caller's requests count toward.

@@ -1,21 +1,17 @@
 //! Solution verification by row sampling. The verifier seeds a sample from its own random
 //! stream, asks the session to check it, and escalates to all rows if the sample looks
-//! suspicious. [`policy::verification`](crate::policy::verification) evaluates the rows.
+//! suspicious. [`policy::verification`](weir_policy::verification) evaluates the rows.
 
 use actix::{Actor, Context, Handler};
 use rand::Rng;
-
 use rand_chacha::ChaCha8Rng;
-
-use crate::ids::ProbeId;
-use crate::runtime::measurement::Measurement;
-
-use crate::protocol::verification::VerificationResult;
-use crate::runtime::cancellable::Cancellable;
-use crate::runtime::environment::Environment;
-use crate::session::error::NodeError;
-use crate::session::messages::{Ask, Challenge, Verification, Verify};
-use crate::session::query::{ProbeResult, RowSample};
+use weir_policy::ids::ProbeId;
+use weir_runtime::cancellable::Cancellable;
+use weir_runtime::environment::Environment;
+use weir_runtime::measurement::Measurement;
+use weir_session::error::NodeError;
+use weir_session::messages::{Ask, Challenge, Verification, Verify};
+use weir_session::query::RowSample;
 
 /// The actor that verifies a session's solution by having it check random or given rows of
 /// `A x = b`, and all rows if the sample looks suspicious.
@@ -64,20 +60,5 @@ impl Handler<Verify> for Verifier {
                 escalated,
             })
         })
-    }
-}
-
-impl From<Verification> for VerificationResult {
-    fn from(verification: Verification) -> Self {
-        let Verification { probe_id, probe, is_exhaustive, escalated } = verification;
-        let ProbeResult { system_version, iteration, claim, verdict, is_being_corrected, elapsed } =
-            probe;
-        Self {
-            exhaustive: is_exhaustive,
-            escalated,
-            correction_applied: is_being_corrected,
-            verification_time_ms: elapsed.as_secs_f64() * 1e3,
-            ..Self::new(probe_id, system_version, iteration, &claim, verdict)
-        }
     }
 }

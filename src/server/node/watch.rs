@@ -13,22 +13,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_policy::request_memory::Purpose;
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::{Frame, FrameBody, StreamError};
+use weir_protocol::problem::ProblemKind;
+use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::watch::{Watch, WatchedOutputs};
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::tasks::race;
+use weir_session::error::NodeError;
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
 
-use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use crate::node::Node;
-use crate::node::watch::limit_states::{Finality, LimitStates};
-use crate::node::watch::shared_reader::SharedReader;
-pub(super) use crate::node::watch::shared_reader::SharedReaders;
-use crate::policy::request_memory::Purpose;
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::{Frame, FrameBody, StreamError};
-use crate::protocol::problem::ProblemKind;
-use crate::protocol::published_frames::PublishedFrames;
-use crate::protocol::watch::{Watch, WatchedOutputs};
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::tasks::race;
-use crate::session::error::NodeError;
-use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
+use crate::Node;
+use crate::watch::limit_states::{Finality, LimitStates};
+use crate::watch::shared_reader::SharedReader;
+pub(crate) use crate::watch::shared_reader::SharedReaders;
 
 /// Delay before a failed read is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

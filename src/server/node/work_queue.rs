@@ -10,14 +10,14 @@
 use std::collections::BTreeMap;
 
 use actix::{Actor, Context, Handler};
+use weir_policy::access::Tenant;
+use weir_policy::fair_queue::FairQueue;
+use weir_policy::ids::WorkerId;
+use weir_policy::scheduling::{Lane, QueueLength};
+use weir_policy::turn_queue::TurnQueue;
+use weir_session::messages::{Expedite, RunQuantum, RunSetup};
 
-use crate::ids::WorkerId;
-use crate::node::messages::WorkerReady;
-use crate::policy::access::Tenant;
-use crate::policy::fair_queue::FairQueue;
-use crate::policy::scheduling::{Lane, QueueLength};
-use crate::policy::turn_queue::TurnQueue;
-use crate::session::messages::{Expedite, RunQuantum, RunSetup};
+use crate::messages::WorkerReady;
 
 /// The actor that queues sessions' time slices and background setups, and hands each to an idle
 /// worker thread. Each lane has its own queue and workers.

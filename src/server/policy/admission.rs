@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::ByteSize;
 
-use crate::policy::tenant_quota::{QuotaError, QuotaKind};
+use crate::tenant_quota::{QuotaError, QuotaKind};
 
 /// Number of length-n vectors that a session may hold besides the system, `x` and the residual: the
 /// subscribers' view, the published state, a pending change in `x`, and the five vectors of an

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::{AvailableCorrections, Correction};
 
-use crate::policy::residuals::MIN_DRIFT;
+use crate::residuals::MIN_DRIFT;
 
 /// Drift severity below which the recommended correction is only to damp the iteration or remeasure
 /// the residual. From here up to `MODERATE_DRIFT` it is ILU preconditioning; above that, a restart.

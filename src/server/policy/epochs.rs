@@ -8,8 +8,8 @@ use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
+use crate::durability::{epoch_of, epoch_start};
 use crate::ids::SystemVersion;
-use crate::policy::durability::{epoch_of, epoch_start};
 
 /// Number of past epochs with updates that a session remembers, at 8 bytes each.
 const MAX_EPOCHS: usize = 1_024;

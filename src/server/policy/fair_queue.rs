@@ -6,8 +6,8 @@
 
 use std::collections::VecDeque;
 
-use crate::policy::access::Tenant;
-use crate::policy::turn_queue::TurnQueue;
+use crate::access::Tenant;
+use crate::turn_queue::TurnQueue;
 
 /// Jobs that wait for a worker. The tenant with the fewest running jobs goes first, tenants with
 /// equally many take turns, and each tenant's jobs wait in a [`TurnQueue`].

@@ -50,12 +50,12 @@ pub struct IdempotencyTable {
 /// once.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct RecentIds {
-    pub(crate) newer: IdGeneration,
-    pub(crate) older: IdGeneration,
+    pub newer: IdGeneration,
+    pub older: IdGeneration,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct IdGeneration {
+pub struct IdGeneration {
     /// The version and content digest of each update applied with an ID, for detecting retries.
     /// Keyed by [`id_digest`].
     pub applied: BTreeMap<u128, AppliedUpdate>,
@@ -78,7 +78,7 @@ struct SenderState {
 pub struct AppliedUpdate {
     pub version: SystemVersion,
     /// Digest of the update, to detect a key that is reused with different content.
-    pub(crate) content_digest: u64,
+    pub content_digest: u64,
 }
 
 /// The highest expired sequence number and timestamp of a sender. Whether an update at or below
@@ -417,6 +417,21 @@ mod tests {
         let mut update = Update::default();
         update.edit_b(3, Change::Add(value), None);
         update
+    }
+
+    #[test]
+    fn assignments_have_the_digest_of_the_same_edits() {
+        let entries = Vec::from_iter((0..5_000).map(|row| (row, row / 2, f64::from(row))));
+        let flat = |entries| {
+            Update::new().with_assignments(weir_solver::Assignments::new(vec![(2, 0.5)], entries))
+        };
+        let mut edits = Update::new();
+        edits.set_b(2, 0.5);
+        for &(row, col, value) in &entries {
+            edits.set_entry(row as usize, col as usize, value);
+        }
+        assert_ne!(flat(entries[1..].to_vec()).digest(), edits.digest());
+        assert_eq!(flat(entries).digest(), edits.digest());
     }
 
     fn applied_at(version: u64) -> AppliedUpdate {

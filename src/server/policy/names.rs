@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::Tenant;
 use crate::ids::{SessionId, SessionName};
-use crate::policy::access::Tenant;
 
 /// A session name and the tenant within which it is unique.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::policy::access::Tenant;
+use crate::access::Tenant;
 
 /// Maximum number of users and IP addresses whose requests are tracked. Beyond it, some of their
 /// quotas are reset.

@@ -11,9 +11,9 @@ use serde_bytes::ByteArray;
 use weir_solver::advanced::MAX_VALUE;
 use weir_solver::{Change, Id, Update};
 
+use crate::cost_merge::{AgentValue, CostAggregation};
 use crate::ids::{PublicKey, SystemVersion};
-use crate::policy::cost_merge::{AgentValue, CostAggregation};
-use crate::policy::roster::MAX_ROSTER_SIZE;
+use crate::roster::MAX_ROSTER_SIZE;
 
 /// Maximum number of agents that may have reported values for entries of `b` in one session at a
 /// time.
@@ -131,22 +131,22 @@ pub struct ReportedEntry {
 pub struct Reports {
     /// The values that agents have reported for each row of `b`, in arrival order. No list is
     /// empty.
-    pub(crate) rows: BTreeMap<usize, Vec<StoredValue>>,
+    pub rows: BTreeMap<usize, Vec<StoredValue>>,
     /// For each agent with reported values, by name: its public key, its number of values, and the
     /// small index that tags them.
-    pub(crate) slots: BTreeMap<String, AgentSlot>,
+    pub slots: BTreeMap<String, AgentSlot>,
     /// Each agent's latest timestamped report. It survives a withdrawal, so that a replayed report
     /// cannot restore a value.
-    pub(crate) latest: BTreeMap<String, LatestReport>,
+    pub latest: BTreeMap<String, LatestReport>,
 }
 
 /// One agent's value for one entry of `b`, as the agent's index, the value and its confidence. The
 /// fields are unnamed to keep stored records small.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) struct StoredValue(pub u8, pub f64, pub f64);
+pub struct StoredValue(pub u8, pub f64, pub f64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) struct AgentSlot {
+pub struct AgentSlot {
     pub index: u8,
     /// The key that signed the agent's latest values, if they were signed.
     pub key: Option<PublicKey>,
@@ -156,7 +156,7 @@ pub(crate) struct AgentSlot {
 /// The timestamp, digest and resulting version of an agent's most recent timestamped report, for
 /// detecting duplicate and outdated reports.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) struct LatestReport {
+pub struct LatestReport {
     pub sent_at: i64,
     pub digest: [u8; 32],
     pub version: SystemVersion,

@@ -14,9 +14,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::ByteSize;
 
+use crate::access::{Caller, Tenant};
 use crate::ids::SessionId;
-use crate::policy::access::{Caller, Tenant};
-use crate::policy::tenant_quota::SharedQuotas;
+use crate::tenant_quota::SharedQuotas;
 
 /// A reservation of at most this size is not charged, so that small requests always succeed. Like
 /// socket buffers, they are bounded by the number of connections.

@@ -9,8 +9,8 @@ use std::sync::{Arc, Weak};
 
 use weir_solver::{Network, Update};
 
-use crate::policy::access::Tenant;
-use crate::policy::tenant_quota::{QuotaError, QuotaKind, SharedQuotas};
+use crate::access::Tenant;
+use crate::tenant_quota::{QuotaError, QuotaKind, SharedQuotas};
 
 /// The stored bytes of all tenants on one node.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ pub fn network_edit_bytes(update: &Update) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::tenant_quota::{QuotaTable, TenantQuotas};
+    use crate::tenant_quota::{QuotaTable, TenantQuotas};
 
     #[test]
     fn only_growth_beyond_the_tenants_total_is_rejected() {

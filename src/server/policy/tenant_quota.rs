@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::advanced::ByteSize;
 
-use crate::policy::access::Tenant;
+use crate::access::Tenant;
 
 /// A resource that a tenant has a quota for, named as in `access.yaml`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

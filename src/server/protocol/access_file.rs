@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize};
+use weir_policy::access::{Caller, Permission, Permissions, Tenant};
+use weir_policy::quota::{Limit, Limits, Quota};
+use weir_policy::tenant_quota::{QuotaTable, TenantQuotas};
 
-use crate::policy::access::{Caller, Permission, Permissions, Tenant};
-use crate::policy::quota::{Limit, Limits, Quota};
-use crate::policy::tenant_quota::{QuotaTable, TenantQuotas};
-use crate::protocol::byte_size::parse_bytes;
-use crate::protocol::duration::parse_duration;
+use crate::byte_size::parse_bytes;
+use crate::duration::parse_duration;
 
 /// Prefix of every API key that `weir key` generates.
 pub const KEY_PREFIX: &str = "weir_";

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::{Accuracy, BoundKind, ErrorBound, Undetermined};
 
-use crate::protocol::json::{finite, is_default};
+use crate::json::{finite, is_default};
 
 /// The fields that say how accurate `x` is in every response that carries a solution: its error
 /// bound, warnings about lost precision, and any singular parts of the system.

@@ -4,15 +4,15 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use weir_policy::ids::PublicKey;
+use weir_policy::roster::{MAX_ROSTER_SIZE, Roster, RosterChange, RosterError};
 
-use crate::ids::PublicKey;
-use crate::policy::roster::{MAX_ROSTER_SIZE, Roster, RosterChange, RosterError};
-use crate::protocol::json::FieldError;
-use crate::protocol::keys::{Hex, KeyError, VerifyingKey};
-use crate::protocol::limits::MAX_NAME_BYTES;
-use crate::protocol::parse::{Findings, Json};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::warning::Warning;
+use crate::json::FieldError;
+use crate::keys::{Hex, KeyError, VerifyingKey};
+use crate::limits::MAX_NAME_BYTES;
+use crate::parse::{Findings, Json};
+use crate::problem::{Problem, ProblemKind};
+use crate::warning::Warning;
 
 /// A request to register an agent by name and public key, so that it may sign its reports of
 /// entries of `b`.

@@ -13,13 +13,11 @@ mod session;
 
 pub use error::BackupError;
 pub use file::{BACKUP_VERSION, BackupHeader, BackupReader, BackupWriter, from_export, to_export};
-pub use session::{decode_session, encode_session};
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::ids::{SessionId, SessionName};
-use crate::policy::access::Tenant;
+pub use session::{decode_session, encode_session};
+use weir_policy::access::Tenant;
+use weir_policy::ids::{SessionId, SessionName};
 
 /// The media type of an exported session.
 pub const EXPORT_MEDIA_TYPE: &str = "application/x-weir-session";

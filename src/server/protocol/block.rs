@@ -4,14 +4,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use weir_formats::numpy::{self, Archive, NumpyError};
+use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::{BlockSolution, ErrorBound};
 
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::accuracy::ErrorBoundDef;
-use crate::protocol::json::{finite, to_vec};
-use crate::protocol::parse::{Json, Numbers};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::warning::Warning;
+use crate::accuracy::ErrorBoundDef;
+use crate::json::{finite, to_vec};
+use crate::parse::{Json, Numbers};
+use crate::problem::{Problem, ProblemKind};
+use crate::warning::Warning;
 
 /// Maximum number of right-hand sides in one request.
 pub const MAX_COLUMNS: usize = 4_096;

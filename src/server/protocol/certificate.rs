@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::{SessionId, SystemVersion};
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{ResidualBounds, Rows};
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::protocol::keys::{Hex, Signature};
-use crate::protocol::validators::ValidatorSet;
+use crate::keys::{Hex, Signature};
+use crate::validators::ValidatorSet;
 
 /// Maximum length, in characters, of the nonce that a client can have validators sign to prove that
 /// a certificate is fresh.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::SystemVersion;
 
-use crate::ids::SystemVersion;
-use crate::protocol::certificate::{Certificate, Vote};
+use crate::certificate::{Certificate, Vote};
 
 /// Default time that a certificate request waits for the system to be solved and for the validators
 /// to vote on the solution.

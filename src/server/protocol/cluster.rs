@@ -5,9 +5,9 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::certification::ValidatorStatus;
-use crate::protocol::status::HealthStatus;
-use crate::protocol::timestamp::Timestamp;
+use crate::certification::ValidatorStatus;
+use crate::status::HealthStatus;
+use crate::timestamp::Timestamp;
 
 /// The nodes, validators and recent latencies of a cluster or a standalone server.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -12,7 +12,6 @@ mod report;
 mod response;
 mod update;
 
-pub use super::limits::{MAX_EDITS, MAX_NAME_BYTES};
 pub use edits::{EditCounts, Edits, SparseMatrix, SparseVector};
 pub use lines::{Line, LineBuffer};
 pub use receipt::{CurrentValues, Receipt};
@@ -21,13 +20,13 @@ pub use response::{
     CostAcknowledgement, CostAcknowledgements, CostOutcome, CostResponse, CostStreamEnd,
     CostStreamLine, OutcomeCounts, write_acknowledgement, write_acknowledgements, write_stream_end,
 };
-pub use update::{CostUpdate, Propagation, Target, UpdateBody, idempotency_key};
-
 use schemars::JsonSchema;
+pub use update::{CostUpdate, Propagation, Target, UpdateBody, idempotency_key};
+use weir_policy::ids::{SessionName, UpdateKey};
 
-use crate::ids::{SessionName, UpdateKey};
-use crate::protocol::parse::Json;
-use crate::protocol::problem::{Problem, ProblemKind};
+pub use super::limits::{MAX_EDITS, MAX_NAME_BYTES};
+use crate::parse::Json;
+use crate::problem::{Problem, ProblemKind};
 
 /// Maximum length of one line in a client's NDJSON stream of updates, in bytes, excluding the
 /// newline.
@@ -209,8 +208,11 @@ mod tests {
     use super::*;
 
     fn updates(body: &str) -> Vec<ParsedUpdate> {
-        match read_body(body.as_bytes(), Some(crate::ids::SessionId::from_random_bits(1).into()))
-            .unwrap()
+        match read_body(
+            body.as_bytes(),
+            Some(weir_policy::ids::SessionId::from_random_bits(1).into()),
+        )
+        .unwrap()
         {
             CostBody::Array(updates) => updates,
             CostBody::One(update) => panic!("{update:?}"),

@@ -4,9 +4,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_solver::{Edge, Ground};
 
-use crate::protocol::id::{Id, Name};
-use crate::protocol::outputs::to_limits;
-use crate::protocol::parse::{Findings, Numbers};
+use crate::id::{Id, Name};
+use crate::outputs::to_limits;
+use crate::parse::{Findings, Numbers};
 
 /// A node whose entry of `x` is fixed, by default at 0. Its entry of `b` is ignored.
 #[derive(Debug, Deserialize, JsonSchema)]

@@ -6,21 +6,20 @@
 mod request;
 mod response;
 
+use std::time::Duration;
+
 pub use request::{
     EntriesBody, EntriesOptions, EntriesRequest, EntriesUpload, EntrySelection, MAX_ENTRIES,
     MAX_TIME_BUDGET, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
 };
 pub use response::{EntriesResponse, to_json};
-
-use std::time::Duration;
-
+use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::entries::{
     Deadline, EntryOptions, EntryOutcome, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
 };
 
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::warning::Warning;
+use crate::warning::Warning;
 
 /// The results of a request for individual entries of the solution `x`, with the work spent and the
 /// request parameters that the response echoes.

@@ -3,8 +3,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::ids::{FeedName, FeedPosition};
+use weir_policy::ids::{FeedName, FeedPosition};
 
 /// Maximum number of feeds (named logs of updates that several sessions share) that one session can
 /// follow.

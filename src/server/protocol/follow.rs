@@ -7,9 +7,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_solver::Id;
 
-use crate::protocol::id::{self, name_bytes, parse_id, solver_ids};
-use crate::protocol::parse::{Findings, Json, describe_string};
-use crate::protocol::problem::Problem;
+use crate::id::{self, name_bytes, parse_id, solver_ids};
+use crate::parse::{Findings, Json, describe_string};
+use crate::problem::Problem;
 
 /// Maximum number of entries that a subscriber can list.
 pub const MAX_FOLLOWED_ENTRIES: usize = 10_000;

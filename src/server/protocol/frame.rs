@@ -11,20 +11,20 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::correction::Cause;
+use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, Strategy};
 use weir_solver::{ErrorBound, MethodName, PreconditionerName};
 
-use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use crate::policy::correction::Cause;
-use crate::protocol::accuracy::{AccuracyFields, ErrorBoundDef};
-use crate::protocol::certification::SwarmConsensus;
-use crate::protocol::json::{finite, is_default};
-use crate::protocol::problem::{ProblemKind, ProblemType};
-use crate::protocol::timestamp::Timestamp;
-use crate::protocol::verification::VerificationResult;
-use crate::protocol::warning::Warning;
-use crate::protocol::watch::WatchedOutputs;
+use crate::accuracy::{AccuracyFields, ErrorBoundDef};
+use crate::certification::SwarmConsensus;
+use crate::json::{finite, is_default};
+use crate::problem::{ProblemKind, ProblemType};
+use crate::timestamp::Timestamp;
+use crate::verification::VerificationResult;
+use crate::warning::Warning;
+use crate::watch::WatchedOutputs;
 
 /// One numbered message that a solver session streams to its subscribers, such as a progress
 /// update, the solution or an error.

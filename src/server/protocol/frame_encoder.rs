@@ -10,12 +10,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use weir_solver::OutputValue;
 
-use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
-use crate::protocol::json::{write_f64, write_u64};
-use crate::protocol::ndjson;
-use crate::protocol::published_frames::{MAX_SHARED_ENTRIES, PublishedFrames};
-use crate::protocol::sse;
-use crate::protocol::stream_format::StreamFormat;
+use crate::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
+use crate::json::{write_f64, write_u64};
+use crate::ndjson;
+use crate::published_frames::{MAX_SHARED_ENTRIES, PublishedFrames};
+use crate::sse;
+use crate::stream_format::StreamFormat;
 
 /// Typical length of an encoded frame, used to preallocate buffers.
 const TYPICAL_LINE_BYTES: usize = 600;

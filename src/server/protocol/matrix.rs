@@ -9,12 +9,12 @@ mod values;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use values::{ArrayOr, DenseRows, Values};
 use weir_solver::advanced::{MatrixArrays, SystemError, SystemField};
 
-use crate::protocol::json::FieldError;
-use crate::protocol::parse::{Findings, Numbers};
-use crate::protocol::schema::non_null;
-use values::{ArrayOr, DenseRows, Values};
+use crate::json::FieldError;
+use crate::parse::{Findings, Numbers};
+use crate::schema::non_null;
 
 const FORMATS: [&str; 4] = ["csr", "csc", "coo", "dense"];
 const EXPECTED_ARRAYS: &str = "`values` with `row_indices` and `col_pointers` (CSC), with `col_indices` and `row_pointers` \

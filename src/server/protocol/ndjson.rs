@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use weir_solver::ErrorBound;
 
-use crate::protocol::frame::{
+use crate::frame::{
     Frame, FrameBody, IterationUpdate, LastVerification, LiveStatus, Performance, SettledVersion,
     Solution, StrategyStats, XPartial,
 };
-use crate::protocol::json::{JsonObject, write_f64, write_u64};
+use crate::json::{JsonObject, write_f64, write_u64};
 
 /// Appends the frame as one line, including the newline. A solution with n entries takes about 20 n
-/// bytes, so stream it with [`FrameEncoder`](crate::protocol::frame_encoder::FrameEncoder) instead.
+/// bytes, so stream it with [`FrameEncoder`](crate::frame_encoder::FrameEncoder) instead.
 pub fn write_line(out: &mut Vec<u8>, frame: &Frame) {
     write_frame(out, frame);
     out.push(b'\n');
@@ -92,7 +92,7 @@ pub fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
     object.close();
 }
 
-pub(super) fn open_envelope<'a>(out: &'a mut Vec<u8>, frame: &Frame) -> JsonObject<'a> {
+pub(crate) fn open_envelope<'a>(out: &'a mut Vec<u8>, frame: &Frame) -> JsonObject<'a> {
     let Frame { session_id: _, name: _, sequence, timestamp, system_version, body } = frame;
     let mut object = JsonObject::open(out);
 

@@ -3,10 +3,10 @@
 
 use weir_formats::edge_table::{EdgeTable, EdgeTableError, parse_injection};
 
-use crate::protocol::options::RequestOptions;
-use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
-use crate::protocol::solve::SolveRequest;
-use crate::protocol::warning::Warning;
+use crate::options::RequestOptions;
+use crate::problem::{Problem, ProblemEntry, ProblemKind};
+use crate::solve::SolveRequest;
+use crate::warning::Warning;
 
 /// Maximum length of a `ground` or `inject` part, which bounds the search for a similar node name.
 const MAX_PART_BYTES: usize = 256;

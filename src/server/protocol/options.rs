@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::ids::{FeedName, FeedPosition, SessionName};
+use weir_policy::publish_interval::UpdateEvery;
+use weir_policy::verification::DEFAULT_INTERVAL;
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{MethodName, PreconditionerName, Sweep};
 
-use crate::ids::{FeedName, FeedPosition, SessionName};
-use crate::policy::cost_merge::CostAggregation;
-use crate::policy::publish_interval::UpdateEvery;
-use crate::policy::verification::DEFAULT_INTERVAL;
-use crate::protocol::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
-use crate::protocol::follow::{Follow, FollowField};
-use crate::protocol::parse::{Findings, Json, Query};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, StreamOptions};
-use crate::protocol::warning::Warning;
+use crate::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
+use crate::follow::{Follow, FollowField};
+use crate::parse::{Findings, Json, Query};
+use crate::problem::{Problem, ProblemKind};
+use crate::stream_options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, StreamOptions};
+use crate::warning::Warning;
 
 /// How to solve a system and what to stream. Unknown fields are ignored, with a warning in the
 /// first frame.

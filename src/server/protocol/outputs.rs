@@ -3,13 +3,13 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::{Limits, Network, OutputValue, Update};
 
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::id::{EdgeId, Ids, Name};
-use crate::protocol::limits::MAX_EDITS;
-use crate::protocol::parse::{Findings, Json, Numbers};
-use crate::protocol::problem::Problem;
+use crate::id::{EdgeId, Ids, Name};
+use crate::limits::MAX_EDITS;
+use crate::parse::{Findings, Json, Numbers};
+use crate::problem::Problem;
 
 /// Memory for the value of one output, apart from the text of its name.
 pub const BYTES_PER_OUTPUT: u64 = size_of::<OutputValue>() as u64;

@@ -12,18 +12,17 @@ mod numbers;
 mod query;
 mod rules;
 
+use deserializer::{Reader, syntax_problem};
+use jiter::{Jiter, JiterResult, Peek};
 pub use numbers::Numbers;
 pub use query::Query;
-
-use jiter::{Jiter, JiterResult, Peek};
+use rules::Rules;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::warning::Warning;
-use deserializer::{Reader, syntax_problem};
-use rules::Rules;
+use crate::json::{FieldError, FieldErrors};
+use crate::problem::{Problem, ProblemKind};
+use crate::warning::Warning;
 
 /// Maximum number of warnings that are returned for one request.
 const MAX_WARNINGS: usize = 32;

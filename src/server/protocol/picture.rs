@@ -2,9 +2,8 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::ids::{SessionName, SystemVersion};
-use crate::layout::picture::{Picture, PictureEntries};
+use weir_layout::picture::{Picture, PictureEntries};
+use weir_policy::ids::{SessionName, SystemVersion};
 
 /// A 2D layout of a session's unknowns, for visualizing `x`. Nodes are identified by their
 /// zero-based index in `positions`.

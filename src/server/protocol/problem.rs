@@ -3,19 +3,18 @@
 
 mod kind;
 
-pub use kind::{ProblemKind, ProblemType};
-
 use std::time::Duration;
 
+pub use kind::{ProblemKind, ProblemType};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
+use weir_policy::access::Permission;
+use weir_policy::request_memory::MemoryError;
+use weir_policy::tenant_quota::{QuotaError, QuotaKind};
 use weir_solver::advanced::{Diagnosis, MethodError};
 use weir_solver::{Error, NetworkError, NetworkField};
 
-use crate::policy::access::Permission;
-use crate::policy::request_memory::MemoryError;
-use crate::policy::tenant_quota::{QuotaError, QuotaKind};
-use crate::protocol::json::{FieldError, FieldErrors, finite, is_default, to_vec};
+use crate::json::{FieldError, FieldErrors, finite, is_default, to_vec};
 
 /// An error response, in the problem details format (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]

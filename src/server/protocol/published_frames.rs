@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, XPartial};
-use crate::protocol::stream_format::StreamFormat;
-use crate::protocol::verification::VerificationResult;
+use crate::frame::{Frame, FrameBody, IterationUpdate, XPartial};
+use crate::stream_format::StreamFormat;
+use crate::verification::VerificationResult;
 
 /// Maximum number of stream frames that are rendered and shared among subscribers as one batch,
 /// about 15 kB of text.

@@ -6,33 +6,32 @@
 
 mod feeds;
 
-pub use feeds::{
-    feed_update_from_bytes, feed_update_to_bytes, journal_from_bytes, journal_to_bytes,
-    split_cursors, with_cursors,
-};
-
 use std::borrow::Cow;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+pub use feeds::{
+    feed_update_from_bytes, feed_update_to_bytes, journal_from_bytes, journal_to_bytes,
+    split_cursors, with_cursors,
+};
 use serde::{Deserialize, Serialize};
+use weir_policy::access::Tenant;
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::epochs::EpochHistory;
+use weir_policy::idempotency::{AppliedUpdate, IdempotencyTable, RecentIds, Watermark};
+use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion, UpdateSource};
+use weir_policy::names::NameKey;
+use weir_policy::publish_interval::UpdateEvery;
+use weir_policy::reports::{CostReport, Reports};
+use weir_policy::roster::Roster;
+use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes};
 use weir_solver::advanced::{PartialXLimit, UpdateParts};
 use weir_solver::{CsrMatrix, Network, Options, Solver, Update};
 
-use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion, UpdateSource};
-use crate::policy::access::Tenant;
-use crate::policy::cost_merge::CostAggregation;
-use crate::policy::epochs::EpochHistory;
-use crate::policy::idempotency::{AppliedUpdate, IdempotencyTable, RecentIds, Watermark};
-use crate::policy::names::NameKey;
-use crate::policy::publish_interval::UpdateEvery;
-use crate::policy::reports::{CostReport, Reports};
-use crate::policy::roster::Roster;
-use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes};
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::follow::Follow;
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::timestamp::Timestamp;
+use crate::feeds::FeedCursor;
+use crate::follow::Follow;
+use crate::stream_options::StreamOptions;
+use crate::timestamp::Timestamp;
 
 /// Everything that is persisted to restore a session after a restart: its identity, its options,
 /// and a checkpoint of `A`, `b` and `x`.
@@ -607,11 +606,11 @@ impl<'a> EncodedUpdate<'a> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use weir_policy::ids::UpdateKey;
     use weir_solver::Change;
     use weir_solver::{MethodName, PreconditionerName, gallery};
 
     use super::*;
-    use crate::ids::UpdateKey;
 
     fn record() -> SessionRecord {
         let (matrix, b) = gallery::diagonally_dominant(40, 200, 3).unwrap().into_parts();

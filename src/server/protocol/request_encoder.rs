@@ -30,7 +30,7 @@ mod tests {
     use weir_solver::gallery;
 
     use super::*;
-    use crate::protocol::solve::SolveRequest;
+    use crate::solve::SolveRequest;
 
     #[test]
     fn encoded_request_round_trips() {

@@ -3,13 +3,13 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::{CancelToken, Network, Sensitivities, WhatIf};
 
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::id::EdgeId;
-use crate::protocol::parse::Json;
-use crate::protocol::problem::Problem;
-use crate::protocol::what_if::query_problem;
+use crate::id::EdgeId;
+use crate::parse::Json;
+use crate::problem::Problem;
+use crate::what_if::query_problem;
 
 pub const DEFAULT_LARGEST: usize = 10;
 /// Maximum length of each list of derivatives.

@@ -8,25 +8,24 @@ mod reply;
 
 pub use partial_json::PartialJson;
 pub use reply::{Reply, SocketResponse, append_envelope};
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::{FrameSequence, SessionName, SystemVersion};
 
-use crate::ids::{FrameSequence, SessionName, SystemVersion};
-use crate::protocol::costs::{ReportBody, UpdateBody};
-use crate::protocol::follow::{Follow, FollowField};
-use crate::protocol::parse::{Findings, Json};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::SolveBody;
-use crate::protocol::verification::VerifyBody;
-use crate::protocol::warning::Warning;
-use crate::protocol::watch::{DeadBand, Watch, WatchedField};
+use crate::costs::{ReportBody, UpdateBody};
+use crate::follow::{Follow, FollowField};
+use crate::parse::{Findings, Json};
+use crate::problem::{Problem, ProblemKind};
+use crate::solve::SolveBody;
+use crate::verification::VerifyBody;
+use crate::warning::Warning;
+use crate::watch::{DeadBand, Watch, WatchedField};
 
 /// The fields of [`EnvelopeFields`], which the parser of a message's body skips.
 const ENVELOPE: [&str; 3] = ["type", "request_id", "at_least"];
 
 /// Maximum length of `request_id`, in bytes.
-pub(super) const MAX_REQUEST_ID_BYTES: usize = 128;
+pub(crate) const MAX_REQUEST_ID_BYTES: usize = 128;
 
 /// What a WebSocket client asks for in a message's `type` field, such as a solve, a subscription,
 /// an update or a verification.
@@ -236,7 +235,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_message_has_a_schema() {
-        let mut components = crate::protocol::schema::Components::default();
+        let mut components = crate::schema::Components::default();
         let references =
             [components.request::<SocketRequest>(), components.request::<MessageKind>()];
         let schemas = components.used_by(&serde_json::json!(references));

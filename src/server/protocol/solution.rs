@@ -5,13 +5,13 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::{MethodName, PreconditionerName};
 
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::accuracy::AccuracyFields;
-use crate::protocol::frame::EndReason;
-use crate::protocol::json::{finite, is_default};
-use crate::protocol::warning::Warning;
+use crate::accuracy::AccuracyFields;
+use crate::frame::EndReason;
+use crate::json::{finite, is_default};
+use crate::warning::Warning;
 
 /// The response to a request for a session's current `x`: the vector or selected entries, its
 /// residual and accuracy, and whether it meets the tolerance.

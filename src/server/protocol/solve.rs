@@ -4,16 +4,15 @@
 mod body;
 
 pub use body::SolveBody;
-
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError, matrix_errors};
 use weir_solver::{Network, Options};
 
-use crate::protocol::matrix::{Matrix, MatrixPointers, MatrixRequest};
-use crate::protocol::options::RequestOptions;
-use crate::protocol::parse::Json;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::warning::Warning;
+use crate::matrix::{Matrix, MatrixPointers, MatrixRequest};
+use crate::options::RequestOptions;
+use crate::parse::Json;
+use crate::problem::{Problem, ProblemKind};
+use crate::stream_options::StreamOptions;
+use crate::warning::Warning;
 
 /// A parsed solve request. Field types are checked; [`assemble`](Self::assemble) checks that the
 /// arrays form a valid system.
@@ -65,7 +64,7 @@ impl SolveRequest {
     }
 
     /// Creates a request without a network or an initial guess.
-    pub(super) fn new(matrix: MatrixRequest, vector: Vec<f64>, options: RequestOptions) -> Self {
+    pub(crate) fn new(matrix: MatrixRequest, vector: Vec<f64>, options: RequestOptions) -> Self {
         let MatrixRequest { rows, cols, arrays, pointers } = matrix;
         let RequestOptions { solve: options, stream, warnings } = options;
         Self {
@@ -83,7 +82,7 @@ impl SolveRequest {
     }
 
     /// Builds `A` and `b` from a network that has edges. O(edges).
-    pub(super) fn from_edges(network: Network, options: RequestOptions) -> Self {
+    pub(crate) fn from_edges(network: Network, options: RequestOptions) -> Self {
         let system = network.system().expect("the caller passed edges");
         let rows = system.rows();
         let arrays = MatrixArrays::CompressedRows {
@@ -141,7 +140,7 @@ impl SolveRequest {
 
 /// Returns the problem for arrays that do not form a valid linear system.
 pub fn invalid_system(pointers: &MatrixPointers, errors: Vec<SystemError>) -> Problem {
-    let mut field_errors = crate::protocol::json::FieldErrors::default();
+    let mut field_errors = crate::json::FieldErrors::default();
     errors.into_iter().for_each(|error| field_errors.push(pointers.locate(error)));
     Problem::from_field_errors(ProblemKind::InvalidSystem, &field_errors)
 }

@@ -1,10 +1,10 @@
 //! Framing of JSON frames as server-sent events (WHATWG HTML §9.2).
 
 use schemars::JsonSchema;
+use weir_policy::ids::{FrameSequence, SessionId};
 
-use crate::ids::{FrameSequence, SessionId};
-use crate::protocol::frame::Frame;
-use crate::protocol::schema::reference;
+use crate::frame::Frame;
+use crate::schema::reference;
 
 /// The first bytes of an event stream, which set the browser's reconnection delay.
 pub const STREAM_START: &[u8] = b"retry: 2000\n\n";

@@ -5,18 +5,18 @@ mod verification;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_solver::{MethodName, Network, PreconditionerName};
-
-use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use crate::policy::access::Tenant;
-use crate::policy::residuals::{ResidualHistory, Trend, TrendDirection};
-use crate::protocol::certification::{Contradiction, ValidatorStatus};
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::frame::EndReason;
-use crate::protocol::json::is_default;
-use crate::protocol::timestamp::Timestamp;
 pub use session_node::{LastVote, SessionNode};
 pub use verification::{CheckSummary, VerificationStatus};
+use weir_policy::access::Tenant;
+use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_policy::residuals::{ResidualHistory, Trend, TrendDirection};
+use weir_solver::{MethodName, Network, PreconditionerName};
+
+use crate::certification::{Contradiction, ValidatorStatus};
+use crate::feeds::FeedCursor;
+use crate::frame::EndReason;
+use crate::json::is_default;
+use crate::timestamp::Timestamp;
 
 /// A snapshot of one solver session for status requests: its state, system version, method,
 /// residual and resource usage.

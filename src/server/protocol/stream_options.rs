@@ -4,16 +4,16 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::ids::SessionName;
+use weir_policy::publish_interval::UpdateEvery;
+use weir_policy::verification;
 use weir_solver::advanced::PartialXLimit;
 
-use crate::ids::SessionName;
-use crate::policy::cost_merge::CostAggregation;
-use crate::policy::publish_interval::UpdateEvery;
-use crate::policy::verification;
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::follow::Follow;
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::feeds::FeedCursor;
+use crate::follow::Follow;
+use crate::json::{FieldError, FieldErrors};
+use crate::problem::{Problem, ProblemKind};
 
 /// Options that control a session's lifetime and the frames that it publishes. Build with
 /// `..Default::default()`.

@@ -5,24 +5,23 @@ mod network;
 
 use std::borrow::Cow;
 
+use network::NetworkResponse;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use weir_formats::numpy;
-
+use weir_policy::ids::SystemVersion;
+use weir_policy::request_memory::{MemoryError, Reservation};
 use weir_solver::advanced::{LinearSystem, Rows};
 use weir_solver::{CsrMatrix, Network};
 
-use crate::ids::SystemVersion;
-use crate::policy::request_memory::{MemoryError, Reservation};
-use crate::protocol::json::{to_reserved_vec, write_f64, write_u64};
-use crate::protocol::matrix::Matrix;
-use crate::protocol::options::RequestOptions;
-use crate::protocol::parse::Json;
-use crate::protocol::problem::Problem;
-use crate::protocol::solve::{PreparedSolve, SolveBody};
-use crate::protocol::warning::Warning;
-use network::NetworkResponse;
+use crate::json::{to_reserved_vec, write_f64, write_u64};
+use crate::matrix::Matrix;
+use crate::options::RequestOptions;
+use crate::parse::Json;
+use crate::problem::Problem;
+use crate::solve::{PreparedSolve, SolveBody};
+use crate::warning::Warning;
 
 /// Number of array items per chunk of JSON text, which is then at most 200 KiB long.
 const ITEMS_PER_CHUNK: usize = 8_192;
@@ -236,7 +235,7 @@ mod matrix_arrays {
 }
 
 /// Encodes a system as CSR arrays and `b`. Decoding validates them like any other input system.
-pub(crate) mod system_arrays {
+pub mod system_arrays {
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
     use super::{LinearSystem, checked_matrix};

@@ -8,12 +8,12 @@ use weir_formats::matrix_market::{MatrixMarketError, RawMatrix, ReadLimits};
 use weir_formats::numpy::NumpyError;
 use weir_solver::advanced::matrix_errors;
 
-use crate::protocol::matrix::{MatrixPointers, MatrixRequest};
-use crate::protocol::options::{Options, RequestOptions};
-use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
-use crate::protocol::schema::non_null;
-use crate::protocol::solve::{SolveRequest, invalid_system};
-use crate::protocol::warning::Warning;
+use crate::matrix::{MatrixPointers, MatrixRequest};
+use crate::options::{Options, RequestOptions};
+use crate::problem::{Problem, ProblemEntry, ProblemKind};
+use crate::schema::non_null;
+use crate::solve::{SolveRequest, invalid_system};
+use crate::warning::Warning;
 
 /// A linear system as uploaded files: `matrix` and `vector`, or the resistor network that `edges`,
 /// `ground` and `inject` describe.

@@ -2,9 +2,9 @@
 //! the store.
 
 use serde::{Deserialize, Serialize};
+use weir_policy::quorum::quorum_size;
 
-use crate::policy::quorum::quorum_size;
-use crate::protocol::keys::{Hex, Signature, VerifyingKey};
+use crate::keys::{Hex, Signature, VerifyingKey};
 
 /// Maximum number of validators. Each one receives every update, so a long list slows sessions
 /// down.

@@ -5,21 +5,21 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use weir_policy::ids::{ProbeId, SessionName, SystemVersion};
+use weir_policy::verification::{CONFIDENCE, DEFAULT_PROBES, MAX_PROBES, RowFaults, Verdict};
 use weir_solver::Id;
 use weir_solver::advanced::Claim;
 
-use crate::ids::{ProbeId, SessionName, SystemVersion};
-use crate::policy::verification::{CONFIDENCE, DEFAULT_PROBES, MAX_PROBES, RowFaults, Verdict};
-use crate::protocol::certificate::MAX_NONCE_CHARS;
-use crate::protocol::certification::{
+use crate::certificate::MAX_NONCE_CHARS;
+use crate::certification::{
     CertificateRequest, Certification, DEFAULT_TIMEOUT, Freshness, MAX_TIMEOUT,
 };
-use crate::protocol::id::{self, solver_ids};
-use crate::protocol::json::finite;
-use crate::protocol::parse::{Findings, Json};
-use crate::protocol::problem::Problem;
-use crate::protocol::timestamp::Timestamp;
-use crate::protocol::warning::Warning;
+use crate::id::{self, solver_ids};
+use crate::json::finite;
+use crate::parse::{Findings, Json};
+use crate::problem::Problem;
+use crate::timestamp::Timestamp;
+use crate::warning::Warning;
 
 /// Maximum number of row indices that a client may list in a request to verify a solution.
 pub const MAX_ROWS: usize = 10_000;

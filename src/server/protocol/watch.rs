@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::request_memory::Reservation;
 use weir_solver::{OutputSelection, OutputValue};
 
-use crate::policy::request_memory::Reservation;
-use crate::protocol::id::{Id, solver_ids};
-use crate::protocol::parse::Findings;
+use crate::id::{Id, solver_ids};
+use crate::parse::Findings;
 
 /// Maximum number of outputs that a subscriber can list.
 pub const MAX_WATCHED_OUTPUTS: usize = 10_000;

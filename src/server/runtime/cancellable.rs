@@ -8,7 +8,7 @@ use actix::{Actor, Message};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use crate::runtime::tasks::race;
+use crate::tasks::race;
 
 /// An actor's asynchronous response whose future is dropped as soon as the caller stops waiting for
 /// it. A message sent with `do_send` has no caller and runs to completion.

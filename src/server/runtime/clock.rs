@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, select};
+use weir_protocol::timestamp::Timestamp;
 
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::moment::Moment;
-use crate::runtime::timeline::{Timeline, VirtualSleep};
+use crate::moment::Moment;
+use crate::timeline::{Timeline, VirtualSleep};
 
 /// A source of the current time and of timers. Actors must use it, because other timers ignore
 /// virtual time in a simulation.

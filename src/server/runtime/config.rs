@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::policy::durability::Durability;
-use crate::policy::roster::Roster;
-use crate::policy::tenant_quota::SharedQuotas;
+use weir_policy::durability::Durability;
+use weir_policy::roster::Roster;
+use weir_policy::tenant_quota::SharedQuotas;
 
 /// The thread counts, resource limits and timeouts of a node.
 #[derive(Debug, Clone)]

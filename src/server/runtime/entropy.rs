@@ -3,8 +3,7 @@
 
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
-
-use crate::ids::NodeId;
+use weir_policy::ids::NodeId;
 
 /// The root seed of all of a node's random number streams.
 #[derive(Debug, Clone)]

@@ -7,17 +7,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinError;
+use weir_policy::ids::{NodeId, SessionId, SystemVersion};
 use weir_solver::advanced::MemoryFault;
 
-use crate::ids::{NodeId, SessionId, SystemVersion};
-use crate::runtime::clock::Clock;
-use crate::runtime::entropy::Entropy;
-use crate::runtime::keyring::Keyring;
-use crate::runtime::links::Links;
-use crate::runtime::moment::Moment;
-use crate::runtime::recorder::Recorder;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::stopwatch::{Stopwatch, WorkCost};
+use crate::clock::Clock;
+use crate::entropy::Entropy;
+use crate::keyring::Keyring;
+use crate::links::Links;
+use crate::moment::Moment;
+use crate::recorder::Recorder;
+use crate::seeded_bug::SeededBug;
+use crate::stopwatch::{Stopwatch, WorkCost};
 
 /// A source of simulated faults inside a node. Each memory fault and worker failure is injected
 /// once.
@@ -136,34 +136,5 @@ impl Environment {
                 .fault_injector
                 .as_ref()
                 .is_some_and(|injector| injector.seeded_bug() == Some(bug))
-    }
-}
-
-#[cfg(test)]
-pub mod tests {
-    use super::*;
-    use crate::runtime::origin::Scope;
-    use crate::runtime::recorder::{EventSink, Record};
-
-    struct NullSink;
-
-    impl EventSink for NullSink {
-        fn accept(&self, _: Record, _: &Scope) {}
-    }
-
-    /// Returns an environment for unit-testing an actor, with a fixed seed and a recorder that
-    /// discards events.
-    pub fn environment(clock: Clock) -> Environment {
-        let node = NodeId::default();
-        Environment {
-            node,
-            entropy: Entropy::seeded(1, node),
-            recorder: Recorder::new(node, clock.clone(), Arc::new(NullSink)),
-            clock,
-            work_cost: WorkCost::Measured,
-            links: None,
-            keys: None,
-            fault_injector: None,
-        }
     }
 }

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::correction::DriftKind;
+use weir_policy::ids::{FeedName, SessionId, SessionName, SubscriptionId, SystemVersion, WorkerId};
+use weir_protocol::frame::EndReason;
+use weir_protocol::problem::ProblemKind;
+use weir_protocol::timestamp::Timestamp;
 use weir_solver::MethodName;
 use weir_solver::advanced::{Correction, Strategy};
 
-use crate::ids::{FeedName, SessionId, SessionName, SubscriptionId, SystemVersion, WorkerId};
-use crate::policy::correction::DriftKind;
-use crate::protocol::frame::EndReason;
-use crate::protocol::problem::ProblemKind;
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::measurement::Measurement;
+use crate::measurement::Measurement;
 
 /// Something that happened on a node, such as a session opening, a time slice finishing or a peer
 /// being lost. Logs, metrics, traces and the simulator's checks are built from these.

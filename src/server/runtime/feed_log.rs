@@ -9,10 +9,9 @@
 //! and a later entry follows it without a gap.
 
 use serde::{Deserialize, Serialize};
-
-use crate::ids::{FeedName, FeedPosition};
-use crate::policy::access::Tenant;
-use crate::protocol::feeds::FeedSummary;
+use weir_policy::access::Tenant;
+use weir_policy::ids::{FeedName, FeedPosition};
+use weir_protocol::feeds::FeedSummary;
 
 /// Maximum number of feeds per tenant. A feed expires if it is neither appended to nor followed
 /// for longer than the maximum session duration.

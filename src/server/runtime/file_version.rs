@@ -8,8 +8,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::clock::Clock;
+use weir_protocol::timestamp::Timestamp;
+
+use crate::clock::Clock;
 
 /// The coarsest timestamp resolution of supported file systems. A file changed more recently than
 /// this could change again without getting a new timestamp.

@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::protocol::certificate::{Statement, ValidatorSignature, Vote, VoteKind};
-use crate::protocol::keys::SigningKey;
-use crate::protocol::validators::ValidatorSet;
-use crate::runtime::ledger::Ledger;
+use weir_protocol::certificate::{Statement, ValidatorSignature, Vote, VoteKind};
+use weir_protocol::keys::SigningKey;
+use weir_protocol::validators::ValidatorSet;
+
+use crate::ledger::Ledger;
 
 /// The names and public keys of the validators (nodes that check and sign solutions), and this
 /// node's signing key if it is one of them.

@@ -14,10 +14,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::protocol::certificate::{Digest, Statement};
-use crate::protocol::keys::Hex;
-use crate::protocol::timestamp::Timestamp;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::certificate::{Digest, Statement};
+use weir_protocol::keys::Hex;
+use weir_protocol::timestamp::Timestamp;
 
 const SLOT_BYTES: usize = 128;
 /// The first byte of each slot. It is independent of the store's format, because a ledger must

@@ -13,8 +13,7 @@ use std::net::SocketAddr;
 
 use futures_util::future::LocalBoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
-
-use crate::ids::PublicKey;
+use weir_policy::ids::PublicKey;
 
 /// One end of a connection. Dropping it closes the connection after the flushed data.
 pub trait ByteStream: AsyncRead + AsyncWrite + Unpin {}

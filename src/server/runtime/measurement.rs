@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::tenant_quota::QuotaKind;
+use weir_protocol::cluster::TimedOperation;
+use weir_protocol::problem::ProblemKind;
 use weir_solver::MethodName;
 use weir_solver::advanced::Strategy;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::policy::tenant_quota::QuotaKind;
-use crate::protocol::cluster::TimedOperation;
-use crate::protocol::problem::ProblemKind;
-use crate::runtime::origin::SpanIds;
+use crate::origin::SpanIds;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measurement {

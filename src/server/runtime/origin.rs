@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::thread::ThreadId;
 
 use serde::{Deserialize, Serialize};
-
-use crate::ids::SessionName;
-use crate::policy::access::Tenant;
+use weir_policy::access::Tenant;
+use weir_policy::ids::SessionName;
 
 /// The client request on whose behalf work is done. It is passed along when a request is relayed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

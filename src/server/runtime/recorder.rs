@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
-use crate::ids::{NodeId, SessionId};
-use crate::runtime::clock::Clock;
-use crate::runtime::event::Event;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::Scope;
-use crate::runtime::traced_message::{Label, Party, Role, TracedMessage};
+use weir_policy::ids::{NodeId, SessionId};
+
+use crate::clock::Clock;
+use crate::event::Event;
+use crate::measurement::Measurement;
+use crate::moment::Moment;
+use crate::origin::Scope;
+use crate::traced_message::{Label, Party, Role, TracedMessage};
 
 /// An event emitted by an actor, stamped with the monotonic time and the ID of the node on which it
 /// happened.

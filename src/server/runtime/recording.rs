@@ -6,13 +6,13 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::cluster::TimedOperation;
+use weir_protocol::timestamp::Timestamp;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::protocol::cluster::TimedOperation;
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::event::Event;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::origin::Scope;
+use crate::event::Event;
+use crate::measurement::Measurement;
+use crate::origin::Scope;
 
 /// Maximum size of the event file that `weir serve --record` writes: several hours of typical load,
 /// or half an hour of a cost storm (a flood of updates to `b`).

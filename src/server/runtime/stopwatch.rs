@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use weir_solver::advanced::{Timer, Work};
 
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
+use crate::clock::Clock;
+use crate::moment::Moment;
 
 /// Whether the duration of solver work is measured on the real clock or, in a simulation, computed
 /// from a fixed cost per nonzero processed.

@@ -12,15 +12,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::access::Tenant;
+use weir_policy::ids::{PublicKey, SessionId, SessionName};
+use weir_policy::names::{Binding, NameChange, NameKey};
+use weir_policy::ownership::{Ownership, StoreRun};
+use weir_policy::roster::{Roster, RosterChange};
+use weir_protocol::record::FORMAT_VERSION;
 
-use crate::ids::{PublicKey, SessionId, SessionName};
-use crate::policy::access::Tenant;
-use crate::policy::names::{Binding, NameChange, NameKey};
-use crate::policy::ownership::{Ownership, StoreRun};
-use crate::policy::roster::{Roster, RosterChange};
-use crate::protocol::record::FORMAT_VERSION;
-use crate::runtime::clock::Clock;
-use crate::runtime::feed_log::{FeedError, FeedLog};
+use crate::clock::Clock;
+use crate::feed_log::{FeedError, FeedLog};
 
 /// A change to one session's data in the store: replacing it with a checkpoint, appending updates,
 /// or deleting it.

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
-use crate::runtime::moment::Moment;
+use crate::moment::Moment;
 
 /// The virtual clock of one simulation, shared by its clones. It advances only on its own
 /// [`runtime`](Self::runtime).

@@ -3,7 +3,7 @@
 
 use std::fmt::Debug;
 
-use crate::ids::{NodeId, SessionId};
+use weir_policy::ids::{NodeId, SessionId};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TracedMessage {

@@ -10,34 +10,34 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Recipient, SpawnHandle, WrapFuture,
 };
 use tokio::sync::oneshot;
+use weir_policy::durability::{Durability, StoreActivity};
+use weir_policy::ids::{SessionId, WorkerId};
+use weir_policy::scheduling::{Lane, QueueLength};
+use weir_runtime::cancellable::Cancellable;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::environment::Environment;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::stopwatch::WorkCost;
+use weir_stream::publisher::Publisher;
 
-use crate::ids::{SessionId, WorkerId};
-use crate::policy::durability::{Durability, StoreActivity};
-use crate::policy::scheduling::{Lane, QueueLength};
-use crate::runtime::cancellable::Cancellable;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::environment::Environment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::stopwatch::WorkCost;
-use crate::session::effect::{Effect, Input, ResidualSamples, Timer};
-use crate::session::error::NodeError;
-use crate::session::labels;
-use crate::session::messages::{
+use crate::effect::{Effect, Input, ResidualSamples, Timer};
+use crate::error::NodeError;
+use crate::labels;
+use crate::messages::{
     ApplyFeed, ApplyUpdates, Ask, DeleteStored, DriftDetected, Evict, EvictionRequested, Expedite,
     FromCoordinator, Observe, Outdated, OverQuota, Persist, PersistDone, QuantumDone,
     RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionIdleChanged,
     SessionMemoryChanged, SessionSeed, SetupDone, StaleSince, StopSession, Subscribe,
     SubscriberGone, ToCoordinator, Verify, WritesQueued,
 };
-use crate::session::quantum_run::QuantumRun;
-use crate::session::seeded_bugs::SeededBugs;
-use crate::session::solve::Quantum;
-use crate::session::state::{SessionContext, State};
-use crate::session::timer::run_later;
-use crate::session::update_log::MAX_PENDING_EDITS;
-use crate::session::watchdog::SubscriberWatchdog;
-use crate::session::write_queue::WriteQueue;
-use crate::stream::publisher::Publisher;
+use crate::quantum_run::QuantumRun;
+use crate::seeded_bugs::SeededBugs;
+use crate::solve::Quantum;
+use crate::state::{SessionContext, State};
+use crate::timer::run_later;
+use crate::update_log::MAX_PENDING_EDITS;
+use crate::watchdog::SubscriberWatchdog;
+use crate::write_queue::WriteQueue;
 
 /// A session's connections to the other actors of its node.
 pub struct SessionLinks {
@@ -59,7 +59,7 @@ pub struct SessionLinks {
     /// session is not certified.
     pub coordinator: Option<Recipient<ToCoordinator>>,
     /// Set when the session leaves this node by eviction or takeover, so that lookups stop
-    /// returning it. Shared with its [`SessionHandle`](crate::session::handle::SessionHandle).
+    /// returning it. Shared with its [`SessionHandle`](crate::handle::SessionHandle).
     pub has_departed: Arc<AtomicBool>,
     pub stale_since: StaleSince,
 }

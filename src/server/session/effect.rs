@@ -4,26 +4,24 @@
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use weir_policy::correction::Drift;
+use weir_policy::ids::{SubscriptionId, SystemVersion};
+use weir_policy::residuals::Observation;
+use weir_policy::tenant_quota::QuotaError;
+use weir_protocol::frame::{EndReason, FrameBody};
+use weir_runtime::event::{Event, LeaveReason};
+use weir_runtime::origin::SpanIds;
+use weir_runtime::storage::StorageError;
 use weir_solver::CancelToken;
 use weir_solver::advanced::{Outcome, SetupJob};
 
-use crate::ids::{SubscriptionId, SystemVersion};
-use crate::policy::correction::Drift;
-use crate::policy::residuals::Observation;
-use crate::policy::tenant_quota::QuotaError;
-use crate::protocol::frame::{EndReason, FrameBody};
-use crate::runtime::event::{Event, LeaveReason};
-use crate::runtime::origin::SpanIds;
-use crate::runtime::storage::StorageError;
-use crate::session::error::NodeError;
-use crate::session::messages::{
+use crate::error::NodeError;
+use crate::messages::{
     ApplyFeed, Challenge, FromCoordinator, RequestCertificate, SessionEnded, StoreWrite, Subscribe,
     ToCoordinator, UpdateVerdicts, Verification,
 };
-use crate::session::query::{Query, QueryReply};
-use crate::session::solve::{
-    FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, WorkerFailure,
-};
+use crate::query::{Query, QueryReply};
+use crate::solve::{FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, WorkerFailure};
 
 /// An event that a session's state machine handles: a client request, a result from a worker, the
 /// store or another actor, or an expired timer.
@@ -79,7 +77,7 @@ pub enum Input {
     },
     Evict,
     /// For how many milliseconds another node may have owned the session; `None` once ownership is
-    /// confirmed again. See [`Outdated`](crate::session::messages::Outdated).
+    /// confirmed again. See [`Outdated`](crate::messages::Outdated).
     Outdated(Option<u32>),
     /// One of the session's timers expired: its deadline, heartbeat, idle check, wait for a
     /// subscriber, or store retry.

@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use actix::MailboxError;
 use serde::{Deserialize, Serialize};
+use weir_policy::access::Permission;
+use weir_policy::admission::Overload;
+use weir_policy::epochs::VersionError;
+use weir_policy::ids::SessionId;
+use weir_policy::names::NameError;
+use weir_policy::request_memory::MemoryError;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_runtime::feed_log::FeedError;
+use weir_runtime::storage::{NodeAddress, StorageError};
 use weir_solver::NetworkError;
 use weir_solver::advanced::{ByteSize, Diagnosis};
-
-use crate::ids::SessionId;
-use crate::policy::access::Permission;
-use crate::policy::admission::Overload;
-use crate::policy::epochs::VersionError;
-use crate::policy::names::NameError;
-use crate::policy::request_memory::MemoryError;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::runtime::feed_log::FeedError;
-use crate::runtime::storage::{NodeAddress, StorageError};
 
 /// `Retry-After` for a condition that ends when the requests in progress complete.
 const SHORT_RETRY: Duration = Duration::from_secs(1);

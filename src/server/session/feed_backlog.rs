@@ -1,15 +1,15 @@
 //! Applies to a stored session the updates that its feeds have accepted since it was evicted,
 //! without running it. Nothing is solved, so `x` does not change.
 
+use weir_policy::admission::MemoryAllowance;
+use weir_protocol::record::{Checkpoint, SessionRecord};
+use weir_runtime::moment::Moment;
 use weir_solver::advanced::{LinearSystem, NoSuggestions};
 
-use crate::policy::admission::MemoryAllowance;
-use crate::protocol::record::{Checkpoint, SessionRecord};
-use crate::runtime::moment::Moment;
-use crate::session::messages::FeedStep;
-use crate::session::prepared::PreparedSession;
-use crate::session::restore::RecoveryError;
-use crate::session::solve::Solve;
+use crate::messages::FeedStep;
+use crate::prepared::PreparedSession;
+use crate::restore::RecoveryError;
+use crate::solve::Solve;
 
 /// An export must not omit an update because of its memory. The caller has reserved that.
 const UNLIMITED: MemoryAllowance =

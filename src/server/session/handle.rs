@@ -5,18 +5,18 @@ use std::sync::atomic::AtomicBool;
 
 use actix::{Addr, Recipient};
 use tokio::sync::{oneshot, watch};
+use weir_policy::access::Tenant;
+use weir_policy::epochs::EpochHistory;
+use weir_policy::ids::{SessionId, SessionName};
+use weir_runtime::origin::{Scope, SpanIds};
 
-use crate::ids::{SessionId, SessionName};
-use crate::policy::access::Tenant;
-use crate::policy::epochs::EpochHistory;
-use crate::runtime::origin::{Scope, SpanIds};
-use crate::session::actor::Session;
-use crate::session::error::NodeError;
-use crate::session::messages::{
+use crate::actor::Session;
+use crate::error::NodeError;
+use crate::messages::{
     ApplyUpdates, Ask, ClearResiduals, FeedProgress, GetResiduals, StaleSince, UpdateVerdicts,
 };
-use crate::session::query::TypedQuery;
-use crate::session::solve::SourcedUpdate;
+use crate::query::TypedQuery;
+use crate::solve::SourcedUpdate;
 
 /// The address and fixed properties of one session.
 #[derive(Debug)]

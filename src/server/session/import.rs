@@ -1,11 +1,12 @@
 //! Builds a new session from an exported one.
 
-use crate::policy::access::Tenant;
-use crate::protocol::backup::{decode_session, from_export};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::session::messages::ImportedState;
-use crate::session::prepared::PreparedSession;
-use crate::session::restore;
+use weir_policy::access::Tenant;
+use weir_protocol::backup::{decode_session, from_export};
+use weir_protocol::problem::{Problem, ProblemKind};
+
+use crate::messages::ImportedState;
+use crate::prepared::PreparedSession;
+use crate::restore;
 
 /// An exported session with its solver, ready for `Node::import`.
 pub struct ImportedSession {

@@ -3,16 +3,16 @@
 
 use std::fmt::Debug;
 
-use crate::policy::durability::Persistence;
-use crate::protocol::frame::FrameBody;
-use crate::protocol::status::SessionStatus;
-use crate::runtime::traced_message::{Label, Role, variant_name};
-use crate::session::effect::{Effect, Input};
-use crate::session::messages::{
-    FromCoordinator, StoreWrite, ToCoordinator, UpdateVerdicts, Verification,
-};
-use crate::session::query::{Query, QueryResult, ReadResult, SolutionState};
-use crate::session::solve::UpdateVerdict;
+use weir_policy::durability::Persistence;
+use weir_protocol::certification::Certification;
+use weir_protocol::frame::FrameBody;
+use weir_protocol::status::SessionStatus;
+use weir_runtime::traced_message::{Label, Role, variant_name};
+
+use crate::effect::{Effect, Input};
+use crate::messages::{FromCoordinator, StoreWrite, ToCoordinator, UpdateVerdicts, Verification};
+use crate::query::{Query, QueryResult, ReadResult, SolutionState};
+use crate::solve::UpdateVerdict;
 
 /// A response that a protocol trace can show.
 pub trait Labeled {
@@ -58,6 +58,18 @@ impl Labeled for QueryResult {
 impl Labeled for SessionStatus {
     fn label(&self) -> Label {
         Label::new("Status").detail(format!("version {}", self.system_version.0))
+    }
+}
+
+impl Labeled for Certification {
+    fn label(&self) -> Label {
+        let Some(certificate) = &self.certificate else {
+            let detail = format!("no quorum, {} of {} signatures", self.signed, self.quorum);
+            return Label::new("Certification").detail(detail).values(self.describe_unconfirmed());
+        };
+        let signers = Vec::from_iter(certificate.signatures.iter().map(|it| it.validator.as_str()));
+        let (version, signers) = (certificate.statement.system_version.0, signers.join(", "));
+        Label::new("Certification").detail(format!("version {version}, signed by {signers}"))
     }
 }
 
@@ -117,7 +129,7 @@ pub fn frame_types<'f>(bodies: impl IntoIterator<Item = &'f FrameBody>) -> Strin
 }
 
 /// Returns the sender, the receiver and the label of the message behind an input.
-pub(super) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
+pub(crate) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
     let new = Label::new;
     let (from, label) = match input {
         Input::Started => (Role::Directory, new("Start")),
@@ -162,7 +174,7 @@ pub(super) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
 }
 
 /// Returns the sender, the receiver and the label of the message that an effect sends.
-pub(super) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
+pub(crate) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
     let new = Label::new;
     let (to, label) = match effect {
         Effect::Publish { bodies, .. } => (Role::Node, new("Publish").detail(frame_types(bodies))),

@@ -10,39 +10,42 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
+use weir_policy::access::Tenant;
+use weir_policy::correction::Drift;
+use weir_policy::durability::Persistence;
+use weir_policy::epochs::EpochHistory;
+use weir_policy::idempotency::IdempotencyTable;
+use weir_policy::ids::{
+    FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion,
+};
+use weir_policy::reports::Reports;
+use weir_policy::residuals::{Observation, ResidualHistory};
+use weir_policy::stored_bytes::StoredBytes;
+use weir_policy::tenant_quota::QuotaError;
+use weir_protocol::certification::{CertificateRequest, Certification, ValidatorOutcome};
+use weir_protocol::feeds::FeedCursor;
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::{ConvergenceSignal, EndReason};
+use weir_protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
+use weir_protocol::status::SessionStatus;
+use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::timestamp::Timestamp;
+use weir_protocol::verification::VerificationResult;
+use weir_protocol::warning::Warning;
+use weir_runtime::event::LeaveReason;
+use weir_runtime::feed_log::FeedId;
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::{Origin, Scope, SpanIds};
+use weir_runtime::storage::StorageError;
 use weir_solver::advanced::{Replica, SetupJob};
 use weir_solver::{CancelToken, Solver, Update};
+use weir_stream::frame_channel::FrameSender;
 
-use crate::ids::{FeedPosition, FrameSequence, ProbeId, SessionId, SubscriptionId, SystemVersion};
-use crate::policy::access::Tenant;
-use crate::policy::correction::Drift;
-use crate::policy::durability::Persistence;
-use crate::policy::epochs::EpochHistory;
-use crate::policy::idempotency::IdempotencyTable;
-use crate::policy::reports::Reports;
-use crate::policy::residuals::{Observation, ResidualHistory};
-use crate::policy::stored_bytes::StoredBytes;
-use crate::policy::tenant_quota::QuotaError;
-use crate::protocol::certification::{CertificateRequest, Certification, ValidatorOutcome};
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::{ConvergenceSignal, EndReason};
-use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
-use crate::protocol::status::SessionStatus;
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::timestamp::Timestamp;
-use crate::protocol::warning::Warning;
-use crate::runtime::event::LeaveReason;
-use crate::runtime::feed_log::FeedId;
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::{Origin, Scope, SpanIds};
-use crate::runtime::storage::StorageError;
-use crate::session::error::NodeError;
-use crate::session::query::{ProbeResult, Query, QueryReply, TypedQuery};
-use crate::session::solve::{
+use crate::error::NodeError;
+use crate::query::{ProbeResult, Query, QueryReply, TypedQuery};
+use crate::solve::{
     FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, UpdateVerdict, WorkerFailure,
 };
-use crate::stream::frame_channel::FrameSender;
 
 // ---- opening and finding sessions -------------------------------------------------------------
 
@@ -247,6 +250,21 @@ pub struct Verification {
     /// Whether the sampled rows looked suspicious, so that the solution was then checked against
     /// all rows.
     pub escalated: bool,
+}
+
+impl From<Verification> for VerificationResult {
+    fn from(verification: Verification) -> Self {
+        let Verification { probe_id, probe, is_exhaustive, escalated } = verification;
+        let ProbeResult { system_version, iteration, claim, verdict, is_being_corrected, elapsed } =
+            probe;
+        Self {
+            exhaustive: is_exhaustive,
+            escalated,
+            correction_applied: is_being_corrected,
+            verification_time_ms: elapsed.as_secs_f64() * 1e3,
+            ..Self::new(probe_id, system_version, iteration, &claim, verdict)
+        }
+    }
 }
 
 /// Node → Session: for how many milliseconds another node may have owned the session; `None` once

@@ -1,14 +1,13 @@
 //! Builds the solver for a new session from a system and options. Requests, restores, simulations
 //! and the CLI all go through this module.
 
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solve::PreparedSolve;
+use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::warning::Warning;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Diagnosis, Labels, LinearSystem, Mode, SolverExt};
 use weir_solver::{Error, MethodName, Network, Options, Solver};
-
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::PreparedSolve;
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::warning::Warning;
 
 /// A solver and stream options, ready to be opened as a session.
 #[derive(Debug)]

@@ -3,18 +3,18 @@
 
 use std::panic::resume_unwind;
 
+use weir_policy::ids::{SessionId, WorkerId};
+use weir_policy::scheduling::{QuantumBudget, QueueLength};
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::origin::Scope;
+use weir_runtime::panics;
+use weir_runtime::recorder::Recorder;
+use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::SolverExt;
 
-use crate::ids::{SessionId, WorkerId};
-use crate::policy::scheduling::{QuantumBudget, QueueLength};
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::origin::Scope;
-use crate::runtime::panics;
-use crate::runtime::recorder::Recorder;
-use crate::runtime::stopwatch::Stopwatch;
-use crate::session::messages::QuantumDone;
-use crate::session::solve::{Quantum, QuantumReport, WorkerFailure};
+use crate::messages::QuantumDone;
+use crate::solve::{Quantum, QuantumReport, WorkerFailure};
 
 /// The result of a quantum. A simulation holds it back until its charged time has elapsed.
 pub struct QuantumRun {

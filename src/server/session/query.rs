@@ -8,21 +8,21 @@ mod solution;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+pub use solution::{ReadResult, ReadSolution, SolutionState, Unknowns};
+use weir_layout::picture::Picture;
+use weir_policy::ids::SystemVersion;
+use weir_policy::verification::Verdict;
+use weir_protocol::entries::EntriesOptions;
+use weir_protocol::json::is_default;
+use weir_protocol::record::{Checkpoint, SessionRecord};
+use weir_protocol::status::SessionStatus;
+use weir_protocol::system::SystemSnapshot;
+use weir_runtime::measurement::VerificationOutcome;
 use weir_solver::advanced::Claim;
 use weir_solver::advanced::entries::EntryResult;
 use weir_solver::{Id, OutputSelection, OutputValue};
 
-use crate::ids::SystemVersion;
-use crate::layout::picture::Picture;
-use crate::policy::verification::Verdict;
-use crate::protocol::entries::EntriesOptions;
-use crate::protocol::json::is_default;
-use crate::protocol::record::{Checkpoint, SessionRecord};
-use crate::protocol::status::SessionStatus;
-use crate::protocol::system::SystemSnapshot;
-use crate::runtime::measurement::VerificationOutcome;
-use crate::session::error::NodeError;
-pub use solution::{ReadResult, ReadSolution, SolutionState, Unknowns};
+use crate::error::NodeError;
 
 /// The argument of one variant of [`Query`], which determines the type of its result.
 pub trait TypedQuery: Into<Query> {

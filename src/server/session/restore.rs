@@ -5,20 +5,20 @@
 //! own range of sequence numbers and versions (`policy::durability`), so a published number is
 //! never reused, even if the state that it referred to was not persisted.
 
-use weir_solver::advanced::{LinearSystem, SystemError, replay};
-
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
-use crate::policy::durability;
-use crate::policy::idempotency::AppliedUpdate;
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::record::{
+use weir_policy::durability;
+use weir_policy::idempotency::AppliedUpdate;
+use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
+use weir_protocol::feeds::FeedCursor;
+use weir_protocol::record::{
     Checkpoint, RecordError, SessionRecord, UpdateRecord, close_marker_from_bytes, split_cursors,
 };
-use crate::protocol::timestamp::Timestamp;
-use crate::protocol::warning::Warning;
-use crate::runtime::storage::StoredSession;
-use crate::session::messages::{ImportedState, RestoredState};
-use crate::session::prepared::PreparedSession;
+use weir_protocol::timestamp::Timestamp;
+use weir_protocol::warning::Warning;
+use weir_runtime::storage::StoredSession;
+use weir_solver::advanced::{LinearSystem, SystemError, replay};
+
+use crate::messages::{ImportedState, RestoredState};
+use crate::prepared::PreparedSession;
 
 /// A session rebuilt from the store and ready to open.
 pub struct RestoredSession {

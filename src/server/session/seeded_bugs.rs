@@ -4,15 +4,15 @@
 use std::mem;
 
 use tokio::sync::oneshot;
+use weir_policy::ids::FrameSequence;
+use weir_policy::verification::RowFaults;
+use weir_protocol::frame::FrameBody;
+use weir_runtime::environment::Environment;
+use weir_runtime::seeded_bug::SeededBug;
 
-use crate::ids::FrameSequence;
-use crate::policy::verification::RowFaults;
-use crate::protocol::frame::FrameBody;
-use crate::runtime::environment::Environment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::session::effect::{Effect, Input};
-use crate::session::messages::StoreWrite;
-use crate::session::query::{ProbeResult, QueryResult, SolutionState};
+use crate::effect::{Effect, Input};
+use crate::messages::StoreWrite;
+use crate::query::{ProbeResult, QueryResult, SolutionState};
 
 /// Injects at most one deliberate bug into a session by tampering with its inputs and effects, to
 /// test that the simulator detects it.

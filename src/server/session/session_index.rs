@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use crate::ids::SessionId;
-use crate::runtime::moment::Moment;
-use crate::session::handle::SessionHandle;
+use weir_policy::ids::SessionId;
+use weir_runtime::moment::Moment;
+
+use crate::handle::SessionHandle;
 
 /// The handles of resident sessions, which excludes those that are departing, evicted or deleted.
 #[derive(Debug, Clone, Default)]

@@ -18,22 +18,6 @@ use std::mem::take;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use weir_solver::advanced::{
-    ChangeTracker, Mode, Outcome, PartialXLimit, SetupJob, SolverExt, StepReport, StopReason, Work,
-};
-use weir_solver::{Accuracy, CancelToken, Error, Options, Solver};
-
-use crate::ids::{SessionId, SystemVersion};
-use crate::policy::idempotency::IdempotencyTable;
-use crate::policy::publish_interval::{MeasurementBudget, SincePublished, UpdateEvery};
-use crate::policy::reports::Reports;
-use crate::policy::scheduling::{self, Lane, QuantumBudget};
-use crate::policy::stored_bytes::StoredBytes;
-use crate::protocol::frame::SystemReplaced;
-use crate::protocol::record::Checkpoint;
-use crate::runtime::environment::FaultInjector;
-use crate::runtime::stopwatch::Stopwatch;
-
 use estimates::Estimator;
 use growth::InitialSize;
 pub use quantum::{
@@ -45,6 +29,20 @@ pub use replacement::{Replacement, ReplacementError};
 use report::LastPublished;
 pub use report::{LiveReport, QuantumReport, Report, StateReport};
 use updates::UpdateBatch;
+use weir_policy::idempotency::IdempotencyTable;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::publish_interval::{MeasurementBudget, SincePublished, UpdateEvery};
+use weir_policy::reports::Reports;
+use weir_policy::scheduling::{self, Lane, QuantumBudget};
+use weir_policy::stored_bytes::StoredBytes;
+use weir_protocol::frame::SystemReplaced;
+use weir_protocol::record::Checkpoint;
+use weir_runtime::environment::FaultInjector;
+use weir_runtime::stopwatch::Stopwatch;
+use weir_solver::advanced::{
+    ChangeTracker, Mode, Outcome, PartialXLimit, SetupJob, SolverExt, StepReport, StopReason, Work,
+};
+use weir_solver::{Accuracy, CancelToken, Error, Options, Solver};
 
 /// A session's solver, together with a record of what has been published to subscribers.
 pub struct Solve {
@@ -552,19 +550,18 @@ impl Solve {
 
 #[cfg(test)]
 mod tests {
+    use weir_policy::idempotency::MIN_IDS;
+    use weir_policy::ids::{UpdateKey, UpdateSource};
+    use weir_policy::scheduling::QueueLength;
+    use weir_protocol::timestamp::Timestamp;
+    use weir_runtime::clock::Clock;
+    use weir_runtime::moment::Moment;
+    use weir_runtime::stopwatch::WorkCost;
+    use weir_runtime::timeline::Timeline;
     use weir_solver::advanced::LinearSystem;
-
     use weir_solver::{Change, MethodName, Options, Update, gallery};
 
     use super::*;
-    use crate::ids::{UpdateKey, UpdateSource};
-    use crate::policy::idempotency::MIN_IDS;
-    use crate::policy::scheduling::QueueLength;
-    use crate::protocol::timestamp::Timestamp;
-    use crate::runtime::clock::Clock;
-    use crate::runtime::moment::Moment;
-    use crate::runtime::stopwatch::WorkCost;
-    use crate::runtime::timeline::Timeline;
 
     /// Runs an uncontended quantum of 1 ms, charging 1 ns per nonzero.
     fn run_quantum(

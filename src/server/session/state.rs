@@ -25,46 +25,45 @@ mod verification;
 
 use std::time::Duration;
 
-use rand_chacha::ChaCha8Rng;
-use tokio::sync::oneshot;
-use weir_solver::CancelToken;
-use weir_solver::advanced::{Outcome, SolverExt};
-
-use crate::ids::{FrameSequence, SessionId, SystemVersion};
-use crate::policy::access::Tenant;
-use crate::policy::convergence::ConvergenceTracker;
-use crate::policy::durability::{self, Durability, StoreActivity};
-use crate::policy::epochs::EpochHistory;
-use crate::policy::scheduling::{self, INLINE_QUANTUM, Lane, RunCostEstimator, Workload};
-use crate::protocol::frame::{EndReason, FrameBody};
-use crate::protocol::record::Checkpoint;
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::timestamp::Timestamp;
-use crate::protocol::warning::Warning;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::event::Event;
-use crate::runtime::moment::Moment;
-use crate::session::effect::{Effect, Input, Timer};
-use crate::session::messages::{RestoredState, SessionSeed, Subscribe, ToCoordinator};
-use crate::session::query::Query;
-use crate::session::solve::{
-    Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, WorkerFailure,
-};
-use crate::session::state::feeds::PendingFeed;
-pub use crate::session::state::queries::MAX_PENDING_QUERIES;
-pub use crate::session::state::reads::MAX_WAITING_READERS;
-use crate::session::update_log::UpdateLog;
-
 use certification::CertificationState;
 use corrections::Corrections;
 use eviction::EvictionState;
 use latencies::Latencies;
 use lifecycle::{Lifecycle, WorkerTask};
 use queries::PendingQueries;
+use rand_chacha::ChaCha8Rng;
 use reads::{PendingRead, XCache};
 use setup::PendingSetup;
 use summary::Summary;
+use tokio::sync::oneshot;
 use verification::VerificationState;
+use weir_policy::access::Tenant;
+use weir_policy::convergence::ConvergenceTracker;
+use weir_policy::durability::{self, Durability, StoreActivity};
+use weir_policy::epochs::EpochHistory;
+use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
+use weir_policy::scheduling::{self, INLINE_QUANTUM, Lane, RunCostEstimator, Workload};
+use weir_protocol::frame::{EndReason, FrameBody};
+use weir_protocol::record::Checkpoint;
+use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::timestamp::Timestamp;
+use weir_protocol::warning::Warning;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::event::Event;
+use weir_runtime::moment::Moment;
+use weir_solver::CancelToken;
+use weir_solver::advanced::{Outcome, SolverExt};
+
+use crate::effect::{Effect, Input, Timer};
+use crate::messages::{RestoredState, SessionSeed, Subscribe, ToCoordinator};
+use crate::query::Query;
+use crate::solve::{
+    Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, WorkerFailure,
+};
+use crate::state::feeds::PendingFeed;
+pub use crate::state::queries::MAX_PENDING_QUERIES;
+pub use crate::state::reads::MAX_WAITING_READERS;
+use crate::update_log::UpdateLog;
 
 /// Maximum freed memory that a session may leave unreported, provided that it is at most a quarter
 /// of the reported usage.

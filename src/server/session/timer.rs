@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, AsyncContext, Context, SpawnHandle};
-
-use crate::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 
 /// Calls `callback` after `delay`, unless the actor has stopped or the returned handle was
 /// cancelled.

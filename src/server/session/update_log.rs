@@ -21,22 +21,22 @@ use std::mem;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use weir_policy::durability::{self, Durability, Persistence, StoreActivity};
+use weir_policy::ids::FrameSequence;
+use weir_policy::scheduling::QueueLength;
+use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes, network_edit_bytes};
+use weir_protocol::feeds::FeedCursor;
+use weir_protocol::frame::EndReason;
+use weir_protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
+use weir_protocol::status::SessionDurability;
+use weir_runtime::moment::Moment;
+use weir_runtime::storage::StorageError;
 use weir_solver::Options;
 
-use crate::ids::FrameSequence;
-use crate::policy::durability::{self, Durability, Persistence, StoreActivity};
-use crate::policy::scheduling::QueueLength;
-use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes, network_edit_bytes};
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::frame::EndReason;
-use crate::protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
-use crate::protocol::status::SessionDurability;
-use crate::runtime::moment::Moment;
-use crate::runtime::storage::StorageError;
-use crate::session::effect::{Effect, UpdateReply};
-use crate::session::error::NodeError;
-use crate::session::messages::{StoreWrite, UpdateVerdicts};
-use crate::session::solve::{RecordOptions, SourcedUpdate, UpdateVerdict};
+use crate::effect::{Effect, UpdateReply};
+use crate::error::NodeError;
+use crate::messages::{StoreWrite, UpdateVerdicts};
+use crate::solve::{RecordOptions, SourcedUpdate, UpdateVerdict};
 
 /// Maximum number of edits to `A` or `b` that may wait in one session's queue (about 50 MB).
 /// Further batches are rejected.

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use actix::Recipient;
 use futures_util::future::{Either, select};
+use weir_policy::ids::{SessionId, SubscriptionId};
+use weir_runtime::environment::Environment;
+use weir_runtime::event::{Event, LeaveReason};
+use weir_runtime::measurement::Measurement;
+use weir_stream::frame_channel::SubscriberMonitor;
 
-use crate::ids::{SessionId, SubscriptionId};
-use crate::runtime::environment::Environment;
-use crate::runtime::event::{Event, LeaveReason};
-use crate::runtime::measurement::Measurement;
-use crate::session::messages::SubscriberGone;
-use crate::stream::frame_channel::SubscriberMonitor;
+use crate::messages::SubscriberGone;
 
 /// Watches one subscriber's stream, disconnects it if it stalls, and notifies the session when the
 /// subscriber is gone.

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::session::messages::Persist;
+use crate::messages::Persist;
 
 /// Lets sessions append to the next group commit without waking the store's thread for each update.
 /// Each session limits its own unacknowledged writes.

@@ -11,12 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit};
+use weir_policy::request_memory::Reservation;
+use weir_protocol::frame::{EndReason, Frame};
+use weir_protocol::published_frames::PublishedFrames;
 
-use crate::policy::request_memory::Reservation;
-use crate::protocol::frame::{EndReason, Frame};
-use crate::protocol::published_frames::PublishedFrames;
-use crate::stream::outbound_queue::{FrameBatch, OutboundQueue};
-use crate::stream::position::StreamPosition;
+use crate::outbound_queue::{FrameBatch, OutboundQueue};
+use crate::position::StreamPosition;
 
 /// Shared state of a client's socket: its write progress and whether it has been aborted.
 ///

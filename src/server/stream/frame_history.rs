@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::ids::FrameSequence;
-use crate::protocol::published_frames::PublishedFrames;
+use weir_policy::ids::FrameSequence;
+use weir_protocol::published_frames::PublishedFrames;
 
 /// A session's most recent frames, stored for replay to subscribers that reconnect. They are
 /// contiguous, grouped as they were published, and bounded in bytes.
@@ -90,12 +90,12 @@ impl FrameHistory {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use weir_policy::ids::{SessionId, SystemVersion};
+    use weir_protocol::frame::{Frame, FrameBody, Heartbeat};
+    use weir_protocol::stream_format::StreamFormat;
+    use weir_protocol::timestamp::Timestamp;
 
     use super::*;
-    use crate::ids::{SessionId, SystemVersion};
-    use crate::protocol::frame::{Frame, FrameBody, Heartbeat};
-    use crate::protocol::stream_format::StreamFormat;
-    use crate::protocol::timestamp::Timestamp;
 
     fn heartbeat(sequence: u64) -> Arc<Frame> {
         Arc::new(Frame {

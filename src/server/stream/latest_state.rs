@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use weir_policy::ids::FrameSequence;
+use weir_protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
 use weir_solver::Accuracy;
-
-use crate::ids::FrameSequence;
-use crate::protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
 
 /// The latest progress frames of a session, and the `x` of a subscriber that has applied every
 /// frame.

@@ -10,8 +10,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::protocol::frame::{ConvergenceSignal, EndReason, Frame, FrameBody};
-use crate::protocol::published_frames::PublishedFrames;
+use weir_protocol::frame::{ConvergenceSignal, EndReason, Frame, FrameBody};
+use weir_protocol::published_frames::PublishedFrames;
 
 /// Number of progress frames queued for a slow subscriber at which newer ones start to be merged
 /// (conflated) instead of queued.
@@ -226,14 +226,12 @@ fn merge(older: &FrameBody, newer: &FrameBody) -> Option<FrameBody> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
+    use weir_protocol::frame::{ConvergenceCriteria, ConvergenceState};
+    use weir_protocol::frame::{CostsAccepted, Heartbeat, IterationUpdate, Performance, XPartial};
+    use weir_protocol::timestamp::Timestamp;
 
     use super::*;
-    use crate::ids::{FrameSequence, SessionId, SystemVersion};
-    use crate::protocol::frame::{ConvergenceCriteria, ConvergenceState};
-    use crate::protocol::frame::{
-        CostsAccepted, Heartbeat, IterationUpdate, Performance, XPartial,
-    };
-    use crate::protocol::timestamp::Timestamp;
 
     fn frame(sequence: u64, body: FrameBody) -> Arc<Frame> {
         Arc::new(Frame {

@@ -1,10 +1,11 @@
 //! A subscriber's position in its stream, from which the stream can resume after the session moves
 //! to another node or is evicted.
 
-use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use crate::protocol::frame::{End, EndReason, Frame, FrameBody};
-use crate::protocol::timestamp::Timestamp;
-use crate::stream::outbound_queue::FrameBatch;
+use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_protocol::frame::{End, EndReason, Frame, FrameBody};
+use weir_protocol::timestamp::Timestamp;
+
+use crate::outbound_queue::FrameBatch;
 
 /// How far a subscriber has read in a session's stream, so that the stream can be resumed or ended:
 /// the next sequence number, and the last version and residual seen.

@@ -12,17 +12,18 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::ids::{FrameSequence, SessionId, SessionName, SubscriptionId, SystemVersion};
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::{Frame, FrameBody, Gap};
-use crate::protocol::published_frames::PublishedFrames;
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::environment::Environment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::stream::frame_channel::FrameSender;
-use crate::stream::frame_history::FrameHistory;
-use crate::stream::latest_state::LatestState;
-use crate::stream::selection::{locate, new_labels, select_frame};
+use weir_policy::ids::{FrameSequence, SessionId, SessionName, SubscriptionId, SystemVersion};
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::{Frame, FrameBody, Gap};
+use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::timestamp::Timestamp;
+use weir_runtime::environment::Environment;
+use weir_runtime::seeded_bug::SeededBug;
+
+use crate::frame_channel::FrameSender;
+use crate::frame_history::FrameHistory;
+use crate::latest_state::LatestState;
+use crate::selection::{locate, new_labels, select_frame};
 
 /// Maximum number of frames retained for late subscribers. A single solve has few setups and method
 /// changes, but a live session can have any number, so the oldest are dropped.
@@ -375,11 +376,11 @@ fn is_retained(body: &FrameBody) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use weir_protocol::frame::{End, EndReason, Prepared};
+    use weir_protocol::timestamp::Timestamp;
     use weir_solver::{MethodName, PreconditionerName};
 
     use super::*;
-    use crate::protocol::frame::{End, EndReason, Prepared};
-    use crate::protocol::timestamp::Timestamp;
 
     fn frame(sequence: u64, body: FrameBody) -> Arc<Frame> {
         Arc::new(Frame {

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
-use crate::protocol::certificate::{Certificate, Statement, Vote, VoteKind};
-use crate::protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
-use crate::protocol::validators::ValidatorSet;
-use crate::runtime::environment::Environment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::swarm::evidence::Evidence;
-use crate::swarm::validator_message::{DeclineReason, Proposal, ValidatorReply};
+use weir_protocol::certificate::{Certificate, Statement, Vote, VoteKind};
+use weir_protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
+use weir_protocol::validators::ValidatorSet;
+use weir_runtime::environment::Environment;
+use weir_runtime::seeded_bug::SeededBug;
+
+use crate::evidence::Evidence;
+use crate::validator_message::{DeclineReason, Proposal, ValidatorReply};
 
 /// Counts the validators' signed votes on one proposed solution, and builds the certificate once a
 /// quorum has confirmed it.

@@ -20,15 +20,15 @@ use bytes::BytesMut;
 use futures_util::future::try_join3;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use weir_protocol::status::RejectedLinks;
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::links::ByteStream;
 
-use crate::protocol::status::RejectedLinks;
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::links::ByteStream;
-use crate::swarm::chunk::{
+use crate::chunk::{
     ChunkKind, ChunkReader, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, MessageError, write_chunk,
 };
-use crate::swarm::message::{Message, VERSION};
+use crate::message::{Message, VERSION};
 
 /// Maximum number of short (single-chunk) messages in the send queue, which take at most 16 MiB.
 const MAX_QUEUED_MESSAGES: usize = 256;

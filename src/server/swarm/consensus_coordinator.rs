@@ -19,29 +19,29 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Recipient, SpawnHandle, WrapFuture,
 };
 use tokio::sync::oneshot;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::certificate::{
+    Certificate, Statement, Vote, VoteKind, matrix_digest, vector_digest,
+};
+use weir_protocol::certification::{CertificateRequest, Certification, Freshness};
+use weir_protocol::frame::ConvergenceSignal;
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::keyring::Keyring;
+use weir_runtime::measurement::Measurement;
+use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::tasks::race;
+use weir_session::error::NodeError;
+use weir_session::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordinator};
+use weir_session::timer::run_later;
 use weir_solver::Update;
 use weir_solver::advanced::Replica;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::protocol::certificate::{
-    Certificate, Statement, Vote, VoteKind, matrix_digest, vector_digest,
-};
-use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
-use crate::protocol::frame::ConvergenceSignal;
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::keyring::Keyring;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::moment::Moment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::tasks::race;
-use crate::session::error::NodeError;
-use crate::session::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordinator};
-use crate::session::timer::run_later;
-use crate::swarm::ballot::Ballot;
-use crate::swarm::evidence::Evidence;
-use crate::swarm::validator_link::{CallValidator, Round, ValidatorLink, ValidatorReplied};
-use crate::swarm::validator_message::{Proposal, UpdateBatch};
+use crate::ballot::Ballot;
+use crate::evidence::Evidence;
+use crate::validator_link::{CallValidator, Round, ValidatorLink, ValidatorReplied};
+use crate::validator_message::{Proposal, UpdateBatch};
 
 /// Pause between the end of one routine ballot (a validator vote on a session's solution that no
 /// client has requested) and the start of the next.

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::protocol::certificate::Vote;
-use crate::protocol::certification::Contradiction;
-use crate::runtime::event::Event;
-use crate::runtime::recorder::Recorder;
+use weir_protocol::certificate::Vote;
+use weir_protocol::certification::Contradiction;
+use weir_runtime::event::Event;
+use weir_runtime::recorder::Recorder;
 
 /// The signed votes, stored per validator, that prove to this node that a validator contradicted
 /// itself or other validators. Clones share the same record.

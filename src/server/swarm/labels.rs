@@ -1,11 +1,11 @@
 //! The labels of the messages between nodes in protocol traces.
 
-use crate::ids::FrameSequence;
-use crate::protocol::certification::Certification;
-use crate::runtime::traced_message::{Label, variant_name};
-use crate::session::labels::{Labeled, frame_types, updates};
-use crate::swarm::message::{Operation, Response, SessionRequest};
-use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
+use weir_policy::ids::FrameSequence;
+use weir_runtime::traced_message::{Label, variant_name};
+use weir_session::labels::{Labeled, frame_types, updates};
+
+use crate::message::{Operation, Response, SessionRequest};
+use crate::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// Labels a request for a stream that starts at the frame `from`.
 pub fn subscribe(from: Option<FrameSequence>) -> Label {
@@ -63,18 +63,6 @@ impl Labeled for Response {
             | Self::Report(_)
             | Self::Identity(_) => Label::variant(self),
         }
-    }
-}
-
-impl Labeled for Certification {
-    fn label(&self) -> Label {
-        let Some(certificate) = &self.certificate else {
-            let detail = format!("no quorum, {} of {} signatures", self.signed, self.quorum);
-            return Label::new("Certification").detail(detail).values(self.describe_unconfirmed());
-        };
-        let signers = Vec::from_iter(certificate.signatures.iter().map(|it| it.validator.as_str()));
-        let (version, signers) = (certificate.statement.system_version.0, signers.join(", "));
-        Label::new("Certification").detail(format!("version {version}, signed by {signers}"))
     }
 }
 

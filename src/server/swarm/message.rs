@@ -11,28 +11,28 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use weir_policy::access::{Caller, Permission};
+use weir_policy::admission::FreeCapacity;
+use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_policy::names::Binding;
+use weir_policy::residuals::ResidualHistory;
+use weir_protocol::certificate::ValidatorSignature;
+use weir_protocol::certification::{CertificateRequest, Certification};
+use weir_protocol::cluster::NodeReport;
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::Frame;
+use weir_protocol::json::is_default;
+use weir_protocol::status::{ListPosition, SessionStatus};
+use weir_protocol::warning::Warning;
+use weir_runtime::origin::Origin;
+use weir_session::error::NodeError;
+use weir_session::messages::{Challenge, UpdateVerdicts, Verification};
+use weir_session::query::{Query, QueryResult, SessionPicture};
+use weir_session::solve::SourcedUpdate;
+use weir_telemetry::LatencyCounts;
 
-use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use crate::policy::access::{Caller, Permission};
-use crate::policy::admission::FreeCapacity;
-use crate::policy::names::Binding;
-use crate::policy::residuals::ResidualHistory;
-use crate::protocol::certificate::ValidatorSignature;
-use crate::protocol::certification::{CertificateRequest, Certification};
-use crate::protocol::cluster::NodeReport;
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::Frame;
-use crate::protocol::json::is_default;
-use crate::protocol::status::{ListPosition, SessionStatus};
-use crate::protocol::warning::Warning;
-use crate::runtime::origin::Origin;
-use crate::session::error::NodeError;
-use crate::session::messages::{Challenge, UpdateVerdicts, Verification};
-use crate::session::query::{Query, QueryResult, SessionPicture};
-use crate::session::solve::SourcedUpdate;
-use crate::swarm::chunk::{MAX_CHUNK_BYTES, MessageError};
-use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
-use crate::telemetry::LatencyCounts;
+use crate::chunk::{MAX_CHUNK_BYTES, MessageError};
+use crate::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
 pub const VERSION: u32 = 10;
@@ -92,7 +92,7 @@ pub enum Operation {
     /// Opens a session. The reply is [`Response::Session`], followed by frames if the session is
     /// attached to its subscriber.
     Open {
-        /// An encoded [`SessionRecord`](crate::protocol::record::SessionRecord) with the
+        /// An encoded [`SessionRecord`](weir_protocol::record::SessionRecord) with the
         /// placeholder session ID 0.
         record: Arc<ByteBuf>,
         warnings: Vec<Warning>,
@@ -159,7 +159,7 @@ pub enum Response {
     Verdicts(UpdateVerdicts),
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
-    /// A [backup](crate::protocol::backup) with one session.
+    /// A [backup](weir_protocol::backup) with one session.
     Export(ByteBuf),
     Deleted,
     Binding(Option<Binding>),

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, mpsc};
+use weir_policy::ids::PublicKey;
+use weir_runtime::links::Links;
+use weir_runtime::storage::Contact;
+use weir_runtime::tasks::{Spawner, race};
+use weir_runtime::watched::Watched;
 
-use crate::ids::PublicKey;
-use crate::runtime::links::Links;
-use crate::runtime::storage::Contact;
-use crate::runtime::tasks::{Spawner, race};
-use crate::runtime::watched::Watched;
-use crate::swarm::chunk::MessageError;
-use crate::swarm::connection::{
+use crate::chunk::MessageError;
+use crate::connection::{
     Connection, EstablishedStream, LinkContext, LinkError, MAX_OPEN_CALLS, Outbox, PINGS_PER_LEASE,
 };
-use crate::swarm::message::{CallId, Message, Reply, Request, Response, TrafficClass};
-use crate::swarm::solution_cache::SolutionCache;
+use crate::message::{CallId, Message, Reply, Request, Response, TrafficClass};
+use crate::solution_cache::SolutionCache;
 
 /// Maximum number of unread replies buffered for one request to another node: the response and the
 /// first batch of stream frames.

@@ -8,13 +8,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::sync::{Notify, watch};
+use weir_runtime::links::ByteStream;
+use weir_runtime::tasks::race;
+use weir_session::error::NodeError;
 
-use crate::runtime::links::ByteStream;
-use crate::runtime::tasks::race;
-use crate::session::error::NodeError;
-use crate::swarm::chunk::MessageError;
-use crate::swarm::connection::{Connection, LinkContext, LinkError, MAX_OPEN_CALLS, Outbox};
-use crate::swarm::message::{CallId, Message, Reply, Request};
+use crate::chunk::MessageError;
+use crate::connection::{Connection, LinkContext, LinkError, MAX_OPEN_CALLS, Outbox};
+use crate::message::{CallId, Message, Reply, Request};
 
 /// The handle through which a node sends replies to one request from another node, and learns of
 /// flow-control credit or cancellation.

@@ -3,9 +3,10 @@
 
 use std::sync::{Arc, Weak};
 
-use crate::protocol::frame::FrameBody;
-use crate::session::query::QueryResult;
-use crate::swarm::message::Response;
+use weir_protocol::frame::FrameBody;
+use weir_session::query::QueryResult;
+
+use crate::message::Response;
 
 /// Minimum length of a solution vector `x` received from another node for which identical copies
 /// are made to share one allocation.

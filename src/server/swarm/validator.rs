@@ -11,21 +11,21 @@ use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message};
 use tokio::sync::oneshot;
+use weir_policy::durability::epoch_of;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::certificate::{MAX_NONCE_CHARS, Vote, VoteKind, matrix_digest, vector_digest};
+use weir_protocol::validators::ValidatorSet;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::keyring::Signer;
+use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
 use weir_solver::Update;
 use weir_solver::advanced::Replica;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::policy::durability::epoch_of;
-use crate::protocol::certificate::{MAX_NONCE_CHARS, Vote, VoteKind, matrix_digest, vector_digest};
-use crate::protocol::validators::ValidatorSet;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::keyring::Signer;
-use crate::runtime::moment::Moment;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::swarm::evidence::Evidence;
-use crate::swarm::validator_message::{
+use crate::evidence::Evidence;
+use crate::validator_message::{
     DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
 };
 

@@ -11,13 +11,13 @@ use std::time::Duration;
 use actix::{Message, WeakRecipient};
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::certification::DEFAULT_TIMEOUT;
+use weir_runtime::clock::Clock;
 use weir_solver::advanced::Replica;
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::protocol::certification::DEFAULT_TIMEOUT;
-use crate::runtime::clock::Clock;
-use crate::swarm::ballot::ValidatorResult;
-use crate::swarm::validator_message::{
+use crate::ballot::ValidatorResult;
+use crate::validator_message::{
     DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
 };
 

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::SystemVersion;
+use weir_protocol::certificate::{Statement, ValidatorSignature, Vote};
 use weir_solver::Update;
 use weir_solver::advanced::Replica;
-
-use crate::ids::SystemVersion;
-use crate::protocol::certificate::{Statement, ValidatorSignature, Vote};
 
 /// A request from the node that owns a session to a validator: to install, update or drop its copy
 /// of the session's `A` and `b`, or to vote on a proposed solution.
@@ -101,10 +100,10 @@ mod packed {
 /// Encodes a replica as CSR arrays and `b`. Decoding validates them like any other input system.
 mod csr_arrays {
     use serde::{Serialize, Serializer};
+    pub use weir_protocol::system::system_arrays::deserialize;
     use weir_solver::advanced::Rows;
 
     use super::Replica;
-    pub use crate::protocol::system::system_arrays::deserialize;
 
     pub fn serialize<S: Serializer>(replica: &Replica, serializer: S) -> Result<S::Ok, S::Error> {
         let mut merged = replica.clone();

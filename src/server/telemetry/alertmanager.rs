@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use weir_protocol::cluster::AlertStatus;
+use weir_protocol::timestamp::Timestamp;
 
-use crate::protocol::cluster::AlertStatus;
-use crate::protocol::timestamp::Timestamp;
-use crate::telemetry::alerts::{Alert, Alerts};
-use crate::telemetry::destination::{Destination, OutageLog};
+use crate::alerts::{Alert, Alerts};
+use crate::destination::{Destination, OutageLog};
 
 /// Minimum pause between two posts, which limits the traffic from a flapping condition.
 const MIN_PAUSE: Duration = Duration::from_millis(200);

@@ -6,18 +6,18 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use weir_policy::correction::DriftKind;
+use weir_policy::ids::{SessionId, SessionName};
+use weir_protocol::cluster::{AlertStatus, Severity};
+use weir_protocol::timestamp::Timestamp;
+use weir_runtime::clock::Clock;
+use weir_runtime::event::Event;
+use weir_runtime::measurement::Measurement;
+use weir_runtime::origin::Scope;
 
-use crate::ids::{SessionId, SessionName};
-use crate::policy::correction::DriftKind;
-use crate::protocol::cluster::{AlertStatus, Severity};
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::clock::Clock;
-use crate::runtime::event::Event;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::origin::Scope;
-use crate::telemetry::destination::Delivery;
-use crate::telemetry::lock::lock;
-use crate::telemetry::log_line;
+use crate::destination::Delivery;
+use crate::lock::lock;
+use crate::log_line;
 
 /// Remaining validity below which a TLS certificate is reported.
 const CERTIFICATE_NOTICE: Duration = Duration::from_secs(14 * 24 * 3_600);
@@ -248,10 +248,10 @@ impl Alerts {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use weir_runtime::timeline::Timeline;
 
     use super::*;
-    use crate::runtime::timeline::Timeline;
-    use crate::telemetry::metrics::Metrics;
+    use crate::metrics::Metrics;
 
     const MINUTE: Duration = Duration::from_secs(60);
 

@@ -15,9 +15,8 @@ use hdrhistogram::serialization::interval_log::{
 };
 use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer};
 use serde::Serialize;
-
-use crate::protocol::cluster::TimedOperation;
-use crate::runtime::measurement::LatencySample;
+use weir_protocol::cluster::TimedOperation;
+use weir_runtime::measurement::LatencySample;
 
 /// The points of a percentile curve per power of ten, and the number of nines at which it ends.
 const POINTS_PER_NINE: u32 = 20;

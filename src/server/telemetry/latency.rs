@@ -5,9 +5,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_protocol::cluster::{Latency, TimedOperation};
 
-use crate::protocol::cluster::{Latency, TimedOperation};
-use crate::telemetry::lock::lock;
+use crate::lock::lock;
 
 /// Upper bounds of the buckets of every histogram, in seconds. They include each operation's target.
 pub const BUCKETS: [f64; 16] = [

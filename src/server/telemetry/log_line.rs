@@ -1,12 +1,11 @@
 //! The level, name and message with which each event is logged.
 
 use tracing::Level;
-
-use crate::policy::correction::DriftKind;
-use crate::policy::names::displaced_name;
-use crate::protocol::frame::EndReason;
-use crate::protocol::problem::ProblemKind;
-use crate::runtime::event::{Event, LeaveReason, RemovalReason, ServedRequest};
+use weir_policy::correction::DriftKind;
+use weir_policy::names::displaced_name;
+use weir_protocol::frame::EndReason;
+use weir_protocol::problem::ProblemKind;
+use weir_runtime::event::{Event, LeaveReason, RemovalReason, ServedRequest};
 
 /// Returns the level and the value of the `event` field, or `None` if the event is never logged.
 pub fn classify(event: &Event) -> Option<(Level, &'static str)> {

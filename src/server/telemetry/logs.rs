@@ -8,24 +8,22 @@ use std::sync::Mutex;
 
 use prometheus::IntCounter;
 use tracing::Level;
-
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt};
+use weir_policy::access::Tenant;
+use weir_policy::ids::SessionName;
+use weir_runtime::event::Event;
+use weir_runtime::origin::Scope;
+use weir_runtime::panics::{self, Panic};
 
-use crate::ids::SessionName;
-use crate::policy::access::Tenant;
-use crate::runtime::event::Event;
-use crate::runtime::origin::Scope;
-use crate::runtime::panics::{self, Panic};
-
-use crate::telemetry::lock::lock;
-use crate::telemetry::log_line;
-use crate::telemetry::metrics::Metrics;
-use crate::telemetry::repeats::Repeats;
+use crate::lock::lock;
+use crate::log_line;
+use crate::metrics::Metrics;
+use crate::repeats::Repeats;
 
 /// Maximum number of lines that wait to be written.
 const MAX_QUEUED_LINES: usize = 16_384;

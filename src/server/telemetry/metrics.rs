@@ -6,23 +6,22 @@ mod registrar;
 
 use std::time::Duration;
 
-use prometheus::core::{Collector, Metric};
-use prometheus::{Histogram, IntCounter, IntCounterVec, TextEncoder};
-use weir_solver::advanced::Strategy;
-
-pub use gauges::Gauges;
-pub use registrar::MetricInfo;
-
-use crate::protocol::cluster::TimedOperation;
-use crate::protocol::problem::ProblemKind;
-use crate::protocol::status::NodeTotals;
-use crate::runtime::event::{Event, LeaveReason, ServedRequest};
-use crate::runtime::measurement::{LatencySample, Measurement, StoreOperation};
-use crate::telemetry::destination::Delivery;
-use crate::telemetry::latency::{CumulativeCounts, LatencyCounts};
 use catalog::{AUTHENTICATION_FAILURES, Catalog};
 use gauges::GaugeMetrics;
+pub use gauges::Gauges;
+use prometheus::core::{Collector, Metric};
+use prometheus::{Histogram, IntCounter, IntCounterVec, TextEncoder};
+pub use registrar::MetricInfo;
 use registrar::Registrar;
+use weir_protocol::cluster::TimedOperation;
+use weir_protocol::problem::ProblemKind;
+use weir_protocol::status::NodeTotals;
+use weir_runtime::event::{Event, LeaveReason, ServedRequest};
+use weir_runtime::measurement::{LatencySample, Measurement, StoreOperation};
+use weir_solver::advanced::Strategy;
+
+use crate::destination::Delivery;
+use crate::latency::{CumulativeCounts, LatencyCounts};
 
 /// The `method` of an incremental solve in which no strategy has changed `x`.
 const NO_STRATEGY: &str = "none";

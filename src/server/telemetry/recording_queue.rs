@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use prometheus::IntCounter;
 use tokio::sync::mpsc;
+use weir_runtime::clock::Clock;
+use weir_runtime::event::Event;
+use weir_runtime::origin::Scope;
+use weir_runtime::recorder::Record;
+use weir_runtime::recording::{RecordedEvent, RecordedLine, Recording};
 
-use crate::runtime::clock::Clock;
-use crate::runtime::event::Event;
-use crate::runtime::origin::Scope;
-use crate::runtime::recorder::Record;
-use crate::runtime::recording::{RecordedEvent, RecordedLine, Recording};
-use crate::telemetry::histograms::LatencyHistograms;
-use crate::telemetry::lock::lock;
+use crate::histograms::LatencyHistograms;
+use crate::lock::lock;
 
 const CAPACITY: usize = 8_192;
 

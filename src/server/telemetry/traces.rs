@@ -18,13 +18,13 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use tokio::sync::Notify;
+use weir_runtime::clock::Clock;
+use weir_runtime::event::{Event, ServedRequest};
+use weir_runtime::measurement::Measurement;
+use weir_runtime::origin::{Scope, SpanIds};
 
-use crate::runtime::clock::Clock;
-use crate::runtime::event::{Event, ServedRequest};
-use crate::runtime::measurement::Measurement;
-use crate::runtime::origin::{Scope, SpanIds};
-use crate::telemetry::destination::{Delivery, Destination, OutageLog};
-use crate::telemetry::lock::lock;
+use crate::destination::{Delivery, Destination, OutageLog};
+use crate::lock::lock;
 
 /// Maximum number of spans that are queued or being sent.
 const MAX_PENDING_SPANS: usize = 4_096;
@@ -96,7 +96,7 @@ impl TraceExporter {
     }
 
     /// Spawns the task that sends spans on the current thread.
-    pub(super) fn start(self, instance: String, clock: &Clock, delivery: Delivery) -> Arc<Traces> {
+    pub(crate) fn start(self, instance: String, clock: &Clock, delivery: Delivery) -> Arc<Traces> {
         let Self { mut exporter, service_name } = self;
         let resource = Resource::builder()
             .with_service_name(service_name)

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_server::ids::SystemVersion;
-use weir_server::policy::invariants::Invariant::AgreementIsTrue;
-use weir_server::protocol::frame::{Frame, FrameBody};
-use weir_server::runtime::event::Event;
-use weir_server::runtime::recorder::Record;
+use weir_policy::ids::SystemVersion;
+use weir_policy::invariants::Invariant::AgreementIsTrue;
+use weir_protocol::frame::{Frame, FrameBody};
+use weir_runtime::event::Event;
+use weir_runtime::recorder::Record;
 
 use super::VersionKey;
-use crate::simulation::findings::Findings;
-use crate::simulation::trace::{TraceEntry, TraceLog};
+use crate::findings::Findings;
+use crate::trace::{TraceEntry, TraceLog};
 
 /// What one frame says about the vote on a version.
 struct Claim {

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use weir_server::ids::SystemVersion;
-use weir_server::policy::durability::{epoch_of, epoch_start};
-use weir_server::session::solve::SourcedUpdate;
+use weir_policy::durability::{epoch_of, epoch_start};
+use weir_policy::ids::SystemVersion;
+use weir_session::solve::SourcedUpdate;
 
-use crate::simulation::checker::ReferenceModel;
+use crate::checker::ReferenceModel;
 
 #[derive(Debug)]
 pub struct SystemHistory {

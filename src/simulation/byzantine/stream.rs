@@ -6,12 +6,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use weir_server::runtime::links::ByteStream;
-use weir_server::swarm::chunk::{ChunkKind, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
-use weir_server::swarm::message::Message;
+use weir_runtime::links::ByteStream;
+use weir_swarm::chunk::{ChunkKind, MAX_CHUNK_BYTES, MAX_MESSAGE_BYTES, write_chunk};
+use weir_swarm::message::Message;
 
 use super::Interceptor;
-use crate::simulation::network::Decoder;
+use crate::network::Decoder;
 
 /// A simulated Byzantine node's connection to another node, which decodes the messages so that an
 /// interceptor can observe incoming ones and falsify outgoing ones. Writes are buffered until the

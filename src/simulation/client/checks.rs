@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use weir_server::ids::SessionId;
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::frame::{EndReason, Frame, FrameBody, Solution};
-use weir_server::session::query::SolutionState;
-use weir_server::stream::outbound_queue::FrameBatch;
+use weir_policy::ids::SessionId;
+use weir_policy::invariants::Invariant;
+use weir_protocol::frame::{EndReason, Frame, FrameBody, Solution};
+use weir_session::query::SolutionState;
 use weir_solver::Accuracy;
+use weir_stream::outbound_queue::FrameBatch;
 
 use super::Client;
-use crate::simulation::checker::{ReferenceModel, SequenceChecker, corruption_claim, is_warning};
-use crate::simulation::findings::CheckFailure;
-use crate::simulation::machine::Process;
+use crate::checker::{ReferenceModel, SequenceChecker, corruption_claim, is_warning};
+use crate::findings::CheckFailure;
+use crate::machine::Process;
 
 /// Time that a node has to get back under its memory limit.
 const MEMORY_GRACE_PERIOD: Duration = Duration::from_secs(1);

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use weir_server::policy::durability::epoch_of;
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::traced_message::Label;
-use weir_server::session::error::NodeError;
-use weir_server::session::query::SolutionState;
+use weir_policy::durability::epoch_of;
+use weir_policy::invariants::Invariant;
+use weir_runtime::traced_message::Label;
+use weir_session::error::NodeError;
+use weir_session::query::SolutionState;
 
 use super::{CostSender, SendError};
-use crate::simulation::checker::ReferenceModel;
-use crate::simulation::findings::CheckFailure;
-use crate::simulation::machine::Process;
+use crate::checker::ReferenceModel;
+use crate::findings::CheckFailure;
+use crate::machine::Process;
 
 /// Interval at which a simulated client, after its last update, reads the session's solution until
 /// it has converged.

@@ -5,16 +5,17 @@
 //! epoch, and replays them in the order of the versions that the session reports.
 
 use rand::RngExt;
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::system::SystemSnapshot;
-use weir_server::session::query::{GetSystem, SolutionState};
+use weir_policy::invariants::Invariant;
+use weir_protocol::system::SystemSnapshot;
+use weir_session::query::{GetSystem, SolutionState};
+use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::LinearSystem;
-use weir_solver::gallery;
+use weir_solver::{Assignments, Update, gallery};
 
 use super::CostSender;
-use crate::simulation::checker::ReferenceModel;
-use crate::simulation::findings::CheckFailure;
-use crate::simulation::machine::Process;
+use crate::checker::ReferenceModel;
+use crate::findings::CheckFailure;
+use crate::machine::Process;
 
 impl CostSender {
     /// Returns a resistor grid with up to about twice as many unknowns as the initial system.
@@ -23,8 +24,24 @@ impl CostSender {
         gallery::resistor_grid(side, self.rng.random()).expect("the side is at least 2")
     }
 
+    /// Returns new values for all of `b`, and a multiple of `A`.
+    pub(super) fn random_assignments(&mut self) -> Update {
+        let rows = 0..self.model.order() as u32;
+        let b = rows.map(|row| (row, self.rng.random_range(-1.0..1.0))).collect();
+        let factor = self.rng.random_range(0.9..1.1);
+        let entries = self
+            .model
+            .entries()
+            .map(|((row, col), value)| (row as u32, col as u32, factor * value));
+        Update::new().with_assignments(Assignments::new(b, entries.collect()))
+    }
+
+    /// Returns whether an update has overwritten others, so that their order matters.
     pub(super) fn has_replacements(&self) -> bool {
-        self.sent.iter().any(|sent| sent.update.is_replacement())
+        let overwrites = |sent: &SourcedUpdate| {
+            sent.is_replacement() || sent.update.parts().assignments.is_some()
+        };
+        self.sent.iter().any(|sent| overwrites(&sent.update))
     }
 
     /// Checks the session's system, bit for bit, and its solved `state` against a replay of the

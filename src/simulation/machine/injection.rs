@@ -4,14 +4,14 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use weir_server::ids::NodeId;
-use weir_server::runtime::traced_message::Label;
+use weir_policy::ids::NodeId;
+use weir_runtime::traced_message::Label;
 
 use super::{FaultStats, Inner, Machine};
-use crate::simulation::details::Activity;
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::faults::{CLOCK_SKEW_MICROS, FaultKind, NodeFault, SLOW_COMMIT_DELAY};
-use crate::simulation::store::{Damage, Store};
+use crate::details::Activity;
+use crate::duration::ScenarioDuration;
+use crate::faults::{CLOCK_SKEW_MICROS, FaultKind, NodeFault, SLOW_COMMIT_DELAY};
+use crate::store::{Damage, Store};
 
 /// Delay before a rebooted simulated node tries again to restore its sessions from the store after
 /// a failure.

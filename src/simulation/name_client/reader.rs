@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use weir_server::ids::SessionId;
-use weir_server::policy::access::Permission;
-use weir_server::policy::invariants::Invariant;
-use weir_server::policy::names::NameError;
-use weir_server::runtime::moment::Moment;
-use weir_server::session::query::GetSystem;
+use weir_policy::access::Permission;
+use weir_policy::ids::SessionId;
+use weir_policy::invariants::Invariant;
+use weir_policy::names::NameError;
+use weir_runtime::moment::Moment;
+use weir_session::query::GetSystem;
 
 use super::NameClient;
-use crate::simulation::machine::Process;
-use crate::simulation::store::ChangeKind;
+use crate::machine::Process;
+use crate::store::ChangeKind;
 
 /// Longest pause between two reads.
 const MAX_PAUSE: Duration = Duration::from_millis(40);

@@ -8,10 +8,10 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use weir_server::ids::NodeId;
-use weir_server::runtime::clock::{Clock, Sleep};
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::recorder::EventSink;
+use weir_policy::ids::NodeId;
+use weir_runtime::clock::{Clock, Sleep};
+use weir_runtime::moment::Moment;
+use weir_runtime::recorder::EventSink;
 
 use super::tap::Tap;
 use super::{Network, State};

@@ -1,8 +1,8 @@
 //! Decoding of the bytes on a simulated connection.
 
 use bytes::BytesMut;
-use weir_server::swarm::chunk::{ChunkReader, MAX_MESSAGE_BYTES};
-use weir_server::swarm::message::Message;
+use weir_swarm::chunk::{ChunkReader, MAX_MESSAGE_BYTES};
+use weir_swarm::message::Message;
 
 /// Length of the handshake (protocol version and lease duration) that precedes the first chunk.
 const HANDSHAKE_BYTES: usize = 8;

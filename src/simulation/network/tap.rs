@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use weir_server::ids::{NodeId, SessionId};
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::traced_message::{Label, Party, Role, TracedMessage};
-use weir_server::session::labels::Labeled;
-use weir_server::swarm::message::{CallId, Message, Operation};
+use weir_policy::ids::{NodeId, SessionId};
+use weir_runtime::moment::Moment;
+use weir_runtime::traced_message::{Label, Party, Role, TracedMessage};
+use weir_session::labels::Labeled;
+use weir_swarm::message::{CallId, Message, Operation};
 
 use super::Decoder;
-use crate::simulation::trace::Trace;
+use crate::trace::Trace;
 
 pub struct Tap {
     trace: Trace,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use weir_solver::{CaseResult, LimitState, OutputValue, Sensitivities};
 
-use crate::simulation::edge_table::EdgeTable;
+use crate::edge_table::EdgeTable;
 
 /// Allowance for the rounding error of the oracle.
 const ROUNDING: f64 = 1e-11;

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::follow::Follow;
-use weir_server::protocol::frame::FrameBody;
-use weir_server::protocol::system::SystemSnapshot;
-use weir_server::protocol::watch::Watch;
-use weir_server::session::query::GetSystem;
-use weir_server::stream::frame_channel::ClientSocket;
-use weir_server::swarm::labels;
+use weir_policy::invariants::Invariant;
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::FrameBody;
+use weir_protocol::system::SystemSnapshot;
+use weir_protocol::watch::Watch;
+use weir_session::query::GetSystem;
 use weir_solver::{CancelToken, Options, OutputSelection, OutputValue, Report, Update, WhatIf};
+use weir_stream::frame_channel::ClientSocket;
+use weir_swarm::labels;
 
 use super::checks::{Expectation, check_case, check_nodes, check_outputs, check_sensitivities};
 use super::{NetworkSession, Observation};
-use crate::simulation::checker::SequenceChecker;
-use crate::simulation::edge_table::EdgeTable;
-use crate::simulation::subscriber_copy::LabeledCopy;
+use crate::checker::SequenceChecker;
+use crate::edge_table::EdgeTable;
+use crate::subscriber_copy::LabeledCopy;
 
 /// Longest pause between two queries, or after a batch of frames.
 const MAX_PAUSE: Duration = Duration::from_millis(80);

@@ -1,18 +1,18 @@
 //! The requirements on a session that has a script.
 
 use serde_json::Value;
-use weir_server::ids::{FeedName, SessionName};
+use weir_policy::ids::{FeedName, SessionName};
 
 use super::{ClientPlan, SessionPlan};
-use crate::simulation::duration::ScenarioDuration;
-use crate::simulation::scenario_error::ScenarioError;
-use crate::simulation::script_plan::{Action, ScriptStep};
+use crate::duration::ScenarioDuration;
+use crate::scenario_error::ScenarioError;
+use crate::script_plan::{Action, ScriptStep};
 
 const MAX_STEPS: usize = 1_000;
 const MAX_MESSAGE_BYTES: usize = 4_096;
 
 impl SessionPlan {
-    pub(in crate::simulation) fn validate_script(
+    pub(crate) fn validate_script(
         &self,
         time_limit: ScenarioDuration,
     ) -> Result<(), ScenarioError> {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use weir_server::ids::NodeId;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::storage::StorageError;
+use weir_policy::ids::NodeId;
+use weir_runtime::moment::Moment;
+use weir_runtime::storage::StorageError;
 
 use super::{Contents, Store, Writer};
 

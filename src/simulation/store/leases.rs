@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use weir_server::ids::{NodeId, PublicKey};
-use weir_server::policy::ownership::StoreRun;
-use weir_server::runtime::seeded_bug::SeededBug;
-use weir_server::runtime::storage::{LeaseRenewal, LeaseStore, Peer, StorageError};
+use weir_policy::ids::{NodeId, PublicKey};
+use weir_policy::ownership::StoreRun;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::{LeaseRenewal, LeaseStore, Peer, StorageError};
 
 use super::{Connection, Lease, Store, Writer, node_address, socket_address};
 

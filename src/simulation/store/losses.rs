@@ -7,11 +7,11 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use weir_server::ids::{NodeId, SessionId, SystemVersion};
-use weir_server::runtime::moment::Moment;
+use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_runtime::moment::Moment;
 
 use super::{Contents, SessionEntry, Store, Writer};
-use crate::simulation::findings::LossCause;
+use crate::findings::LossCause;
 
 /// Time within which an owner that can reach the store must rewrite lost data.
 const REWRITE_TIME: Duration = Duration::from_millis(200);

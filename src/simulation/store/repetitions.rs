@@ -1,11 +1,11 @@
 //! Bindings of names and deletions that the store has lost. Only their author can repeat them.
 
-use weir_server::ids::SessionId;
-use weir_server::policy::names::NameTable;
-use weir_server::runtime::moment::Moment;
+use weir_policy::ids::SessionId;
+use weir_policy::names::NameTable;
+use weir_runtime::moment::Moment;
 
 use super::{Contents, Store, Writer};
-use crate::simulation::findings::LossCause;
+use crate::findings::LossCause;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangeKind {

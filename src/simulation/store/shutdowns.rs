@@ -1,7 +1,7 @@
 //! Clean shutdowns. One excuses a loss only if the store has rejected a call during it.
 
-use weir_server::ids::{NodeId, SessionId};
-use weir_server::runtime::moment::Moment;
+use weir_policy::ids::{NodeId, SessionId};
+use weir_runtime::moment::Moment;
 
 use super::{Contents, SessionEntry, Store, Writer};
 

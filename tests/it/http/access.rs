@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use weir_server::http::access::{Authenticator, KeySource};
-use weir_server::protocol::access_file::KeyHash;
-use weir_server::runtime::clock::Clock;
+use weir_http::access::{Authenticator, KeySource};
+use weir_protocol::access_file::KeyHash;
+use weir_runtime::clock::Clock;
 
 use crate::http::client::{Response, request};
 use crate::http::server::TestServer;

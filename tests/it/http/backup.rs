@@ -10,11 +10,11 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use weir_server::protocol::backup::{
+use weir_protocol::backup::{
     BACKUP_VERSION, BackupHeader, EXPORT_MEDIA_TYPE, MAX_BYTES_PER_VALUE, from_export,
     import_bytes, to_export,
 };
-use weir_server::protocol::timestamp::Timestamp;
+use weir_protocol::timestamp::Timestamp;
 
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
 use crate::http::client::{Response, get, post_json, request};

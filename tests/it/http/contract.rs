@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use jsonschema::Validator;
 use serde_json::{Value, json};
-use weir_server::http::router::OPENAPI_DOCUMENT;
+use weir_http::router::OPENAPI_DOCUMENT;
 
 /// Incremental schema validator for one response body.
 pub struct BodyChecker {

@@ -1,7 +1,7 @@
 //! Tests the OpenAPI document, its examples and the API documentation page.
 
 use serde_json::{Value, json};
-use weir_server::http::router::OPENAPI_DOCUMENT;
+use weir_http::router::OPENAPI_DOCUMENT;
 
 use crate::http::browser::run_in_browser;
 use crate::http::client::{get, post_json, request};

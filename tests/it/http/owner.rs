@@ -11,10 +11,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use weir_server::ids::PublicKey;
-use weir_server::runtime::config::NodeConfig;
-use weir_server::runtime::storage::Storage;
-use weir_server::runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_policy::ids::PublicKey;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::storage::Storage;
+use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
 
 use crate::http::process::Process;
 use crate::storage::Redis;

@@ -10,10 +10,10 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
-use weir_server::ids::SessionId;
-use weir_server::protocol::request_encoder::json_request;
-use weir_server::runtime::storage::folder::FolderStorage;
-use weir_server::runtime::storage::{Storage, StorageWrite};
+use weir_policy::ids::SessionId;
+use weir_protocol::request_encoder::json_request;
+use weir_runtime::storage::folder::FolderStorage;
+use weir_runtime::storage::{Storage, StorageWrite};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 

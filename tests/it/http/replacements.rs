@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use weir_server::protocol::agents::JoinRequest;
-use weir_server::protocol::request_encoder::json_request;
+use weir_protocol::agents::JoinRequest;
+use weir_protocol::request_encoder::json_request;
 use weir_solver::gallery;
 
 use crate::files::gzip;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use weir_server::protocol::keys::SigningKey;
+use weir_protocol::keys::SigningKey;
 
 use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::http::client::{get, post_json, request};

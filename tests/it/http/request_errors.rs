@@ -105,7 +105,7 @@ fn invalid_queries_report_the_invalid_parameter() {
 #[test]
 fn every_problem_type_has_an_explanation_page() {
     let server = TestServer::start();
-    for kind in weir_server::protocol::problem::ProblemKind::ALL {
+    for kind in weir_protocol::problem::ProblemKind::ALL {
         let text = get(server.address, &format!("/problems/{}", kind.code())).text();
         assert!(text.contains(kind.explanation()), "{text}");
     }

@@ -9,16 +9,16 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use cases::{Case, chains, cut_all_chains};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use weir_server::http::router::OPENAPI_DOCUMENT;
+use weir_http::router::OPENAPI_DOCUMENT;
 
 use crate::http::access::{ApiKey, access_yaml, problem_code};
 use crate::http::client::{Response, get, request};
 use crate::http::process::{Process, peak_bytes};
 use crate::http::swarm::node::eventually;
 use crate::http::websocket::client::masked;
-use cases::{Case, chains, cut_all_chains};
 
 const MIB: u64 = 1 << 20;
 /// A tenant's part of the 64 MiB for requests and the 16 MiB for bodies, out of 256 MiB.

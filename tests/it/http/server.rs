@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, Once, mpsc};
 use std::thread::JoinHandle;
 
-use weir_server::http::server::{HttpConfig, bind, serve_on_socket};
-use weir_server::node::{Node, NodeParts};
-use weir_server::runtime::config::NodeConfig;
-use weir_server::runtime::links::tls::TlsLinks;
+use weir_http::server::{HttpConfig, bind, serve_on_socket};
+use weir_node::{Node, NodeParts};
+use weir_runtime::config::NodeConfig;
+use weir_runtime::links::tls::TlsLinks;
 
 use crate::http::owner::{Owner, is_relayed};
 
@@ -49,7 +49,7 @@ impl TestServer {
     pub fn with_config(configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
         install_panic_hook();
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);
-        http.extra_routes = weir::mcp::register;
+        http.extra_routes = weir_mcp::register;
         let mut node = NodeConfig { event_loops: 2, ..NodeConfig::for_cores(2) };
         configure(&mut http, &mut node);
         let socket = bind(http.bind).unwrap();

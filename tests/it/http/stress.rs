@@ -10,7 +10,7 @@ use std::sync::Barrier;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir_server::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 
 use crate::http::client::{get, post_json, request};
 use crate::http::process::Process;

@@ -25,7 +25,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
-use weir_server::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 
 use crate::http::client::get;
 use crate::http::process::Process;

@@ -17,9 +17,9 @@ use tempfile::TempDir;
 use tokio::io::copy_bidirectional;
 use tokio::task::LocalSet;
 use tokio_rustls::TlsConnector;
-use weir_server::http::server::HttpConfig;
-use weir_server::http::transport::tls::TlsAcceptor;
-use weir_server::runtime::config::NodeConfig;
+use weir_http::server::HttpConfig;
+use weir_http::transport::tls::TlsAcceptor;
+use weir_runtime::config::NodeConfig;
 use weir_solver::gallery::poisson_2d;
 
 use crate::http::browser::{check_restart, run_in_browser};

@@ -5,13 +5,13 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use weir_server::ids::SessionId;
-use weir_server::policy::access::Tenant;
-use weir_server::protocol::record::{FORMAT_VERSION, journal_to_bytes};
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::ledger::Ledger;
-use weir_server::runtime::storage::folder::FolderStorage;
-use weir_server::runtime::storage::{Storage, StorageWrite};
+use weir_policy::access::Tenant;
+use weir_policy::ids::SessionId;
+use weir_protocol::record::{FORMAT_VERSION, journal_to_bytes};
+use weir_runtime::clock::Clock;
+use weir_runtime::ledger::Ledger;
+use weir_runtime::storage::folder::FolderStorage;
+use weir_runtime::storage::{Storage, StorageWrite};
 
 use crate::http::client::{get, post_json, request};
 use crate::http::swarm::node::{LONG_LEASE, Node};

@@ -6,13 +6,13 @@ mod real_clients;
 
 use std::time::Duration;
 
+use client::{CONTINUE, PING, PONG, Socket, TEXT, masked};
 use serde_json::{Value, json};
 
 use crate::http::client::{get, post_json, request};
 use crate::http::server::TestServer;
 use crate::http::subscribers::await_status;
 use crate::http::systems::{long_running, poisson};
-use client::{CONTINUE, PING, PONG, Socket, TEXT, masked};
 
 const UNKNOWN_SESSION: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
 
@@ -291,10 +291,14 @@ fn session_ends_when_its_socket_closes() {
     assert_eq!(ended["end_reason"], "subscriber_disconnected");
 }
 
+/// The first solve never ends, so the others end only if they run beside it.
 #[test]
 fn solves_run_concurrently() {
     let server = TestServer::start();
     let mut socket = Socket::open(server.address);
+    let options = json!({"max_iterations": 1_000_000_000u64, "damping": 1e-6, "tolerance": 1e-12});
+    socket.send_json(&solve_request(&poisson(10, "jacobi", options), json!(30)));
+    assert_eq!(socket.json()["type"], "subscribed");
     let body = poisson(40, "cg", json!({}));
     for number in 0..30 {
         socket.send_json(&solve_request(&body, json!(number)));

@@ -4,18 +4,18 @@ use std::fs;
 use std::sync::Arc;
 
 use serde_json::json;
-use weir_server::ids::{SessionId, SystemVersion};
-use weir_server::protocol::certificate::{
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::certificate::{
     Statement, ValidatorSignature, VoteKind, matrix_digest, vector_digest,
 };
-use weir_server::protocol::keys::{Hex, SigningKey};
-use weir_server::protocol::validators::ValidatorSet;
-use weir_server::swarm::message::{Operation, Response};
-use weir_server::swarm::validator_message::{
-    DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
-};
+use weir_protocol::keys::{Hex, SigningKey};
+use weir_protocol::validators::ValidatorSet;
 use weir_solver::advanced::{LinearSystem, MatrixArrays};
 use weir_solver::{Change, Update};
+use weir_swarm::message::{Operation, Response};
+use weir_swarm::validator_message::{
+    DeclineReason, Proposal, UpdateBatch, ValidatorReply, ValidatorRequest,
+};
 
 use super::{Fixture, PeerConnection};
 use crate::http::client::get;

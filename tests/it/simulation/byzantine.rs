@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use weir::simulation::faults::FaultKind;
-use weir::simulation::runner::{self, RunOutcome};
-use weir::simulation::scenario::Scenario;
-use weir::simulation::trace::TraceEntry;
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::event::Event;
-use weir_server::runtime::recorder::Record;
-use weir_server::runtime::seeded_bug::SeededBug;
+use weir_policy::invariants::Invariant;
+use weir_runtime::event::Event;
+use weir_runtime::recorder::Record;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_simulation::faults::FaultKind;
+use weir_simulation::runner::{self, RunOutcome};
+use weir_simulation::scenario::Scenario;
+use weir_simulation::trace::TraceEntry;
 
 use super::{BYZANTINE, run};
 

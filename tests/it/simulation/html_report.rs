@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use serde_json::{Value, json};
-use weir::simulation::scenario::Scenario;
-use weir_server::policy::invariants::Invariant;
+use weir_policy::invariants::Invariant;
+use weir_simulation::scenario::Scenario;
 
 use super::{CRASH, SCENARIOS, run, weir};
 use crate::http::browser::run_script;
@@ -60,9 +60,9 @@ fn report_of_a_seeded_bug_names_the_node_and_shows_the_minimized_run() {
     let text = fs::read_to_string(format!("{SCENARIOS}/mixed_faults.yaml")).unwrap();
     let text = text.replace("durability: interval", "durability: sync");
     let scenario = Scenario::from_yaml(&text).unwrap();
-    let bug = Some(weir_server::runtime::seeded_bug::SeededBug::AcknowledgesTooEarly);
+    let bug = Some(weir_runtime::seeded_bug::SeededBug::AcknowledgesTooEarly);
     let fails = |seed: &u64| {
-        let outcome = weir::simulation::runner::run_with_bug(&scenario, *seed, bug).unwrap();
+        let outcome = weir_simulation::runner::run_with_bug(&scenario, *seed, bug).unwrap();
         !outcome.findings.violations.is_empty()
     };
     let seed = [22].into_iter().chain(1..=500).find(fails).unwrap().to_string();

@@ -4,12 +4,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use weir::simulation::details::Detail;
-use weir::simulation::runner;
-use weir::simulation::scenario::Scenario;
-use weir_server::protocol::cluster::TimedOperation;
-use weir_server::runtime::measurement::LatencySample;
-use weir_server::telemetry::{HistogramError, LatencyHistograms};
+use weir_protocol::cluster::TimedOperation;
+use weir_runtime::measurement::LatencySample;
+use weir_simulation::details::Detail;
+use weir_simulation::runner;
+use weir_simulation::scenario::Scenario;
+use weir_telemetry::{HistogramError, LatencyHistograms};
 
 use super::{BYZANTINE, SCENARIOS, weir};
 use crate::sweep::sample_or_full;

@@ -4,11 +4,11 @@
 use std::fs;
 use std::time::Duration;
 
-use weir::simulation::details::Detail;
-use weir::simulation::protocol_trace::{Granularity, Line, lines, to_text};
-use weir::simulation::runner;
-use weir::simulation::scenario::Scenario;
-use weir_server::runtime::seeded_bug::SeededBug;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_simulation::details::Detail;
+use weir_simulation::protocol_trace::{Granularity, Line, lines, to_text};
+use weir_simulation::runner;
+use weir_simulation::scenario::Scenario;
 
 use super::{BYZANTINE, CRASH, SCENARIOS, weir};
 use crate::sweep::sample_or_full;
@@ -180,6 +180,6 @@ fn valid_scripts_violate_nothing() {
 fn minimizer_does_not_blame_its_own_time_limit_for_an_interrupted_solve() {
     let steps = "{ at: 2 s, action: solve }";
     let scenario = scripted(steps, "{ at: 2000.1 ms, kind: crash, duration: 1 ms }");
-    let minimal = weir::simulation::minimize::minimize(&scenario, 1, None).unwrap().unwrap();
+    let minimal = weir_simulation::minimize::minimize(&scenario, 1, None).unwrap().unwrap();
     assert_eq!(minimal.scenario.faults.len(), 1, "{}", minimal.summary());
 }

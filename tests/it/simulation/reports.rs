@@ -1,7 +1,7 @@
 //! Simulations in which some agents send false reports.
 
-use weir_server::policy::invariants::Invariant::FalseReportsAreMasked;
-use weir_server::protocol::frame::FrameBody;
+use weir_policy::invariants::Invariant::FalseReportsAreMasked;
+use weir_protocol::frame::FrameBody;
 
 use super::{frames_of, run};
 

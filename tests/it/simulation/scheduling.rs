@@ -1,17 +1,17 @@
 //! What clients receive while long solves occupy the workers, in virtual time.
 
-use weir::simulation::runner::with_nodes;
-use weir::simulation::scenario::Scenario;
-use weir_server::ids::{SessionId, SystemVersion};
-use weir_server::node::{NewSession, Node};
-use weir_server::protocol::follow::Follow;
-use weir_server::protocol::frame::FrameBody;
-use weir_server::session::messages::Challenge;
-use weir_server::session::query::Unknowns;
-use weir_server::session::solve::SourcedUpdate;
-use weir_server::stream::frame_channel::ClientSocket;
+use weir_node::{NewSession, Node};
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::FrameBody;
+use weir_session::messages::Challenge;
+use weir_session::query::Unknowns;
+use weir_session::solve::SourcedUpdate;
+use weir_simulation::runner::with_nodes;
+use weir_simulation::scenario::Scenario;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Change, MethodName, Update, gallery};
+use weir_stream::frame_channel::ClientSocket;
 
 use crate::live_sessions::live_session;
 

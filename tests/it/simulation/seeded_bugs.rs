@@ -1,11 +1,11 @@
 //! The invariant checker detects every seeded bug, and the minimizer reduces the failing run.
 //! The minimizer repeats a run dozens of times, so only the full sweep minimizes every bug.
 
-use weir::simulation::minimize::minimize;
-use weir::simulation::runner;
-use weir::simulation::scenario::Scenario;
-use weir_server::policy::invariants::Invariant;
-use weir_server::runtime::seeded_bug::SeededBug;
+use weir_policy::invariants::Invariant;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_simulation::minimize::minimize;
+use weir_simulation::runner;
+use weir_simulation::scenario::Scenario;
 
 use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
 use crate::sweep::sample_or_full;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use weir::simulation::findings::LossCause;
-use weir::simulation::runner;
-use weir::simulation::scenario::Scenario;
-use weir::simulation::trace::TraceEntry;
-use weir_server::policy::invariants::Invariant;
-use weir_server::protocol::frame::FrameBody;
-use weir_server::runtime::event::Event;
-use weir_server::runtime::moment::Moment;
-use weir_server::runtime::recorder::Record;
+use weir_policy::invariants::Invariant;
+use weir_protocol::frame::FrameBody;
+use weir_runtime::event::Event;
+use weir_runtime::moment::Moment;
+use weir_runtime::recorder::Record;
+use weir_simulation::findings::LossCause;
+use weir_simulation::runner;
+use weir_simulation::scenario::Scenario;
+use weir_simulation::trace::TraceEntry;
 
 use super::{SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS, events_of, frames_of, run};
 use crate::live_sessions::live_session;
@@ -77,6 +77,16 @@ fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
     assert!(checked.is_superset(&[OutputsAreCorrect, WhatIfsAreCorrect, WatchesAreCurrent].into()));
     assert!(states.is_superset(&["within", "violated", "undetermined"].into()), "{states:?}");
     assert!(evictions > 0);
+}
+
+#[test]
+fn cluster_invariants_hold_under_bulk_updates() {
+    let scenario = include_str!("../../../scenarios/bulk_updates.yaml");
+    for text in [scenario, &scenario.replace("durability: sync", "durability: interval")] {
+        for seed in 1..=sample_or_full(4, 100) {
+            assert_eq!(run(text, seed).findings.violations, [], "seed {seed}");
+        }
+    }
 }
 
 #[test]

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use weir_server::ids::{FeedName, FeedPosition};
-use weir_server::policy::access::Tenant;
-use weir_server::protocol::feeds::FeedSummary;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::feed_log::{
+use weir_policy::access::Tenant;
+use weir_policy::ids::{FeedName, FeedPosition};
+use weir_protocol::feeds::FeedSummary;
+use weir_runtime::clock::Clock;
+use weir_runtime::feed_log::{
     AppendOutcome, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog, MAX_FEEDS,
     MAX_TOMBSTONES, NewEntry, Page,
 };
-use weir_server::runtime::storage::Storage;
-use weir_server::runtime::storage::folder::FolderStorage;
-use weir_server::runtime::storage::local_feeds::LocalFeeds;
+use weir_runtime::storage::Storage;
+use weir_runtime::storage::folder::FolderStorage;
+use weir_runtime::storage::local_feeds::LocalFeeds;
 
 use crate::storage::{HOUR, Redis, open_storage};
 

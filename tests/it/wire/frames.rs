@@ -3,28 +3,27 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use weir_server::http::router::OPENAPI_DOCUMENT;
-use weir_server::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
-use weir_server::policy::correction::{Cause, DriftKind};
-use weir_server::policy::verification::Verdict;
-use weir_server::protocol::certification::SwarmConsensus;
-use weir_server::protocol::frame::{
+use weir_http::router::OPENAPI_DOCUMENT;
+use weir_policy::correction::{Cause, DriftKind};
+use weir_policy::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
+use weir_policy::verification::Verdict;
+use weir_protocol::certification::SwarmConsensus;
+use weir_protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied, CorrectionCause,
     CorrectionEffect, CostsAccepted, DurabilityChanged, End, EndReason, Frame, FrameBody, Gap,
     Heartbeat, IterationUpdate, LastVerification, LiveStatus, MethodChanged, Performance, Prepared,
     Restored, SessionOpened, SettledVersion, Solution, StrategyStats, StreamError, SystemReplaced,
     XPartial,
 };
-use weir_server::protocol::frame_encoder::{FrameEncoder, shared_text};
-use weir_server::protocol::ndjson;
-use weir_server::protocol::problem::ProblemKind;
-use weir_server::protocol::published_frames::PublishedFrames;
-use weir_server::protocol::stream_format::StreamFormat;
-use weir_server::protocol::timestamp::Timestamp;
-use weir_server::protocol::verification::VerificationResult;
-use weir_server::protocol::warning::Warning;
-use weir_server::protocol::watch::WatchedOutputs;
-use weir_server::swarm::message::{CallId, Message, Response};
+use weir_protocol::frame_encoder::{FrameEncoder, shared_text};
+use weir_protocol::ndjson;
+use weir_protocol::problem::ProblemKind;
+use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::stream_format::StreamFormat;
+use weir_protocol::timestamp::Timestamp;
+use weir_protocol::verification::VerificationResult;
+use weir_protocol::warning::Warning;
+use weir_protocol::watch::WatchedOutputs;
 use weir_solver::advanced::Claim;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
@@ -32,6 +31,7 @@ use weir_solver::{
     Accuracy, BoundKind, ErrorBound, Freedom, MethodName, OutputValue, PreconditionerName,
     Undetermined,
 };
+use weir_swarm::message::{CallId, Message, Response};
 
 use crate::http::contract::check_frame;
 
@@ -599,7 +599,7 @@ fn chunked_labels_equal_the_whole_line() {
             _ => unreachable!(),
         }
         let mut whole = vec![];
-        weir_server::protocol::ndjson::write_line(&mut whole, &frame(7, body.clone()));
+        weir_protocol::ndjson::write_line(&mut whole, &frame(7, body.clone()));
         assert!(
             serde_json::from_slice::<serde_json::Value>(&whole)
                 .unwrap()

@@ -1,7 +1,7 @@
 //! Snapshots of the OpenAPI document as outlines, with one line per parameter, response and field.
 
 use serde_json::Value;
-use weir_server::http::router::OPENAPI_DOCUMENT;
+use weir_http::router::OPENAPI_DOCUMENT;
 
 #[test]
 fn operations() {

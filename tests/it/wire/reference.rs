@@ -7,9 +7,9 @@ use std::process::Command;
 use std::{env, fs};
 
 use serde_json::Value;
-use weir_server::http::router::OPENAPI_DOCUMENT;
-use weir_server::protocol::problem::ProblemKind;
-use weir_server::telemetry::Telemetry;
+use weir_http::router::OPENAPI_DOCUMENT;
+use weir_protocol::problem::ProblemKind;
+use weir_telemetry::Telemetry;
 
 use super::openapi::fields;
 

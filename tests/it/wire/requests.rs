@@ -2,9 +2,9 @@
 //! returned.
 
 use proptest::prelude::*;
-use weir_server::protocol::problem::{Problem, ProblemKind};
-use weir_server::protocol::solve::SolveRequest;
-use weir_server::session::prepared::PreparedSession;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solve::SolveRequest;
+use weir_session::prepared::PreparedSession;
 use weir_solver::advanced::MatrixArrays;
 use weir_solver::{MethodName, PreconditionerName, Solver};
 

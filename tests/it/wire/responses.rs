@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use weir_server::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
-use weir_server::policy::access::Permission;
-use weir_server::policy::durability::Persistence;
-use weir_server::protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
-use weir_server::protocol::costs::{
+use weir_policy::access::Permission;
+use weir_policy::durability::Persistence;
+use weir_policy::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
+use weir_protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
+use weir_protocol::costs::{
     CostAcknowledgement, CostAcknowledgements, CostOutcome, OutcomeCounts, Receipt,
     write_acknowledgement, write_acknowledgements, write_stream_end,
 };
-use weir_server::protocol::entries::{self, ComputedEntries, EntriesOptions, EntriesSource};
-use weir_server::protocol::json::to_vec;
-use weir_server::protocol::problem::{Problem, ProblemEntry, ProblemExtensions, ProblemKind};
-use weir_server::protocol::timestamp::Timestamp;
-use weir_server::protocol::verification::VerifyResponse;
-use weir_server::protocol::warning::Warning;
+use weir_protocol::entries::{self, ComputedEntries, EntriesOptions, EntriesSource};
+use weir_protocol::json::to_vec;
+use weir_protocol::problem::{Problem, ProblemEntry, ProblemExtensions, ProblemKind};
+use weir_protocol::timestamp::Timestamp;
+use weir_protocol::verification::VerifyResponse;
+use weir_protocol::warning::Warning;
 use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryMethod, EntryOutcome, EntryResult, EntrySetup,
 };
@@ -53,7 +53,9 @@ fn problems() {
     let problems = [
         Problem { errors: vec![entry, bare_entry], errors_omitted: 2, ..stale },
         Problem::forbidden(Permission::Change),
-        Problem::owner_unreachable("no response", "http://b:3000"),
+        Problem::new(ProblemKind::OwnerUnreachable, "no response")
+            .with_retry_after(std::time::Duration::from_secs(1))
+            .with_owner("http://b:3000".to_owned()),
         Problem { extensions, ..Problem::new(ProblemKind::QuotaExceeded, "too many requests") },
     ];
     insta::assert_snapshot!(lines(problems.iter().map(Problem::to_json)));

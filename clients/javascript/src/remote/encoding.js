@@ -55,14 +55,10 @@ export function encodeEdits(edits) {
 function encodeEdit(edit) {
   const { change, rows, cols, values } = edit;
   if (!change) return edit;
-  if (change === 'add') {
-    return cols
-      ? { delta_matrix: { rows: [...rows], cols: [...cols], values: [...values] } }
-      : { delta_costs: { indices: [...rows], values: [...values] } };
-  }
+  const prefix = change === 'add' ? 'delta' : 'set';
   return cols
-    ? { matrix_updates: Array.from(values, (new_value, i) => ({ row: rows[i], col: cols[i], new_value })) }
-    : { b_updates: Array.from(values, (new_value, i) => ({ index: rows[i], new_value })) };
+    ? { [`${prefix}_matrix`]: { rows: [...rows], cols: [...cols], values: [...values] } }
+    : { [`${prefix}_costs`]: { indices: [...rows], values: [...values] } };
 }
 
 export function decodeSystem({ matrix: { rows, data }, vector }) {

@@ -95,18 +95,16 @@ class Feed:
         InvalidSystem
             If `value` is not finite and real or has the wrong shape, or there are more than 32,768 entries.
         """
-        coords, values = _resolve(index, value, sum_per_group)
-        names = ("rows", "cols") if len(coords) == 2 else ("indices",)
-        delta = {name: part.tolist() for name, part in zip(names, coords, strict=True)} | {"values": values.tolist()}
-        self._publish({"delta_matrix" if len(coords) == 2 else "delta_costs": delta})
+        self._publish_arrays("delta", *_resolve(index, value, sum_per_group))
 
     def set(self, index: Any, value: Any) -> None:
         """Publish an update that sets entries of ``b`` or ``A``. See :meth:`add` for the parameters."""
-        coords, values = _resolve(index, value, last_per_group)
-        names = ("row", "col", "new_value") if len(coords) == 2 else ("index", "new_value")
-        items = zip(*(part.tolist() for part in (*coords, values)), strict=True)
-        edits = [dict(zip(names, item, strict=True)) for item in items]
-        self._publish({"matrix_updates" if len(coords) == 2 else "b_updates": edits})
+        self._publish_arrays("set", *_resolve(index, value, last_per_group))
+
+    def _publish_arrays(self, prefix: str, coords: Coords, values: Vector) -> None:
+        target, names = ("matrix", ("rows", "cols")) if len(coords) == 2 else ("costs", ("indices",))
+        arrays = {name: part.tolist() for name, part in zip(names, coords, strict=True)}
+        self._publish({f"{prefix}_{target}": arrays | {"values": values.tolist()}})
 
     def delete(self) -> None:
         """Delete the feed and the updates that it retains. Do nothing if it does not exist.

@@ -3,19 +3,19 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use weir_server::http::error::HttpProblem;
-use weir_server::policy::request_memory::{Purpose, Reservation};
-use weir_server::protocol::matrix::{Matrix, Vector};
-use weir_server::protocol::options::RequestOptions;
-use weir_server::protocol::problem::Problem;
-use weir_server::protocol::solve::{PreparedSolve, SolveRequest};
-use weir_server::session::prepared::PreparedSession;
+use weir_http::error::HttpProblem;
+use weir_policy::request_memory::{Purpose, Reservation};
+use weir_protocol::matrix::{Matrix, Vector};
+use weir_protocol::options::RequestOptions;
+use weir_protocol::problem::Problem;
+use weir_protocol::solve::{PreparedSolve, SolveRequest};
+use weir_session::prepared::PreparedSession;
 use weir_solver::{Id, MethodName};
 
-use crate::mcp::files::SystemFiles;
-use crate::mcp::schema;
-use crate::mcp::summary::{MAX_ENTRIES, Selection};
-use crate::mcp::tool::{Call, invalid_arguments, request_body};
+use crate::files::SystemFiles;
+use crate::schema;
+use crate::summary::{MAX_ENTRIES, Selection};
+use crate::tool::{Call, invalid_arguments, request_body};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -4,16 +4,16 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use weir_server::http::error::HttpProblem;
-use weir_server::protocol::frame::{End, EndReason, FrameBody, StreamError};
-use weir_server::protocol::problem::{Problem, ProblemKind};
-use weir_server::protocol::warning::Warning;
-use weir_server::runtime::moment::Moment;
-use weir_server::session::error::NodeError;
-use weir_server::session::query::ReadResult;
-use weir_server::stream::frame_channel::FrameReceiver;
+use weir_http::error::HttpProblem;
+use weir_protocol::frame::{End, EndReason, FrameBody, StreamError};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::warning::Warning;
+use weir_runtime::moment::Moment;
+use weir_session::error::NodeError;
+use weir_session::query::ReadResult;
+use weir_stream::frame_channel::FrameReceiver;
 
-use crate::mcp::tool::Call;
+use crate::tool::Call;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 

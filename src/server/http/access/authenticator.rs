@@ -11,22 +11,22 @@ use actix_web::http::header::HeaderValue;
 use actix_web::web::Query;
 use moka::Expiry;
 use moka::future::Cache;
-
-use crate::http::access::signatures;
-use crate::http::access::signed_link::SignedLink;
-use crate::http::access::tokens::{self, AuthError, JwtValidator, VerifiedToken};
-use crate::ids::SessionId;
-use crate::policy::access::{Caller, Permission, Permissions, Tenant};
-use crate::policy::quota::{Limit, Limits, Quota, QuotaExceeded, QuotaState, RateLimiter, Subject};
-use crate::policy::tenant_quota::SharedQuotas;
-use crate::protocol::access_file::{
+use weir_policy::access::{Caller, Permission, Permissions, Tenant};
+use weir_policy::ids::SessionId;
+use weir_policy::quota::{Limit, Limits, Quota, QuotaExceeded, QuotaState, RateLimiter, Subject};
+use weir_policy::tenant_quota::SharedQuotas;
+use weir_protocol::access_file::{
     AccessDefaults, AccessFileError, AccessSettings, ApiKeyEntry, KEY_PREFIX, KeyHash,
 };
-use crate::protocol::problem::{Problem, ProblemExtensions, ProblemKind};
-use crate::runtime::clock::Clock;
-use crate::runtime::file_version::FileVersion;
-use crate::runtime::moment::Moment;
-use crate::runtime::storage::SharedSecret;
+use weir_protocol::problem::{Problem, ProblemExtensions, ProblemKind};
+use weir_runtime::clock::Clock;
+use weir_runtime::file_version::FileVersion;
+use weir_runtime::moment::Moment;
+use weir_runtime::storage::SharedSecret;
+
+use crate::access::signatures;
+use crate::access::signed_link::SignedLink;
+use crate::access::tokens::{self, AuthError, JwtValidator, VerifiedToken};
 
 /// Maximum time for which a successful token verification is cached.
 const TOKEN_CACHE_TTL: Duration = Duration::from_secs(300);

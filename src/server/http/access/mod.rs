@@ -10,7 +10,6 @@ mod signed_link;
 mod tokens;
 
 use std::future::pending;
-
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::{Arc, Once};
@@ -22,35 +21,34 @@ use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue}
 use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, FromRequest, HttpMessage, HttpRequest};
+pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, StreamPermit};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-
-pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, StreamPermit};
 pub use proxies::TrustedProxy;
 pub use request_context::{REQUEST_ID, RequestContext, RoutedRequest};
 pub use rule::{AccessRule, AccessRules};
+use weir_node::Node;
+use weir_policy::access::{Caller, Permission, Tenant};
+use weir_policy::ids::{SessionId, SessionName, SystemVersion};
+use weir_policy::names::NameError;
+use weir_policy::quota::{QuotaState, Subject};
+use weir_protocol::costs::CurrentValues;
+use weir_protocol::frame::{End, EndReason};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::status::Health;
+use weir_runtime::event::Event;
+use weir_runtime::measurement::Measurement;
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::Scope;
+use weir_session::error::NodeError;
 
-use crate::http::access::authenticator::Identity;
-use crate::http::access::proxies::client_address;
-use crate::http::error::HttpProblem;
-use crate::http::request::decoder::RequestDecoder;
-use crate::http::request::params::query;
-use crate::http::state::AppState;
-use crate::http::transport::connection::Connection;
-use crate::ids::{SessionId, SessionName, SystemVersion};
-use crate::node::Node;
-use crate::policy::access::{Caller, Permission, Tenant};
-use crate::policy::names::NameError;
-use crate::policy::quota::{QuotaState, Subject};
-use crate::protocol::costs::CurrentValues;
-use crate::protocol::frame::{End, EndReason};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::status::Health;
-use crate::runtime::event::Event;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::Scope;
-use crate::session::error::NodeError;
+use crate::access::authenticator::Identity;
+use crate::access::proxies::client_address;
+use crate::error::HttpProblem;
+use crate::request::decoder::RequestDecoder;
+use crate::request::params::query;
+use crate::state::AppState;
+use crate::transport::connection::Connection;
 
 /// Interval at which the credential of an open stream or a long request is revalidated.
 const REVALIDATION_INTERVAL: Duration = Duration::from_secs(5);

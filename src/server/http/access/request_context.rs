@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use actix_web::HttpRequest;
 use actix_web::http::header::HeaderName;
+use weir_policy::access::{Caller, Permission};
+use weir_policy::ids::SessionName;
+use weir_runtime::event::Requester;
+use weir_runtime::origin::{Origin, Scope};
+use weir_telemetry::{Sampling, Telemetry};
 
-use crate::http::access::rule::{AccessRule, AccessRules};
-use crate::ids::SessionName;
-use crate::policy::access::{Caller, Permission};
-use crate::runtime::event::Requester;
-use crate::runtime::origin::{Origin, Scope};
-use crate::telemetry::{Sampling, Telemetry};
+use crate::access::rule::{AccessRule, AccessRules};
 
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");

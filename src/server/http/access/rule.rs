@@ -2,8 +2,7 @@
 
 use actix_web::HttpRequest;
 use actix_web::http::Method;
-
-use crate::policy::access::Permission;
+use weir_policy::access::Permission;
 
 /// The authentication, permission and rate limiting of an endpoint. Ignored if authentication is
 /// disabled.

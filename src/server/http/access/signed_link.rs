@@ -5,9 +5,8 @@
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
-
-use crate::ids::SessionId;
-use crate::protocol::access_file::KeyHash;
+use weir_policy::ids::SessionId;
+use weir_protocol::access_file::KeyHash;
 
 /// The key that signs links. Nodes that share a store use the same key, so they accept each other's
 /// links.

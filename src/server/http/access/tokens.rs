@@ -18,11 +18,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
-
-use crate::policy::access::Caller;
-use crate::protocol::access_file::{Grant, Introspection, Issuer};
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
+use weir_policy::access::Caller;
+use weir_protocol::access_file::{Grant, Introspection, Issuer};
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
 
 /// Timeout for an HTTP request to a token issuer (identity provider), for its metadata, its signing
 /// keys or a token introspection.
@@ -451,9 +450,9 @@ fn client() -> Client {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use weir_protocol::access_file::AccessSettings;
 
     use super::*;
-    use crate::protocol::access_file::AccessSettings;
 
     /// The provider of the integration tests sends none of these types.
     #[test]

@@ -4,20 +4,20 @@
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
-
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::reserved_json;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::body::{BodyKind, content_format};
-use crate::http::request::negotiation::negotiate;
-use crate::node::AgentError;
-use crate::policy::access::Permission;
-use crate::protocol::agents::{
+use weir_node::AgentError;
+use weir_policy::access::Permission;
+use weir_protocol::agents::{
     AgentList, AgentRegistration, JoinRequest, JoinResponse, roster_problem, roster_to_json,
 };
-use crate::protocol::problem::ProblemKind;
+use weir_protocol::problem::ProblemKind;
+
+use crate::access::{Access, AccessRule};
+use crate::api::download::reserved_json;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::body::{BodyKind, content_format};
+use crate::request::negotiation::negotiate;
 
 pub const JOIN_SWARM: Endpoint = Endpoint {
     method: Method::POST,

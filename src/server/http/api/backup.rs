@@ -5,21 +5,21 @@ use actix_web::http::header::LOCATION;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
+use weir_policy::access::{Permission, Tenant};
+use weir_protocol::backup::{BackupManifest, EXPORT_MEDIA_TYPE};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::status::SessionStatus;
+use weir_session::import::ImportedSession;
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::{reserved_json, reserved_response};
-use crate::http::api::system::download_slot;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::VersionParams;
-use crate::http::request::params::{TenantParams, at_least_param, params, parse_session_name};
-use crate::policy::access::{Permission, Tenant};
-use crate::protocol::backup::{BackupManifest, EXPORT_MEDIA_TYPE};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::status::SessionStatus;
-use crate::session::import::ImportedSession;
+use crate::access::{Access, AccessRule};
+use crate::api::download::{reserved_json, reserved_response};
+use crate::api::system::download_slot;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
+use crate::request::params::VersionParams;
+use crate::request::params::{TenantParams, at_least_param, params, parse_session_name};
 
 pub const EXPORT_SESSION: Endpoint = Endpoint {
     method: Method::GET,

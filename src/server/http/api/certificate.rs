@@ -7,19 +7,19 @@ use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::certificate::Certificate;
+use weir_protocol::certification::{CertificateRequest, Certification, Freshness};
+use weir_protocol::problem::{Problem, ProblemKind};
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::solution::json_with_x;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{DEFAULT_WAIT, WaitParams, params, parse_session_name};
-use crate::ids::{SessionId, SystemVersion};
-use crate::policy::access::Permission;
-use crate::protocol::certificate::Certificate;
-use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::access::{Access, AccessRule};
+use crate::api::solution::json_with_x;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
+use crate::request::params::{DEFAULT_WAIT, WaitParams, params, parse_session_name};
 
 #[derive(Deserialize, JsonSchema)]
 struct CertificateParams {

@@ -8,7 +8,7 @@ use actix_web::http::header::ACCEPT_ENCODING;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::http::request::negotiation::{header_list, preferred};
+use crate::request::negotiation::{header_list, preferred};
 
 const INFALLIBLE: &str = "writing to a Vec cannot fail";
 

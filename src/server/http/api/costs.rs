@@ -14,39 +14,37 @@ use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::future::join_all;
 use serde_json::json;
-
-pub use crate::http::api::costs::pending_updates::{
-    PendingUpdates, apply_with_retry, count_outcomes, session_outcome,
-};
-
 use weir_formats::numpy::inflated_bytes;
-
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::costs::params::{CostParams, SessionParams, SwarmParams};
-use crate::http::api::costs::pending_updates::CompletedUpdate;
-use crate::http::api::costs::stream::handle_ndjson;
-use crate::http::api::download::{json_head, reserved_response};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::{Operation, Tag};
-use crate::http::request::body::{BodyEncoding, BodyKind, content_format};
-use crate::http::request::form::check_inflated_size;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{IDEMPOTENCY_KEY, parse_session_name};
-use crate::http::request::raw::{estimate_string_bytes, max_json_items};
-use crate::ids::{SessionName, SystemVersion};
-use crate::policy::access::Permission;
-use crate::policy::durability::epoch_of;
-use crate::policy::request_memory::Reservation;
-use crate::protocol::costs::{
+use weir_policy::access::Permission;
+use weir_policy::durability::epoch_of;
+use weir_policy::ids::{SessionName, SystemVersion};
+use weir_policy::request_memory::Reservation;
+use weir_protocol::costs::{
     CostBody, CostOutcome, CostRequest, CostResponse, CostStreamLine, CostUpdate, MAX_EDITS,
     ParsedUpdate, Receipt, UpdateBody, read_body, write_acknowledgement, write_acknowledgements,
 };
-use crate::protocol::json::MAX_ERRORS;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::warning::Warning;
-use crate::runtime::measurement::Measurement;
-use crate::session::query::Unknowns;
+use weir_protocol::json::MAX_ERRORS;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::warning::Warning;
+use weir_runtime::measurement::Measurement;
+use weir_session::query::Unknowns;
+
+use crate::access::{Access, AccessRule};
+use crate::api::costs::params::{CostParams, SessionParams, SwarmParams};
+use crate::api::costs::pending_updates::CompletedUpdate;
+pub use crate::api::costs::pending_updates::{
+    PendingUpdates, apply_with_retry, count_outcomes, session_outcome,
+};
+use crate::api::costs::stream::handle_ndjson;
+use crate::api::download::{json_head, reserved_response};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::{Operation, Tag};
+use crate::request::body::{BodyEncoding, BodyKind, content_format};
+use crate::request::form::check_inflated_size;
+use crate::request::negotiation::negotiate;
+use crate::request::params::{IDEMPOTENCY_KEY, parse_session_name};
+use crate::request::raw::{estimate_string_bytes, max_json_items};
 
 /// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
 /// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).

@@ -10,11 +10,11 @@ use actix_web::{HttpResponse, HttpResponseBuilder};
 use futures_util::{Stream, stream};
 use serde::Serialize;
 use tokio::sync::mpsc;
+use weir_policy::request_memory::{MemoryError, Purpose, Reservation, UNCHARGED_BYTES};
+use weir_protocol::json::to_reserved_vec;
+use weir_runtime::clock::Clock;
 
-use crate::http::access::Access;
-use crate::policy::request_memory::{MemoryError, Purpose, Reservation, UNCHARGED_BYTES};
-use crate::protocol::json::to_reserved_vec;
-use crate::runtime::clock::Clock;
+use crate::access::Access;
 
 /// The media type of a NumPy archive.
 pub const NPZ: &str = "application/x-npz";

@@ -5,31 +5,30 @@ use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
-
+use weir_policy::access::Permission;
+use weir_policy::request_memory::Purpose;
+use weir_protocol::entries::{
+    ComputedEntries, EntriesBody, EntriesOptions, EntriesResponse, EntriesSource, EntriesUpload,
+    PreparedEntries, SessionEntriesRequest, compute, to_json,
+};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::upload::SystemUpload;
+use weir_runtime::clock::Clock;
+use weir_session::error::NodeError;
+use weir_session::query::{EntriesQuery, EntriesResult};
 use weir_solver::advanced::Diagnosis;
 use weir_solver::advanced::entries::EntrySolveError;
 use weir_solver::{CancelToken, Id};
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::cancel::CancelOnDrop;
-use crate::http::api::download::{json_head, reserved_response};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::decoder::EntriesJob;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{VersionParams, at_least_param};
-use crate::policy::access::Permission;
-use crate::policy::request_memory::Purpose;
-use crate::protocol::entries::{
-    ComputedEntries, EntriesBody, EntriesOptions, EntriesResponse, EntriesSource, EntriesUpload,
-    PreparedEntries, SessionEntriesRequest, compute, to_json,
-};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::upload::SystemUpload;
-use crate::runtime::clock::Clock;
-use crate::session::error::NodeError;
-use crate::session::query::{EntriesQuery, EntriesResult};
+use crate::access::{Access, AccessRule};
+use crate::api::cancel::CancelOnDrop;
+use crate::api::download::{json_head, reserved_response};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::decoder::EntriesJob;
+use crate::request::negotiation::negotiate;
+use crate::request::params::{VersionParams, at_least_param};
 
 pub const GET_ENTRIES: Endpoint = Endpoint {
     method: Method::POST,

@@ -4,13 +4,13 @@
 use actix_web::HttpResponse;
 use actix_web::http::Method;
 use actix_web::web::Path;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solve::SolveBody;
 
-use crate::http::access::AccessRule;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solve::SolveBody;
+use crate::access::AccessRule;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
 
 /// The name and text of each file, which is the body of a request that creates a session.
 const FILES: [(&str, &str); 2] = [

@@ -3,19 +3,19 @@
 use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
+use weir_node::Node;
+use weir_policy::access::{Permission, Tenant};
+use weir_policy::ids::FeedName;
+use weir_protocol::feeds::FeedList;
+use weir_protocol::problem::{Problem, ProblemKind};
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::reserved_json;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{TenantParams, params};
-use crate::ids::FeedName;
-use crate::node::Node;
-use crate::policy::access::{Permission, Tenant};
-use crate::protocol::feeds::FeedList;
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::access::{Access, AccessRule};
+use crate::api::download::reserved_json;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
+use crate::request::params::{TenantParams, params};
 
 pub const LIST_FEEDS: Endpoint = Endpoint {
     method: Method::GET,

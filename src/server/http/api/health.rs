@@ -3,13 +3,13 @@
 use actix_web::http::Method;
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
+use weir_policy::access::Permission;
+use weir_protocol::status::{Health, HealthStatus};
 
-use crate::http::access::{Access, AccessControl, AccessRule};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::{Operation, Tag};
-use crate::policy::access::Permission;
-use crate::protocol::status::{Health, HealthStatus};
+use crate::access::{Access, AccessControl, AccessRule};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::{Operation, Tag};
 
 pub const GET_LIVENESS: Endpoint = Endpoint {
     method: Method::GET,

@@ -3,15 +3,15 @@
 
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse};
+use weir_policy::access::Permission;
+use weir_protocol::cluster::ClusterStatus;
+use weir_protocol::problem::ProblemKind;
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::policy::access::Permission;
-use crate::protocol::cluster::ClusterStatus;
-use crate::protocol::problem::ProblemKind;
+use crate::access::{Access, AccessRule};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
 
 const MONITORING: AccessRule = AccessRule::requires(Permission::Metrics).without_rate_limit();
 

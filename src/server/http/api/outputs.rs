@@ -6,30 +6,28 @@ use actix_web::web::{self, Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use weir_policy::access::Permission;
+use weir_protocol::costs::CostAcknowledgement;
+use weir_protocol::json::to_reserved_vec;
+use weir_protocol::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
+use weir_protocol::parse::Findings;
+use weir_protocol::problem::ProblemKind;
+use weir_session::error::NodeError;
+use weir_session::query::{OutputsResult, Unknowns};
+use weir_session::solve::SourcedUpdate;
 use weir_solver::{Id, OutputSelection};
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::{json_head, reserved_response};
-use crate::http::api::solution::{check_not_expired, wait_for_solution};
-use crate::http::api::system::{PutRequest, download_slot};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::body::{BodyKind, content_format};
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{
-    WaitParams, WriteParams, parse_session_name, query, split_names,
-};
-use crate::http::request::raw::estimate_json_bytes;
-use crate::policy::access::Permission;
-use crate::protocol::costs::CostAcknowledgement;
-use crate::protocol::json::to_reserved_vec;
-use crate::protocol::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
-use crate::protocol::parse::Findings;
-use crate::protocol::problem::ProblemKind;
-use crate::session::error::NodeError;
-use crate::session::query::{OutputsResult, Unknowns};
-use crate::session::solve::SourcedUpdate;
+use crate::access::{Access, AccessRule};
+use crate::api::download::{json_head, reserved_response};
+use crate::api::solution::{check_not_expired, wait_for_solution};
+use crate::api::system::{PutRequest, download_slot};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::body::{BodyKind, content_format};
+use crate::request::negotiation::negotiate;
+use crate::request::params::{WaitParams, WriteParams, parse_session_name, query, split_names};
+use crate::request::raw::estimate_json_bytes;
 
 #[derive(Deserialize, JsonSchema)]
 struct OutputParams {

@@ -7,13 +7,13 @@ use actix_web::HttpResponse;
 use actix_web::http::Method;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, ContentType};
 use actix_web::web::Path;
+use weir_protocol::problem::{Problem, ProblemKind};
 
-use crate::http::access::AccessRule;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::transport::text_body::static_text_body;
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::access::AccessRule;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::transport::text_body::static_text_body;
 
 static START_PAGE: LazyLock<String> =
     LazyLock::new(|| inline_assets(include_str!("../../../../dashboards/start.html")));

@@ -3,19 +3,19 @@
 use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
+use weir_policy::access::Permission;
+use weir_protocol::picture::PictureResponse;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_session::query::SessionPicture;
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::reserved_json;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::VersionParams;
-use crate::http::request::params::{at_least_param, parse_session_name};
-use crate::policy::access::Permission;
-use crate::protocol::picture::PictureResponse;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::session::query::SessionPicture;
+use crate::access::{Access, AccessRule};
+use crate::api::download::reserved_json;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
+use crate::request::params::VersionParams;
+use crate::request::params::{at_least_param, parse_session_name};
 
 pub const GET_PICTURE: Endpoint = Endpoint {
     method: Method::GET,

@@ -7,14 +7,14 @@ use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
 use schemars::JsonSchema;
 use serde::Serialize;
+use weir_policy::access::Permission;
+use weir_protocol::problem::{Problem, ProblemKind};
 
-use crate::http::access::{AccessControl, AccessRule};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::{Operation, Tag};
-use crate::http::request::params::base_url;
-use crate::policy::access::Permission;
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::access::{AccessControl, AccessRule};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::{Operation, Tag};
+use crate::request::params::base_url;
 
 pub const MCP_PATH: &str = "/mcp";
 

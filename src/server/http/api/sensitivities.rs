@@ -4,21 +4,21 @@
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::request_memory::Reservation;
+use weir_protocol::json::to_reserved_vec;
+use weir_protocol::problem::Problem;
+use weir_protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::{json_head, reserved_response};
-use crate::http::api::what_if::{document_snapshot_query, query_snapshot};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{at_least_param, parse_session_name};
-use crate::ids::{SessionId, SessionName};
-use crate::policy::access::Permission;
-use crate::policy::request_memory::Reservation;
-use crate::protocol::json::to_reserved_vec;
-use crate::protocol::problem::Problem;
-use crate::protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
+use crate::access::{Access, AccessRule};
+use crate::api::download::{json_head, reserved_response};
+use crate::api::what_if::{document_snapshot_query, query_snapshot};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
+use crate::request::params::{at_least_param, parse_session_name};
 
 pub const GET_SENSITIVITIES: Endpoint = Endpoint {
     method: Method::POST,

@@ -9,30 +9,30 @@ use actix_web::{HttpRequest, HttpResponse};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
+use weir_node::{Creation, SessionList};
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionName, SystemVersion};
+use weir_protocol::parse::describe_string;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::status::{
+    ListPosition, NodeOverview, ResidualHistoryResponse, SessionLink, SessionPage, SessionStatus,
+};
+use weir_protocol::timestamp::Timestamp;
+use weir_session::error::NodeError;
+use weir_session::query::Unknowns;
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::reserved_json;
-use crate::http::api::feeds::authorize_tenant;
-use crate::http::api::solve_stream::{describe_system, open_session};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{
+use crate::access::{Access, AccessRule};
+use crate::api::download::reserved_json;
+use crate::api::feeds::authorize_tenant;
+use crate::api::solve_stream::{describe_system, open_session};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
+use crate::request::params::{
     TenantParams, VersionParams, WaitMs, at_least_param, base_url, params, parse_session_name,
     query,
 };
-use crate::ids::{SessionName, SystemVersion};
-use crate::node::{Creation, SessionList};
-use crate::policy::access::Permission;
-use crate::protocol::parse::describe_string;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::status::{
-    ListPosition, NodeOverview, ResidualHistoryResponse, SessionLink, SessionPage, SessionStatus,
-};
-use crate::protocol::timestamp::Timestamp;
-use crate::session::error::NodeError;
-use crate::session::query::Unknowns;
 
 /// Default lifetime of a signed link, in seconds.
 const DEFAULT_LINK_TTL_S: u64 = 3_600;

@@ -11,29 +11,27 @@ use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder};
 use serde::Serialize;
 use serde_json::json;
+use weir_policy::access::Permission;
+use weir_policy::durability::epoch_of;
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::request_memory::{MemoryError, Purpose, UNCHARGED_BYTES};
+use weir_protocol::id::parse_id;
+use weir_protocol::json::{FieldError, FieldErrors, to_reserved_vec, write_f64};
+use weir_protocol::parse::{Findings, Query, describe_string};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solution::{Residual, SolutionResponse};
+use weir_protocol::status::SessionStatus;
+use weir_session::error::NodeError;
+use weir_session::query::{ReadResult, Unknowns};
 use weir_solver::{Accuracy, Id};
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::download::{reserved_response, reserved_stream};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{
-    WaitParams, decode_name, parse_session_name, query, split_names,
-};
-use crate::ids::{SessionId, SystemVersion};
-use crate::policy::access::Permission;
-use crate::policy::durability::epoch_of;
-use crate::policy::request_memory::{MemoryError, Purpose, UNCHARGED_BYTES};
-use crate::protocol::id::parse_id;
-use crate::protocol::json::{FieldError, FieldErrors, to_reserved_vec, write_f64};
-use crate::protocol::parse::{Findings, Query, describe_string};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solution::{Residual, SolutionResponse};
-use crate::protocol::status::SessionStatus;
-use crate::session::error::NodeError;
-use crate::session::query::{ReadResult, Unknowns};
+use crate::access::{Access, AccessRule};
+use crate::api::download::{reserved_response, reserved_stream};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
+use crate::request::params::{WaitParams, decode_name, parse_session_name, query, split_names};
 
 /// Number of entries of `x` per chunk of a streamed solution response: 64 KiB in binary, about 150
 /// KiB in JSON.

@@ -4,19 +4,19 @@
 use std::sync::Arc;
 
 use actix_web::HttpResponse;
+use weir_policy::ids::SessionName;
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::{End, EndReason, FrameBody, Solution};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solution::SolveResponse;
+use weir_protocol::warning::Warning;
+use weir_session::prepared::PreparedSession;
 use weir_solver::{Accuracy, ErrorBound, MethodName, PreconditionerName};
+use weir_stream::frame_channel::FrameReceiver;
 
-use crate::http::access::Access;
-use crate::http::api::solution::json_with_x;
-use crate::http::error::HttpProblem;
-use crate::ids::SessionName;
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::{End, EndReason, FrameBody, Solution};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solution::SolveResponse;
-use crate::protocol::warning::Warning;
-use crate::session::prepared::PreparedSession;
-use crate::stream::frame_channel::FrameReceiver;
+use crate::access::Access;
+use crate::api::solution::json_with_x;
+use crate::error::HttpProblem;
 
 /// The method, warnings, solution, hint and end reason collected from a solve's frames, in order to
 /// respond with one JSON document instead of a stream.

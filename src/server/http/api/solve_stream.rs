@@ -8,26 +8,26 @@ use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::future::{Either, select};
 use serde_json::json;
+use weir_node::{Creation, NewSession, OpenedSession};
+use weir_policy::access::Permission;
+use weir_protocol::options::Options;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solution::SolveResponse;
+use weir_protocol::solve::SolveBody;
+use weir_protocol::stream_format::StreamFormat;
+use weir_protocol::upload::SystemUpload;
+use weir_session::prepared::PreparedSession;
+use weir_stream::frame_channel::ClientSocket;
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::solve_document::{self, disable_live};
-use crate::http::api::stream_body::{FrameSubscription, stream_response};
-use crate::http::api::subscribe::describe_frames;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::{Operation, Tag};
-use crate::http::request::negotiation::{negotiate, stream_types};
-use crate::http::request::params::query;
-use crate::node::{Creation, NewSession, OpenedSession};
-use crate::policy::access::Permission;
-use crate::protocol::options::Options;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::solution::SolveResponse;
-use crate::protocol::solve::SolveBody;
-use crate::protocol::stream_format::StreamFormat;
-use crate::protocol::upload::SystemUpload;
-use crate::session::prepared::PreparedSession;
-use crate::stream::frame_channel::ClientSocket;
+use crate::access::{Access, AccessRule};
+use crate::api::solve_document::{self, disable_live};
+use crate::api::stream_body::{FrameSubscription, stream_response};
+use crate::api::subscribe::describe_frames;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::{Operation, Tag};
+use crate::request::negotiation::{negotiate, stream_types};
+use crate::request::params::query;
 
 pub const SOLVE: Endpoint = Endpoint {
     method: Method::POST,

@@ -12,25 +12,25 @@ use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_protocol::frame::{End, Frame, FrameBody};
+use weir_protocol::frame_encoder::{FrameEncoder, shared_text};
+use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::sse;
+use weir_protocol::stream_format::StreamFormat;
+use weir_runtime::clock::Clock;
+use weir_stream::frame_channel::FrameReceiver;
 
-use crate::http::access::{Access, StreamPermit};
-use crate::http::api::compression::GzipEncoder;
-use crate::http::transport::abortable_body::AbortableBody;
-use crate::http::transport::chunk_source::{
+use crate::access::{Access, StreamPermit};
+use crate::api::compression::GzipEncoder;
+use crate::transport::abortable_body::AbortableBody;
+use crate::transport::chunk_source::{
     CHUNK_BYTES, ChunkSource, MIN_SHARED_CHUNK_BYTES, SHARED_CHUNK_DISCOUNT, YIELD_AFTER_BYTES,
     wake_after_io,
 };
-use crate::http::transport::connection::{Connection, StreamGuard};
-use crate::http::transport::flush::FlushTimer;
-use crate::http::transport::socket_writer::Framing;
-use crate::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use crate::protocol::frame::{End, Frame, FrameBody};
-use crate::protocol::frame_encoder::{FrameEncoder, shared_text};
-use crate::protocol::published_frames::PublishedFrames;
-use crate::protocol::sse;
-use crate::protocol::stream_format::StreamFormat;
-use crate::runtime::clock::Clock;
-use crate::stream::frame_channel::FrameReceiver;
+use crate::transport::connection::{Connection, StreamGuard};
+use crate::transport::flush::FlushTimer;
+use crate::transport::socket_writer::Framing;
 
 /// A [`ChunkSource`] that encodes a session's frames as NDJSON or server-sent events, optionally
 /// gzip-compressed, for one subscriber's HTTP response.

@@ -2,18 +2,18 @@
 
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse};
+use weir_node::Membership;
+use weir_policy::access::Permission;
+use weir_protocol::problem::ProblemKind;
+use weir_protocol::status::{SwarmNode, SwarmStatus};
+use weir_runtime::storage::Peer;
+use weir_session::error::NodeError;
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::negotiation::negotiate;
-use crate::node::Membership;
-use crate::policy::access::Permission;
-use crate::protocol::problem::ProblemKind;
-use crate::protocol::status::{SwarmNode, SwarmStatus};
-use crate::runtime::storage::Peer;
-use crate::session::error::NodeError;
+use crate::access::{Access, AccessRule};
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::negotiation::negotiate;
 
 pub const GET_SWARM: Endpoint = Endpoint {
     method: Method::GET,

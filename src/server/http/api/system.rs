@@ -8,30 +8,30 @@ use actix_web::{HttpRequest, HttpResponse};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionName, UpdateSource};
+use weir_protocol::costs::{CostAcknowledgement, CostOutcome, Receipt, write_acknowledgement};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::system::{ReplacementBody, ReplacementRequest, SystemResponse};
+use weir_protocol::warning::Warning;
+use weir_session::error::NodeError;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::SourcedUpdate;
 
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::costs::{
+use crate::access::{Access, AccessRule};
+use crate::api::costs::{
     apply_with_retry, await_settled_version, count_outcomes, json_response, session_outcome,
 };
-use crate::http::api::download::{Download, NPZ, reserved_response};
-use crate::http::api::solve_stream::describe_files;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::fair_semaphore::FairPermit;
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{
+use crate::api::download::{Download, NPZ, reserved_response};
+use crate::api::solve_stream::describe_files;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::fair_semaphore::FairPermit;
+use crate::request::negotiation::negotiate;
+use crate::request::params::{
     DEFAULT_WAIT, VersionParams, WriteOptions, WriteParams, params, parse_session_name, query,
 };
-use crate::ids::{SessionName, UpdateSource};
-use crate::policy::access::Permission;
-use crate::protocol::costs::{CostAcknowledgement, CostOutcome, Receipt, write_acknowledgement};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::system::{ReplacementBody, ReplacementRequest, SystemResponse};
-use crate::protocol::warning::Warning;
-use crate::session::error::NodeError;
-use crate::session::messages::UpdateVerdicts;
-use crate::session::solve::SourcedUpdate;
 
 /// Maximum number of systems that a node sends to clients at a time. Each is a full copy.
 pub const MAX_DOWNLOADS: usize = 8;

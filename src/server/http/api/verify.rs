@@ -6,25 +6,25 @@ use std::collections::BTreeSet;
 use actix_web::http::Method;
 use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
-
-use crate::http::access::{Access, AccessRule};
-use crate::http::api::certificate::certify;
-use crate::http::api::download::reserved_json;
-use crate::http::endpoint::Endpoint;
-use crate::http::error::HttpProblem;
-use crate::http::openapi::Tag;
-use crate::http::request::body::{BodyKind, content_format};
-use crate::http::request::negotiation::negotiate;
-use crate::http::request::params::{VersionParams, at_least_param};
-use crate::http::request::raw::max_json_items;
-use crate::policy::access::Permission;
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::verification::{
+use weir_policy::access::Permission;
+use weir_protocol::json::{FieldError, FieldErrors};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::verification::{
     MAX_ROWS, RowSelection, VerificationResult, VerifyBody, VerifyRequest, VerifyResponse,
 };
-use crate::session::error::NodeError;
-use crate::session::messages::Challenge;
+use weir_session::error::NodeError;
+use weir_session::messages::Challenge;
+
+use crate::access::{Access, AccessRule};
+use crate::api::certificate::certify;
+use crate::api::download::reserved_json;
+use crate::endpoint::Endpoint;
+use crate::error::HttpProblem;
+use crate::openapi::Tag;
+use crate::request::body::{BodyKind, content_format};
+use crate::request::negotiation::negotiate;
+use crate::request::params::{VersionParams, at_least_param};
+use crate::request::raw::max_json_items;
 
 /// Upper bound on the decoded size of one JSON array item (a row index or label), in bytes.
 /// Excludes the body itself.

@@ -13,9 +13,9 @@ use actix_web::http::uri::Authority;
 use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, ResponseError};
+use weir_protocol::problem::{Problem, ProblemKind};
 
-use crate::http::error::HttpProblem;
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::error::HttpProblem;
 
 /// The host names that the server accepts, on any port.
 #[derive(Debug, Clone)]

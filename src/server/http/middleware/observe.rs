@@ -9,13 +9,13 @@ use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, HttpMessage};
+use weir_protocol::problem::ProblemKind;
+use weir_runtime::event::{Event, ServedRequest};
+use weir_runtime::measurement::Measurement;
+use weir_runtime::moment::Moment;
 
-use crate::http::access::{AccessControl, REQUEST_ID, RequestContext};
-use crate::http::state::AppState;
-use crate::protocol::problem::ProblemKind;
-use crate::runtime::event::{Event, ServedRequest};
-use crate::runtime::measurement::Measurement;
-use crate::runtime::moment::Moment;
+use crate::access::{AccessControl, REQUEST_ID, RequestContext};
+use crate::state::AppState;
 
 /// The status that nginx introduced for a request whose client disconnects before the response.
 const CLIENT_CLOSED_REQUEST: u16 = 499;

@@ -16,8 +16,7 @@ use actix_web::http::{Method, Version};
 use actix_web::web::Bytes;
 use futures_util::future::select;
 use futures_util::{Stream, StreamExt};
-
-use crate::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 
 /// How long an abandoned request body is still accepted, so that the client can read the response.
 pub const LINGER: Duration = Duration::from_secs(1);

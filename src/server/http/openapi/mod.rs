@@ -6,12 +6,10 @@
 
 mod operation;
 
-use serde_json::{Map, Value, json};
-
 pub use operation::{Operation, Tag};
-
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::schema::Components;
+use serde_json::{Map, Value, json};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::schema::Components;
 
 /// Builds the OpenAPI document from its `paths` and the schemas that they refer to.
 pub fn document(paths: Value, components: Components) -> Value {

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use actix_web::http::Method;
 use schemars::JsonSchema;
 use serde_json::{Value, json};
+use weir_policy::access::Permission;
+use weir_protocol::costs::MAX_NAME_BYTES;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::schema::Components;
 
-use crate::http::access::AccessRule;
-use crate::http::request::params::IDEMPOTENCY_KEY;
-use crate::policy::access::Permission;
-use crate::protocol::costs::MAX_NAME_BYTES;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::schema::Components;
+use crate::access::AccessRule;
+use crate::request::params::IDEMPOTENCY_KEY;
 
 /// An OpenAPI tag, which groups operations in the API reference.
 #[derive(Debug, Clone, Copy)]

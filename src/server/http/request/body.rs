@@ -11,14 +11,14 @@ use actix_web::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, He
 use actix_web::web::{Bytes, Payload};
 use futures_util::future::{Either, select};
 use futures_util::{Stream, StreamExt};
+use weir_node::{Node, Slot};
+use weir_policy::request_memory::{Reservation, UNCHARGED_BYTES};
+use weir_protocol::backup::EXPORT_MEDIA_TYPE;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_runtime::clock::Clock;
 use weir_solver::advanced::ByteSize;
 
-use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
-use crate::node::{Node, Slot};
-use crate::policy::request_memory::{Reservation, UNCHARGED_BYTES};
-use crate::protocol::backup::EXPORT_MEDIA_TYPE;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::runtime::clock::Clock;
+use crate::request::fair_semaphore::{FairPermit, FairSemaphore};
 
 /// Bodies up to this size bypass the memory budget and the `uploads` quota, so that small requests
 /// are served even when those are exhausted.
@@ -405,9 +405,10 @@ pub fn too_large(max_bytes: usize) -> Problem {
 mod tests {
     use std::io::Write;
 
+    use weir_policy::access::Caller;
+    use weir_policy::request_memory::{Purpose, RequestMemory};
+
     use super::*;
-    use crate::policy::access::Caller;
-    use crate::policy::request_memory::{Purpose, RequestMemory};
 
     fn inflate(body: &[u8], max_bytes: usize) -> Result<Vec<u8>, Problem> {
         let budget = RequestMemory::new(u64::MAX, Default::default());

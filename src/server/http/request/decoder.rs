@@ -6,28 +6,27 @@ mod block;
 mod entries;
 mod what_if;
 
-pub use block::BlockJob;
-pub use entries::EntriesJob;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::HttpRequest;
 use actix_web::web::{self, Payload};
+pub use block::BlockJob;
+pub use entries::EntriesJob;
+use weir_node::Node;
+use weir_policy::access::Permission;
+use weir_policy::request_memory::{Purpose, Reservation};
+use weir_protocol::backup::{MAX_BYTES_PER_VALUE, USUAL_BYTES_PER_VALUE, import_bytes};
+use weir_protocol::options::RequestOptions;
+use weir_protocol::parse::Query;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::system::ReplacementRequest;
+use weir_session::prepared::PreparedSession;
 
-use crate::http::request::body::{self, BodyEncoding, BodyKind, BodyLimits, BodyMeter, BodyPermit};
-use crate::http::request::fair_semaphore::{FairPermit, FairSemaphore};
-use crate::http::request::form::{Form, inflate_if_gzip};
-use crate::http::request::raw::RawRequest;
-use crate::node::Node;
-use crate::policy::access::Permission;
-use crate::policy::request_memory::{Purpose, Reservation};
-use crate::protocol::backup::{MAX_BYTES_PER_VALUE, USUAL_BYTES_PER_VALUE, import_bytes};
-use crate::protocol::options::RequestOptions;
-use crate::protocol::parse::Query;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::system::ReplacementRequest;
-use crate::session::prepared::PreparedSession;
+use crate::request::body::{self, BodyEncoding, BodyKind, BodyLimits, BodyMeter, BodyPermit};
+use crate::request::fair_semaphore::{FairPermit, FairSemaphore};
+use crate::request::form::{Form, inflate_if_gzip};
+use crate::request::raw::RawRequest;
 
 /// Maximum size of an uncompressed body or message that may be decoded on the HTTP thread. Up to
 /// this size, that is faster than a round trip to the blocking pool.

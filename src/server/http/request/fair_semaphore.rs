@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::policy::tenant_quota::Share;
+use weir_policy::tenant_quota::Share;
 
 /// A node-wide pool of permits. A tenant may hold a part of them, and its signed links half of that
 /// part. A request that exceeds its share waits there, so it does not delay other tenants.
@@ -88,9 +87,9 @@ impl FairPermit {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use weir_policy::access::Tenant;
 
     use super::*;
-    use crate::policy::access::Tenant;
 
     fn share(tenant: &str, is_link: bool) -> Share {
         Share { tenant: Tenant::new(tenant), is_link }

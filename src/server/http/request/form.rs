@@ -7,14 +7,14 @@ use actix_web::HttpRequest;
 use actix_web::web::Payload;
 use futures_util::StreamExt;
 use weir_formats::numpy::inflated_bytes;
+use weir_policy::request_memory::Reservation;
+use weir_protocol::network::NetworkParts;
+use weir_protocol::options::RequestOptions;
+use weir_protocol::problem::{Problem, ProblemEntry, ProblemKind};
+use weir_runtime::system_files::GZIP_MAGIC;
 
-use crate::http::request::body::{self, BodyLimits, BodyMeter};
-use crate::http::request::raw::RawRequest;
-use crate::policy::request_memory::Reservation;
-use crate::protocol::network::NetworkParts;
-use crate::protocol::options::RequestOptions;
-use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
-use crate::runtime::system_files::GZIP_MAGIC;
+use crate::request::body::{self, BodyLimits, BodyMeter};
+use crate::request::raw::RawRequest;
 
 /// Maximum number of form parts. Only `ground` and `inject` can be repeated.
 const MAX_PARTS: usize = 256;

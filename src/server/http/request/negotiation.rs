@@ -2,10 +2,10 @@
 
 use actix_web::HttpRequest;
 use actix_web::http::header::{ACCEPT, HeaderMap, HeaderName};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::stream_format::StreamFormat;
 
-use crate::http::error::HttpProblem;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::stream_format::StreamFormat;
+use crate::error::HttpProblem;
 
 /// Returns the media type in `offers` that the client prefers. Earlier offers win ties, and the
 /// first is the default without `Accept`.

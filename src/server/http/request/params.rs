@@ -5,13 +5,13 @@ use std::time::Duration;
 use actix_web::HttpRequest;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use weir_policy::ids::{SessionName, SystemVersion, UpdateKey, UpdateSource};
+use weir_protocol::costs::{MAX_NAME_BYTES, idempotency_key};
+use weir_protocol::parse::{Findings, Query, Request};
+use weir_protocol::problem::{Problem, ProblemKind};
 
-use crate::http::error::HttpProblem;
-use crate::http::transport::connection::Connection;
-use crate::ids::{SessionName, SystemVersion, UpdateKey, UpdateSource};
-use crate::protocol::costs::{MAX_NAME_BYTES, idempotency_key};
-use crate::protocol::parse::{Findings, Query, Request};
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::error::HttpProblem;
+use crate::transport::connection::Connection;
 
 pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 

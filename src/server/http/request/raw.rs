@@ -2,12 +2,11 @@
 
 use weir_formats::matrix_file::declared_entries;
 use weir_formats::numpy;
-
-use crate::protocol::network::NetworkParts;
-use crate::protocol::options::RequestOptions;
-use crate::protocol::parse::Json;
-use crate::protocol::problem::Problem;
-use crate::protocol::solve::SolveRequest;
+use weir_protocol::network::NetworkParts;
+use weir_protocol::options::RequestOptions;
+use weir_protocol::parse::Json;
+use weir_protocol::problem::Problem;
+use weir_protocol::solve::SolveRequest;
 
 /// Memory per JSON array item. An item takes at least two bytes of text and becomes a value and a
 /// CSR index (8 + 4 bytes). Other formats have two or three items per entry and need less per item.

@@ -21,11 +21,11 @@ use actix_web::rt::task::JoinHandle;
 use actix_web::web::Bytes;
 use futures_util::{FutureExt, Stream};
 use tokio::sync::oneshot;
+use weir_stream::frame_channel::ClientSocket;
 
-use crate::http::transport::chunk_source::ChunkSource;
-use crate::http::transport::connection::Connection;
-use crate::http::transport::socket_writer::{Framing, SocketWriter};
-use crate::stream::frame_channel::ClientSocket;
+use crate::transport::chunk_source::ChunkSource;
+use crate::transport::connection::Connection;
+use crate::transport::socket_writer::{Framing, SocketWriter};
 
 /// A shared handle to the [`ChunkSource`] of a streamed response, through which a watchdog task can
 /// drop the source and free its memory when a stalled client is disconnected.

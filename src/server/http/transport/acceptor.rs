@@ -11,14 +11,14 @@ use actix_web::rt::net::TcpStream;
 use rustls::server::Acceptor;
 use socket2::TcpKeepalive;
 use tokio_rustls::LazyConfigAcceptor;
+use weir_node::Node;
+use weir_runtime::clock::Clock;
+use weir_runtime::links::tls::TlsLinks;
 
-use crate::http::transport::connection::ConnectionIo;
-use crate::http::transport::connection_limits::ConnectionLimits;
-use crate::http::transport::request_timer::Timeouts;
-use crate::http::transport::tls::{TLS_HANDSHAKE_BYTE, TlsAcceptor, Transport, reject_plaintext};
-use crate::node::Node;
-use crate::runtime::clock::Clock;
-use crate::runtime::links::tls::TlsLinks;
+use crate::transport::connection::ConnectionIo;
+use crate::transport::connection_limits::ConnectionLimits;
+use crate::transport::request_timer::Timeouts;
+use crate::transport::tls::{TLS_HANDSHAKE_BYTE, TlsAcceptor, Transport, reject_plaintext};
 
 /// Limit on unsent data in the kernel's socket buffer (`TCP_NOTSENT_LOWAT`). By default the kernel
 /// buffers megabytes and reports the socket as writable only after a third has drained, so slow

@@ -17,10 +17,10 @@ use futures_util::future::select;
 use rustix::net::{RecvFlags, Shutdown, recv, shutdown};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::sync::oneshot;
+use weir_runtime::clock::Clock;
 
-use crate::http::transport::connection_limits::ConnectionSlot;
-use crate::http::transport::request_timer::{RequestTimer, Timeouts};
-use crate::runtime::clock::Clock;
+use crate::transport::connection_limits::ConnectionSlot;
+use crate::transport::request_timer::{RequestTimer, Timeouts};
 
 /// Maximum number of open requests per connection.
 const MAX_OPEN_REQUESTS: usize = 1_000;

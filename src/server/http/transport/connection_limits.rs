@@ -13,10 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-
-use crate::policy::quota::Subject;
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
+use weir_policy::quota::Subject;
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
 
 /// Minimum time between two warnings about connections that were closed at a limit.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::Context;
 use std::time::Duration;
 
-use crate::runtime::clock::{Clock, Sleep};
+use weir_runtime::clock::{Clock, Sleep};
 
 /// Enforces a subscriber's `flush_interval_ms`, the minimum time between two writes to its stream,
 /// so that frames are sent in batches.

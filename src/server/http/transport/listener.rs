@@ -10,9 +10,8 @@ use actix_service::{Service, ServiceFactory};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
-
-use crate::runtime::clock::Clock;
-use crate::runtime::tasks::{Spawner, race};
+use weir_runtime::clock::Clock;
+use weir_runtime::tasks::{Spawner, race};
 
 /// Pause after a failure to accept, such as a lack of file descriptors.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
 
 /// How long a connection may wait for its next request.
 #[derive(Debug, Clone, Copy)]

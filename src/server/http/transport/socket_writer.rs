@@ -8,10 +8,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use actix_web::web::{Buf, Bytes};
+use weir_stream::frame_channel::ClientSocket;
 
-use crate::http::transport::chunk_source::{ChunkSource, SHARED_CHUNK_DISCOUNT, YIELD_AFTER_BYTES};
-use crate::http::transport::connection::Connection;
-use crate::stream::frame_channel::ClientSocket;
+use crate::transport::chunk_source::{ChunkSource, SHARED_CHUNK_DISCOUNT, YIELD_AFTER_BYTES};
+use crate::transport::connection::Connection;
 
 /// Maximum total size of chunks that are copied into one buffer, which is cheaper than a vectored
 /// write.
@@ -175,10 +175,10 @@ mod tests {
     use rustix::net::sockopt::set_socket_send_buffer_size;
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpSocket};
+    use weir_stream::frame_channel::frame_channel;
 
     use super::*;
-    use crate::http::transport::connection::ConnectionIo;
-    use crate::stream::frame_channel::frame_channel;
+    use crate::transport::connection::ConnectionIo;
 
     /// Yields chunks of the given sizes, each filled with its index, and returns `Pending` between
     /// them.

@@ -17,13 +17,13 @@ use tokio::io::{AsyncWriteExt, copy, sink};
 use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::timestamp::Timestamp;
+use weir_runtime::clock::Clock;
+use weir_runtime::file_version::FileVersion;
 use x509_cert::der::Decode;
 
-use crate::http::transport::connection::ConnectionIo;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::clock::Clock;
-use crate::runtime::file_version::FileVersion;
+use crate::transport::connection::ConnectionIo;
 
 /// The byte stream under HTTP: `Left` is plain TCP, `Right` is TLS.
 pub type Transport = Either<ConnectionIo, Box<TlsStream<ConnectionIo>>>;

@@ -10,8 +10,8 @@ use futures_util::stream::poll_fn;
 use tokio::sync::{mpsc, watch};
 use tokio_util::codec::{Decoder, Encoder};
 
-use crate::http::access::Access;
-use crate::http::state::AppState;
+use crate::access::Access;
+use crate::state::AppState;
 
 /// The client's sending half. Dropping it and the receiver disconnects.
 #[derive(Clone)]
@@ -26,8 +26,8 @@ pub struct MessageReceiver {
     _draining: watch::Sender<bool>,
 }
 
-pub(in crate::http) async fn connect(
-    node: crate::node::Node,
+pub(crate) async fn connect(
+    node: weir_node::Node,
     state: AppState,
     draining: watch::Sender<bool>,
 ) -> Option<(MessageSender, MessageReceiver)> {

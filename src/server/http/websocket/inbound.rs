@@ -9,8 +9,8 @@ use actix_web::web::{Bytes, BytesMut};
 use tokio_util::codec::Decoder;
 use weir_solver::advanced::ByteSize;
 
-use crate::http::request::body::{BodyMeter, BodyPermit, UNMETERED_BYTES};
-use crate::http::request::decoder::RequestDecoder;
+use crate::request::body::{BodyMeter, BodyPermit, UNMETERED_BYTES};
+use crate::request::decoder::RequestDecoder;
 
 /// Maximum payload size of a control frame (RFC 6455 §5.5).
 const MAX_CONTROL_FRAME_BYTES: u64 = 125;

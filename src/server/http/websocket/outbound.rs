@@ -14,21 +14,21 @@ use actix_web::rt::task::JoinHandle;
 use actix_web::web::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use tokio::sync::mpsc;
+use weir_policy::request_memory::Reservation;
+use weir_protocol::frame::Frame;
+use weir_protocol::frame_encoder::FrameEncoder;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::socket::{Reply, RequestEnvelope};
+use weir_protocol::stream_format::StreamFormat;
 
-use crate::http::transport::abortable_body::AbortOnDrop;
-use crate::http::transport::chunk_source::{
+use crate::transport::abortable_body::AbortOnDrop;
+use crate::transport::chunk_source::{
     CHUNK_BYTES, ChunkSource, MIN_SHARED_CHUNK_BYTES, SHARED_CHUNK_DISCOUNT, YIELD_AFTER_BYTES,
     wake_after_io,
 };
-use crate::http::transport::connection::StreamGuard;
-use crate::http::transport::flush::FlushTimer;
-use crate::http::websocket::subscriptions::{Batch, SubscriptionStream, SubscriptionStreams};
-use crate::policy::request_memory::Reservation;
-use crate::protocol::frame::Frame;
-use crate::protocol::frame_encoder::FrameEncoder;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::socket::{Reply, RequestEnvelope};
-use crate::protocol::stream_format::StreamFormat;
+use crate::transport::connection::StreamGuard;
+use crate::transport::flush::FlushTimer;
+use crate::websocket::subscriptions::{Batch, SubscriptionStream, SubscriptionStreams};
 
 /// Number of frame batches per subscription that a closing socket still sends, as a total shared by
 /// all its subscriptions. Enough for a full queue plus the replay of a typical history to a
@@ -378,14 +378,14 @@ mod tests {
 
     use actix_http::ws::{Codec, Frame as WireFrame};
     use tokio_util::codec::Decoder;
+    use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
+    use weir_protocol::frame::{FrameBody, Heartbeat};
+    use weir_protocol::published_frames::PublishedFrames;
+    use weir_protocol::timestamp::Timestamp;
+    use weir_stream::frame_channel::{ClientSocket, frame_channel};
 
     use super::*;
-    use crate::http::websocket::subscriptions::Subscriptions;
-    use crate::ids::{FrameSequence, SessionId, SystemVersion};
-    use crate::protocol::frame::{FrameBody, Heartbeat};
-    use crate::protocol::published_frames::PublishedFrames;
-    use crate::protocol::timestamp::Timestamp;
-    use crate::stream::frame_channel::{ClientSocket, frame_channel};
+    use crate::websocket::subscriptions::Subscriptions;
 
     thread_local! {
         /// The session whose frames panic during encoding. Injected, because no real frame is known

@@ -23,37 +23,36 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-
-use crate::http::access::{Access, StreamPermit};
-use crate::http::api::costs::{PendingUpdates, estimate_update_bytes};
-use crate::http::api::solve_stream;
-use crate::http::api::verify;
-use crate::http::error::HttpProblem;
-use crate::http::request::body::BodyPermit;
-use crate::http::request::decoder::MAX_INLINE_DECODE_BYTES;
-use crate::http::state::AppState;
-use crate::http::transport::connection::Connection;
-use crate::http::websocket::inbound::{Incoming, MessageDecoder, TextMessage};
-use crate::http::websocket::outbound::{ControlFrames, Outgoing};
-use crate::http::websocket::subscriptions::Subscriptions;
-use crate::ids::{SessionId, SessionName};
-use crate::node::OpenedSession;
-use crate::policy::access::Permission;
-use crate::policy::request_memory::{Purpose, Reservation};
-use crate::protocol::costs::CostOutcome;
-use crate::protocol::costs::{read_message, write_acknowledgement};
-use crate::protocol::json::to_reserved_vec;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::socket::{
+use weir_node::OpenedSession;
+use weir_policy::access::Permission;
+use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::request_memory::{Purpose, Reservation};
+use weir_protocol::costs::CostOutcome;
+use weir_protocol::costs::{read_message, write_acknowledgement};
+use weir_protocol::json::to_reserved_vec;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::socket::{
     MessageKind, PartialJson, Reply, RequestEnvelope, SubscribeRequest, append_envelope,
     drop_envelope_warnings, read_session, read_token, subscription_problem,
 };
-use crate::protocol::verification::VerifyRequest;
-use crate::protocol::warning::Warning;
-use crate::runtime::clock::Sleep;
+use weir_protocol::verification::VerifyRequest;
+use weir_protocol::warning::Warning;
+use weir_runtime::clock::Sleep;
+use weir_runtime::moment::Moment;
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
-use crate::runtime::moment::Moment;
-use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
+use crate::access::{Access, StreamPermit};
+use crate::api::costs::{PendingUpdates, estimate_update_bytes};
+use crate::api::solve_stream;
+use crate::api::verify;
+use crate::error::HttpProblem;
+use crate::request::body::BodyPermit;
+use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
+use crate::state::AppState;
+use crate::transport::connection::Connection;
+use crate::websocket::inbound::{Incoming, MessageDecoder, TextMessage};
+use crate::websocket::outbound::{ControlFrames, Outgoing};
+use crate::websocket::subscriptions::Subscriptions;
 
 /// Maximum number of concurrent solves and verifications per socket.
 const MAX_CONCURRENT_TASKS: usize = 8;

@@ -9,13 +9,13 @@ use std::task::{Context, Poll};
 
 use futures_util::stream::{AbortHandle, Abortable, SelectAll};
 use futures_util::{Stream, StreamExt};
+use weir_policy::ids::SessionId;
+use weir_protocol::frame::Frame;
+use weir_protocol::published_frames::PublishedFrames;
+use weir_stream::frame_channel::FrameReceiver;
+use weir_stream::outbound_queue::FrameBatch;
 
-use crate::http::access::StreamPermit;
-use crate::ids::SessionId;
-use crate::protocol::frame::Frame;
-use crate::protocol::published_frames::PublishedFrames;
-use crate::stream::frame_channel::FrameReceiver;
-use crate::stream::outbound_queue::FrameBatch;
+use crate::access::StreamPermit;
 
 /// The active subscriptions of one socket, by session.
 #[derive(Debug, Clone, Default)]

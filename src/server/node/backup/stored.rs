@@ -1,22 +1,22 @@
 //! The export of a session that no node has in memory. It is not acquired or admitted, so it needs
 //! no capacity and no quota of sessions.
 
+use weir_policy::ids::SessionId;
+use weir_policy::request_memory::Reservation;
+use weir_protocol::backup::qualified_name;
+use weir_protocol::feeds::FeedCursor;
+use weir_protocol::record::SessionRecord;
+use weir_runtime::feed_log::FeedId;
+use weir_runtime::storage::{StorageError, StoredSession};
+use weir_session::error::NodeError;
+use weir_session::feed_backlog::apply_backlog;
+use weir_session::messages::FeedStep;
+use weir_session::restore::{RecoveryError, replay_records};
+use weir_session::solve::SourcedUpdate;
 use weir_solver::NetworkEdits;
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::node::messages::{IsInMemory, IsStoreComplete, ReadStored};
-use crate::policy::request_memory::Reservation;
-use crate::protocol::backup::qualified_name;
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::record::SessionRecord;
-use crate::runtime::feed_log::FeedId;
-use crate::runtime::storage::{StorageError, StoredSession};
-use crate::session::error::NodeError;
-use crate::session::feed_backlog::apply_backlog;
-use crate::session::messages::FeedStep;
-use crate::session::restore::{RecoveryError, replay_records};
-use crate::session::solve::SourcedUpdate;
+use crate::Node;
+use crate::messages::{IsInMemory, IsStoreComplete, ReadStored};
 
 /// Memory for replaying the updates of a session, as a multiple of the size of its records.
 const REPLAY_EXPANSION: u64 = 5;
@@ -33,7 +33,7 @@ fn update_bytes(sourced: &SourcedUpdate) -> u64 {
 impl Node {
     /// Exports a session from its stored records. Returns `None` if it must be requested from its
     /// owner instead, or if the caller cannot see it there.
-    pub(in crate::node) async fn export_stored(
+    pub(crate) async fn export_stored(
         &self,
         session: SessionId,
     ) -> Result<Option<(Vec<u8>, Reservation)>, NodeError> {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use actix::Recipient;
 use futures_util::future::select_all;
 use tokio::sync::{oneshot, watch};
+use weir_policy::admission::MemoryAllowance;
+use weir_policy::ids::SessionId;
+use weir_runtime::feed_log::FeedId;
+use weir_runtime::tasks::race;
+use weir_session::error::NodeError;
+use weir_session::messages::{ApplyFeed, FeedProgress, FeedStep, SessionSeed};
 
-use crate::ids::SessionId;
-use crate::node::feeds::hub::{FeedHub, SLOW_INTERVAL, TailReader};
-use crate::node::messages::GetMemoryAllowance;
-use crate::policy::admission::MemoryAllowance;
-use crate::runtime::feed_log::FeedId;
-use crate::runtime::tasks::race;
-use crate::session::error::NodeError;
-use crate::session::messages::{ApplyFeed, FeedProgress, FeedStep, SessionSeed};
+use crate::feeds::hub::{FeedHub, SLOW_INTERVAL, TailReader};
+use crate::messages::GetMemoryAllowance;
 
 /// The task that reads new updates from the feeds (shared logs of updates) that one session
 /// follows, and delivers them to that session in order.

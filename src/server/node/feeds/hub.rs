@@ -10,23 +10,22 @@ use std::time::Duration;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{Notify, watch};
-
-use crate::ids::{FeedPosition, UpdateKey, UpdateSource};
-use crate::policy::access::Tenant;
-use crate::policy::durability::Persistence;
-use crate::policy::idempotency;
-use crate::protocol::costs::MAX_NAME_BYTES;
-use crate::protocol::feeds::FeedSummary;
-use crate::protocol::record::{feed_update_from_bytes, feed_update_to_bytes};
-use crate::runtime::environment::Environment;
-use crate::runtime::feed_log::{
+use weir_policy::access::Tenant;
+use weir_policy::durability::Persistence;
+use weir_policy::idempotency;
+use weir_policy::ids::{FeedPosition, UpdateKey, UpdateSource};
+use weir_protocol::costs::MAX_NAME_BYTES;
+use weir_protocol::feeds::FeedSummary;
+use weir_protocol::record::{feed_update_from_bytes, feed_update_to_bytes};
+use weir_runtime::environment::Environment;
+use weir_runtime::feed_log::{
     AppendOutcome, AppendResult, Entry, FeedError, FeedId, FeedLog, NewEntry, Page,
 };
-use crate::runtime::storage::Storage;
-use crate::runtime::storage::local_feeds::LocalFeeds;
-use crate::runtime::tasks::race;
-use crate::session::messages::FeedStep;
-use crate::session::solve::SourcedUpdate;
+use weir_runtime::storage::Storage;
+use weir_runtime::storage::local_feeds::LocalFeeds;
+use weir_runtime::tasks::race;
+use weir_session::messages::FeedStep;
+use weir_session::solve::SourcedUpdate;
 
 /// Polling interval for feeds to which other nodes can append.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -6,18 +6,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::ids::{SessionId, SessionName};
-use crate::node::Node;
-use crate::node::messages::NameLookup;
-use crate::node::name_registry::{NameState, OwnedName};
-use crate::policy::access::Tenant;
-use crate::policy::names::{NameChange, NameKey, displaced_name};
-use crate::protocol::frame::EndReason;
-use crate::protocol::stream_options::StreamOptions;
-use crate::runtime::event::Event;
-use crate::runtime::origin::Scope;
-use crate::session::error::NodeError;
-use crate::session::messages::StopSession;
+use weir_policy::access::Tenant;
+use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::names::{NameChange, NameKey, displaced_name};
+use weir_protocol::frame::EndReason;
+use weir_protocol::stream_options::StreamOptions;
+use weir_runtime::event::Event;
+use weir_runtime::origin::Scope;
+use weir_session::error::NodeError;
+use weir_session::messages::StopSession;
+
+use crate::Node;
+use crate::messages::NameLookup;
+use crate::name_registry::{NameState, OwnedName};
 
 /// Time for which a renamed session may wait for its worker and its subscribers before it is restored.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,7 +26,7 @@ const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 impl Node {
     /// Binds the name of a session that is being restored. If this node has renamed the session, sets
     /// the new name in `stream`.
-    pub(in crate::node) async fn restore_name(
+    pub(crate) async fn restore_name(
         &self,
         session: SessionId,
         tenant: &Tenant,
@@ -44,7 +45,7 @@ impl Node {
 
     /// Returns the name that a session has, or will get, whose records have the name in `key`. A
     /// session that no node has loaded is not renamed yet.
-    pub(in crate::node) async fn current_name(
+    pub(crate) async fn current_name(
         &self,
         session: SessionId,
         key: NameKey,
@@ -58,7 +59,7 @@ impl Node {
     }
 
     /// Periodically binds the unconfirmed names, or renames their sessions.
-    pub(in crate::node) fn settle_name_conflicts(&self, lease: Option<Duration>) {
+    pub(crate) fn settle_name_conflicts(&self, lease: Option<Duration>) {
         let Some((relay, lease)) = self.inner.relay.as_ref().zip(lease) else { return };
         let node = self.clone();
         Arc::clone(relay).spawn_until_drain(move || async move {

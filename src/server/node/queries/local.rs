@@ -5,44 +5,40 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
+use weir_layout::picture::{self, Picture};
+use weir_policy::access::{Permission, Tenant};
+use weir_policy::ids::SessionId;
+use weir_policy::names::NameChange;
+use weir_policy::request_memory::Purpose;
+use weir_protocol::certification::{CertificateRequest, Certification, Freshness};
+use weir_protocol::record::SessionRecord;
+use weir_protocol::status::{ListPosition, SessionNode, SessionStatus};
+use weir_protocol::system::SystemSnapshot;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::{AcquireOutcome, StorageError};
+use weir_runtime::traced_message::{Label, Role};
+use weir_session::error::NodeError;
+use weir_session::handle::SessionHandle;
+use weir_session::labels::Labeled;
+use weir_session::messages::{GetResiduals, RequestCertificate, Verify};
+use weir_session::query::{
+    GetRecord, GetStatus, GetSystem, Query, QueryReply, QueryResult, SessionPicture, TypedQuery,
+};
+use weir_session::solve::SourcedUpdate;
+use weir_swarm::message::{Reply, Response, SessionRequest};
 
-use crate::ids::SessionId;
-use crate::layout::picture::{self, Picture};
-use crate::node::messages::{
+use crate::messages::{
     AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus,
     GetMemoryAllowance, ListSessions,
 };
-use crate::node::{Node, StoreHandle};
-use crate::policy::access::{Permission, Tenant};
-use crate::policy::names::NameChange;
-use crate::policy::request_memory::Purpose;
-use crate::protocol::certification::{CertificateRequest, Certification, Freshness};
-use crate::protocol::record::SessionRecord;
-use crate::protocol::status::{ListPosition, SessionNode, SessionStatus};
-use crate::protocol::system::SystemSnapshot;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::{AcquireOutcome, StorageError};
-use crate::runtime::traced_message::{Label, Role};
-use crate::session::error::NodeError;
-use crate::session::handle::SessionHandle;
-use crate::session::labels::Labeled;
-use crate::session::messages::{GetResiduals, RequestCertificate, Verify};
-use crate::session::query::{
-    GetRecord, GetStatus, GetSystem, Query, QueryReply, QueryResult, SessionPicture, TypedQuery,
-};
-use crate::session::solve::SourcedUpdate;
-use crate::swarm::message::{Reply, Response, SessionRequest};
+use crate::{Node, StoreHandle};
 
 /// Timeout for obtaining a copy of a session's system. A node makes few copies at a time, so this
 /// limits how long one session can block the requests for others.
 const COPY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    pub(in crate::node) async fn request_local(
-        &self,
-        session: SessionId,
-        request: SessionRequest,
-    ) -> Reply {
+    pub(crate) async fn request_local(&self, session: SessionId, request: SessionRequest) -> Reply {
         self.require(request.required_permission())?;
         let _slot = self.link_slot(session, &request)?;
         if self.at_least.is_some() && request.is_immediate_read() {
@@ -186,7 +182,7 @@ impl Node {
         }
     }
 
-    pub(in crate::node) async fn status_local(
+    pub(crate) async fn status_local(
         &self,
         session: SessionId,
     ) -> Result<SessionStatus, NodeError> {
@@ -202,7 +198,7 @@ impl Node {
 
     /// Returns the statuses of the first `limit` sessions after the position `after` that are visible
     /// to the caller.
-    pub(in crate::node) async fn list_local(
+    pub(crate) async fn list_local(
         &self,
         after: Option<ListPosition>,
         limit: usize,
@@ -302,7 +298,7 @@ impl Node {
         let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
         let needs_lease = is_persisted && !self.inner.names.is_new(session);
         let check_lease = || match needs_lease && self.outdated_ms().is_some() {
-            true => Err(NodeError::from(NodeError::LeaseExpired)),
+            true => Err(NodeError::LeaseExpired),
             false => Ok(()),
         };
         check_lease()?;

@@ -10,17 +10,17 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use weir_policy::ids::{PublicKey, SessionId};
+use weir_runtime::moment::Moment;
+use weir_runtime::storage::{Contact, NodeAddress, Peer};
+use weir_runtime::tasks::race;
+use weir_session::error::NodeError;
+use weir_swarm::connection::LinkError;
+use weir_swarm::message::Operation;
 
-use crate::ids::{PublicKey, SessionId};
-use crate::node::Node;
-use crate::node::messages::GetEvictedStatus;
-use crate::node::relay::{Relay, RelayError};
-use crate::runtime::moment::Moment;
-use crate::runtime::storage::{Contact, NodeAddress, Peer};
-use crate::runtime::tasks::race;
-use crate::session::error::NodeError;
-use crate::swarm::connection::LinkError;
-use crate::swarm::message::Operation;
+use crate::Node;
+use crate::messages::GetEvictedStatus;
+use crate::relay::{Relay, RelayError};
 
 /// Maximum number of sessions whose owning node is cached for request forwarding. Each entry takes
 /// about 100 bytes.
@@ -64,7 +64,7 @@ impl Relay {
         self.routes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(in crate::node) fn has_route(&self, session: SessionId) -> bool {
+    pub(crate) fn has_route(&self, session: SessionId) -> bool {
         self.routes().contains_key(&session)
     }
 
@@ -87,7 +87,7 @@ impl Relay {
     }
 
     /// Forgets the routes that have not been used since the previous call.
-    pub(in crate::node) fn expire_routes(&self) {
+    pub(crate) fn expire_routes(&self) {
         self.routes().retain(|_, route| std::mem::take(&mut route.was_used));
     }
 

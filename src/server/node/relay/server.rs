@@ -5,25 +5,26 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::ids::{PublicKey, SessionId};
-use crate::node::messages::{GetCapacity, GetEvictedStatus, OfferSession, RefreshPeers};
-use crate::node::relay::Relay;
-use crate::node::relay::streams::FrameSource;
-use crate::node::{Node, OpenedSession};
-use crate::policy::access::Permission;
-use crate::policy::request_memory::Reservation;
-use crate::runtime::event::Event;
-use crate::runtime::links::ByteStream;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::origin::Origin;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::Contact;
-use crate::runtime::tasks::race;
-use crate::session::error::NodeError;
-use crate::stream::frame_channel::{ClientSocket, FrameReceiver};
-use crate::swarm::connection::LinkError;
-use crate::swarm::message::{Operation, Reply, Request, Response, SessionRequest};
-use crate::swarm::responder::{CloseReason, Responder, serve_calls};
+use weir_policy::access::Permission;
+use weir_policy::ids::{PublicKey, SessionId};
+use weir_policy::request_memory::Reservation;
+use weir_runtime::event::Event;
+use weir_runtime::links::ByteStream;
+use weir_runtime::measurement::Measurement;
+use weir_runtime::origin::Origin;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::Contact;
+use weir_runtime::tasks::race;
+use weir_session::error::NodeError;
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
+use weir_swarm::connection::LinkError;
+use weir_swarm::message::{Operation, Reply, Request, Response, SessionRequest};
+use weir_swarm::responder::{CloseReason, Responder, serve_calls};
+
+use crate::messages::{GetCapacity, GetEvictedStatus, OfferSession, RefreshPeers};
+use crate::relay::Relay;
+use crate::relay::streams::FrameSource;
+use crate::{Node, OpenedSession};
 
 /// Delay before the leases are reread for an unknown peer. One read serves all peers that connect
 /// in this window, so unauthenticated connections cannot overload the store.

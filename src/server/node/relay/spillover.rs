@@ -9,28 +9,26 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use serde_bytes::ByteBuf;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use weir_policy::admission::Overload;
+use weir_policy::epochs::EpochHistory;
+use weir_policy::ids::SessionId;
+use weir_protocol::record::{Checkpoint, SessionRecord};
+use weir_protocol::warning::Warning;
+use weir_runtime::storage::{Contact, NodeAddress, Peer};
+use weir_session::error::NodeError;
+use weir_session::messages::ImportedState;
+use weir_session::prepared::PreparedSession;
+use weir_session::restore;
 use weir_solver::Solver;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{LinearSystem, SolverExt};
+use weir_stream::frame_channel::ClientSocket;
+use weir_swarm::message::{Operation, Response, Subscription};
 
-use crate::ids::SessionId;
-use crate::node::messages::{
-    CapacityShortfall, OpenFailure, OpenSession, ReleaseSession, RestoreError,
-};
-use crate::node::relay::streams::FrameSource;
-use crate::node::relay::{Relay, RelayError};
-use crate::node::{NewSession, Node, OpenedSession};
-use crate::policy::admission::Overload;
-use crate::policy::epochs::EpochHistory;
-use crate::protocol::record::{Checkpoint, SessionRecord};
-use crate::protocol::warning::Warning;
-use crate::runtime::storage::{Contact, NodeAddress, Peer};
-use crate::session::error::NodeError;
-use crate::session::messages::ImportedState;
-use crate::session::prepared::PreparedSession;
-use crate::session::restore;
-use crate::stream::frame_channel::ClientSocket;
-use crate::swarm::message::{Operation, Response, Subscription};
+use crate::messages::{CapacityShortfall, OpenFailure, OpenSession, ReleaseSession, RestoreError};
+use crate::relay::streams::FrameSource;
+use crate::relay::{Relay, RelayError};
+use crate::{NewSession, Node, OpenedSession};
 
 /// Memory limit for new sessions in transit to other nodes (256 MiB). Each one is held twice while
 /// it is encoded.
@@ -62,10 +60,7 @@ impl Node {
     /// # Errors
     /// Returns the quota that rejected the session on a peer, or else the original rejection, if no
     /// peer admits the session or the [`TransitBudget`] is exhausted.
-    pub(in crate::node) async fn open_on_peer(
-        &self,
-        failure: OpenFailure,
-    ) -> Result<SessionId, NodeError> {
+    pub(crate) async fn open_on_peer(&self, failure: OpenFailure) -> Result<SessionId, NodeError> {
         let OpenFailure { mut error, request } = failure;
         let request = request.filter(|_| !error.is_quota());
         let (Some(relay), &NodeError::Overloaded(overload), Some(request), 0) =
@@ -159,7 +154,7 @@ impl Node {
     /// Hands an acquired session that does not fit here to a peer with capacity. Returns
     /// `OwnedElsewhere` with the presumed new owner, or `NoCapacity` if the session could not be
     /// handed off.
-    pub(in crate::node) async fn hand_off(
+    pub(crate) async fn hand_off(
         &self,
         session: SessionId,
         shortfall: CapacityShortfall,

@@ -12,28 +12,29 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use crate::ids::{FrameSequence, SessionId, SubscriptionId};
-use crate::node::Node;
-use crate::node::relay::owner_lookup::{Owner, OwnerLookup};
-use crate::node::relay::{Relay, RelayError};
-use crate::policy::access::Permission;
-use crate::protocol::follow::Follow;
-use crate::protocol::frame::EndReason;
-use crate::protocol::published_frames::PublishedFrames;
-use crate::protocol::status::SessionStatus;
-use crate::runtime::event::{Event, LeaveReason};
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::tasks::race;
-use crate::session::error::NodeError;
-use crate::session::handle::SessionHandle;
-use crate::session::messages::Subscribe;
-use crate::session::watchdog::wait_for_disconnect;
-use crate::stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender};
-use crate::stream::outbound_queue::FrameBatch;
-use crate::stream::position::StreamPosition;
-use crate::swarm::connection::LinkError;
-use crate::swarm::message::{Operation, Response, Subscription};
-use crate::swarm::peers::Call;
+use weir_policy::access::Permission;
+use weir_policy::ids::{FrameSequence, SessionId, SubscriptionId};
+use weir_protocol::follow::Follow;
+use weir_protocol::frame::EndReason;
+use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::status::SessionStatus;
+use weir_runtime::event::{Event, LeaveReason};
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::tasks::race;
+use weir_session::error::NodeError;
+use weir_session::handle::SessionHandle;
+use weir_session::messages::Subscribe;
+use weir_session::watchdog::wait_for_disconnect;
+use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender};
+use weir_stream::outbound_queue::FrameBatch;
+use weir_stream::position::StreamPosition;
+use weir_swarm::connection::LinkError;
+use weir_swarm::message::{Operation, Response, Subscription};
+use weir_swarm::peers::Call;
+
+use crate::Node;
+use crate::relay::owner_lookup::{Owner, OwnerLookup};
+use crate::relay::{Relay, RelayError};
 
 /// The source of a stream's frames until the session moves or the link fails: a local session or a
 /// call to its owner.
@@ -77,7 +78,7 @@ impl Node {
     }
 
     /// Makes a stream resume automatically when its session moves or a link fails.
-    pub(in crate::node) fn with_resumption(
+    pub(crate) fn with_resumption(
         &self,
         frames: FrameReceiver,
         subscription: Subscription,

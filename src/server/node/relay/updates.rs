@@ -3,16 +3,17 @@
 //! If a response is lost, the batch may have been applied. Keyed updates are resent, because the
 //! session deduplicates them. Unkeyed updates are reported as having an unknown outcome.
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::node::relay::owner_lookup::{Owner, OwnerLookup};
-use crate::node::relay::{Relay, RelayError};
-use crate::protocol::costs::Propagation;
-use crate::runtime::seeded_bug::SeededBug;
-use crate::session::error::NodeError;
-use crate::session::messages::UpdateVerdicts;
-use crate::session::solve::{SourcedUpdate, UpdateVerdict};
-use crate::swarm::message::{Response, SessionRequest};
+use weir_policy::ids::SessionId;
+use weir_protocol::costs::Propagation;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_session::error::NodeError;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_swarm::message::{Response, SessionRequest};
+
+use crate::Node;
+use crate::relay::owner_lookup::{Owner, OwnerLookup};
+use crate::relay::{Relay, RelayError};
 
 /// A client's updates on their way to the node that owns the session. An update that must not be
 /// sent or resent is paired with the verdict to report for it.

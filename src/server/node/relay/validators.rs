@@ -11,28 +11,28 @@ use actix::Recipient;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
+use weir_policy::access::{Caller, Permission};
+use weir_policy::ids::{PublicKey, SessionId};
+use weir_protocol::certificate::ValidatorSignature;
+use weir_protocol::certification::{Contradiction, ValidatorStatus};
+use weir_protocol::keys::Hex;
+use weir_protocol::validators::ValidatorInfo;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::environment::Environment;
+use weir_runtime::event::Event;
+use weir_runtime::keyring::Keyring;
+use weir_runtime::storage::{Contact, Peer};
+use weir_runtime::traced_message::Role;
+use weir_session::labels::Labeled;
+use weir_swarm::consensus_coordinator::CoordinatorContext;
+use weir_swarm::evidence::Evidence;
+use weir_swarm::message::{Operation, Request, Response};
+use weir_swarm::validator::{Validator, ValidatorCall};
+use weir_swarm::validator_link::CallValidator;
+use weir_swarm::validator_message::{ValidatorReply, ValidatorRequest};
 
 use super::Relay;
-use crate::ids::{PublicKey, SessionId};
-use crate::node::{Node, Placement};
-use crate::policy::access::{Caller, Permission};
-use crate::protocol::certificate::ValidatorSignature;
-use crate::protocol::certification::{Contradiction, ValidatorStatus};
-use crate::protocol::keys::Hex;
-use crate::protocol::validators::ValidatorInfo;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::environment::Environment;
-use crate::runtime::event::Event;
-use crate::runtime::keyring::Keyring;
-use crate::runtime::storage::{Contact, Peer};
-use crate::runtime::traced_message::Role;
-use crate::session::labels::Labeled;
-use crate::swarm::consensus_coordinator::CoordinatorContext;
-use crate::swarm::evidence::Evidence;
-use crate::swarm::message::{Operation, Request, Response};
-use crate::swarm::validator::{Validator, ValidatorCall};
-use crate::swarm::validator_link::CallValidator;
-use crate::swarm::validator_message::{ValidatorReply, ValidatorRequest};
+use crate::{Node, Placement};
 
 /// A node's validator list, the verified identities of its peers, and its evidence of contradictory
 /// votes.
@@ -231,7 +231,7 @@ impl Node {
     }
 
     /// Returns the address of the member of the cluster that has proved to be the validator `name`.
-    pub(in crate::node) fn validator_address(&self, name: &str) -> Option<String> {
+    pub(crate) fn validator_address(&self, name: &str) -> Option<String> {
         let (relay, registry) = self.validator_registry()?;
         let address = match registry.is_local(name) {
             true => relay.store.health.own_address(),

@@ -8,21 +8,20 @@ use std::time::Duration;
 use actix::{Context, Handler};
 use rand::RngExt;
 use tokio::sync::oneshot;
+use weir_policy::admission::{self, Admission, Overload, SESSION_VECTORS};
+use weir_policy::ids::SessionId;
+use weir_policy::stored_bytes::StoredBytes;
+use weir_runtime::cancellable::Cancellable;
+use weir_runtime::event::Event;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_session::error::NodeError;
+use weir_session::messages::SessionSeed;
+use weir_session::timer::run_later;
 use weir_solver::MethodName;
 
-use crate::ids::SessionId;
-use crate::node::messages::{OpenFailure, OpenSession};
-use crate::node::name_registry::NameState;
-use crate::node::session_directory::{Entry, Pool, SessionDirectory};
-use crate::policy::admission::{self, Admission, Overload, SESSION_VECTORS};
-use crate::policy::stored_bytes::StoredBytes;
-use crate::runtime::cancellable::Cancellable;
-use crate::runtime::event::Event;
-
-use crate::runtime::seeded_bug::SeededBug;
-use crate::session::error::NodeError;
-use crate::session::messages::SessionSeed;
-use crate::session::timer::run_later;
+use crate::messages::{OpenFailure, OpenSession};
+use crate::name_registry::NameState;
+use crate::session_directory::{Entry, Pool, SessionDirectory};
 
 /// Maximum number of sessions waiting for capacity. Each one already occupies memory.
 const MAX_QUEUED: usize = 16;

@@ -7,24 +7,24 @@ use std::sync::Arc;
 
 use actix::{AsyncContext, Context, Handler, MessageResult};
 use tokio::sync::oneshot;
+use weir_policy::admission::Overload;
+use weir_policy::ids::SessionId;
+use weir_policy::stored_bytes::{StoredBytes, checkpoint_bytes};
+use weir_protocol::status::SessionStatus;
+use weir_runtime::event::{Event, RemovalReason};
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::Scope;
+use weir_runtime::storage::StorageError;
+use weir_session::messages::{
+    DeleteStored, Evict, EvictedSession, EvictionRequested, SessionIdleChanged,
+};
 
-use crate::ids::SessionId;
-use crate::node::messages::{
+use crate::messages::{
     CapacityShortfall, DeleteOutcome, GetEvictedStatus, IsInMemory, RegisterEvicted,
     RestoreAbandoned, RestoreClaim, RestoreError, RestoreFailed, SessionLookup,
     StoredSessionChanged, TransitReceiver,
 };
-use crate::node::session_directory::{Entry, Pool, SessionDirectory};
-use crate::policy::admission::Overload;
-use crate::policy::stored_bytes::{StoredBytes, checkpoint_bytes};
-use crate::protocol::status::SessionStatus;
-use crate::runtime::event::{Event, RemovalReason};
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::Scope;
-use crate::runtime::storage::StorageError;
-use crate::session::messages::{
-    DeleteStored, Evict, EvictedSession, EvictionRequested, SessionIdleChanged,
-};
+use crate::session_directory::{Entry, Pool, SessionDirectory};
 
 /// What a node remembers about a session that exists only in the store: its last status, its expiry
 /// time and the requests waiting for it to be restored.

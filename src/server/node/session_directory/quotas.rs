@@ -4,13 +4,13 @@
 //! the tenant's own sessions make room. A persisted session that does not fit stays in the store.
 
 use actix::{Handler, MessageResult};
+use weir_policy::access::Tenant;
+use weir_policy::admission::{self, Admission, Capacity, Overload};
+use weir_policy::tenant_quota::{QuotaError, QuotaKind};
+use weir_runtime::measurement::Measurement;
 
-use crate::node::messages::CheckCapacity;
-use crate::node::session_directory::{Entry, Pool, SessionDirectory};
-use crate::policy::access::Tenant;
-use crate::policy::admission::{self, Admission, Capacity, Overload};
-use crate::policy::tenant_quota::{QuotaError, QuotaKind};
-use crate::runtime::measurement::Measurement;
+use crate::messages::CheckCapacity;
+use crate::session_directory::{Entry, Pool, SessionDirectory};
 
 impl Pool {
     pub(super) fn contains(&self, entry: &Entry) -> bool {

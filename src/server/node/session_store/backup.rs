@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use actix::Handler;
+use weir_runtime::storage::{StorageError, StoredSession};
 
 use super::SessionStore;
-use crate::node::messages::{ConfirmStored, DeleteLost, ReadStored};
-use crate::runtime::storage::{StorageError, StoredSession};
+use crate::messages::{ConfirmStored, DeleteLost, ReadStored};
 
 impl Handler<ReadStored> for SessionStore {
     type Result = Result<Option<StoredSession>, StorageError>;

@@ -2,13 +2,13 @@
 //! itself, so that the registry sees the changes in the store's order.
 
 use actix::Handler;
+use weir_policy::names::{Binding, NameChange, NameKey};
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::StorageError;
 
 use super::SessionStore;
-use crate::node::messages::{NameLookup, SyncName};
-use crate::node::name_registry::MaintainNames;
-use crate::policy::names::{Binding, NameChange, NameKey};
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::StorageError;
+use crate::messages::{NameLookup, SyncName};
+use crate::name_registry::MaintainNames;
 
 impl SessionStore {
     /// Repeats this node's recent releases, and binds the names of its sessions again.

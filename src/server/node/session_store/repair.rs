@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use actix::{Context, Handler};
+use weir_policy::ownership::{LeaseState, Ownership};
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::{StorageError, StorageWrite, WriteFailures};
+use weir_session::timer::run_later;
 
 use super::SessionStore;
-use crate::node::lease::Lease;
-use crate::node::messages::{CheckStore, IsStoreComplete};
-use crate::policy::ownership::{LeaseState, Ownership};
-use crate::runtime::seeded_bug::SeededBug;
-use crate::runtime::storage::{StorageError, StorageWrite, WriteFailures};
-use crate::session::timer::run_later;
+use crate::lease::Lease;
+use crate::messages::{CheckStore, IsStoreComplete};
 
 /// Identifies a period during which the store is complete, by the number of resets before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::SessionId;
-use crate::runtime::storage::StorageWrite;
+use weir_policy::ids::SessionId;
+use weir_runtime::storage::StorageWrite;
 
 /// No further checkpoint is retained once this many bytes are.
 const MAX_BYTES: usize = 256 << 20;

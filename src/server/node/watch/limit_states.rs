@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
+use weir_protocol::outputs::BYTES_PER_OUTPUT;
+use weir_protocol::watch::{Watch, WatchedOutputs};
 use weir_solver::{LimitState, OutputSelection, OutputValue};
 
-use crate::node::Node;
-use crate::node::watch::shared_reader::SharedOutputs;
-use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
-use crate::protocol::outputs::BYTES_PER_OUTPUT;
-use crate::protocol::watch::{Watch, WatchedOutputs};
+use crate::Node;
+use crate::watch::shared_reader::SharedOutputs;
 
 /// Whether the session will still improve the values of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

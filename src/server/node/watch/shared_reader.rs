@@ -5,16 +5,16 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::Mutex as AsyncMutex;
+use weir_policy::ids::SessionId;
+use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
+use weir_policy::tenant_quota::Share;
+use weir_protocol::id::name_bytes;
+use weir_runtime::moment::Moment;
+use weir_session::error::NodeError;
+use weir_session::query::OutputsResult;
 use weir_solver::{Id, OutputSelection};
 
-use crate::ids::SessionId;
-use crate::node::Node;
-use crate::policy::request_memory::{MemoryError, Purpose, Reservation};
-use crate::policy::tenant_quota::Share;
-use crate::protocol::id::name_bytes;
-use crate::runtime::moment::Moment;
-use crate::session::error::NodeError;
-use crate::session::query::OutputsResult;
+use crate::Node;
 
 /// Minimum time between two reads of the same outputs.
 const MIN_INTERVAL: Duration = Duration::from_millis(10);

@@ -6,8 +6,8 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
-use crate::protocol::keys::Hex;
-use crate::protocol::timestamp::Timestamp;
+use crate::keys::Hex;
+use crate::timestamp::Timestamp;
 
 /// The version of the format that this program writes.
 pub const BACKUP_VERSION: u32 = 1;

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-
-use super::error::BackupError;
-use crate::ids::{PublicKey, SystemVersion};
-use crate::policy::idempotency::{
+use weir_policy::idempotency::{
     AppliedUpdate, IdGeneration, IdempotencyTable, RecentIds, Watermark,
 };
-use crate::policy::reports::{AgentSlot, LatestReport, MAX_AGENTS, Reports, StoredValue};
-use crate::protocol::keys::Hex;
+use weir_policy::ids::{PublicKey, SystemVersion};
+use weir_policy::reports::{AgentSlot, LatestReport, MAX_AGENTS, Reports, StoredValue};
+
+use super::error::BackupError;
+use crate::keys::Hex;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -6,12 +6,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::publish_interval::UpdateEvery;
 use weir_solver::Options;
 use weir_solver::advanced::PartialXLimit;
 
 use super::error::BackupError;
-use crate::policy::publish_interval::UpdateEvery;
-use crate::protocol::stream_options::StreamOptions;
+use crate::stream_options::StreamOptions;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -4,24 +4,24 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::access::Tenant;
+use weir_policy::epochs::EpochHistory;
+use weir_policy::ids::{FeedName, FeedPosition, SessionName, SystemVersion};
+use weir_policy::request_memory::{MemoryError, Reservation};
+use weir_policy::stored_bytes::network_bytes;
 use weir_solver::CsrMatrix;
 
 use super::error::BackupError;
 use super::history::{BackupKeys, BackupReports};
 use super::network::BackupNetwork;
 use super::options::BackupOptions;
-use crate::ids::{FeedName, FeedPosition, SessionName, SystemVersion};
-use crate::policy::access::Tenant;
-use crate::policy::epochs::EpochHistory;
-use crate::policy::request_memory::{MemoryError, Reservation};
-use crate::policy::stored_bytes::network_bytes;
-use crate::protocol::costs::MAX_NAME_BYTES;
-use crate::protocol::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
-use crate::protocol::json::to_reserved_vec;
-use crate::protocol::keys::Hex;
-use crate::protocol::record::{Checkpoint, SessionRecord};
-use crate::protocol::stream_options::{MAX_TIME_BUDGET, StreamOptions};
-use crate::protocol::timestamp::Timestamp;
+use crate::costs::MAX_NAME_BYTES;
+use crate::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
+use crate::json::to_reserved_vec;
+use crate::keys::Hex;
+use crate::record::{Checkpoint, SessionRecord};
+use crate::stream_options::{MAX_TIME_BUDGET, StreamOptions};
+use crate::timestamp::Timestamp;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

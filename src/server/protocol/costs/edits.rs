@@ -6,11 +6,11 @@ use serde::Deserialize;
 use serde_json::json;
 use weir_solver::{Assignments, Change, Update};
 
-use crate::protocol::edges::{Edges, GroundedNode};
-use crate::protocol::id::{EdgeId, Id, Ids, Name};
-use crate::protocol::limits::MAX_EDITS;
-use crate::protocol::outputs::{LimitUpdate, add_limits};
-use crate::protocol::parse::{Findings, Numbers};
+use crate::edges::{Edges, GroundedNode};
+use crate::id::{EdgeId, Id, Ids, Name};
+use crate::limits::MAX_EDITS;
+use crate::outputs::{LimitUpdate, add_limits};
+use crate::parse::{Findings, Numbers};
 
 // An object with edits, and with the fields of `Header`. serde buffers a flattened field, so that is
 // the header and not the edits.

@@ -2,16 +2,16 @@
 //! encoding JSON.
 
 use weir_formats::numpy::{Archive, NumpyError, to_indices, to_values};
+use weir_policy::ids::{SessionName, UpdateSource};
 
-use crate::ids::{SessionName, UpdateSource};
-use crate::protocol::costs::edits::{Edits, SparseMatrix, SparseVector};
-use crate::protocol::costs::update::Propagation;
-use crate::protocol::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
-use crate::protocol::id::Ids;
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::parse::{Findings, Numbers};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::spelling::closest;
+use crate::costs::edits::{Edits, SparseMatrix, SparseVector};
+use crate::costs::update::Propagation;
+use crate::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
+use crate::id::Ids;
+use crate::json::{FieldError, FieldErrors};
+use crate::parse::{Findings, Numbers};
+use crate::problem::{Problem, ProblemKind};
+use crate::spelling::closest;
 
 const ARRAY_NAMES: [&str; 10] = [
     "delta_indices",

@@ -1,15 +1,15 @@
 //! The request metadata that is retained while an update is applied, and the problems that are
 //! built from it if the update is rejected.
 
+use weir_policy::idempotency::{MIN_ID_RETENTION, MIN_IDS, Watermark};
+use weir_policy::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
 use weir_solver::advanced::{EditError, MAX_VALUE, UpdateError, UpdateField};
 use weir_solver::{NetworkError, NetworkField};
 
-use crate::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
-use crate::policy::idempotency::{MIN_ID_RETENTION, MIN_IDS, Watermark};
-use crate::protocol::costs::edits::EditCounts;
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::warning::Warning;
+use crate::costs::edits::EditCounts;
+use crate::json::{FieldError, FieldErrors};
+use crate::problem::{Problem, ProblemKind};
+use crate::warning::Warning;
 
 const NEW_KEY_HINT: &str = "send each new update with a new `sequence` or `update_id`";
 

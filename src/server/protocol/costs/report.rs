@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use weir_solver::Update;
-use weir_solver::advanced::UpdateField;
-
-use crate::ids::{SessionId, SessionName};
-use crate::policy::reports::{
+use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::reports::{
     CostError, CostReport, MAX_AGENTS, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE, ReportError,
     ReportedEntry,
 };
-use crate::protocol::costs::edits::SparseVector;
-use crate::protocol::costs::update::{Time, parse_timestamp_micros, target_session};
-use crate::protocol::costs::{CostUpdate, Propagation, Receipt, Target};
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::keys::Signature;
-use crate::protocol::limits::{MAX_EDITS, MAX_NAME_BYTES};
-use crate::protocol::parse::{Findings, describe_string};
-use crate::protocol::problem::{Problem, ProblemKind};
+use weir_solver::Update;
+use weir_solver::advanced::UpdateField;
+
+use crate::costs::edits::SparseVector;
+use crate::costs::update::{Time, parse_timestamp_micros, target_session};
+use crate::costs::{CostUpdate, Propagation, Receipt, Target};
+use crate::json::{FieldError, FieldErrors};
+use crate::keys::Signature;
+use crate::limits::{MAX_EDITS, MAX_NAME_BYTES};
+use crate::parse::{Findings, describe_string};
+use crate::problem::{Problem, ProblemKind};
 
 /// Latest accepted timestamp (the year 2255), up to which an `f64` represents every microsecond.
 /// The limit rejects timestamps in smaller units, which would make all later reports of the agent

@@ -2,13 +2,13 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use weir_policy::durability::Persistence;
+use weir_policy::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
 
-use crate::ids::{FeedName, FeedPosition, SessionName, SystemVersion, UpdateKey};
-use crate::policy::durability::Persistence;
-use crate::protocol::costs::Receipt;
-use crate::protocol::json::{JsonObject, to_vec};
-use crate::protocol::problem::Problem;
-use crate::protocol::warning::Warning;
+use crate::costs::Receipt;
+use crate::json::{JsonObject, to_vec};
+use crate::problem::Problem;
+use crate::warning::Warning;
 
 /// What happened to a client's update of `A` or `b`: it was applied to a session, appended to a
 /// feed, recognized as a duplicate, or rejected.

@@ -4,15 +4,15 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use weir_policy::ids::{FeedName, SessionName, UpdateKey, UpdateSource};
+use weir_policy::reports::CostReport;
 use weir_solver::Update;
 
-use crate::ids::{FeedName, SessionName, UpdateKey, UpdateSource};
-use crate::policy::reports::CostReport;
-use crate::protocol::costs::Receipt;
-use crate::protocol::costs::edits::{Edits, require_an_edit};
-use crate::protocol::feeds::MAX_FEED_EDITS;
-use crate::protocol::limits::{MAX_EDITS, MAX_NAME_BYTES};
-use crate::protocol::parse::{Findings, describe_string};
+use crate::costs::Receipt;
+use crate::costs::edits::{Edits, require_an_edit};
+use crate::feeds::MAX_FEED_EDITS;
+use crate::limits::{MAX_EDITS, MAX_NAME_BYTES};
+use crate::parse::{Findings, describe_string};
 
 /// An update to `b` or `A` in a live session. It is applied atomically.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -229,8 +229,8 @@ mod tests {
     use weir_solver::Change;
 
     use super::*;
-    use crate::protocol::costs::read_line;
-    use crate::protocol::problem::ProblemKind;
+    use crate::costs::read_line;
+    use crate::problem::ProblemKind;
 
     fn session() -> SessionName {
         SessionName::new("4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11").unwrap()
@@ -261,7 +261,7 @@ mod tests {
     /// error.
     fn field_errors(text: &str) -> Vec<(String, String)> {
         let problem = read_line(text.as_bytes(), Some(session())).unwrap_err().problem;
-        let entry = |entry: &crate::protocol::problem::ProblemEntry| {
+        let entry = |entry: &crate::problem::ProblemEntry| {
             (entry.pointer.clone(), entry.expected.clone().unwrap_or_default())
         };
         problem.errors.iter().map(entry).collect()

@@ -6,20 +6,20 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use weir_policy::ids::SessionName;
 use weir_solver::Id;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::entries::{AccuracyTarget, EntryOptions};
 
-use crate::ids::SessionName;
-use crate::protocol::id::{self, solver_ids};
-use crate::protocol::json::{FieldError, FieldErrors};
-use crate::protocol::matrix::{Matrix, Vector};
-use crate::protocol::options::RequestOptions;
-use crate::protocol::parse::{Findings, Json};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::schema::non_null;
-use crate::protocol::solve::SolveRequest;
-use crate::protocol::warning::Warning;
+use crate::id::{self, solver_ids};
+use crate::json::{FieldError, FieldErrors};
+use crate::matrix::{Matrix, Vector};
+use crate::options::RequestOptions;
+use crate::parse::{Findings, Json};
+use crate::problem::{Problem, ProblemKind};
+use crate::schema::non_null;
+use crate::solve::SolveRequest;
+use crate::warning::Warning;
 
 /// Maximum number of individual entries of `x` that one request may ask for. For more, a full solve
 /// is the better choice.

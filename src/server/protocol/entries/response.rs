@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryMethod, EntryOutcome, EntryResult,
 };
 
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::entries::{ComputedEntries, EntriesSource};
-use crate::protocol::json::{finite, is_default, to_vec};
-use crate::protocol::warning::Warning;
+use crate::entries::{ComputedEntries, EntriesSource};
+use crate::json::{finite, is_default, to_vec};
+use crate::warning::Warning;
 
 /// The response to a request for individual entries of `x`: their values and error bounds in
 /// request order, and the work spent.

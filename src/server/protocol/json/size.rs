@@ -3,8 +3,7 @@
 use std::io;
 
 use serde::Serialize;
-
-use crate::policy::request_memory::{MemoryError, Reservation, UNCHARGED_BYTES};
+use weir_policy::request_memory::{MemoryError, Reservation, UNCHARGED_BYTES};
 
 /// Returns an upper bound on the length of `text` as an item of a JSON array.
 pub fn string_bytes(text: &str) -> u64 {

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::protocol::json::field::Floats;
+use crate::json::field::Floats;
 
 /// Serializes an API message to JSON bytes with serde.
 pub fn to_vec(value: &impl Serialize) -> Vec<u8> {

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use crate::protocol::json::MAX_ERRORS;
+use crate::json::MAX_ERRORS;
 
 #[derive(Debug, JsonSchema)]
 #[schemars(untagged, inline)]

@@ -11,8 +11,8 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, V
 
 use super::rules::{ArrayRules, NumberRules, ObjectRules, Rules, UnknownFields};
 use super::{Findings, Json, MAX_WARNINGS, describe_string, take_text, truncate};
-use crate::protocol::json::MAX_ERRORS;
-use crate::protocol::problem::{Problem, ProblemEntry, ProblemKind};
+use crate::json::MAX_ERRORS;
+use crate::problem::{Problem, ProblemEntry, ProblemKind};
 
 /// Above this number, rounding could hide a fractional part.
 const MAX_EXACT_INTEGER: f64 = (1_u64 << 53) as f64;

@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 use super::deserializer::Reader;
 use super::rules::{Rules, UnknownFields};
 use super::{Findings, Json, Request, truncate};
-use crate::protocol::json::to_vec;
-use crate::protocol::problem::{Problem, ProblemKind};
+use crate::json::to_vec;
+use crate::problem::{Problem, ProblemKind};
 
 /// The decoded parameters of a URL, as pairs of a name and a value.
 #[derive(Debug, Clone, Default)]

@@ -3,7 +3,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::*;
-use crate::protocol::json::MAX_ERRORS;
+use crate::json::MAX_ERRORS;
 
 #[derive(Debug, Deserialize, JsonSchema)]
 struct Example {

@@ -352,12 +352,12 @@ impl ProblemKind {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use weir_solver::advanced::{Diagnosis, StopReason};
 
+    use weir_solver::advanced::{Diagnosis, StopReason};
     use weir_solver::{MethodName, PreconditionerName};
 
     use super::*;
-    use crate::protocol::frame::EndReason;
+    use crate::frame::EndReason;
 
     #[test]
     fn codes_are_unique_and_statuses_are_errors() {

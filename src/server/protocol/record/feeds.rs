@@ -3,11 +3,11 @@
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
+use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_solver::Update;
 
 use super::{EncodedUpdate, RecordError, UpdateRecord, decode_record, encode_record};
-use crate::ids::{SystemVersion, UpdateSource};
-use crate::protocol::feeds::FeedCursor;
+use crate::feeds::FeedCursor;
 
 const KIND_FEED_UPDATE: u8 = b'f';
 const KIND_WITH_CURSORS: u8 = b'p';

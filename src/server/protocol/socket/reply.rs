@@ -2,14 +2,14 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use weir_policy::ids::SessionName;
 
-use crate::ids::SessionName;
-use crate::protocol::costs::CostAcknowledgement;
-use crate::protocol::json::{JsonObject, to_vec};
-use crate::protocol::problem::Problem;
-use crate::protocol::socket::RequestEnvelope;
-use crate::protocol::verification::VerifyResponse;
-use crate::protocol::warning::Warning;
+use crate::costs::CostAcknowledgement;
+use crate::json::{JsonObject, to_vec};
+use crate::problem::Problem;
+use crate::socket::RequestEnvelope;
+use crate::verification::VerifyResponse;
+use crate::warning::Warning;
 
 /// A response that exists only on a WebSocket: the confirmation of a `subscribe`, `unsubscribe`,
 /// `cancel`, `authorize` or `ping` request, or an error.
@@ -74,12 +74,12 @@ pub fn append_envelope(out: &mut Vec<u8>, envelope: &RequestEnvelope) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::problem::ProblemKind;
-    use crate::protocol::socket::{MessageKind, RequestId};
+    use crate::problem::ProblemKind;
+    use crate::socket::{MessageKind, RequestId};
 
     #[test]
     fn response_echoes_request_type_and_id() {
-        let session = crate::ids::SessionId::from_random_bits(5).into();
+        let session = weir_policy::ids::SessionId::from_random_bits(5).into();
         let envelope = RequestEnvelope {
             kind: Some(MessageKind::Subscribe),
             request_id: Some(RequestId::Text("a\"b".into())),

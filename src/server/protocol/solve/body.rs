@@ -3,20 +3,20 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::ids::{FeedName, SessionName};
 use weir_solver::advanced::Diagnosis;
 use weir_solver::{MethodName, Network, NetworkDefinition};
 
 use super::SolveRequest;
-use crate::ids::{FeedName, SessionName};
-use crate::policy::cost_merge::CostAggregation;
-use crate::protocol::edges::{Edges, GroundedNode};
-use crate::protocol::feeds::MAX_FEEDS_PER_SESSION;
-use crate::protocol::matrix::{Matrix, MatrixRequest, Vector};
-use crate::protocol::options::{Options, RequestOptions};
-use crate::protocol::outputs::{Output, validate_outputs};
-use crate::protocol::parse::Findings;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::schema::non_null;
+use crate::edges::{Edges, GroundedNode};
+use crate::feeds::MAX_FEEDS_PER_SESSION;
+use crate::matrix::{Matrix, MatrixRequest, Vector};
+use crate::options::{Options, RequestOptions};
+use crate::outputs::{Output, validate_outputs};
+use crate::parse::Findings;
+use crate::problem::{Problem, ProblemKind};
+use crate::schema::non_null;
 
 /// A linear system `A x = b`, and how to solve it.
 #[derive(Debug, Deserialize, JsonSchema)]

@@ -2,9 +2,9 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::SystemVersion;
 
-use crate::ids::SystemVersion;
-use crate::protocol::certification::ValidatorOutcome;
+use crate::certification::ValidatorOutcome;
 
 /// A node that serves a session. The holder of a signed link gets no addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -2,10 +2,10 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::SystemVersion;
+use weir_policy::verification::RowFaults;
 
-use crate::ids::SystemVersion;
-use crate::policy::verification::RowFaults;
-use crate::protocol::timestamp::Timestamp;
+use crate::timestamp::Timestamp;
 
 /// The checks, drift and corrections of a session since it was opened or last restored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

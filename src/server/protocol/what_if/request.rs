@@ -10,11 +10,11 @@ use serde_bytes::ByteBuf;
 use serde_json::{Value, json};
 use weir_solver::{OutputSelection, Report, Update};
 
-use crate::protocol::costs::{EditCounts, Edits, MAX_EDITS};
-use crate::protocol::id::{EdgeId, Id, Name, solver_ids};
-use crate::protocol::parse::{Findings, Json};
-use crate::protocol::problem::Problem;
-use crate::protocol::schema::non_null;
+use crate::costs::{EditCounts, Edits, MAX_EDITS};
+use crate::id::{EdgeId, Id, Name, solver_ids};
+use crate::parse::{Findings, Json};
+use crate::problem::Problem;
+use crate::schema::non_null;
 
 /// Maximum number of cases in one request.
 pub const MAX_CASES: usize = 1 << 17;

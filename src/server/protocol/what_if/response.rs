@@ -2,10 +2,10 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::CaseResult;
 
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::problem::Problem;
+use crate::problem::Problem;
 
 /// One line of a what-if response: the start, one line per case in order, and the end. A response
 /// without its end is incomplete.

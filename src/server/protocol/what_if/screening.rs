@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::advanced::Diagnosis;
 use weir_solver::{CancelToken, Error, LimitState, NetworkField, OutputSelection, Report, WhatIf};
 
-use crate::ids::{SessionName, SystemVersion};
-use crate::protocol::costs::{CurrentValues, EditCounts, Receipt};
-use crate::protocol::json::string_bytes;
-use crate::protocol::outputs::BYTES_PER_OUTPUT;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::what_if::request::{
+use crate::costs::{CurrentValues, EditCounts, Receipt};
+use crate::json::string_bytes;
+use crate::outputs::BYTES_PER_OUTPUT;
+use crate::problem::{Problem, ProblemKind};
+use crate::what_if::request::{
     BYTES_PER_ITEM, Case, Cases, MAX_CASES, MAX_REPORTED_VALUES, WhatIfRequest,
 };
-use crate::protocol::what_if::response::{CaseError, CaseLine, Counts, Started, WhatIfLine};
+use crate::what_if::response::{CaseError, CaseLine, Counts, Started, WhatIfLine};
 
 /// The solver evaluates this many cases together.
 const LANES: usize = 8;

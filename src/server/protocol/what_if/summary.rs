@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::protocol::what_if::response::{CaseError, CaseLine, WhatIfLine};
+use crate::what_if::response::{CaseError, CaseLine, WhatIfLine};
 
 const MAX_ERRORS: usize = 3;
 

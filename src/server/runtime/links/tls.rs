@@ -28,9 +28,9 @@ use rustls::{
 };
 use tokio::net::TcpStream;
 use tokio_rustls::{StartHandshake, TlsConnector};
+use weir_policy::ids::PublicKey;
 
-use crate::ids::PublicKey;
-use crate::runtime::links::{ByteStream, Links};
+use crate::links::{ByteStream, Links};
 
 const ALPN: &[u8] = b"weir-link";
 /// DER prefix of an Ed25519 key in a `SubjectPublicKeyInfo` (RFC 8410 §4).

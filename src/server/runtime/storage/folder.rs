@@ -14,14 +14,15 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::ids::SessionId;
-use crate::policy::access::Tenant;
-use crate::policy::roster::{Roster, RosterChange};
-use crate::protocol::record::{FORMAT_VERSION, RecordError, roster_from_bytes, roster_to_bytes};
-use crate::runtime::clock::Clock;
-use crate::runtime::feed_log::FeedLog;
-use crate::runtime::storage::local_feeds::LocalFeeds;
-use crate::runtime::storage::{
+use weir_policy::access::Tenant;
+use weir_policy::ids::SessionId;
+use weir_policy::roster::{Roster, RosterChange};
+use weir_protocol::record::{FORMAT_VERSION, RecordError, roster_from_bytes, roster_to_bytes};
+
+use crate::clock::Clock;
+use crate::feed_log::FeedLog;
+use crate::storage::local_feeds::LocalFeeds;
+use crate::storage::{
     AcquireOutcome, SharedSecret, Storage, StorageError, StorageWrite, StoredSession,
     WriteFailures, check_format, fail_all,
 };

@@ -8,17 +8,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::access::Tenant;
+use weir_policy::ids::{FeedPosition, SessionId};
+use weir_protocol::feeds::FeedSummary;
+use weir_protocol::record::{RecordError, journal_from_bytes, journal_to_bytes};
 
-use crate::ids::{FeedPosition, SessionId};
-use crate::policy::access::Tenant;
-use crate::protocol::feeds::FeedSummary;
-use crate::protocol::record::{RecordError, journal_from_bytes, journal_to_bytes};
-use crate::runtime::clock::Clock;
-use crate::runtime::feed_log::{
+use crate::clock::Clock;
+use crate::feed_log::{
     AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
     MAX_FEED_BYTES, MAX_FEEDS, MAX_TOMBSTONES, NewEntry, PAGE_BYTES, Page,
 };
-use crate::runtime::storage::{Storage, StorageError, StorageWrite, StoredSession};
+use crate::storage::{Storage, StorageError, StorageWrite, StoredSession};
 
 /// A standalone server's feeds (logs of updates that sessions follow), held in memory and
 /// optionally journaled to disk.

@@ -35,19 +35,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
-
-use crate::ids::{PublicKey, SessionId, SessionName};
-use crate::policy::access::Tenant;
-use crate::policy::names::{Binding, NameChange, NameKey};
-use crate::policy::ownership::{FINAL_TOKEN, Ownership, next_token};
-use crate::policy::roster::{Roster, RosterChange};
-use crate::protocol::record::FORMAT_VERSION;
-use crate::runtime::clock::Clock;
-use crate::runtime::feed_log::FeedLog;
-use crate::runtime::storage::{
-    AcquireOutcome, LeaseStore, NodeAddress, Orphans, SharedSecret, Storage, StorageError,
-    StorageWrite, StoredSession, WriteFailures, check_format, fail_all,
-};
 use connection::{REPLY_TIMEOUT, RedisConnection, parse_reply, script};
 use feeds::RedisFeeds;
 pub use identity::NodeIdentity;
@@ -55,6 +42,19 @@ use leases::{Nodes, Published, RedisLeases};
 use primaries::MarkerKeys;
 use records::{Claim, StoredState, Write, WriteKind};
 pub use url::RedisUrl;
+use weir_policy::access::Tenant;
+use weir_policy::ids::{PublicKey, SessionId, SessionName};
+use weir_policy::names::{Binding, NameChange, NameKey};
+use weir_policy::ownership::{FINAL_TOKEN, Ownership, next_token};
+use weir_policy::roster::{Roster, RosterChange};
+use weir_protocol::record::FORMAT_VERSION;
+
+use crate::clock::Clock;
+use crate::feed_log::FeedLog;
+use crate::storage::{
+    AcquireOutcome, LeaseStore, NodeAddress, Orphans, SharedSecret, Storage, StorageError,
+    StorageWrite, StoredSession, WriteFailures, check_format, fail_all,
+};
 
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);

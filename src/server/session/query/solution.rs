@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::SystemVersion;
+use weir_protocol::accuracy::AccuracyFields;
+use weir_protocol::json::is_default;
+use weir_protocol::status::SessionStatus;
 use weir_solver::{Accuracy, Id};
-
-use crate::ids::SystemVersion;
-use crate::protocol::accuracy::AccuracyFields;
-use crate::protocol::json::is_default;
-use crate::protocol::status::SessionStatus;
 
 /// A query for the solution. If a worker holds the solve, the read waits for it to
 /// return. During a long setup, a read without `min_version` returns at once without `x`.

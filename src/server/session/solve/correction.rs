@@ -4,11 +4,11 @@
 //! The residual trend is used only for relaxation methods whose convergence is not guaranteed.
 //! Krylov residual norms are not monotonic, so the solver monitors those itself on every iteration.
 
+use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::{Correction, Outcome, SolverExt, StopReason, Work};
 
 use super::{Report, Solve};
-use crate::runtime::stopwatch::Stopwatch;
-use crate::session::query::RowSample;
+use crate::query::RowSample;
 
 impl Solve {
     /// Applies a drift correction, such as a restart or a repair of corrupted rows, and publishes

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::entries::PushWorkspace;
 use weir_solver::advanced::{SolverExt, Work};
 
 use super::{Report, Solve};
-use crate::runtime::stopwatch::Stopwatch;
 
 /// Matrix entries that the solve reads before the first estimate and between two: about 10 ms.
 const INTERVAL_ENTRIES: u64 = 1 << 22;

@@ -1,13 +1,13 @@
 //! The memory for updates that add nodes, edges or outputs. Each is checked against what the session
 //! can use when it arrives. A replay does not repeat the check.
 
+use weir_policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
+use weir_policy::stored_bytes::checkpoint_bytes;
 use weir_solver::advanced::{ByteSize, SolverExt};
 use weir_solver::{NetworkError, NetworkField, Solver, Update};
 
-use crate::policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
-use crate::policy::stored_bytes::checkpoint_bytes;
-use crate::session::solve::stored_size::system_bytes;
-use crate::session::solve::{ReplacementError, Solve, UpdateVerdict};
+use crate::solve::stored_size::system_bytes;
+use crate::solve::{ReplacementError, Solve, UpdateVerdict};
 
 /// The size of a vacant position in a network.
 const POSITION_BYTES: u64 = 64;

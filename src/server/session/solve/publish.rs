@@ -4,6 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::publish_interval::{MeasurementBudget, SincePublished};
+use weir_protocol::frame::XPartial;
+use weir_runtime::environment::FaultInjector;
+use weir_runtime::event::PublishedState;
+use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::Network;
 use weir_solver::advanced::{
     ChangedEntries, Preparation, Progress, Selection, SolverExt, TrackedBounds, Work,
@@ -11,12 +17,6 @@ use weir_solver::advanced::{
 
 use super::Solve;
 use super::report::{LastPublished, LiveReport, QuantumReport, Report, StateReport};
-use crate::ids::{SessionId, SystemVersion};
-use crate::policy::publish_interval::{MeasurementBudget, SincePublished};
-use crate::protocol::frame::XPartial;
-use crate::runtime::environment::FaultInjector;
-use crate::runtime::event::PublishedState;
-use crate::runtime::stopwatch::Stopwatch;
 
 impl Solve {
     /// Makes a live session's next quantum publish its state, even if that is unchanged.

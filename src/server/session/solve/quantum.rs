@@ -5,23 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::admission::{MemoryAllowance, Overload};
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::idempotency::Watermark;
+use weir_policy::ids::{SessionId, SystemVersion, UpdateSource};
+use weir_policy::reports::{CostReport, ReportError};
+use weir_policy::scheduling::{Lane, QueueLength};
+use weir_policy::stored_bytes::network_edit_bytes;
+use weir_policy::tenant_quota::QuotaError;
+use weir_protocol::costs::Propagation;
+use weir_runtime::moment::Moment;
+use weir_runtime::storage::NodeAddress;
 use weir_solver::advanced::{Correction, LinearSystem, SetupResult, UpdateError};
 use weir_solver::{CancelToken, Network, NetworkError, Update};
 
-use crate::ids::{SessionId, SystemVersion, UpdateSource};
-use crate::policy::admission::{MemoryAllowance, Overload};
-use crate::policy::cost_merge::CostAggregation;
-use crate::policy::idempotency::Watermark;
-use crate::policy::reports::{CostReport, ReportError};
-use crate::policy::scheduling::{Lane, QueueLength};
-use crate::policy::stored_bytes::network_edit_bytes;
-use crate::policy::tenant_quota::QuotaError;
-use crate::protocol::costs::Propagation;
-use crate::runtime::moment::Moment;
-use crate::runtime::storage::NodeAddress;
-use crate::session::query::Query;
-use crate::session::solve::Solve;
-use crate::session::solve::replacement::{Replacement, ReplacementError};
+use crate::query::Query;
+use crate::solve::Solve;
+use crate::solve::replacement::{Replacement, ReplacementError};
 
 /// A request to run a solve on a worker for one time slice. It carries the solve itself.
 ///
@@ -204,4 +204,4 @@ pub struct FinishedSetup {
 }
 
 /// A worker panic, in which the solve or setup was lost.
-pub type WorkerFailure = crate::runtime::panics::Panic;
+pub type WorkerFailure = weir_runtime::panics::Panic;

@@ -9,23 +9,22 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
-
+use weir_policy::scheduling::{Lane, QuantumBudget};
+use weir_policy::verification::{PROBE_ROWS, Verdict};
+use weir_protocol::system::SystemSnapshot;
+use weir_runtime::moment::Moment;
+use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::entries::Deadline;
 use weir_solver::advanced::{Claim, RowProbe, SolverExt, Work};
 use weir_solver::{CancelToken, Network, OutputSelection};
 
-use crate::policy::scheduling::{Lane, QuantumBudget};
-use crate::policy::verification::{PROBE_ROWS, Verdict};
-use crate::protocol::system::SystemSnapshot;
-use crate::runtime::moment::Moment;
-use crate::runtime::stopwatch::Stopwatch;
-use crate::session::error::NodeError;
-use crate::session::query::{
+use crate::error::NodeError;
+use crate::query::{
     EntriesQuery, EntriesResult, OutputsResult, ProbeResult, Query, QueryReply, QueryResult,
     RowSample,
 };
-use crate::session::solve::replacement::ANALYSIS_PASSES;
-use crate::session::solve::{QuantumReport, Solve};
+use crate::solve::replacement::ANALYSIS_PASSES;
+use crate::solve::{QuantumReport, Solve};
 
 /// Number of matrix and factor entries after which a query for entries of `x` yields: about 10 ms.
 /// Each slice has its own budget for pushes, so a limit in time would make results irreproducible.

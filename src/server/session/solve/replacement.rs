@@ -8,19 +8,19 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use weir_policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
+use weir_policy::idempotency::AppliedUpdate;
+use weir_policy::ids::{SystemVersion, UpdateSource};
+use weir_policy::stored_bytes::network_bytes;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::system::system_arrays;
+use weir_runtime::moment::Moment;
 use weir_solver::advanced::{Diagnosis, LinearSystem, SolverExt, Work};
 use weir_solver::{Error, Network, Solver};
 
-use crate::ids::{SystemVersion, UpdateSource};
-use crate::policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
-use crate::policy::idempotency::AppliedUpdate;
-use crate::policy::stored_bytes::network_bytes;
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::protocol::system::system_arrays;
-use crate::runtime::moment::Moment;
-use crate::session::error::NodeError;
-use crate::session::solve::growth::InitialSize;
-use crate::session::solve::{Solve, UpdateVerdict};
+use crate::error::NodeError;
+use crate::solve::growth::InitialSize;
+use crate::solve::{Solve, UpdateVerdict};
 
 /// Approximate number of passes over a system that analyzing it and building its solver take.
 pub(super) const ANALYSIS_PASSES: u64 = 32;

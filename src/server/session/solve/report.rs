@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use weir_protocol::frame::{Estimates, SystemReplaced, XPartial};
+use weir_protocol::record::{Checkpoint, UpdateRecord};
 use weir_solver::advanced::{
     Correction, CorrectionReport, MethodSwitch, Outcome, Settlement, UpdateStats, WorkStats,
 };
 use weir_solver::{Error, ErrorBound, MethodName, PreconditionerName};
 
-use crate::protocol::frame::{Estimates, SystemReplaced, XPartial};
-use crate::protocol::record::{Checkpoint, UpdateRecord};
-use crate::session::query::{ProbeResult, QueryReply};
-use crate::session::solve::UpdateVerdict;
+use crate::query::{ProbeResult, QueryReply};
+use crate::solve::UpdateVerdict;
 
 /// The iteration and residual norm of the last published state.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::sync::Weak;
 
+use weir_policy::stored_bytes::{StoredBytes, checkpoint_bytes, network_bytes};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Change, Network, Solver, Update};
 
-use crate::policy::stored_bytes::{StoredBytes, checkpoint_bytes, network_bytes};
-use crate::session::solve::{Solve, UpdateVerdict};
+use crate::solve::{Solve, UpdateVerdict};
 
 /// Returns the stored size of the system of `solver`.
 pub(super) fn system_bytes(solver: &Solver) -> u64 {

@@ -3,19 +3,19 @@
 
 use std::borrow::Cow;
 
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::idempotency::{AppliedUpdate, Content, KeyStatus};
+use weir_policy::ids::{SystemVersion, UpdateSource};
+use weir_policy::reports::CostReport;
+use weir_policy::scheduling::{Lane, QuantumBudget};
+use weir_protocol::record::UpdateRecord;
+use weir_runtime::moment::Moment;
+use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::{Applied, Diagnosis, NoSuggestions, SolverExt, UpdateStats, Work};
 use weir_solver::{Id, NetworkError, NetworkField, Update};
 
-use crate::ids::{SystemVersion, UpdateSource};
-use crate::policy::cost_merge::CostAggregation;
-use crate::policy::idempotency::{AppliedUpdate, Content, KeyStatus};
-use crate::policy::reports::CostReport;
-use crate::policy::scheduling::{Lane, QuantumBudget};
-use crate::protocol::record::UpdateRecord;
-use crate::runtime::moment::Moment;
-use crate::runtime::stopwatch::Stopwatch;
-use crate::session::solve::replacement::ANALYSIS_PASSES;
-use crate::session::solve::{QuantumInput, Report, Solve, SourcedUpdate, UpdateVerdict};
+use crate::solve::replacement::ANALYSIS_PASSES;
+use crate::solve::{QuantumInput, Report, Solve, SourcedUpdate, UpdateVerdict};
 
 /// The progress of a quantum's updates. If they take longer than its time slice, the solve returns to
 /// the queue of the workers with them. To the session, all slices are one quantum, so that a batch
@@ -121,7 +121,7 @@ impl Solve {
 
     /// Applies one update or agent report. Returns its record for the log, and the positions whose
     /// nodes it has changed. If it is a duplicate or is rejected, the error is its verdict.
-    pub(in crate::session) fn apply_update(
+    pub(crate) fn apply_update(
         &mut self,
         sourced: SourcedUpdate,
         aggregation: CostAggregation,

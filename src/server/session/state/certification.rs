@@ -6,19 +6,19 @@
 
 use std::sync::Arc;
 
+use weir_policy::ids::SystemVersion;
+use weir_policy::quorum::quorum_size;
+use weir_protocol::certification::SwarmConsensus;
+use weir_protocol::frame::{ConvergenceSignal, FrameBody};
+use weir_protocol::record::{Checkpoint, UpdateRecord};
+use weir_protocol::status::{LastVote, SessionNode};
+use weir_protocol::warning::Warning;
 use weir_solver::advanced::{LinearSystem, Replica, SolverExt};
 
 use super::State;
 use super::lifecycle::Lifecycle;
-use crate::ids::SystemVersion;
-use crate::policy::quorum::quorum_size;
-use crate::protocol::certification::SwarmConsensus;
-use crate::protocol::frame::{ConvergenceSignal, FrameBody};
-use crate::protocol::record::{Checkpoint, UpdateRecord};
-use crate::protocol::status::{LastVote, SessionNode};
-use crate::protocol::warning::Warning;
-use crate::session::effect::Effect;
-use crate::session::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordinator};
+use crate::effect::Effect;
+use crate::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordinator};
 
 /// A session's progress in getting its solution signed by validators: what its coordinator is
 /// waiting for, the latest voting result, and the waiting clients.

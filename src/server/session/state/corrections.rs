@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
+use weir_policy::correction::{Cause, Corrector, Drift, DriftKind};
+use weir_policy::residuals::Observation;
+use weir_protocol::frame::{CorrectionApplied, CorrectionCause, CorrectionEffect, FrameBody};
+use weir_runtime::event::Event;
 use weir_solver::advanced::{Correction, CorrectionReport, MethodSwitch, SolverExt, StopReason};
 
-use crate::policy::correction::{Cause, Corrector, Drift, DriftKind};
-use crate::policy::residuals::Observation;
-use crate::protocol::frame::{CorrectionApplied, CorrectionCause, CorrectionEffect, FrameBody};
-use crate::runtime::event::Event;
-use crate::session::effect::{Effect, ResidualSamples};
-use crate::session::query::ProbeResult;
-use crate::session::solve::{QuantumReport, Report, Solve};
-use crate::session::state::State;
+use crate::effect::{Effect, ResidualSamples};
+use crate::query::ProbeResult;
+use crate::solve::{QuantumReport, Report, Solve};
+use crate::state::State;
 
 /// Tracks the drift (a rising or wrong residual, or corrupted rows) detected in one session until a
 /// correction has been chosen and applied.

@@ -7,14 +7,15 @@
 
 use std::time::Duration;
 
-use crate::protocol::frame::EndReason;
-use crate::protocol::status::SessionStatus;
-use crate::protocol::timestamp::Timestamp;
-use crate::runtime::config::NodeConfig;
-use crate::runtime::moment::Moment;
-use crate::session::effect::{Effect, Timer};
-use crate::session::messages::EvictedSession;
-use crate::session::state::State;
+use weir_protocol::frame::EndReason;
+use weir_protocol::status::SessionStatus;
+use weir_protocol::timestamp::Timestamp;
+use weir_runtime::config::NodeConfig;
+use weir_runtime::moment::Moment;
+
+use crate::effect::{Effect, Timer};
+use crate::messages::EvictedSession;
+use crate::state::State;
 
 /// A session's idle tracking and eviction progress.
 pub struct EvictionState {

@@ -3,16 +3,17 @@
 //! A cursor advances when the quantum with its batch completes, and is persisted in the same record
 //! as that quantum's updates. The next owner therefore neither repeats nor skips an update.
 
-use crate::ids::{FeedName, FeedPosition};
-use crate::protocol::costs::Receipt;
-use crate::protocol::feeds::FeedCursor;
-use crate::protocol::frame::{FrameBody, StreamError};
-use crate::protocol::problem::ProblemKind;
-use crate::runtime::event::Event;
-use crate::session::effect::Effect;
-use crate::session::messages::{ApplyFeed, FeedStep};
-use crate::session::solve::UpdateVerdict;
-use crate::session::state::State;
+use weir_policy::ids::{FeedName, FeedPosition};
+use weir_protocol::costs::Receipt;
+use weir_protocol::feeds::FeedCursor;
+use weir_protocol::frame::{FrameBody, StreamError};
+use weir_protocol::problem::ProblemKind;
+use weir_runtime::event::Event;
+
+use crate::effect::Effect;
+use crate::messages::{ApplyFeed, FeedStep};
+use crate::solve::UpdateVerdict;
+use crate::state::State;
 
 /// The batch of updates from a feed (a shared update log) that a session is applying, and the error
 /// frames about it that are not yet published.

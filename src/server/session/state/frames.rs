@@ -1,22 +1,22 @@
 //! Converts a quantum's reports into frames: iteration updates, setups, method switches,
 //! convergence signals and errors.
 
-use weir_solver::Error;
-use weir_solver::advanced::Settlement;
-
-use crate::ids::SystemVersion;
-use crate::policy::convergence::Measurement;
-use crate::protocol::frame::{
+use weir_policy::convergence::Measurement;
+use weir_policy::ids::SystemVersion;
+use weir_protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, FrameBody, IterationUpdate,
     MethodChanged, Prepared, Restored, StreamError,
 };
-use crate::protocol::problem::ProblemKind;
-use crate::protocol::warning::Warning;
-use crate::runtime::event::Event;
-use crate::session;
-use crate::session::solve::{Report, StateReport};
-use crate::session::state::summary::{milliseconds, to_solution};
-use crate::session::state::{CONSECUTIVE_STATES, State};
+use weir_protocol::problem::ProblemKind;
+use weir_protocol::warning::Warning;
+use weir_runtime::event::Event;
+use weir_solver::Error;
+use weir_solver::advanced::Settlement;
+
+use crate::messages::RestoredState;
+use crate::solve::{Report, StateReport};
+use crate::state::summary::{milliseconds, to_solution};
+use crate::state::{CONSECUTIVE_STATES, State};
 
 impl State {
     /// Publishes a live session's first solution. After that, subscribers track `x` through
@@ -177,7 +177,7 @@ impl State {
 
     /// Publishes the `restored` frame. A session that was opened for a subscriber then ends unless
     /// one reconnects in time.
-    pub(super) fn publish_restored(&mut self, restored: &session::messages::RestoredState) {
+    pub(super) fn publish_restored(&mut self, restored: &RestoredState) {
         let (durable_version, epoch) = (restored.durable_version, restored.epoch);
         let (session, is_takeover) = (self.id, restored.is_takeover);
         self.record(Event::SessionRestored { session, durable_version, epoch, is_takeover });

@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use weir_policy::ids::SystemVersion;
+use weir_policy::slow_iteration::IterationTimes;
+use weir_runtime::event::Event;
+use weir_runtime::measurement::Measurement;
+use weir_runtime::moment::Moment;
+use weir_runtime::origin::SpanIds;
 use weir_solver::advanced::Strategy;
 
-use crate::ids::SystemVersion;
-use crate::policy::slow_iteration::IterationTimes;
-use crate::runtime::event::Event;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::moment::Moment;
-use crate::runtime::origin::SpanIds;
-use crate::session::solve::Report;
-use crate::session::state::State;
+use crate::solve::Report;
+use crate::state::State;
 
 /// Maximum number of groups of unsettled updates. Further updates join the last group.
 const MAX_GROUPS: usize = 256;

@@ -1,9 +1,10 @@
 //! The lifecycle states of a session.
 
-use crate::protocol::frame::EndReason;
-use crate::session::query::SolutionState;
-use crate::session::solve::Solve;
-use crate::session::state::State;
+use weir_protocol::frame::EndReason;
+
+use crate::query::SolutionState;
+use crate::solve::Solve;
+use crate::state::State;
 
 /// Whether a session is running, ending or ended, and whether its solver is with the session or out
 /// on a worker.

@@ -4,14 +4,14 @@
 use std::collections::VecDeque;
 
 use tokio::sync::oneshot;
+use weir_protocol::frame::EndReason;
 
-use crate::protocol::frame::EndReason;
-use crate::session::effect::Effect;
-use crate::session::error::NodeError;
-use crate::session::query::{Query, QueryReply, QueryResult};
-use crate::session::solve::{QuantumInput, QuantumReport, Solve, WorkerFailure};
-use crate::session::state::State;
-use crate::session::state::lifecycle::{EndedSolve, Lifecycle};
+use crate::effect::Effect;
+use crate::error::NodeError;
+use crate::query::{Query, QueryReply, QueryResult};
+use crate::solve::{QuantumInput, QuantumReport, Solve, WorkerFailure};
+use crate::state::State;
+use crate::state::lifecycle::{EndedSolve, Lifecycle};
 
 /// Maximum number of pending queries per session.
 pub const MAX_PENDING_QUERIES: usize = 64;

@@ -6,20 +6,18 @@
 use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
+use weir_policy::ids::SystemVersion;
+use weir_protocol::frame::EndReason;
+use weir_protocol::status::{SessionState, SessionStatus};
 use weir_solver::advanced::SolverExt;
 use weir_solver::{Accuracy, Id};
 
-use crate::ids::SystemVersion;
-use crate::protocol::frame::EndReason;
-use crate::protocol::status::{SessionState, SessionStatus};
-use crate::session::effect::Effect;
-use crate::session::error::NodeError;
-use crate::session::query::{
-    QueryReply, QueryResult, ReadResult, ReadSolution, SolutionState, Unknowns,
-};
-use crate::session::state::State;
-use crate::session::state::lifecycle::{Lifecycle, WorkerTask};
-use crate::session::state::summary::milliseconds;
+use crate::effect::Effect;
+use crate::error::NodeError;
+use crate::query::{QueryReply, QueryResult, ReadResult, ReadSolution, SolutionState, Unknowns};
+use crate::state::State;
+use crate::state::lifecycle::{Lifecycle, WorkerTask};
+use crate::state::summary::milliseconds;
 
 /// Maximum number of waiting readers per session, counted separately for reads with and without a
 /// minimum version.

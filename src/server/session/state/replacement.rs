@@ -1,16 +1,16 @@
 //! The session's side of a replacement of the whole system: its memory budget, and the state that
 //! is discarded with the old system. `solve/replacement.rs` swaps the solver.
 
+use weir_policy::admission::MemoryAllowance;
+use weir_policy::scheduling::RunCostEstimator;
+use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes};
 use weir_solver::CancelToken;
 use weir_solver::advanced::Labels;
 
-use crate::policy::admission::MemoryAllowance;
-use crate::policy::scheduling::RunCostEstimator;
-use crate::policy::stored_bytes::{checkpoint_bytes, network_bytes};
-use crate::session::messages::ToCoordinator;
-use crate::session::solve::{QuantumReport, Replacement, Solve};
-use crate::session::state::State;
-use crate::session::state::corrections::Corrections;
+use crate::messages::ToCoordinator;
+use crate::solve::{QuantumReport, Replacement, Solve};
+use crate::state::State;
+use crate::state::corrections::Corrections;
 
 impl State {
     /// Charges `replacement` for the memory that the session will need besides its solver.

@@ -3,9 +3,9 @@
 
 use weir_solver::advanced::SetupJob;
 
-use crate::session::effect::Effect;
-use crate::session::solve::FinishedSetup;
-use crate::session::state::State;
+use crate::effect::Effect;
+use crate::solve::FinishedSetup;
+use crate::state::State;
 
 /// Whether a session's background setup, such as a factorization, is absent, running or finished,
 /// with the bytes charged for it until it is installed.

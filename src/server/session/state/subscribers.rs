@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::ids::SubscriptionId;
-use crate::protocol::frame::{EndReason, FrameBody, Heartbeat};
-use crate::runtime::event::{Event, LeaveReason};
-use crate::session::effect::{Effect, Timer};
-use crate::session::messages::Subscribe;
-use crate::session::state::State;
+use weir_policy::ids::SubscriptionId;
+use weir_protocol::frame::{EndReason, FrameBody, Heartbeat};
+use weir_runtime::event::{Event, LeaveReason};
+
+use crate::effect::{Effect, Timer};
+use crate::messages::Subscribe;
+use crate::state::State;
 
 impl State {
     pub(super) fn on_subscribe(&mut self, subscribe: Subscribe) {

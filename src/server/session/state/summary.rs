@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::frame::{
+    IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
+    StrategyStats,
+};
+use weir_protocol::status::NetworkStatus;
+use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::warning::Warning;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Labels, SolverExt};
 use weir_solver::{MethodName, PreconditionerName, Solver};
 
-use crate::ids::{SessionId, SystemVersion};
-use crate::protocol::frame::{
-    IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
-    StrategyStats,
-};
-use crate::protocol::status::NetworkStatus;
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::warning::Warning;
-use crate::session::query::SolutionState;
-use crate::session::solve::{LiveReport, Solve, StateReport};
+use crate::query::SolutionState;
+use crate::solve::{LiveReport, Solve, StateReport};
 
 /// Properties of a session's system and method, cached for use while a worker holds the solve.
 pub struct Summary {

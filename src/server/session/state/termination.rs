@@ -5,23 +5,23 @@
 //! The setup's memory is charged to the session until it returns, unless the session was evicted.
 
 use tokio::sync::oneshot;
+use weir_policy::ids::FrameSequence;
+use weir_policy::tenant_quota::QuotaError;
+use weir_protocol::frame::{End, EndReason, FrameBody, StreamError};
+use weir_protocol::problem::ProblemKind;
+use weir_runtime::event::Event;
 use weir_solver::CancelToken;
 use weir_solver::advanced::{Diagnosis, Outcome, StopReason};
 
-use crate::ids::FrameSequence;
-use crate::policy::tenant_quota::QuotaError;
-use crate::protocol::frame::{End, EndReason, FrameBody, StreamError};
-use crate::protocol::problem::ProblemKind;
-use crate::runtime::event::Event;
-use crate::session::effect::Effect;
-use crate::session::error::NodeError;
-use crate::session::messages::SessionEnded;
-use crate::session::query::SolutionState;
-use crate::session::solve::{Solve, WorkerFailure};
-use crate::session::state::State;
-use crate::session::state::lifecycle::{EndedSolve, Lifecycle, WorkerTask};
-use crate::session::state::setup::PendingSetup;
-use crate::session::state::summary::{milliseconds, to_solution};
+use crate::effect::Effect;
+use crate::error::NodeError;
+use crate::messages::SessionEnded;
+use crate::query::SolutionState;
+use crate::solve::{Solve, WorkerFailure};
+use crate::state::State;
+use crate::state::lifecycle::{EndedSolve, Lifecycle, WorkerTask};
+use crate::state::setup::PendingSetup;
+use crate::state::summary::{milliseconds, to_solution};
 
 impl State {
     /// Ends the session. If a worker is iterating, the end is deferred until the solve returns; a

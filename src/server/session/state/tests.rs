@@ -1,25 +1,25 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use rand::{RngExt, SeedableRng};
+use weir_policy::access::Tenant;
+use weir_policy::ids::{UpdateKey, UpdateSource};
+use weir_policy::scheduling::{QuantumBudget, QueueLength};
+use weir_protocol::record::UpdateRecord;
+use weir_runtime::clock::Clock;
+use weir_runtime::stopwatch::{Stopwatch, WorkCost};
+use weir_runtime::storage::StoredSession;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{LinearSystem, Rows, SetupJob};
 use weir_solver::{Change, Options, Update, gallery};
 
 use super::*;
-use crate::ids::{UpdateKey, UpdateSource};
-use crate::policy::access::Tenant;
-use crate::policy::scheduling::{QuantumBudget, QueueLength};
-use crate::protocol::record::UpdateRecord;
-use crate::runtime::clock::Clock;
-use crate::runtime::environment::tests::environment;
-use crate::runtime::storage::StoredSession;
-use crate::session::effect::UpdateReply;
-use crate::session::error::NodeError;
-use crate::session::messages::{SessionEnded, StoreWrite};
-use crate::session::prepared::PreparedSession;
-use crate::session::query::{Query, QueryResult, RowSample};
-use crate::session::restore::{self, RestoredSession};
-use crate::session::solve::{FinishedSetup, UpdateVerdict};
+use crate::effect::UpdateReply;
+use crate::error::NodeError;
+use crate::messages::{SessionEnded, StoreWrite};
+use crate::prepared::PreparedSession;
+use crate::query::{Query, QueryResult, RowSample};
+use crate::restore::{self, RestoredSession};
+use crate::solve::{FinishedSetup, UpdateVerdict};
 
 /// The solver memory limit of the test node.
 const MAX_SOLVER_BYTES: u64 = 1 << 30;
@@ -153,7 +153,7 @@ impl TestSession {
         let Quantum { mut solve, input, lane, budget, cancel, .. } = quantum;
         let (queue, edits) = (QueueLength::default(), QueueLength::default());
         let budget = QuantumBudget { fair_share: budget, queue, edits, lane };
-        let mut stopwatch = environment(Clock::system()).stopwatch();
+        let mut stopwatch = Stopwatch::start(&Clock::system(), WorkCost::Measured);
         let report = solve.run(input, &budget, &mut stopwatch, &cancel);
         Input::QuantumDone(Ok((solve, report)))
     }

@@ -1,20 +1,20 @@
 //! The session's handlers for updates and store results. The bookkeeping is in `update_log`.
 
 use tokio::sync::oneshot;
+use weir_protocol::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
+use weir_protocol::record::{Checkpoint, SessionRecord};
+use weir_runtime::event::Event;
+use weir_runtime::measurement::Measurement;
+use weir_runtime::origin::SpanIds;
+use weir_runtime::storage::StorageError;
 
-use crate::protocol::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
-use crate::protocol::record::{Checkpoint, SessionRecord};
-use crate::runtime::event::Event;
-use crate::runtime::measurement::Measurement;
-use crate::runtime::origin::SpanIds;
-use crate::runtime::storage::StorageError;
-use crate::session::effect::{Effect, Timer, UpdateReply};
-use crate::session::error::NodeError;
-use crate::session::messages::UpdateVerdicts;
-use crate::session::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
-use crate::session::state::State;
-use crate::session::state::lifecycle::Lifecycle;
-use crate::session::update_log::StoreEvent;
+use crate::effect::{Effect, Timer, UpdateReply};
+use crate::error::NodeError;
+use crate::messages::UpdateVerdicts;
+use crate::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
+use crate::state::State;
+use crate::state::lifecycle::Lifecycle;
+use crate::update_log::StoreEvent;
 
 impl State {
     pub(super) fn on_updates(

@@ -7,21 +7,21 @@
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
-
-use crate::ids::ProbeId;
-use crate::policy::verification::{
+use weir_policy::ids::ProbeId;
+use weir_policy::verification::{
     CheckBudget, DEFAULT_PROBES, JITTER_RANGE, Schedule, can_afford_full_check,
 };
-use crate::protocol::frame::{FrameBody, LastVerification};
-use crate::protocol::status::{CheckSummary, VerificationStatus};
-use crate::protocol::stream_options::StreamOptions;
-use crate::protocol::verification::VerificationResult;
-use crate::runtime::measurement::Measurement;
-use crate::session::effect::Effect;
-use crate::session::messages::{Challenge, Verification};
-use crate::session::query::ProbeResult;
-use crate::session::state::State;
-use crate::session::state::certification::CertificationState;
+use weir_protocol::frame::{FrameBody, LastVerification};
+use weir_protocol::status::{CheckSummary, VerificationStatus};
+use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::verification::VerificationResult;
+use weir_runtime::measurement::Measurement;
+
+use crate::effect::Effect;
+use crate::messages::{Challenge, Verification};
+use crate::query::ProbeResult;
+use crate::state::State;
+use crate::state::certification::CertificationState;
 
 /// Decides when a session next checks its solution against sampled rows, and holds the time budget
 /// for such checks and the last result.
@@ -198,9 +198,10 @@ impl State {
 mod tests {
     use std::collections::BTreeMap;
 
+    use weir_policy::ids::NodeId;
+    use weir_runtime::entropy::Entropy;
+
     use super::*;
-    use crate::ids::NodeId;
-    use crate::runtime::entropy::Entropy;
 
     #[test]
     fn verification_schedule_is_jittered_across_sessions() {

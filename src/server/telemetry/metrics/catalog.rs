@@ -3,15 +3,15 @@
 //! A label's values must come from a fixed set, so that clients cannot add series.
 
 use prometheus::{Counter, Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec};
+use weir_policy::correction::DriftKind;
+use weir_policy::tenant_quota::QuotaKind;
+use weir_protocol::frame::EndReason;
+use weir_protocol::problem::ProblemKind;
+use weir_runtime::measurement::{StoreOperation, VerificationOutcome};
 use weir_solver::MethodName;
 use weir_solver::advanced::Correction;
 
-use crate::policy::correction::DriftKind;
-use crate::policy::tenant_quota::QuotaKind;
-use crate::protocol::frame::EndReason;
-use crate::protocol::problem::ProblemKind;
-use crate::runtime::measurement::{StoreOperation, VerificationOutcome};
-use crate::telemetry::metrics::registrar::Registrar;
+use crate::metrics::registrar::Registrar;
 
 pub const AUTHENTICATION_FAILURES: [ProblemKind; 3] = [
     ProblemKind::AuthenticationRequired,

@@ -1,9 +1,9 @@
 //! The metrics that are read from the node at each scrape, instead of being counted from events.
 
 use prometheus::{Gauge, GaugeVec};
+use weir_protocol::cluster::{NodeReport, SessionCounts};
 
-use crate::protocol::cluster::{NodeReport, SessionCounts};
-use crate::telemetry::metrics::registrar::Registrar;
+use crate::metrics::registrar::Registrar;
 
 /// A node's current state.
 #[derive(Debug, Clone, PartialEq)]

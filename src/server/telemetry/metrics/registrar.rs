@@ -6,7 +6,7 @@ use prometheus::{
     Opts, Registry,
 };
 
-use crate::telemetry::latency::BUCKETS;
+use crate::latency::BUCKETS;
 
 /// The description of one metric.
 #[derive(Debug, Clone, PartialEq, Eq)]

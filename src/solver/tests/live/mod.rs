@@ -2,6 +2,7 @@
 //! reported error bound, and unsolvable systems give typed errors.
 
 mod background;
+mod bulk;
 mod concurrent_updates;
 mod direct;
 mod edits;

@@ -13,7 +13,7 @@
 //! succeed with none.
 
 use serde_json::{Value, json};
-use weir_server::http::router::OPENAPI_DOCUMENT;
+use weir_http::router::OPENAPI_DOCUMENT;
 
 use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::http::openid_provider::{Algorithm, OpenIdProvider, Signature, TokenRequest};

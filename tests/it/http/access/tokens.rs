@@ -3,7 +3,7 @@
 
 use serde_json::json;
 use tempfile::TempDir;
-use weir_server::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 
 use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::http::client::request;

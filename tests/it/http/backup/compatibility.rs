@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use weir_server::protocol::backup::from_export;
+use weir_protocol::backup::from_export;
 
 use super::{command, list};
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use weir_server::runtime::system_files::read_system;
+use weir_runtime::system_files::read_system;
 
 use super::{Client, REVISIONS, ROOT, SOLVE, Sdk, WEIR, small_system, values};
 use crate::http::client::{get, post_json};

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
-use weir_server::protocol::backup::EXPORT_MEDIA_TYPE;
+use weir_protocol::backup::EXPORT_MEDIA_TYPE;
 
 const OK: &str = "HTTP/1.1 200";
 const TOOL_OK: &str = r#""isError":false"#;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir_server::runtime::clock::Clock;
+use weir_runtime::clock::Clock;
 
 use crate::http::client::{get, post_json, request, try_post_json};
 use crate::http::process::Process;

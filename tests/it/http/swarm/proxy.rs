@@ -9,8 +9,8 @@ use std::sync::{Arc, Condvar, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use socket2::SockRef;
-use weir_server::runtime::clock::Clock;
-use weir_server::runtime::moment::Moment;
+use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
 
 /// How a partition affects the connections that one process opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! Acknowledgements of updates that are published to a feed.
 
-use crate::node::FeedReceipt;
-use crate::protocol::costs::{CostOutcome, Receipt};
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::runtime::feed_log::{AppendOutcome, FeedError};
-use crate::session::error::NodeError;
+use weir_node::FeedReceipt;
+use weir_protocol::costs::{CostOutcome, Receipt};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_runtime::feed_log::{AppendOutcome, FeedError};
+use weir_session::error::NodeError;
 
 /// Returns the outcome to report to the client for the update at `index` in a batch that was
 /// published to a feed (a named stream of updates that sessions follow).

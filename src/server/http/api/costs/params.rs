@@ -3,11 +3,11 @@
 use actix_web::HttpRequest;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use weir_policy::ids::SessionName;
+use weir_protocol::parse::Findings;
+use weir_protocol::problem::Problem;
 
-use crate::http::request::params::{WriteOptions, WriteParams, query};
-use crate::ids::SessionName;
-use crate::protocol::parse::Findings;
-use crate::protocol::problem::Problem;
+use crate::request::params::{WriteOptions, WriteParams, query};
 
 /// The parameters of updates to the session in the path.
 #[derive(Debug, Deserialize, JsonSchema)]

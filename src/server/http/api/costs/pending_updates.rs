@@ -16,22 +16,22 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-
-use crate::http::access::Access;
-use crate::http::api::costs::{BYTES_PER_ITEM, feeds, max_outcome_bytes};
-use crate::ids::SessionName;
-use crate::node::FeedReceipt;
-use crate::policy::access::Permission;
-use crate::policy::durability::Persistence;
-use crate::policy::request_memory::{Reservation, UNCHARGED_BYTES};
-use crate::protocol::costs::{
+use weir_node::FeedReceipt;
+use weir_policy::access::Permission;
+use weir_policy::durability::Persistence;
+use weir_policy::ids::SessionName;
+use weir_policy::request_memory::{Reservation, UNCHARGED_BYTES};
+use weir_protocol::costs::{
     CostOutcome, CostUpdate, CurrentValues, InvalidUpdate, ParsedUpdate, Receipt, Target,
 };
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::runtime::measurement::Measurement;
-use crate::session::error::NodeError;
-use crate::session::messages::UpdateVerdicts;
-use crate::session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_runtime::measurement::Measurement;
+use weir_session::error::NodeError;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::{SourcedUpdate, UpdateVerdict};
+
+use crate::access::Access;
+use crate::api::costs::{BYTES_PER_ITEM, feeds, max_outcome_bytes};
 
 /// Maximum number of unacknowledged updates before backpressure applies.
 const MAX_PENDING_UPDATES: usize = 4_096;
@@ -382,12 +382,12 @@ pub fn session_outcome(
 mod tests {
 
     use tokio::sync::oneshot;
+    use weir_policy::access::Caller;
+    use weir_policy::ids::SystemVersion;
+    use weir_policy::request_memory::{Purpose, RequestMemory};
+    use weir_protocol::costs::read_line;
 
     use super::*;
-    use crate::ids::SystemVersion;
-    use crate::policy::access::Caller;
-    use crate::policy::request_memory::{Purpose, RequestMemory};
-    use crate::protocol::costs::read_line;
 
     /// Fake sessions that reply only when the test calls `respond`.
     #[derive(Default)]

@@ -14,26 +14,26 @@ use actix_web::{HttpRequest, HttpResponse};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::mpsc;
-
-use crate::http::access::{Access, StreamPermit};
-use crate::http::api::costs::params::{AckMode, CostParams};
-use crate::http::api::costs::pending_updates::{
-    CompletedUpdate, PendingUpdates, count_outcomes, deliver,
-};
-use crate::http::middleware::unread_body::{LINGER, discard_body};
-use crate::http::request::body::BodyMeter;
-use crate::http::request::decoder::MAX_INLINE_DECODE_BYTES;
-use crate::http::transport::abortable_body::AbortOnDrop;
-use crate::http::transport::chunk_source::CHUNK_BYTES;
-use crate::http::transport::connection::{Connection, StreamGuard};
-use crate::policy::request_memory::{Purpose, Reservation};
-use crate::protocol::costs::{
+use weir_policy::request_memory::{Purpose, Reservation};
+use weir_protocol::costs::{
     CostOutcome, InvalidUpdate, Line, LineBuffer, MAX_LINE_BYTES, OutcomeCounts, ParsedUpdate,
     Receipt, read_line, write_acknowledgement, write_stream_end,
 };
-use crate::protocol::problem::{Problem, ProblemKind};
-use crate::runtime::clock::Sleep;
-use crate::runtime::moment::Moment;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_runtime::clock::Sleep;
+use weir_runtime::moment::Moment;
+
+use crate::access::{Access, StreamPermit};
+use crate::api::costs::params::{AckMode, CostParams};
+use crate::api::costs::pending_updates::{
+    CompletedUpdate, PendingUpdates, count_outcomes, deliver,
+};
+use crate::middleware::unread_body::{LINGER, discard_body};
+use crate::request::body::BodyMeter;
+use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
+use crate::transport::abortable_body::AbortOnDrop;
+use crate::transport::chunk_source::CHUNK_BYTES;
+use crate::transport::connection::{Connection, StreamGuard};
 
 /// Approximate number of bytes of an NDJSON update stream to read before yielding to other tasks.
 const READ_BATCH_BYTES: usize = 32 << 10;

@@ -3,15 +3,15 @@
 
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
+use weir_policy::request_memory::Reservation;
+use weir_protocol::block::RightHandSides;
+use weir_protocol::problem::Problem;
 
 use super::{RequestDecoder, decompress};
-use crate::http::request::body::{self, BodyKind};
-use crate::http::request::fair_semaphore::FairPermit;
-use crate::http::request::form::check_inflated_size;
-use crate::http::request::raw::max_json_items;
-use crate::policy::request_memory::Reservation;
-use crate::protocol::block::RightHandSides;
-use crate::protocol::problem::Problem;
+use crate::request::body::{self, BodyKind};
+use crate::request::fair_semaphore::FairPermit;
+use crate::request::form::check_inflated_size;
+use crate::request::raw::max_json_items;
 
 /// Memory for decoding one entry of a right-hand side.
 const BYTES_PER_VALUE: u64 = 24;

@@ -3,17 +3,17 @@
 
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
-
-use super::{MAX_INLINE_DECODE_BYTES, RequestDecoder, decompress};
-use crate::http::request::body::{self, BodyEncoding, BodyKind};
-use crate::http::request::fair_semaphore::FairPermit;
-use crate::http::request::form::{Form, InflatedForm};
-use crate::http::request::raw::{estimate_file_bytes, estimate_json_bytes};
-use crate::policy::request_memory::{Purpose, Reservation};
-use crate::protocol::entries::{
+use weir_policy::request_memory::{Purpose, Reservation};
+use weir_protocol::entries::{
     EntriesRequest, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
 };
-use crate::protocol::problem::Problem;
+use weir_protocol::problem::Problem;
+
+use super::{MAX_INLINE_DECODE_BYTES, RequestDecoder, decompress};
+use crate::request::body::{self, BodyEncoding, BodyKind};
+use crate::request::fair_semaphore::FairPermit;
+use crate::request::form::{Form, InflatedForm};
+use crate::request::raw::{estimate_file_bytes, estimate_json_bytes};
 
 /// A decoded request for selected entries of a solution.
 pub enum EntriesJob {

@@ -3,13 +3,13 @@
 
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
+use weir_policy::request_memory::{MemoryError, Reservation};
+use weir_protocol::problem::Problem;
 use weir_solver::CsrMatrix;
 
 use super::{RequestDecoder, run_blocking};
-use crate::http::request::body::{self, BodyKind};
-use crate::http::request::raw::max_json_items;
-use crate::policy::request_memory::{MemoryError, Reservation};
-use crate::protocol::problem::Problem;
+use crate::request::body::{self, BodyKind};
+use crate::request::raw::max_json_items;
 
 /// Memory for decoding one item of a JSON array or object.
 const BYTES_PER_ITEM: u64 = 128;

@@ -16,10 +16,10 @@ use tokio::runtime::{Builder, Handle};
 use super::endpoint::{Endpoint, Link, Transport};
 use super::server_info::ServerInfo;
 use super::url::RedisUrl;
-use crate::runtime::clock::Clock;
-use crate::runtime::moment::Moment;
-use crate::runtime::storage::StorageError;
-use crate::runtime::tasks::race;
+use crate::clock::Clock;
+use crate::moment::Moment;
+use crate::storage::StorageError;
+use crate::tasks::race;
 
 /// Timeout for a small request. It leaves time for a second attempt within the 10 s for which an
 /// update may wait.

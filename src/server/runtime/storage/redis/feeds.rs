@@ -16,16 +16,16 @@
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
+use weir_policy::access::Tenant;
+use weir_policy::ids::{FeedName, FeedPosition};
+use weir_protocol::feeds::FeedSummary;
 
-use crate::ids::{FeedName, FeedPosition};
-use crate::policy::access::Tenant;
-use crate::protocol::feeds::FeedSummary;
-use crate::runtime::feed_log::{
+use crate::feed_log::{
     AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
     MAX_FEED_BYTES, MAX_FEEDS, MAX_TOMBSTONES, NewEntry, PAGE_BYTES, Page,
 };
-use crate::runtime::storage::redis::connection::{RedisConnection, parse_reply};
-use crate::runtime::storage::redis::hash_tag;
+use crate::storage::redis::connection::{RedisConnection, parse_reply};
+use crate::storage::redis::hash_tag;
 
 /// Lua code that starts every script. `parse` returns nothing for a missing or expired feed.
 const TENANT_PRELUDE: &str = "

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use ::redis::ConnectionAddr;
 use serde::{Deserialize, Serialize};
+use weir_policy::ids::PublicKey;
+use weir_policy::ownership::StoreRun;
 
 use super::url::RedisUrl;
-use crate::ids::PublicKey;
-use crate::policy::ownership::StoreRun;
-use crate::runtime::storage::{NodeAddress, Peer};
+use crate::storage::{NodeAddress, Peer};
 
 /// What a node publishes about itself in Redis so that other nodes can find it: its address, host
 /// name, random process ID, lease duration and public key.

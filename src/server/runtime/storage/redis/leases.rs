@@ -15,14 +15,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ::redis::Cmd;
+use weir_policy::ids::PublicKey;
+use weir_policy::ownership::StoreRun;
 
 use super::connection::{REPLY_TIMEOUT, RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
 use super::primaries::{MarkerKeys, PrimaryIds};
 use super::server_info::ServerInfo;
-use crate::ids::PublicKey;
-use crate::policy::ownership::StoreRun;
-use crate::runtime::storage::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
+use crate::storage::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
 
 const NODES_KEY: &str = "weir:{nodes}";
 

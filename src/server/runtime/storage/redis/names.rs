@@ -10,13 +10,13 @@
 use std::collections::BTreeMap;
 
 use ::redis::{Cmd, cmd};
+use weir_policy::access::Tenant;
+use weir_policy::ids::SessionName;
+use weir_policy::names::{Binding, NameChange, NameKey};
 
-use crate::ids::SessionName;
-use crate::policy::access::Tenant;
-use crate::policy::names::{Binding, NameChange, NameKey};
-use crate::runtime::storage::StorageError;
-use crate::runtime::storage::redis::connection::parse_reply;
-use crate::runtime::storage::redis::{RedisStorage, hash_tag};
+use crate::storage::StorageError;
+use crate::storage::redis::connection::parse_reply;
+use crate::storage::redis::{RedisStorage, hash_tag};
 
 /// The equivalent of `NameTable::apply`. Returns the binding and whether it is persistent, or nil.
 /// Its first deletion lets it write although Redis is full, so that running sessions regain their names.

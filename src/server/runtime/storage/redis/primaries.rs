@@ -11,7 +11,7 @@ use ::redis::cluster_routing::Slot;
 use ::redis::{Value, cmd};
 
 use super::connection::{RedisConnection, parse_reply, script};
-use crate::runtime::storage::StorageError;
+use crate::storage::StorageError;
 
 /// Returns the server's run ID and the marker, which is set first if there is none, even if Redis is full.
 const IDENTIFY: &str = "

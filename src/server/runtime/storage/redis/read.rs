@@ -1,11 +1,12 @@
 //! Reads the records of a session without acquiring it.
 
+use weir_policy::ids::SessionId;
+
 use super::RedisStorage;
 use super::connection::{ROUND_TRIP_BYTES, parse_reply, script};
 use super::leases::Nodes;
 use super::records::{StoredState, split_log, state_key};
-use crate::ids::SessionId;
-use crate::runtime::storage::{StorageError, StoredSession};
+use crate::storage::{StorageError, StoredSession};
 
 /// Returns what identifies the last write, the number of parts, and a page of them. Returns nil if
 /// the log is incomplete.

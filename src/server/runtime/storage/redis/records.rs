@@ -13,11 +13,11 @@
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
+use weir_policy::ids::SessionId;
 
 use super::connection::{ROUND_TRIP_BYTES, Reply, parse_reply, script};
 use super::identity::Owner;
-use crate::ids::SessionId;
-use crate::runtime::storage::StorageError;
+use crate::storage::StorageError;
 
 const PART_BYTES: usize = ROUND_TRIP_BYTES - 2_048;
 

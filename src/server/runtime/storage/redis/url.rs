@@ -3,7 +3,7 @@
 
 use ::redis::{ConnectionInfo, IntoConnectionInfo};
 
-use crate::runtime::storage::StorageError;
+use crate::storage::StorageError;
 
 /// Where Redis is, and how many of its replicas must have a write.
 #[derive(Clone)]

@@ -1,5 +1,5 @@
 //! The HTTP layer: thin adapters that turn requests into messages for a
-//! [`Node`](crate::node::Node), and frames into bytes. The logic lives in the layers below.
+//! [`Node`](weir_node::Node), and frames into bytes. The logic lives in the layers below.
 
 pub mod access;
 pub mod api;

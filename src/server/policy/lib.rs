@@ -9,6 +9,7 @@ pub mod durability;
 pub mod epochs;
 pub mod fair_queue;
 pub mod idempotency;
+pub mod ids;
 pub mod invariants;
 pub mod names;
 pub mod ownership;

@@ -1,7 +1,7 @@
 //! The Model Context Protocol (MCP) server, for both Streamable HTTP and standard I/O.
 //!
 //! Its tools are adapters like the HTTP endpoints: they parse their arguments with the same
-//! parsers, and reach the node through the same [`Access`](weir_server::http::access::Access).
+//! parsers, and reach the node through the same [`Access`](weir_http::access::Access).
 
 mod executor;
 mod files;

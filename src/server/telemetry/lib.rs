@@ -20,25 +20,24 @@ mod traces;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alerts::Alerts;
 pub use destination::{Destination, InvalidUrl};
 pub use histograms::{HistogramError, LatencyHistograms, LatencySummary, MeasuredLatency};
-pub use latency::{LatencyCounts, WINDOW as LATENCY_WINDOW};
-pub use logs::{LogFormat, LogWriter};
-pub use metrics::{Gauges, MetricInfo};
-pub use traces::{Sampling, TraceExporter};
-
-use crate::protocol::cluster::AlertStatus;
-use crate::protocol::status::NodeTotals;
-use crate::runtime::clock::Clock;
-use crate::runtime::origin::{Scope, SpanIds};
-use crate::runtime::recorder::{EventSink, Record};
-use crate::runtime::recording::Recording;
-use alerts::Alerts;
 use latency::RecentLatencies;
+pub use latency::{LatencyCounts, WINDOW as LATENCY_WINDOW};
 use logs::Logs;
+pub use logs::{LogFormat, LogWriter};
 use metrics::Metrics;
+pub use metrics::{Gauges, MetricInfo};
 use recording_queue::RecordingQueue;
 use traces::Traces;
+pub use traces::{Sampling, TraceExporter};
+use weir_protocol::cluster::AlertStatus;
+use weir_protocol::status::NodeTotals;
+use weir_runtime::clock::Clock;
+use weir_runtime::origin::{Scope, SpanIds};
+use weir_runtime::recorder::{EventSink, Record};
+use weir_runtime::recording::Recording;
 
 /// Maximum time for which a shutdown waits for alerts and spans to be delivered.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);

@@ -41,40 +41,37 @@ use std::time::Duration;
 
 use actix::Addr;
 use tokio::sync::Semaphore;
+use weir_policy::access::{Caller, Permission, Tenant};
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::request_memory::RequestMemory;
+use weir_policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
+use weir_runtime::environment::Environment;
+use weir_runtime::origin::{Origin, Scope};
+use weir_runtime::tasks::Spawner;
+use weir_runtime::watched::Watched;
+use weir_session::error::NodeError;
+use weir_session::session_index::SessionIndex;
+use weir_telemetry::Telemetry;
 
-use crate::ids::{SessionId, SystemVersion};
-pub use crate::node::admission::{NewSession, OpenedSession};
-pub use crate::node::agents::AgentError;
-use crate::node::agents::Agents;
-pub use crate::node::creation::Creation;
-use crate::node::creation::CreationLocks;
-pub use crate::node::feeds::FeedReceipt;
-use crate::node::feeds::hub::FeedHub;
-pub use crate::node::lifecycle::NodeParts;
-use crate::node::name_registry::Names;
-pub use crate::node::placement::Placement;
-pub use crate::node::restore::RestoreSummary;
-use crate::node::store_handle::StoreHandle;
-
-use crate::node::relay::Relay;
-pub use crate::node::relay::SessionList;
-use crate::node::session_directory::SessionDirectory;
-pub use crate::node::store_health::Membership;
-
-pub use crate::node::slots::Slot;
-use crate::node::slots::Slots;
-use crate::node::verifier::Verifier;
-use crate::policy::access::{Caller, Permission, Tenant};
-use crate::policy::request_memory::RequestMemory;
-use crate::policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
-
-use crate::runtime::environment::Environment;
-use crate::runtime::origin::{Origin, Scope};
-use crate::runtime::tasks::Spawner;
-use crate::runtime::watched::Watched;
-use crate::session::error::NodeError;
-use crate::session::session_index::SessionIndex;
-use crate::telemetry::Telemetry;
+pub use crate::admission::{NewSession, OpenedSession};
+pub use crate::agents::AgentError;
+use crate::agents::Agents;
+pub use crate::creation::Creation;
+use crate::creation::CreationLocks;
+pub use crate::feeds::FeedReceipt;
+use crate::feeds::hub::FeedHub;
+pub use crate::lifecycle::NodeParts;
+use crate::name_registry::Names;
+pub use crate::placement::Placement;
+use crate::relay::Relay;
+pub use crate::relay::SessionList;
+pub use crate::restore::RestoreSummary;
+use crate::session_directory::SessionDirectory;
+pub use crate::slots::Slot;
+use crate::slots::Slots;
+use crate::store_handle::StoreHandle;
+pub use crate::store_health::Membership;
+use crate::verifier::Verifier;
 
 /// A handle to a running node, scoped to one caller's tenant and permissions. It is cheap to clone.
 /// The handle returned at startup has every permission.

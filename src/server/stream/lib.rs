@@ -7,5 +7,5 @@ mod latest_state;
 pub mod outbound_queue;
 
 pub mod position;
-pub(crate) mod publisher;
+pub mod publisher;
 mod selection;
