@@ -19,8 +19,8 @@ use weir_telemetry::LatencyHistograms;
 use crate::endpoint::Endpoint;
 use crate::harness::percentiles;
 use crate::http::{
-    Client, Session, SolvedTimes, due_time, encode_upload, is_frame, live_request, number_after, slow_solve,
-    upload_lines,
+    Client, Session, SolvedTimes, due_time, encode_upload, is_frame, live_request, number_after,
+    slow_solve, upload_lines,
 };
 use crate::open_loop::{
     Failure, Outcome, Response, TIMEOUT, fetch, offer, read_line, sleep_until, start_runtime,
@@ -347,7 +347,9 @@ impl Cluster {
         let rate = rate.div_ceil(groups.len()) as u64;
         std::thread::scope(|scope| {
             let threads = Vec::from_iter(groups.into_values().map(|(users, streams)| {
-                scope.spawn(move || update(&self.runtime, &users, streams, period, rate, entries, "all"))
+                scope.spawn(move || {
+                    update(&self.runtime, &users, streams, period, rate, entries, "all")
+                })
             }));
             let mut all = UpdateOutcomes::default();
             for thread in threads {
@@ -460,7 +462,8 @@ async fn read_acknowledgements(
     let mut response = BufReader::new(response);
     let mut acknowledgements = BTreeMap::new();
     let read = async {
-        while let Ok(line) = read_line(&mut response).await && !is_frame(&line, "end")
+        while let Ok(line) = read_line(&mut response).await
+            && !is_frame(&line, "end")
         {
             let Some(number) = number_after(&line, r#""line":"#) else { continue };
             let result =
@@ -498,8 +501,9 @@ pub fn overhead(rate: u64) {
     };
     let (users, streams): (Vec<_>, _) = (0..200).map(open).unzip();
     let users = Vec::from_iter(&users);
-    let (cpu, outcomes) =
-        server.cpu_time_during(|| update(&runtime, &users, streams, from_now(10), rate, 10, "rejected").solved);
+    let (cpu, outcomes) = server.cpu_time_during(|| {
+        update(&runtime, &users, streams, from_now(10), rate, 10, "rejected").solved
+    });
     print_outcomes("updates", &outcomes);
     println!("in a stream: {} µs each", (cpu / outcomes.len() as u32).as_micros());
 

@@ -150,7 +150,7 @@ async fn draining_node_ends_streams_and_rejects_sessions() {
         assert_eq!(end_reason(&frames), EndReason::Draining);
     }
     assert!(node.health().await.unwrap().draining);
-    assert!(matches!(node.open(endless()).await, Err(NodeError::Overloaded(_))));
+    assert!(matches!(node.open(endless()).await, Err(NodeError::Draining)));
 }
 
 #[actix_web::test]

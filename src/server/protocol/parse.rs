@@ -75,6 +75,12 @@ impl<'a> Json<'a> {
         self,
         validate: impl FnOnce(T, &mut Findings) -> Option<Valid>,
     ) -> Result<Valid, Problem> {
+        // The tokenizer would not check the values that it skips.
+        if let Err(error) = std::str::from_utf8(self.text) {
+            let detail =
+                format!("invalid UTF-8 at byte {}; encode the body as UTF-8", error.valid_up_to());
+            return Err(Problem::new(ProblemKind::MalformedBody, detail));
+        }
         let mut reader = Reader::new(self);
         let parsed = reader.read_document(Rules::of::<T>())?;
         let mut findings = reader.findings;

@@ -52,8 +52,10 @@ impl Components {
     }
 
     /// Returns the schema of each field of a struct, for use as query parameters.
-    pub fn parameters<T: JsonSchema>(&mut self) -> Object {
-        let mut schema = T::json_schema(&mut self.requests);
+    pub fn parameters<T: JsonSchema>(&self) -> Object {
+        let mut settings = self.requests.settings().clone();
+        settings.inline_subschemas = true;
+        let mut schema = T::json_schema(&mut settings.into_generator());
         RecursiveTransform(normalize_request).transform(&mut schema);
         optional_fields(&mut schema).for_each(non_null);
         schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default()
@@ -176,7 +178,7 @@ fn normalize_request(schema: &mut Schema) {
     normalize(schema);
     let maximum = match schema.get("format").and_then(Value::as_str) {
         Some("uint32") => Some(u64::from(u32::MAX)),
-        Some("uint64") => Some(u64::MAX),
+        Some("uint64" | "uint") => Some(u64::MAX),
         Some("double") => None,
         _ => return,
     };

@@ -50,9 +50,9 @@ fn pointers(problem: &Value) -> Vec<&str> {
 fn malformed_updates_report_the_invalid_fields() {
     let server = TestServer::start();
     let path = format!("/api/v1/swarm/costs?session_id={UNKNOWN_SESSION}");
-    let cases: [(&str, u16, &str, &[&str]); 6] = [
+    let cases: [(&str, u16, &str, &[&str]); 7] = [
         ("{", 400, "malformed-body", &[""]),
-        ("{}", 422, "invalid-request", &[""]),
+        ("{}", 422, "invalid-request", &["/delta_costs"]),
         ("7", 422, "invalid-request", &[""]),
         (
             r#"{"delta_costs": {"indices": [1, -2], "values": [1]}, "matrix_updates": [{}]}"#,
@@ -60,11 +60,16 @@ fn malformed_updates_report_the_invalid_fields() {
             "invalid-request",
             &[
                 "/delta_costs/indices/1",
-                "/delta_costs/values",
                 "/matrix_updates/0/row",
                 "/matrix_updates/0/col",
                 "/matrix_updates/0/new_value",
             ],
+        ),
+        (
+            r#"{"set_costs": {"indices": [1, -2], "values": [1]}, "b_update": []}"#,
+            422,
+            "invalid-request",
+            &["/set_costs/indices/1", "/b_update", "/set_costs/values"],
         ),
         (
             r#"{"delta_costs": {"indices": [0], "values": [NaN]}}"#,

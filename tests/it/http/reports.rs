@@ -330,7 +330,7 @@ fn agent_list_prevents_forged_altered_and_replayed_reports() {
 fn invalid_agent_list_fails_startup() {
     let dir = tempfile::tempdir().unwrap();
     for (agents, expected) in [
-        (json!([]), "at least one agent"),
+        (json!([]), "an array that is not empty"),
         (json!([agent("a", 1), agent("b", 1)]), "/agents/1/public_key"),
         (json!([agent("a", 1), agent("a", 2)]), "/agents/1/node_id"),
         (json!([agent("a", 1), agent("a", 1)]), "a unique agent name"),

@@ -515,11 +515,11 @@ pub fn syntax_problem(text: &[u8], pointer: String, error: &JiterError) -> Probl
     let detail = match token.trim_start_matches(['-', '+']).to_ascii_lowercase().as_str() {
         "nan" | "inf" | "infinity" => format!("expected a finite number, found `{token}`"),
         _ if after.is_empty() => reason.replace("EOF", "unexpected end of input"),
-        "\u{fffd}" => format!("{reason}; encode the text as UTF-8"),
-        _ => format!("{reason}, found `{}`", truncate(&token).escape_debug()),
+        _ if !token.bytes().all(|byte| byte.is_ascii_graphic()) => reason,
+        _ => format!("{reason}, found `{}`", truncate(&token)),
     };
     let position = jiter::LinePosition::find(text, error.index);
-    let located = format!("{detail} at line {}, column {}", position.line, position.column);
+    let located = format!("{detail} at line {}, column {}", position.line, position.column.max(1));
     let entry = ProblemEntry { pointer, detail, expected: None, found: None, current: None };
     Problem { errors: vec![entry], ..Problem::new(ProblemKind::MalformedBody, located) }
 }

@@ -52,15 +52,28 @@ fn list(problem: &Problem) -> String {
 fn limits_of_the_schema_are_enforced_and_listed_together() {
     let text = r#"{"count": 10, "sequence": -1, "tolerance": 1, "color": "gren", "count": 1,
         "names": ["a", "b", "c"], "values": [1e999], "points": [{"row": 0.5, "value": 1, "rwo": 2}]}"#;
-    insta::assert_snapshot!(errors(text), @"");
+    insta::assert_snapshot!(errors(text), @r#"
+    /count: expected an integer from 1 to 9, found 10
+    /sequence: expected an integer of at least 0, found -1
+    /tolerance: expected a number greater than 0 and less than 1, found 1
+    /color: expected one of "green", "red" (did you mean "green"?), found the string "gren"
+    /count: expected a unique field name, found a duplicate field
+    /names: expected an array of at most 2 items, found length 3
+    /values/0: expected a finite number, found 1e999
+    /points/0/row: expected an integer from 0 to 4294967295, found 0.5
+    /points/0/rwo: expected a known field (did you mean `row`?), found an unknown field
+    "#);
 }
 
 #[test]
 fn wrong_type_or_missing_field_stops_the_parsing() {
-    insta::assert_snapshot!(errors(r#"{"values": [1, "2"], "count": 0}"#), @"");
-    insta::assert_snapshot!(errors(r#"{"points": [[0, 1]]}"#), @"");
-    insta::assert_snapshot!(errors(r#"{"points": [{}]}"#), @"");
-    insta::assert_snapshot!(errors(r#"{"points": [{"row": null}]}"#), @"");
+    insta::assert_snapshot!(errors(r#"{"values": [1, "2"], "count": 0}"#), @r#"/values/1: expected a finite number, found the string "2""#);
+    insta::assert_snapshot!(errors(r#"{"points": [[0, 1]]}"#), @r#"/points/0: expected an object with `row` and `value`, found an array"#);
+    insta::assert_snapshot!(errors(r#"{"points": [{}]}"#), @r#"
+    /points/0/row: expected an integer from 0 to 4294967295, found nothing
+    /points/0/value: expected a finite number, found nothing
+    "#);
+    insta::assert_snapshot!(errors(r#"{"points": [{"row": null}]}"#), @r#"/points/0/row: expected an integer from 0 to 4294967295, found null"#);
 }
 
 #[test]
@@ -83,7 +96,19 @@ fn syntax_errors_have_a_position() {
         assert_eq!(problem.kind, ProblemKind::MalformedBody, "{text}");
         format!("{}: {}", problem.errors[0].pointer, problem.detail)
     });
-    insta::assert_snapshot!(details.join("\n"), @"");
+    insta::assert_snapshot!(details.join("\n"), @r#"
+    : unexpected end of input while parsing a value at line 1, column 1
+    : trailing comma, found `}` at line 1, column 13
+    /values: expected `,` or `]`, found `3` at line 2, column 4
+    /values/0: expected a finite number, found `NaN` at line 1, column 13
+    /values/0: expected a finite number, found `-Infinity` at line 1, column 14
+    /enabled: expected value, found `True` at line 1, column 13
+    : key must be a string, found `'` at line 1, column 2
+    /names/0: unexpected end of input while parsing a string at line 1, column 13
+    /names/0: invalid escape, found `x` at line 1, column 14
+    /count: invalid number, found `01` at line 1, column 12
+    : trailing characters, found `2` at line 1, column 4
+    "#);
 }
 
 #[test]
@@ -124,7 +149,11 @@ fn query_has_the_fields_and_limits_of_the_type() {
     assert_eq!((example.enabled, example.color), (Some(true), Some(Color::Green)));
     let problem = read("colour=secret&count=0&enabled=null").unwrap_err();
     assert_eq!(problem.kind, ProblemKind::InvalidQuery);
-    insta::assert_snapshot!(list(&problem), @"");
+    insta::assert_snapshot!(list(&problem), @r#"
+    ?colour: expected a known parameter (did you mean `color`?), found an unknown parameter
+    ?count: expected an integer from 1 to 9, found 0
+    ?enabled: expected true or false, found the string "null"
+    "#);
 }
 
 proptest! {

@@ -92,7 +92,7 @@ fn invalid_session_entry_queries_are_rejected() {
         422,
         "invalid-request",
     );
-    assert_eq!(pointers(&problem), ["/session_id", "/entries"]);
+    assert_eq!(pointers(&problem), ["/session_id"]);
 }
 
 #[test]

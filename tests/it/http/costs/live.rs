@@ -346,3 +346,35 @@ fn non_live_and_ended_sessions_reject_updates() {
     assert_eq!(stream.frames().last().unwrap()["type"], "end");
     post_rejected(&server, &costs_path(&session), update, 409, "session-ended");
 }
+
+#[test]
+fn bulk_updates_are_applied_and_their_errors_are_located() {
+    let server = TestServer::start();
+    let system = gallery::poisson_2d(8, 1).unwrap();
+    let session = open(&server, &system);
+    let path = format!("/api/v1/sessions/{session}/costs");
+    let mut oracle = Oracle::new(&system);
+    let positions = Vec::from_iter(system.matrix().iter().map(|(_, position)| position));
+    let (rows, cols): (Vec<u32>, Vec<u32>) = positions.into_iter().unzip();
+    for version in 1..=4 {
+        let mut values = vec![];
+        for (&row, &col) in rows.iter().zip(&cols) {
+            let value = &mut oracle.dense[row as usize][col as usize];
+            *value *= if row == col { 1.1 } else { 1.0 + 0.001 * f64::from(row) };
+            values.push(*value);
+        }
+        oracle.b.iter_mut().for_each(|value| *value += 1.0);
+        let mut update = json!({
+            "set_matrix": {"rows": rows, "cols": cols, "values": values},
+            "set_costs": {"indices": Vec::from_iter(0..64), "values": oracle.b},
+        });
+        assert_eq!(post_json(server.address, &path, &update.to_string()).status, 200);
+        oracle.check(&server, &session, version);
+
+        update["set_matrix"]["values"][0] = json!(99);
+        update["set_matrix"]["cols"][7] = json!(64);
+        let problem = post_rejected(&server, &path, &update.to_string(), 422, "invalid-costs");
+        assert_eq!(pointers(&problem), ["/set_matrix/cols/7"]);
+        oracle.check(&server, &session, version);
+    }
+}
