@@ -60,7 +60,7 @@ impl FromStr for SessionId {
 /// internal ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
-#[schemars(extend("pattern" = "^[A-Za-z0-9][A-Za-z0-9_.-]*$", "maxLength" = SessionName::MAX_LEN))]
+#[schemars(extend("pattern" = "^[A-Za-z0-9][A-Za-z0-9_.-]*$", "minLength" = 1, "maxLength" = SessionName::MAX_LEN))]
 pub struct SessionName([u8; Self::MAX_LEN]);
 
 impl SessionName {

@@ -212,11 +212,11 @@ fn invalid_feed_requests_report_the_invalid_field() {
         (COSTS, update_with("propagation_depth", json!(0)), "/propagation_depth"),
         (COSTS, update_with("delta_costs", many), ""),
         ("/api/v1/sessions", system_with_feeds(json!([""])), "/options/feeds/0"),
-        ("/api/v1/sessions", system_with_feeds(["same"; 9].into()), "/options/feeds/8"),
+        ("/api/v1/sessions", system_with_feeds(["same"; 9].into()), "/options/feeds"),
         (
             "/api/v1/sessions",
             system_with_feeds((0..9).map(|it| it.to_string()).collect()),
-            "/options/feeds/8",
+            "/options/feeds",
         ),
     ] {
         let problem = post_json(server.address, path, &body).json();

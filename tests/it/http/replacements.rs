@@ -144,7 +144,7 @@ fn replacement_accepts_files_and_warns_of_ignored_options() {
     let matrix = b"%%MatrixMarket matrix coordinate real general\n2 2 2\n1 1 2\n2 2 4\n";
     let parts =
         [("matrix", &matrix[..]), ("vector", b"6\n8\n"), ("options", br#"{"method": "cg"}"#)];
-    assert_eq!(post_form(&server, &line, &parts).json()["warnings"][0]["pointer"], "options");
+    assert_eq!(post_form(&server, &line, &parts).json()["warnings"][0]["pointer"], "/options");
     assert_solution(server.address, &session, &[3.0, 2.0]);
     let headers = [("content-type", "text/x-matrix-market"), ("content-encoding", "gzip")];
     assert_eq!(request(server.address, &line, &headers, &gzip(matrix)).status, 200);

@@ -72,8 +72,8 @@ pub const IMPORT_SESSION: Endpoint = Endpoint {
             .description(
                 "Creates a live session from an exported one, with the same name and tenant and a \
                  new internal ID. It never replaces a session. If the server has a store, the \
-                 import succeeds only once the session is durable. `tenant` overrides the exported tenant. \
-                 One other than the caller's requires the `admin` permission.",
+                 import succeeds only once the session is durable. `tenant` overrides the \
+                 exported tenant.",
             )
             .query::<TenantParams>()
             .body(EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))

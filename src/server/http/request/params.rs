@@ -64,7 +64,7 @@ pub fn at_least_param(request: &HttpRequest) -> Result<Option<SystemVersion>, Pr
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub struct TenantParams {
-    /// The tenant to use instead of the caller's. Requires the `admin` permission.
+    /// The tenant of the session. One other than the caller's requires the `admin` permission.
     pub tenant: Option<String>,
 }
 

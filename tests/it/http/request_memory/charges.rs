@@ -10,6 +10,7 @@ use super::cases::{chains, entries_of_diagonal};
 use crate::http::access::problem_code;
 use crate::http::client::{Response, get, post_json, request};
 use crate::http::server::TestServer;
+use crate::http::swarm::certificates::ValidatorDir;
 use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node};
 use crate::http::websocket::client::Socket;
 use crate::storage::Redis;
@@ -57,11 +58,21 @@ fn update_stream_continues_without_memory() {
 
 #[test]
 fn large_websocket_reply_is_charged() {
-    let mut verify = json!({ "type": "verify", "session_id": "a" });
-    (0..250).for_each(|field| verify[format!("{field:\u{1}>40}")] = json!(0));
-    let reply = |server: TestServer| Socket::open(server.address).request(&verify);
-    assert_eq!(problem_code(&reply(start(0))["problem"]), "insufficient-memory");
-    assert_eq!(reply(start(1 << 20))["warnings"].as_array().unwrap().len(), 250);
+    let redis = Redis::start();
+    let validators = ValidatorDir::new(1);
+    let owner = Node::start(&redis, &format!("{LONG_LEASE} {}", validators.flags(0)));
+    let relay = Node::start(&redis, &format!("{LONG_LEASE} --max-request-memory 64KiB"));
+    relay.await_nodes(2);
+    let mut system = entries_of_diagonal(30_000);
+    system["options"] = json!({ "swarm_enabled": true });
+    let session = owner.open(&system.to_string());
+    let verify = json!({
+        "type": "verify", "session_id": session.rsplit('/').next(),
+        "certificate": true, "include_solution": true, "wait_ms": 15_000,
+    });
+    let reply = |node: &Node| Socket::open(node.address).request(&verify);
+    assert_eq!(problem_code(&reply(&relay)["problem"]), "insufficient-memory");
+    assert_eq!(reply(&owner)["x"].as_array().map(Vec::len), Some(30_000));
 }
 
 #[test]
