@@ -53,7 +53,7 @@ impl Edges {
         default_name: fn(usize, [&Option<weir_solver::Id>; 2]) -> String,
         findings: &mut Findings,
     ) -> Vec<Edge> {
-        let mut columns = Columns { pointer, length: self.from.len(), findings };
+        let mut columns = Columns { pointer, length: self.from.len(), is_ragged: false, findings };
         let mut names = columns.take("name", self.name);
         let mut ends = columns.take("to", Some(self.to));
         let mut weights = columns.take("weight", Some(self.weight.0));
@@ -64,6 +64,10 @@ impl Edges {
             columns.take("max", self.max),
             columns.take("limit", self.limit),
         ];
+        // Memory is reserved for edges that have all their fields.
+        if columns.is_ragged {
+            return vec![];
+        }
         let edges = self.from.into_iter().enumerate().map(|(index, from)| {
             let from = from.map(|Id(from)| from);
             let to = ends.next().flatten().map(|Id(to)| to);
@@ -86,6 +90,7 @@ impl Edges {
 struct Columns<'a> {
     pointer: &'a str,
     length: usize,
+    is_ragged: bool,
     findings: &'a mut Findings,
 }
 
@@ -94,7 +99,23 @@ impl Columns<'_> {
         if let Some(items) = &items {
             let pointer = format_args!("{}/{field}", self.pointer);
             self.findings.check_length(pointer, items.len(), self.length, "edge in `from`");
+            self.is_ragged |= items.len() != self.length;
         }
         items.unwrap_or_default().into_iter()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parse::Json;
+
+    #[test]
+    fn ragged_arrays_build_no_edges() {
+        let json = Json::new(br#"{"from": [0, 1], "to": [], "weight": []}"#);
+        let validate = |edges: Edges, findings: &mut Findings| {
+            Some(edges.validate("", |_, _| panic!("an edge was built"), findings))
+        };
+        assert_eq!(json.read(validate).unwrap_err().errors.len(), 2);
     }
 }

@@ -11,14 +11,16 @@ mod deserializer;
 mod numbers;
 mod query;
 mod rules;
+mod syntax;
 
-use deserializer::{Reader, syntax_problem};
+use deserializer::Reader;
 use jiter::{Jiter, JiterResult, Peek};
 pub use numbers::Numbers;
 pub use query::Query;
 use rules::Rules;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
+use syntax::syntax_problem;
 
 use crate::json::{FieldError, FieldErrors};
 use crate::problem::{Problem, ProblemKind};
@@ -128,7 +130,7 @@ impl<'a> Json<'a> {
             }
             tokens.finish()
         };
-        scan().map_err(|error| syntax_problem(self.text, self.pointer.to_owned(), &error))
+        scan().map_err(|error| syntax_problem(self, &error))
     }
 }
 
@@ -146,6 +148,8 @@ pub struct Findings {
     prefix: String,
     errors: FieldErrors,
     warnings: Vec<Warning>,
+    /// The first misspelled field among the warnings, which may explain an error.
+    hint: Option<String>,
 }
 
 impl Findings {
@@ -193,13 +197,21 @@ impl Findings {
 
     fn finish<Valid>(self, valid: Option<Valid>) -> Result<Valid, Problem> {
         let valid = valid.filter(|_| self.errors.is_empty());
-        valid.ok_or_else(|| Problem::from_field_errors(ProblemKind::InvalidRequest, &self.errors))
+        valid.ok_or_else(|| {
+            let problem = Problem::from_field_errors(ProblemKind::InvalidRequest, &self.errors);
+            self.hint.into_iter().fold(problem, Problem::with_hint)
+        })
     }
 }
 
 /// Describes a string for an error message.
 pub fn describe_string(text: &str) -> String {
     format!("the string \"{}\"", truncate(text))
+}
+
+/// Escapes the name of a field for a JSON pointer.
+fn pointer_token(name: &str) -> String {
+    truncate(name).replace('~', "~0").replace('/', "~1")
 }
 
 fn truncate(text: &str) -> String {

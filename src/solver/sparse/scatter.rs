@@ -8,7 +8,7 @@ use crate::types::update::MAX_VALUE;
 pub(crate) fn onto_b(assignments: &Assignments, b: &[f64]) -> Option<Vec<f64>> {
     let mut b = b.to_vec();
     for &(row, value) in assignments.b() {
-        *b.get_mut(row as usize)? = in_range(value)?;
+        assign(b.get_mut(row as usize)?, value)?;
     }
     Some(b)
 }
@@ -28,12 +28,16 @@ pub(crate) fn onto_values(
         if !(start..end).contains(&slot) || rows.indices()[slot] != col {
             slot = start + rows.indices()[start..end].binary_search(&col).ok()?;
         }
-        values[slot] = in_range(value)?;
+        assign(&mut values[slot], value)?;
         slot += 1;
     }
     Some(values)
 }
 
-fn in_range(value: f64) -> Option<f64> {
-    (value.abs() <= MAX_VALUE).then_some(value)
+/// Like an edit, this ignores a change of the sign of 0. Returns `None` if `value` is out of range.
+fn assign(target: &mut f64, value: f64) -> Option<()> {
+    if *target != value {
+        *target = value;
+    }
+    (value.abs() <= MAX_VALUE).then_some(())
 }

@@ -165,7 +165,7 @@ fn missing_fields_and_the_first_mistyped_one_are_reported() {
         &["/matrix/data"],
     );
     assert_problem(&request_with_matrix("[]"), InvalidRequest, &["/matrix"]);
-    assert_problem(&request_with_matrix("[1, 2]"), InvalidRequest, &["/matrix"]);
+    assert_problem(&request_with_matrix("[1, 2]"), InvalidRequest, &["/matrix/0"]);
     assert_problem(&request_with_matrix("[[1, 2], [3]]"), InvalidRequest, &["/matrix/1"]);
     assert_problem(&request_with_matrix(r#"[[1, 2], "x"]"#), InvalidRequest, &["/matrix/1"]);
     assert_problem(

@@ -156,7 +156,8 @@ impl<Header> Edits<Header> {
             .map(|(field, vector)| vector.as_ref().map(|vector| vector.check(field, findings)));
         let matrices = matrices
             .map(|(field, matrix)| matrix.as_ref().map(|matrix| matrix.check(field, findings)));
-        vectors.into_iter().chain(matrices).flatten().sum()
+        let edges = self.add_edges.as_ref().map(|edges| edges.from.len());
+        vectors.into_iter().chain(matrices).chain([edges]).flatten().sum()
     }
 
     fn add_values(&mut self, update: &mut Update) -> EditCounts {

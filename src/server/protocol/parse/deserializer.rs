@@ -9,10 +9,11 @@ use jiter::{Jiter, JiterError, NumberInt, Peek};
 use serde::de::value::{BorrowedStrDeserializer, StrDeserializer};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
-use super::rules::{ArrayRules, NumberRules, ObjectRules, Rules, UnknownFields};
-use super::{Findings, Json, MAX_WARNINGS, describe_string, take_text, truncate};
+use super::rules::{ArrayRules, NumberRules, ObjectRules, Rules, StringRules, UnknownFields};
+use super::syntax::syntax_problem;
+use super::{Findings, Json, MAX_WARNINGS, describe_string, pointer_token, take_text, truncate};
 use crate::json::MAX_ERRORS;
-use crate::problem::{Problem, ProblemEntry, ProblemKind};
+use crate::problem::Problem;
 
 /// Above this number, rounding could hide a fractional part.
 const MAX_EXACT_INTEGER: f64 = (1_u64 << 53) as f64;
@@ -24,15 +25,14 @@ pub struct Reader<'de> {
     pub findings: Findings,
 }
 
-/// Why parsing stops. The innermost value turns the first three into one of the last two.
+/// Why parsing stops. The innermost value turns the first two into `Invalid`.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid JSON request")]
 pub enum Stop {
     WrongType,
     /// A type has rejected the value, and describes what it expected.
     Expected(Box<str>),
-    Token(Box<JiterError>),
-    Malformed(Box<Problem>),
+    Syntax(Box<JiterError>),
     /// The error is among the findings.
     Invalid,
 }
@@ -50,7 +50,7 @@ impl de::Error for Stop {
 impl From<JiterError> for Stop {
     #[cold]
     fn from(error: JiterError) -> Self {
-        Self::Token(Box::new(error))
+        Self::Syntax(Box::new(error))
     }
 }
 
@@ -66,9 +66,7 @@ impl fmt::Display for Path<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Root => Ok(()),
-            Self::Field(parent, name) => {
-                write!(f, "{parent}/{}", truncate(name).replace('~', "~0").replace('/', "~1"))
-            }
+            Self::Field(parent, name) => write!(f, "{parent}/{}", pointer_token(name)),
             Self::Item(parent, index) => write!(f, "{parent}/{index}"),
         }
     }
@@ -92,8 +90,8 @@ impl<'de> Reader<'de> {
             self.tokens.finish()?;
             Ok(value)
         };
-        match read().map_err(|stop| self.locate_syntax_error(stop, &Path::Root)) {
-            Err(Stop::Malformed(problem)) => Err(*problem),
+        match read() {
+            Err(Stop::Syntax(error)) => Err(syntax_problem(self.json, &error)),
             parsed => Ok(parsed.ok()),
         }
     }
@@ -114,7 +112,7 @@ impl<'de> Reader<'de> {
             Stop::WrongType | Stop::Expected(_) => {
                 self.report(stop, rules, path, start, earlier_errors)
             }
-            stop => self.locate_syntax_error(stop, path),
+            Stop::Syntax(_) | Stop::Invalid => stop,
         })
     }
 
@@ -129,8 +127,7 @@ impl<'de> Reader<'de> {
         earlier_errors: u64,
     ) -> Stop {
         if let Err(error) = Jiter::new(&self.json.text[start..]).next_skip() {
-            let error = JiterError { index: start + error.index, ..error };
-            return self.locate_syntax_error(error.into(), path);
+            return JiterError { index: start + error.index, ..error }.into();
         }
         match stop {
             Stop::Expected(_) if self.findings.errors.count() > earlier_errors => {}
@@ -138,13 +135,6 @@ impl<'de> Reader<'de> {
             _ => self.reject(path, start, || rules.describe()),
         }
         Stop::Invalid
-    }
-
-    #[cold]
-    fn locate_syntax_error(&self, stop: Stop, path: &Path<'_>) -> Stop {
-        let Stop::Token(error) = stop else { return stop };
-        let pointer = self.findings.locate(&path.to_string());
-        Stop::Malformed(Box::new(syntax_problem(self.json.text, pointer, &error)))
     }
 
     /// Records an error for the well-formed value at `start`.
@@ -202,17 +192,17 @@ impl Value<'_, '_> {
     /// Passes a string to `visit`. An invalid one is recorded and replaced, like an integer.
     fn string<T>(self, visit: impl FnOnce(&str) -> Result<T, Stop>) -> Result<T, Stop> {
         let Self { reader, rules, path, first } = self;
-        let rules = rules.string.as_ref().filter(|_| first == Peek::String);
-        let rules = rules.ok_or(Stop::WrongType)?;
+        let string = rules.string.as_ref().filter(|_| first == Peek::String);
+        let StringRules { names, bytes } = string.ok_or(Stop::WrongType)?;
         let text = reader.tokens.known_str()?;
-        let is_known = rules.names.is_empty() || rules.names.iter().any(|name| name == text);
-        if is_known && rules.bytes.contains(&text.len()) {
+        let is_known = names.is_empty() || names.iter().any(|name| name == text);
+        if is_known && bytes.contains(&text.len()) {
             return visit(text);
         }
         let found = if is_known { format!("{} bytes", text.len()) } else { describe_string(text) };
         let text = truncate(text);
         reader.record(path, || (rules.suggest(&text), found));
-        visit(rules.names.first().map_or("invalid", String::as_str))
+        visit(names.first().map_or("invalid", String::as_str))
     }
 }
 
@@ -440,6 +430,9 @@ impl Fields<'_, '_> {
             reader.record(&path, || (rules.suggest(name, "field"), "an unknown field".into()));
         } else if reader.findings.warnings.len() < MAX_WARNINGS {
             let hint = rules.closest(name).map(|known| format!("; did you mean `{known}`?"));
+            if let Some(hint) = &hint {
+                reader.findings.hint.get_or_insert(format!("unknown field `{name}`{hint}"));
+            }
             let detail = format!("unknown field, ignored{}", hint.unwrap_or_default());
             reader.findings.warn(&path.to_string(), detail);
         }
@@ -502,24 +495,4 @@ fn describe_value(text: &[u8]) -> String {
         Ok(Peek::String) => describe_string(tokens.known_str().unwrap_or_default()),
         _ => truncate(&String::from_utf8_lossy(take_text(&mut tokens).unwrap_or_default())),
     }
-}
-
-/// Returns the problem for a syntax error in `text`, within the value at `pointer`.
-pub fn syntax_problem(text: &[u8], pointer: String, error: &JiterError) -> Problem {
-    let is_word = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
-    let (before, after) = text.split_at(error.index.min(text.len()));
-    let start = before.len() - before.iter().rev().take_while(is_word).count();
-    let length = before.len() - start + after.iter().take_while(is_word).count();
-    let token = String::from_utf8_lossy(&text[start..text.len().min(start + length.max(1))]);
-    let reason = error.error_type.to_string();
-    let detail = match token.trim_start_matches(['-', '+']).to_ascii_lowercase().as_str() {
-        "nan" | "inf" | "infinity" => format!("expected a finite number, found `{token}`"),
-        _ if after.is_empty() => reason.replace("EOF", "unexpected end of input"),
-        _ if !token.bytes().all(|byte| byte.is_ascii_graphic()) => reason,
-        _ => format!("{reason}, found `{}`", truncate(&token)),
-    };
-    let position = jiter::LinePosition::find(text, error.index);
-    let located = format!("{detail} at line {}, column {}", position.line, position.column.max(1));
-    let entry = ProblemEntry { pointer, detail, expected: None, found: None, current: None };
-    Problem { errors: vec![entry], ..Problem::new(ProblemKind::MalformedBody, located) }
 }

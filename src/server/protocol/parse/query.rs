@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::deserializer::Reader;
 use super::rules::{Rules, UnknownFields};
-use super::{Findings, Json, Request, truncate};
+use super::{Findings, Json, Request, pointer_token};
 use crate::json::to_vec;
 use crate::problem::{Problem, ProblemKind};
 
@@ -52,7 +52,7 @@ impl Query {
                 if known.unknown_fields != UnknownFields::Ignore {
                     let expected = known.suggest(name, "parameter");
                     findings.reject(
-                        &format!("/{}", truncate(name)),
+                        &format!("/{}", pointer_token(name)),
                         expected,
                         "an unknown parameter",
                     );

@@ -124,6 +124,15 @@ impl Rules {
         ];
         Vec::from_iter(choices.into_iter().flatten()).join(", or ")
     }
+
+    /// Describes the valid values, with a suggestion if one is close to the string `found`.
+    pub fn suggest(&self, found: &str) -> String {
+        let names = self.string.iter().flat_map(|string| &string.names);
+        match closest(found, &Vec::from_iter(names.map(String::as_str))) {
+            Some(name) => format!("{} (did you mean \"{name}\"?)", self.describe()),
+            None => self.describe(),
+        }
+    }
 }
 
 impl NumberRules {
@@ -174,14 +183,6 @@ impl StringRules {
             [] => format!("a string{}", describe_length(&self.bytes, "bytes")),
             [name] => format!("\"{name}\""),
             names => format!("one of \"{}\"", names.join("\", \"")),
-        }
-    }
-
-    /// Describes the valid names, with a suggestion if one is close to `found`.
-    pub fn suggest(&self, found: &str) -> String {
-        match closest(found, &Vec::from_iter(self.names.iter().map(String::as_str))) {
-            Some(name) => format!("{} (did you mean \"{name}\"?)", self.describe()),
-            None => self.describe(),
         }
     }
 }

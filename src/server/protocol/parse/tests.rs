@@ -90,6 +90,7 @@ fn syntax_errors_have_a_position() {
         r#"{"names": ["\x"]}"#,
         r#"{"count": 01}"#,
         "{} 2",
+        r#"{"unknown": [{"a/b": [1, nul]}]}"#,
     ];
     let details = texts.map(|text| {
         let problem = parse(text).unwrap_err();
@@ -108,6 +109,7 @@ fn syntax_errors_have_a_position() {
     /names/0: invalid escape, found `x` at line 1, column 14
     /count: invalid number, found `01` at line 1, column 12
     : trailing characters, found `2` at line 1, column 4
+    /unknown/0/a~1b/1: expected ident, found `nul` at line 1, column 29
     "#);
 }
 
@@ -116,6 +118,18 @@ fn unknown_field_causes_a_warning_with_a_suggestion() {
     let (_, warnings) = parse(r#"{"tolerence": [[{}]]}"#).unwrap();
     let detail = "unknown field, ignored; did you mean `tolerance`?".to_owned();
     assert_eq!(warnings, [Warning { pointer: "/tolerence".to_owned(), detail }]);
+}
+
+#[test]
+fn misspelled_field_is_the_hint_of_an_invalid_request() {
+    let problem = parse(r#"{"tolerence": 0.5, "count": 0}"#).unwrap_err();
+    assert_eq!(problem.hint.unwrap(), "unknown field `tolerence`; did you mean `tolerance`?");
+}
+
+#[test]
+fn syntax_error_in_an_item_has_its_pointer() {
+    let problem = Json::new(br#"[{}, {"values": [1, NaN]}]"#).for_each_item(|_| ()).unwrap_err();
+    assert_eq!(problem.errors[0].pointer, "/1/values/1");
 }
 
 #[test]
@@ -135,6 +149,8 @@ fn errors_are_bounded() {
     assert!(problem.errors[0].pointer.len() < 100);
     let nested = format!(r#"{{"other": {}"#, "[".repeat(100_000));
     assert_eq!(parse(&nested).unwrap_err().kind, ProblemKind::MalformedBody);
+    let signs = format!(r#"{{"count": {}inf}}"#, "-".repeat(1_000));
+    assert!(parse(&signs).unwrap_err().detail.len() < 200);
 }
 
 #[test]

@@ -111,3 +111,20 @@ fn invalid_assignment_is_reported_like_an_edit_and_changes_nothing() {
     }
     check_solves(&mut solver, &model, "after the rejections");
 }
+
+#[test]
+fn assignments_and_edits_agree_on_the_sign_of_zero() {
+    let matrix = gallery::poisson_2d(6, 1).unwrap().matrix().clone();
+    let system = LinearSystem::new(matrix, vec![0.0; 36]).unwrap();
+    let mut b = random_b(36, &mut TestRng::seeded(1));
+    b[0].1 = -0.0;
+    let update = flat(b, vec![]);
+    let mut edits = Update::new();
+    edits.append(update.clone());
+    let [found, expected] = [update, edits].map(|update| {
+        let (mut solver, _) = start(&system, Options::default());
+        solver.apply(&update).unwrap();
+        solver.b()[0].to_bits()
+    });
+    assert_eq!(found, expected);
+}

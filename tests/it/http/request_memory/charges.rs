@@ -72,7 +72,7 @@ fn large_websocket_reply_is_charged() {
     });
     let reply = |node: &Node| Socket::open(node.address).request(&verify);
     assert_eq!(problem_code(&reply(&relay)["problem"]), "insufficient-memory");
-    assert_eq!(reply(&owner)["x"].as_array().map(Vec::len), Some(30_000));
+    assert_eq!(reply(&owner)["certificate"]["x"].as_array().map(Vec::len), Some(30_000));
 }
 
 #[test]
