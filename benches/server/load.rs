@@ -348,7 +348,7 @@ impl Cluster {
         std::thread::scope(|scope| {
             let threads = Vec::from_iter(groups.into_values().map(|(users, streams)| {
                 scope.spawn(move || {
-                    update(&self.runtime, &users, streams, period, rate, entries, "all")
+                    update(&self.runtime, &users, streams, period, rate, entries, "each")
                 })
             }));
             let mut all = UpdateOutcomes::default();
