@@ -44,7 +44,7 @@ impl Node {
     /// request has a subscriber.
     ///
     /// # Errors
-    /// [`NodeError::Rejected`] if this node is draining or no node has capacity; a [`NameError`];
+    /// [`NodeError::Overloaded`] if this node is draining or no node has capacity; a [`NameError`];
     /// [`NodeError::Feed`], [`NodeError::Store`].
     pub async fn create(
         &self,

@@ -5,7 +5,7 @@ use std::fmt;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::Deserialize;
-use serde::de::{Deserializer, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
 use weir_solver::Network;
 
 /// The label of an unknown, or the name of an edge or output.
@@ -100,17 +100,43 @@ impl<'de> Visitor<'de> for Ids {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
-        let length = items.size_hint().unwrap_or(0);
-        while let Some(id) = items.next_element()? {
-            match id {
-                weir_solver::Id::Index(index) if self.rest.is_empty() => {
-                    self.indices.reserve_exact(length.saturating_sub(self.indices.len()));
-                    self.indices.push(index as u32);
-                }
-                id => self.rest.push(id),
-            }
-        }
+        self.indices.reserve_exact(items.size_hint().unwrap_or(0));
+        while items.next_element_seed(NextId(&mut self))?.is_some() {}
         Ok(self)
+    }
+}
+
+/// Appends an item to [`Ids`].
+struct NextId<'a>(&'a mut Ids);
+
+impl<'de> DeserializeSeed<'de> for NextId<'_> {
+    type Value = ();
+
+    #[inline]
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl Visitor<'_> for NextId<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an index or a label")
+    }
+
+    #[inline]
+    fn visit_u64<E>(self, index: u64) -> Result<(), E> {
+        match self.0.rest.is_empty() {
+            true => self.0.indices.push(index as u32),
+            false => self.0.rest.push((index as usize).into()),
+        }
+        Ok(())
+    }
+
+    fn visit_str<E>(self, label: &str) -> Result<(), E> {
+        self.0.rest.push(label.into());
+        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! It uses no clock, actor or I/O: the current time is passed in with each input.
 //!
-//! [`Lifecycle`] records whether the solve is local, on a worker, or ended. `update_log` describes
+//! `Lifecycle` records whether the solve is local, on a worker, or ended. `update_log` describes
 //! how an update is processed.
 
 mod certification;

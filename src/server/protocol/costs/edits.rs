@@ -13,7 +13,7 @@ use crate::outputs::{LimitUpdate, add_limits};
 use crate::parse::{Findings, Numbers};
 
 // An object with edits, and with the fields of `Header`. serde buffers a flattened field, so that is
-// the header and not the edits.
+// the header and not the edits. It also moves the struct several times, so rare fields are boxed.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[schemars(inline, deny_unknown_fields)]
 pub struct Edits<Header> {
@@ -25,7 +25,7 @@ pub struct Edits<Header> {
     #[schemars(length(max = MAX_EDITS))]
     pub b_updates: Option<Vec<BUpdate>>,
     /// New values for entries of `b`, as arrays. They are applied after `b_updates`.
-    pub set_costs: Option<SparseVector>,
+    pub set_costs: Option<Box<SparseVector>>,
     /// Values to add to entries of `A`, which need not be stored yet. They are applied before
     /// `matrix_updates`.
     pub delta_matrix: Option<SparseMatrix>,
@@ -34,7 +34,7 @@ pub struct Edits<Header> {
     pub matrix_updates: Option<Vec<MatrixUpdate>>,
     /// New values for entries of `A`, as arrays. They are applied after `matrix_updates`. An update
     /// with only this field and `set_costs` is the fastest way to change many values.
-    pub set_matrix: Option<SparseMatrix>,
+    pub set_matrix: Option<Box<SparseMatrix>>,
     /// New weights and offsets, for a system that is built from edges. Such a system takes no edits
     /// of `A`.
     #[schemars(length(max = MAX_EDITS))]
@@ -54,7 +54,7 @@ pub struct Edits<Header> {
     /// The grounded nodes among `add_nodes`.
     #[schemars(length(max = MAX_EDITS))]
     pub ground: Option<Vec<GroundedNode>>,
-    pub add_edges: Option<Edges>,
+    pub add_edges: Option<Box<Edges>>,
 }
 
 /// Indices or labels of entries of `b`, and one value for each.
@@ -150,14 +150,14 @@ impl<Header> Edits<Header> {
 
     /// Checks the lengths of the fields that hold arrays, and returns their number of edits.
     fn check_arrays(&self, findings: &mut Findings) -> usize {
-        let vectors = [("delta_costs", &self.delta_costs), ("set_costs", &self.set_costs)];
-        let matrices = [("delta_matrix", &self.delta_matrix), ("set_matrix", &self.set_matrix)];
-        let vectors = vectors
-            .map(|(field, vector)| vector.as_ref().map(|vector| vector.check(field, findings)));
-        let matrices = matrices
-            .map(|(field, matrix)| matrix.as_ref().map(|matrix| matrix.check(field, findings)));
-        let edges = self.add_edges.as_ref().map(|edges| edges.from.len());
-        vectors.into_iter().chain(matrices).chain([edges]).flatten().sum()
+        let lengths = [
+            self.delta_costs.as_ref().map(|vector| vector.check("delta_costs", findings)),
+            self.set_costs.as_ref().map(|vector| vector.check("set_costs", findings)),
+            self.delta_matrix.as_ref().map(|matrix| matrix.check("delta_matrix", findings)),
+            self.set_matrix.as_ref().map(|matrix| matrix.check("set_matrix", findings)),
+            self.add_edges.as_ref().map(|edges| edges.from.len()),
+        ];
+        lengths.into_iter().flatten().sum()
     }
 
     fn add_values(&mut self, update: &mut Update) -> EditCounts {
@@ -210,8 +210,8 @@ impl<Header> Edits<Header> {
 
     /// Adds `set_costs` and `set_matrix`, which stay flat unless they have labels.
     fn add_assignments(&mut self, mut update: Update) -> Update {
-        let b = self.set_costs.as_ref().and_then(SparseVector::to_pairs);
-        let entries = self.set_matrix.as_ref().and_then(SparseMatrix::to_triplets);
+        let b = self.set_costs.as_deref().and_then(SparseVector::to_pairs);
+        let entries = self.set_matrix.as_deref().and_then(SparseMatrix::to_triplets);
         if let Some(vector) = self.set_costs.take().filter(|_| b.is_none()) {
             vector.add_edits(Change::Set, &mut update);
         }
@@ -272,9 +272,12 @@ impl SparseMatrix {
     }
 
     fn add_edits(self, change: impl Fn(f64) -> Change, update: &mut Update) {
-        let positions = self.rows.into_ids().zip(self.cols.into_ids());
-        for ((row, col), value) in positions.zip(self.values.0) {
-            update.edit_entry(row, col, change(value), None);
-        }
+        let mut cols = self.cols.into_ids();
+        let mut values = self.values.0.into_iter();
+        self.rows.into_ids().for_each(|row| {
+            if let (Some(col), Some(value)) = (cols.next(), values.next()) {
+                update.edit_entry(row, col, change(value), None);
+            }
+        });
     }
 }

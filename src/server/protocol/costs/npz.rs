@@ -46,13 +46,15 @@ impl CostUpdate {
         arrays.check_names();
         let edits = Edits::<()> {
             delta_costs: Some(arrays.read_vector(["delta_indices", "delta_values"])),
-            set_costs: Some(arrays.read_vector(["b_indices", "b_values"])),
+            set_costs: Some(arrays.read_vector(["b_indices", "b_values"]).into()),
             delta_matrix: Some(arrays.read_matrix([
                 "delta_matrix_rows",
                 "delta_matrix_cols",
                 "delta_matrix_values",
             ])),
-            set_matrix: Some(arrays.read_matrix(["matrix_rows", "matrix_cols", "matrix_values"])),
+            set_matrix: Some(
+                arrays.read_matrix(["matrix_rows", "matrix_cols", "matrix_values"]).into(),
+            ),
             ..Edits::default()
         };
         if !arrays.errors.is_empty() {

@@ -156,7 +156,7 @@ impl<'de> Reader<'de> {
 
     /// Reads an integer, also in forms such as `2.0` and `1e3`. An invalid one is recorded and
     /// replaced, so that further errors are found.
-    #[inline]
+    #[inline(always)]
     fn integer(&mut self, rules: &NumberRules, path: &Path<'_>, first: Peek) -> Result<u64, Stop> {
         let start = self.tokens.current_index();
         let value = match self.tokens.known_int(first) {
@@ -209,6 +209,7 @@ impl Value<'_, '_> {
 impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
     type Error = Stop;
 
+    #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         match self.first {
             Peek::String => self.deserialize_str(visitor),
