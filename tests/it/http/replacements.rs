@@ -292,7 +292,7 @@ fn matrix_additions_precede_assignments_and_errors_point_at_them() {
     let values = numbers(&system(server.address, &session)["matrix"]["data"]["values"]);
     assert_eq!(values, [1.0 + 0.1 + 0.2, -1.0, 4.0]);
     for (rows, cols, values, expected) in [
-        (json!([0]), json!([0, 1]), json!([1]), &["/delta_matrix/values"][..]),
+        (json!([0]), json!([0, 1]), json!([1]), &["/delta_matrix/cols"][..]),
         (
             json!([0, 0, 2]),
             json!([0, 2, 0]),

@@ -259,8 +259,9 @@ impl SparseVector {
 impl SparseMatrix {
     fn check(&self, field: &str, findings: &mut Findings) -> usize {
         let length = self.values.0.len();
-        let indices = if self.rows.count() == length { &self.cols } else { &self.rows };
-        findings.check_length(format_args!("/{field}/values"), length, indices.count(), "index");
+        let rows = self.rows.count();
+        findings.check_length(format_args!("/{field}/cols"), self.cols.count(), rows, "row index");
+        findings.check_length(format_args!("/{field}/values"), length, rows, "index");
         length
     }
 

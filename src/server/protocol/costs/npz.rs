@@ -11,7 +11,6 @@ use crate::id::Ids;
 use crate::json::{FieldError, FieldErrors};
 use crate::parse::{Findings, Numbers};
 use crate::problem::{Problem, ProblemKind};
-use crate::spelling::closest;
 
 const ARRAY_NAMES: [&str; 10] = [
     "delta_indices",
@@ -87,10 +86,8 @@ impl NpzReader<'_> {
     fn check_names(&mut self) {
         let names: Vec<&str> = self.archive.names().collect();
         for name in names.iter().filter(|name| !ARRAY_NAMES.contains(name)) {
-            let expected = match closest(name, &ARRAY_NAMES) {
-                Some(suggestion) => format!("a known field (did you mean `{suggestion}`?)"),
-                None => format!("one of the fields `{}`", ARRAY_NAMES.join("`, `")),
-            };
+            // The closest name may add where the client meant to assign, so none is suggested.
+            let expected = format!("one of the fields `{}`", ARRAY_NAMES.join("`, `"));
             let found = "an unknown field".to_owned();
             self.errors.push(FieldError { pointer: format!("/{name}"), expected, found });
         }

@@ -332,7 +332,12 @@ mod tests {
 
     #[test]
     fn errors_have_json_pointers() {
-        let cases: [(&str, &[&str]); 12] = [
+        let cases: [(&str, &[&str]); 14] = [
+            (r#"{"set_matix": {}}"#, &["/set_matix"]),
+            (
+                r#"{"set_matrix": {"rows": [0, 1], "cols": [0], "values": [1, 2]}}"#,
+                &["/set_matrix/cols"],
+            ),
             ("{}", &["/delta_costs"]),
             (r#"{"delta_costs": {"indices": [1, 2], "values": [1]}}"#, &["/delta_costs/values"]),
             (r#"{"delta_costs": {"indices": [1]}}"#, &["/delta_costs/values"]),

@@ -274,7 +274,15 @@ impl<'de> de::Deserializer<'de> for Value<'_, 'de> {
         let Self { reader, rules, path, first } = self;
         let rules = rules.object.as_ref().filter(|_| first == Peek::Object);
         let rules = rules.ok_or(Stop::WrongType)?;
-        visitor.visit_map(Fields { reader, rules, path, current: None, seen: 0, non_null: 0 })
+        visitor.visit_map(Fields {
+            reader,
+            rules,
+            path,
+            current: None,
+            seen: 0,
+            non_null: 0,
+            has_unknown_field: false,
+        })
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -390,6 +398,8 @@ struct Fields<'a, 'de> {
     current: Option<usize>,
     seen: u64,
     non_null: u64,
+    /// Whether an unknown field has been recorded as an error.
+    has_unknown_field: bool,
 }
 
 impl Fields<'_, '_> {
@@ -428,6 +438,7 @@ impl Fields<'_, '_> {
         if rules.position(name).is_some() {
             reader.record(&path, || ("a unique field name".into(), "a duplicate field".into()));
         } else if rules.unknown_fields == UnknownFields::Reject {
+            self.has_unknown_field = true;
             reader.record(&path, || (rules.suggest(name, "field"), "an unknown field".into()));
         } else if reader.findings.warnings.len() < MAX_WARNINGS {
             let hint = rules.closest(name).map(|known| format!("; did you mean `{known}`?"));
@@ -446,8 +457,9 @@ impl Fields<'_, '_> {
         if missing == 0 && !lacks_alternative {
             return Ok(());
         }
-        if let Some((name, _)) =
-            rules.select(rules.alternatives).next().filter(|_| lacks_alternative)
+        // A misspelled alternative is one error, not two.
+        let is_unexplained = lacks_alternative && !self.has_unknown_field;
+        if let Some((name, _)) = rules.select(rules.alternatives).next().filter(|_| is_unexplained)
         {
             let describe = || (rules.list(rules.alternatives, "or"), "nothing".into());
             reader.record(&Path::Field(path, name), describe);
