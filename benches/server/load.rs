@@ -146,10 +146,17 @@ fn run_local(arguments: &Arguments) {
 fn run_deployed(arguments: &Arguments, endpoints: &[Endpoint]) {
     let cluster =
         Cluster { runtime: start_runtime(), endpoints: endpoints.to_vec(), processes: vec![] };
-    assert!(
-        cluster.sessions().is_ok(),
-        "cannot list the sessions; check WEIR_KEY, and SSL_CERT_FILE for a private certificate authority"
-    );
+    if let Err(failure) = cluster.sessions() {
+        let hint = match failure {
+            Failure::Rejected => "the server refused; check WEIR_KEY and its permissions",
+            Failure::Unfinished => {
+                "no valid response; check the scheme, and set SSL_CERT_FILE for a private \
+                 certificate authority"
+            }
+        };
+        let message = format!("cannot list the sessions at the first --url: {hint}\n");
+        clap::Error::raw(clap::error::ErrorKind::InvalidValue, message).exit();
+    }
     let (users, streams, idle) = cluster.ramp_up(arguments);
     cluster.steady_state(arguments, arguments.scale.unwrap_or(1.0), &users, streams);
     let delete = |User { node, session, .. }: &User| {
