@@ -140,5 +140,7 @@ fn misspelled_array_of_an_archive_is_rejected() {
     let headers = [("content-type", "application/x-npz")];
     let response =
         request(server.address, &format!("POST {}/costs", session.1), &headers, &archive);
-    assert_suggests(&response.json(), "/delta_vaules", "delta_values");
+    let error = &response.json()["errors"][0];
+    assert_eq!(error["pointer"], "/delta_vaules");
+    assert!(error["expected"].as_str().unwrap().contains("`delta_values`"), "{error}");
 }
