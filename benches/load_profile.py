@@ -31,7 +31,7 @@ def parse(output: str) -> dict:
             for name, target, offered, achieved, met in throughput
         },
         "failed": sum(int(rejected) + int(unfinished) for _, rejected, unfinished in requests),
-        "cores": float(re.search(r"([\d.]+) cores", totals)[1]),
+        "cores": float(re.search(r"Redis: ([\d.]+) cores", totals)[1]),
         "cpu": {name: int(time) for name, time in re.findall(r"  (.+): (\d+) µs each", totals)},
         "updates": dict(re.findall(r"time until an update is (\w+): (.+), max", totals)),
         "servers": parse_latencies(servers),

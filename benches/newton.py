@@ -40,7 +40,7 @@ def run_steps(system: weir.Live, matrices: list[sparse.csr_array]) -> None:
         system.x
 
 
-def compare(E: sparse.csr_array, server: weir.Client, server_clock, rng: np.random.Generator) -> dict:
+def compare(E: sparse.csr_array, server, server_clock, rng: np.random.Generator) -> dict:
     matrices = [(E.T @ sparse.diags_array(1 + 0.1 * rng.random(E.shape[0])) @ E).tocsr() for _ in range(STEPS)]
     b = np.ones(E.shape[1])
     local = weir.live(matrices[-1], b, method="direct")

@@ -43,6 +43,7 @@ PACKAGES = {
 # Applications and cold solves fork, so they run before this process has used any solver.
 PYTHON_PARTS = {"applications": applications, "cold": cold, "loop": loop}
 PARTS = PYTHON_PARTS | {"matrices": matrices, "what_if": n1, "newton": newton, "server": load_profile}
+PART_NAMES = {"newton": "bulk updates"}
 CHANGES = {"matrices": matrices.changes, "newton": newton.changes, "server": load_profile.changes}
 """The parts that `common.changes` cannot compare."""
 
@@ -87,7 +88,7 @@ def describe(setup: dict) -> str:
     versions = ", ".join(f"{name} {number}" for name, number in setup["versions"].items())
     machine = f"{setup['cores']} cores ({setup['cpu']})"
     text = f"The run took {setup['minutes']} minutes on {setup['date']}, on {machine}. Versions: {versions}."
-    separate = ", ".join(f"the {part} on {date}" for part, date in setup["measured_separately"].items())
+    separate = ", ".join(f"the {PART_NAMES.get(part, part)} on {date}" for part, date in setup["measured_separately"].items())
     return f"{text} Measured separately: {separate}." if separate else text
 
 
