@@ -96,7 +96,8 @@ impl Node {
             checkpoint,
             imported,
         };
-        let (is_durable, is_persistent) = (open.checkpoint.is_some(), open.stream.persistent);
+        let is_durable = open.checkpoint.is_some();
+        let is_persistent = open.stream.persistent;
         let session = match self.inner.directory.send(open).await? {
             Ok(session) => session,
             Err(failure) => {

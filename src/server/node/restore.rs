@@ -158,7 +158,8 @@ impl Node {
                 }
             }
         };
-        let (now, is_truncated) = (self.inner.environment.clock.wall(), stored.is_truncated);
+        let now = self.inner.environment.clock.wall();
+        let is_truncated = stored.is_truncated;
         let ready =
             self.inner.environment.spawn_blocking(move || restore::restore(session, &stored, now));
         let ready = ready
@@ -172,7 +173,8 @@ impl Node {
         }
         let RestoredSession { prepared, restored, checkpoint } = ready;
         let PreparedSession { solver, mut stream, warnings } = prepared;
-        let (tenant, needed_bytes) = (restored.tenant.clone(), solver.memory_bytes());
+        let tenant = restored.tenant.clone();
+        let needed_bytes = solver.memory_bytes();
         self.restore_name(session, &tenant, &mut stream).await;
         let open = OpenSession {
             tenant: tenant.clone(),
@@ -203,7 +205,8 @@ impl Node {
     pub(crate) fn spawn_restore(&self, session: SessionId, shortfall: Option<CapacityShortfall>) {
         let node = self.clone();
         actix_rt::spawn(async move {
-            let shortfall = OptionFuture::from(shortfall.map(|it| node.recheck(it))).await;
+            let shortfall =
+                OptionFuture::from(shortfall.map(|shortfall| node.recheck(shortfall))).await;
             let result = match (&node.inner.store, shortfall.flatten()) {
                 // The session still does not fit. Acquiring it again would waste a full read and an
                 // epoch.
@@ -223,7 +226,8 @@ impl Node {
 
     /// Returns what a session that did not fit earlier still lacks, or `None` if it fits now.
     async fn recheck(&self, shortfall: CapacityShortfall) -> Option<CapacityShortfall> {
-        let (tenant, needed_bytes) = (shortfall.tenant.clone(), shortfall.needed_bytes);
+        let tenant = shortfall.tenant.clone();
+        let needed_bytes = shortfall.needed_bytes;
         match self.inner.directory.send(CheckCapacity { tenant, needed_bytes }).await {
             Ok(checked) => {
                 checked.err().map(|overload| CapacityShortfall { overload, ..shortfall })

@@ -147,7 +147,7 @@ pub fn name_bytes(name: &str) -> u64 {
 
 /// Parses an item of a comma-separated list. What looks like a number must be an index.
 pub fn parse_id(item: &str) -> Option<weir_solver::Id> {
-    match item.trim().chars().all(|c| c.is_ascii_digit() || "+-.".contains(c)) {
+    match item.trim().chars().all(|symbol| symbol.is_ascii_digit() || "+-.".contains(symbol)) {
         true => item.trim().parse().ok().map(|index: u32| (index as usize).into()),
         false => (item.len() <= Network::MAX_NAME_BYTES).then(|| item.into()),
     }

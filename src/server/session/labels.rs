@@ -67,8 +67,11 @@ impl Labeled for Certification {
             let detail = format!("no quorum, {} of {} signatures", self.signed, self.quorum);
             return Label::new("Certification").detail(detail).values(self.describe_unconfirmed());
         };
-        let signers = Vec::from_iter(certificate.signatures.iter().map(|it| it.validator.as_str()));
-        let (version, signers) = (certificate.statement.system_version.0, signers.join(", "));
+        let signers = Vec::from_iter(
+            certificate.signatures.iter().map(|signature| signature.validator.as_str()),
+        );
+        let version = certificate.statement.system_version.0;
+        let signers = signers.join(", ");
         Label::new("Certification").detail(format!("version {version}, signed by {signers}"))
     }
 }
