@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use flate2::Crc;
 use flate2::bufread::DeflateDecoder;
-use rawzip::{CompressionMethod, ZipArchive, ZipArchiveEntryWayfinder, ZipSliceArchive};
+use rawzip::{
+    CompressionMethod, ZipArchive, ZipArchiveEntryWayfinder, ZipSliceArchive, ZipVerification,
+};
 
 use super::NumpyError;
 use super::array::Array;
@@ -75,11 +78,17 @@ impl<'f> Archive<'f> {
     pub fn array(&self, name: &str) -> Result<Option<Array<'static>>, NumpyError> {
         let Some(&member) = self.members.get(name) else { return Ok(None) };
         let mut file = Vec::with_capacity(member.declared_bytes.min(MAX_RESERVED_BYTES) as usize);
-        self.inflate(name, member, member.declared_bytes.saturating_add(1), &mut file)?;
+        let expected =
+            self.inflate(name, member, member.declared_bytes.saturating_add(1), &mut file)?;
         if file.len() as u64 != member.declared_bytes {
             let message = "the decompressed size differs from the declared size".to_owned();
             return Err(NumpyError::Malformed { array: name.to_owned(), message });
         }
+        // flate2 has a faster checksum than the verifying reader of rawzip.
+        let mut crc = Crc::new();
+        crc.update(&file);
+        let found = ZipVerification { crc: crc.sum(), uncompressed_size: file.len() as u64 };
+        expected.valid(found).map_err(|error| archive_error(&error))?;
         Array::read(name, file).map(Some)
     }
 
@@ -93,22 +102,20 @@ impl<'f> Archive<'f> {
         Ok(member.declared_bytes.saturating_sub(header.bytes as u64) / header.dtype.bytes as u64)
     }
 
-    /// Decompresses at most `max_bytes` bytes of a member into `file`.
+    /// Decompresses at most `max_bytes` bytes of a member into `file`. Returns the checksum that the
+    /// whole member must have.
     fn inflate(
         &self,
         name: &str,
         member: Member,
         max_bytes: u64,
         file: &mut Vec<u8>,
-    ) -> Result<(), NumpyError> {
+    ) -> Result<ZipVerification, NumpyError> {
         let entry = self.zip.get_entry(member.location).map_err(|error| archive_error(&error))?;
         let read = match member.method {
-            CompressionMethod::STORE => {
-                entry.verifying_reader(entry.data()).take(max_bytes).read_to_end(file)
-            }
+            CompressionMethod::STORE => entry.data().take(max_bytes).read_to_end(file),
             CompressionMethod::DEFLATE => {
-                let inflated = DeflateDecoder::new(entry.data());
-                entry.verifying_reader(inflated).take(max_bytes).read_to_end(file)
+                DeflateDecoder::new(entry.data()).take(max_bytes).read_to_end(file)
             }
             _ => {
                 return Err(NumpyError::Unsupported {
@@ -119,10 +126,31 @@ impl<'f> Archive<'f> {
                 });
             }
         };
-        read.map(drop).map_err(|error| archive_error(&error))
+        read.map(|_| entry.claim_verifier()).map_err(|error| archive_error(&error))
     }
 }
 
 fn archive_error(error: &dyn std::error::Error) -> NumpyError {
     NumpyError::Archive { message: error.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The position of the checksum in an entry of the directory.
+    const CHECKSUM_OFFSET: usize = 16;
+
+    #[test]
+    fn array_with_a_wrong_checksum_is_rejected() {
+        let mut file = include_bytes!("../../../tests/it/cases/numpy/csr.npz").to_vec();
+        let failures = |file: &[u8]| {
+            let archive = Archive::open(file).unwrap();
+            archive.names().filter(|name| archive.array(name).is_err()).count()
+        };
+        assert_eq!(failures(&file), 0);
+        let entry = memchr::memmem::find(&file, b"PK\x01\x02").unwrap();
+        file[entry + CHECKSUM_OFFSET] ^= 1;
+        assert_eq!(failures(&file), 1);
+    }
 }

@@ -134,9 +134,7 @@ impl Content for Update {
         for &Edit { position, change, old_value } in entries.iter() {
             hasher.add(b'A', &[position.row, position.col], change, old_value);
         }
-        for &(row, col, value) in assignments.entries() {
-            hasher.add(b'A', &[row as usize, col as usize], Change::Set(value), None);
-        }
+        hasher.add_entries(assignments.entries());
         let EditHasher { mut hasher, buffer } = hasher;
         hasher.update(&buffer);
         if let Some(edits) = network {
@@ -185,6 +183,7 @@ struct EditHasher {
 
 impl EditHasher {
     const BLOCK_BYTES: usize = 16 << 10;
+    const ENTRY_BYTES: usize = 26;
 
     #[inline]
     fn add(&mut self, target: u8, position: &[usize], change: Change, old_value: Option<f64>) {
@@ -202,9 +201,31 @@ impl EditHasher {
             buffer.push(b'?');
             buffer.extend(old_value.to_le_bytes());
         }
-        if buffer.len() >= Self::BLOCK_BYTES {
-            self.hasher.update(&buffer[..Self::BLOCK_BYTES]);
-            buffer.drain(..Self::BLOCK_BYTES);
+        self.hash_block();
+    }
+
+    /// Works like [`add`](Self::add) for each assignment to `A`, whose records have one length.
+    fn add_entries(&mut self, entries: &[(u32, u32, f64)]) {
+        let record = |&(row, col, value): &(u32, u32, f64)| {
+            let mut bytes = [0; Self::ENTRY_BYTES];
+            bytes[0] = b'A';
+            bytes[1..5].copy_from_slice(&row.to_le_bytes());
+            bytes[9..13].copy_from_slice(&col.to_le_bytes());
+            bytes[17] = b'=';
+            bytes[18..].copy_from_slice(&value.to_le_bytes());
+            bytes
+        };
+        for chunk in entries.chunks(Self::BLOCK_BYTES / Self::ENTRY_BYTES) {
+            self.buffer.extend_from_slice(Vec::from_iter(chunk.iter().map(record)).as_flattened());
+            self.hash_block();
+        }
+    }
+
+    #[inline]
+    fn hash_block(&mut self) {
+        if self.buffer.len() >= Self::BLOCK_BYTES {
+            self.hasher.update(&self.buffer[..Self::BLOCK_BYTES]);
+            self.buffer.drain(..Self::BLOCK_BYTES);
         }
     }
 }

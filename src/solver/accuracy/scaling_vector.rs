@@ -191,7 +191,8 @@ fn row_bound(
     let mut count = 0;
     for (col, value) in entries {
         let term = value.abs() * v[col as usize];
-        sum += if col as usize == row { term } else { -term };
+        // A branch on the position of the diagonal would be mispredicted in most rows.
+        sum += f64::from_bits(term.to_bits() ^ u64::from(col as usize != row) << 63);
         magnitude += term.abs();
         count += 1;
     }
