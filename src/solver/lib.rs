@@ -51,6 +51,9 @@
 //! | screen outages, or rank what influences an output | [`WhatIf`] |
 //! | factorize, refactorize and solve a real or complex system | [`Factorization`], [`MatrixRef`] |
 //! | solve for many right-hand sides, or with `Aᵀ` | [`Factorization`], [`Solver::solve_block`] |
+//! | factorize `A = L Lᵀ`, or sample with covariance `A⁻¹` | [`Cholesky`] |
+//! | compute entries of `A⁻¹` | [`Factorization::inverse_diagonal`], [`Factorization::selected_inverse`] |
+//! | count the negative eigenvalues of a symmetric matrix | [`Factorization::inertia`] |
 //! | compute a determinant | [`slogdet`], [`Factorization::slogdet`] |
 //! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
@@ -123,12 +126,13 @@ mod what_if;
 extern crate self as weir_solver;
 
 pub use api::{Solution, Solver, Status, solve};
-pub use direct::FactorCost;
 pub use direct::determinant::{Complex64, LogDeterminant};
+pub use direct::{EliminationOrder, FactorCost};
 pub use error::{Error, ErrorKind};
 pub use factorization::{
-    BlockSolution, Budgeted, Cached, DiagonalKind, Factorization, FactorizationCache, MatrixRef,
-    Refine, Reuse, Scalar, SolveOptions, SolveReport, SparseIndex, SymbolicFactorization, Triangle,
+    BlockSolution, Budgeted, Cached, Cholesky, DiagonalKind, Factorization, FactorizationCache,
+    Fallback, Inertia, InverseDiagonal, InversionOptions, MatrixRef, Refine, Reuse, Scalar,
+    SelectedInverse, SolveOptions, SolveReport, SparseIndex, SymbolicFactorization, Triangle,
     slogdet, slogdet_with, solve_triangular,
 };
 /// The version of `faer` whose matrices this crate accepts.

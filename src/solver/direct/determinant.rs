@@ -121,7 +121,7 @@ impl Factor {
 
     /// Returns the componentwise backward error of a solve in which the matched entry of each row
     /// contributes most to `b`. It does not depend on the units of the rows and the columns.
-    fn componentwise_error(&self, matrix: MatrixView, scaling: &Scaling) -> f64 {
+    pub(super) fn componentwise_error(&self, matrix: MatrixView, scaling: &Scaling) -> f64 {
         let weight =
             |col: usize| times_power_of_two(1.0, scaling.cols[col / matrix.field().parts()]);
         let weights = Vec::from_iter((0..matrix.real_order()).map(weight));
@@ -139,14 +139,14 @@ impl Factor {
 
 /// The powers of 2 that remove the units of the rows and the columns, which could hide an inaccurate pivot
 /// or mislead partial pivoting.
-struct Scaling {
+pub(super) struct Scaling {
     rows: Vec<i64>,
     cols: Vec<i64>,
 }
 
 impl Scaling {
     /// Takes them from a weighted matching. They are 0 if none is found.
-    fn new(matrix: MatrixView, cancel: &CancelToken) -> Self {
+    pub fn new(matrix: MatrixView, cancel: &CancelToken) -> Self {
         let magnitudes =
             Vec::from_iter((0..matrix.nonzeros()).map(|entry| matrix.magnitude(entry)));
         match scaling_exponents(Rows::new(matrix.pattern(), &magnitudes), cancel) {
@@ -164,6 +164,11 @@ impl Scaling {
             parts.iter_mut().for_each(|part| *part = times_power_of_two(*part, exponent));
         }
         values
+    }
+
+    /// Returns the size of the entry `(index, index)` that would be scaled to 1.
+    pub fn diagonal_unit(&self, index: usize) -> f64 {
+        times_power_of_two(1.0, -self.rows[index] - self.cols[index])
     }
 
     fn log_determinant(&self) -> f64 {

@@ -11,9 +11,12 @@
 //! a residual, unless the caller asks for that.
 
 mod cancellable;
+mod cholesky;
 mod condition;
 pub(crate) mod determinant;
 mod fill;
+mod inertia;
+mod inversion;
 mod last_test;
 mod limits;
 pub(crate) mod null_space;
@@ -35,6 +38,8 @@ use crate::types::orientation::Orientation;
 use crate::types::outcome::{StopReason, Work};
 
 pub(crate) use cancellable::run_cancellable;
+pub(crate) use cholesky::CholeskyError;
+pub use cholesky::EliminationOrder;
 pub(crate) use condition::{Condition, InverseNorm, estimated_error, random_probe};
 use condition::{TestWorkspace, Verdict};
 pub use fill::FactorCost;
@@ -42,10 +47,10 @@ use fill::FillEstimate;
 pub(crate) use fill::{ordering_work, test_work};
 use last_test::LastTest;
 pub(crate) use limits::FactorOptions;
-pub(crate) use ordering::minimum_degree;
+pub(crate) use ordering::{Graph, inverse, minimum_degree};
 use pivoted_lu::{PanelWorkspace, PivotedLu};
 pub(crate) use refinement::{Block, Convergence, Refinement, RefinementWorkspace, refine};
-pub(crate) use static_lu::EntryChange;
+pub(crate) use static_lu::{Asymmetry, EntryChange, find_asymmetry};
 use static_lu::{FrontWorkspace, NetChanges, StaticLu};
 
 /// A factorization with partial pivoting is expensive from this many orderings on. Trying static
@@ -80,6 +85,8 @@ pub(crate) struct Pin {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Factor {
     pub options: FactorOptions,
+    /// `Some` for a Cholesky factor, which never escalates.
+    cholesky_order: Option<EliminationOrder>,
     level: Level,
     /// `None` before the ordering.
     kernel: Option<(Kernel, FillEstimate)>,
@@ -131,6 +138,10 @@ enum Kernel {
 enum KernelError {
     Cancelled,
     ZeroPivot,
+    /// The pivot of this node of a Cholesky factor is not positive.
+    NotPositive {
+        node: u32,
+    },
     /// The matrix does not fit the symbolic analysis.
     Mismatch,
     OutOfMemory,
@@ -185,6 +196,7 @@ impl Factor {
     /// `None` if there are none.
     pub fn with_better_pivots(&self, matrix: MatrixView) -> Option<Self> {
         match self.level {
+            _ if self.is_cholesky() => None,
             // An update leaves the rounding errors of the old entries behind.
             _ if self.is_updated() => {
                 let mut same = self.clone();
@@ -442,7 +454,7 @@ impl Kernel {
 
 impl FactorError {
     /// The indices of the factor would overflow.
-    const TOO_LARGE: Self = Self::OutOfMemory { needed_bytes: u64::MAX, limit_bytes: 0 };
+    pub const TOO_LARGE: Self = Self::OutOfMemory { needed_bytes: u64::MAX, limit_bytes: 0 };
 
     /// Returns the reason with which a solve stops after this error, if it is a final one.
     pub fn stop_reason(&self) -> Option<StopReason> {

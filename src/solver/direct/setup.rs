@@ -97,9 +97,10 @@ impl Factor {
 
     /// Chooses the kernel and its ordering.
     pub fn analyze(&mut self, matrix: MatrixView, cancel: &CancelToken) -> Result<(), FactorError> {
-        let (kernel, fill) = match self.is_pivoted() {
-            true => self.analyze_pivoted(matrix)?,
-            false => self.analyze_static(matrix, cancel)?,
+        let (kernel, fill) = match &self.cholesky_order {
+            Some(order) => self.build(Plan::definite(matrix, order, self.options)?, matrix)?,
+            None if self.is_pivoted() => self.analyze_pivoted(matrix)?,
+            None => self.analyze_static(matrix, cancel)?,
         };
         if matches!(kernel, Kernel::Pivoted(_)) {
             self.level = self.level.max(Level::Pivoted);
@@ -131,7 +132,12 @@ impl Factor {
             }
         }
         self.level = self.level.max(plan.level());
-        let (kernel, fill) = verdict.and_then(|()| plan.build())?;
+        self.build(plan, matrix)
+    }
+
+    fn build(&self, plan: Plan, matrix: MatrixView) -> Result<(Kernel, FillEstimate), FactorError> {
+        self.options.check_limits(plan.fill(), matrix.into())?;
+        let (kernel, fill) = plan.build()?;
         self.options
             .check_limits(fill, matrix.into())
             .map(|()| (Kernel::Static(Box::new(kernel)), fill))
@@ -181,7 +187,9 @@ impl Factor {
             KernelError::OutOfMemory => {
                 Some(self.options.out_of_memory(self.options.max_memory_bytes.saturating_mul(2)))
             }
-            KernelError::ZeroPivot | KernelError::Mismatch => None,
+            KernelError::ZeroPivot | KernelError::NotPositive { .. } | KernelError::Mismatch => {
+                None
+            }
         }
     }
 

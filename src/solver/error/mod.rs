@@ -4,7 +4,7 @@ mod hint;
 
 use std::fmt;
 
-use crate::direct::FactorError;
+use crate::direct::{Asymmetry, CholeskyError, FactorError};
 use crate::driver::{AlternativeMethod, Failure, LiveStartError};
 
 use crate::sparse::csr::SystemError;
@@ -60,7 +60,7 @@ pub enum ErrorKind {
     Diverged,
     /// The residual stopped decreasing.
     Stagnated,
-    /// Rounding errors prevent the solver from reaching the tolerance.
+    /// Rounding errors prevent the solver from reaching the tolerance, or from verifying a result.
     PrecisionLimit,
     /// The method needs more memory than
     /// [`Options::max_memory_bytes`](crate::Options::max_memory_bytes) allows.
@@ -136,6 +136,20 @@ pub enum Diagnosis {
     /// The solve stopped without converging.
     #[error(transparent)]
     Stopped(StopReason),
+    /// A Cholesky factorization, or the inertia, needs a symmetric matrix.
+    #[error("the matrix is not symmetric: entry ({row}, {col}) differs from entry ({col}, {row})")]
+    NotSymmetric { row: usize, col: usize },
+    /// A Cholesky factorization has failed at this row of `A`.
+    #[error(
+        "the matrix is not positive definite: the pivot of row {row} is negative, or zero to \
+         working precision"
+    )]
+    NotPositiveDefinite { row: usize },
+    /// A result that cannot be refined has failed its check with every factor.
+    #[error(
+        "{result} could not be verified, because the matrix needs partial pivoting or is nearly singular"
+    )]
+    Unverified { result: &'static str },
     /// The caller interrupted the solve through its cancel token. It can be resumed after the token
     /// is reset.
     #[error(
@@ -153,7 +167,11 @@ impl Error {
     /// to match on.
     pub fn kind(&self) -> ErrorKind {
         match self.diagnosis() {
-            Diagnosis::System(_) | Diagnosis::NotLive(_) => ErrorKind::InvalidSystem,
+            Diagnosis::System(_) | Diagnosis::NotLive(_) | Diagnosis::NotSymmetric { .. } => {
+                ErrorKind::InvalidSystem
+            }
+            Diagnosis::NotPositiveDefinite { .. } => ErrorKind::Indefinite,
+            Diagnosis::Unverified { .. } => ErrorKind::PrecisionLimit,
             Diagnosis::Rejected(
                 MethodError::Option(_)
                 | MethodError::GuessLength { .. }
@@ -194,6 +212,13 @@ impl Error {
     /// `b` in each. Empty for other errors.
     pub fn undetermined(&self) -> &[Undetermined] {
         &self.0.undetermined
+    }
+
+    /// Returns the row of `A` at which a [`Cholesky`](crate::Cholesky) factorization has found that
+    /// `A` is not positive definite. `None` for other errors.
+    pub fn failed_row(&self) -> Option<usize> {
+        let Diagnosis::NotPositiveDefinite { row } = self.diagnosis() else { return None };
+        Some(*row)
     }
 
     /// Returns the cause of the error as structured data, for callers such as language bindings
@@ -238,6 +263,21 @@ impl From<FactorError> for Error {
     }
 }
 
+impl From<CholeskyError> for Error {
+    fn from(error: CholeskyError) -> Self {
+        match error {
+            CholeskyError::NotSymmetric(Asymmetry { row, col }) => {
+                let hint = "if only one triangle holds the matrix, name it with `triangle`";
+                Self::new(Diagnosis::NotSymmetric { row, col }, Some(hint.to_owned()))
+            }
+            CholeskyError::NotPositiveDefinite { row } => {
+                Diagnosis::NotPositiveDefinite { row }.into()
+            }
+            CholeskyError::Factor(error) => error.into(),
+        }
+    }
+}
+
 impl From<NetworkError> for Error {
     fn from(error: NetworkError) -> Self {
         Diagnosis::Network(error).into()
@@ -253,8 +293,14 @@ impl From<Diagnosis> for Error {
                 Some("solve the system once instead, without live updates".to_owned())
             }
             Diagnosis::Stopped(reason) => hint::for_stop_reason(reason, AlternativeMethod::None),
-
+            Diagnosis::NotPositiveDefinite { .. } => Some(
+                "add a small multiple of the identity to a semidefinite matrix; factorize an \
+                 indefinite one by LU"
+                    .to_owned(),
+            ),
             Diagnosis::System(_)
+            | Diagnosis::NotSymmetric { .. }
+            | Diagnosis::Unverified { .. }
             | Diagnosis::Update(_)
             | Diagnosis::Network(_)
             | Diagnosis::Cancelled => None,

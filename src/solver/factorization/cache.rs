@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::check::SolveWorkspace;
+use super::cholesky::{Cholesky, check_order};
 use super::factored::{Factored, Inverse, factor_options};
 use super::factors::Factors;
 use super::iteration::Shortfall;
@@ -17,8 +18,8 @@ use super::scalar::Scalar;
 use super::stored::{StoredMatrix, check_lengths};
 use super::{Factorization, iteration};
 use crate::direct::{
-    EntryChange, Factor, FactorCost, FactorError, FactorOptions, FactorWorkspace, ordering_work,
-    test_work,
+    EliminationOrder, EntryChange, Factor, FactorCost, FactorError, FactorOptions, FactorWorkspace,
+    ordering_work, test_work,
 };
 use crate::error::{Diagnosis, Error};
 use crate::planner::{Costs, Plan};
@@ -153,6 +154,8 @@ struct Key {
 #[derive(Debug, Clone)]
 enum State {
     Factorized,
+    /// A Cholesky factorization has failed. Only its analysis is reused.
+    Rejected,
     /// Contains a guess of a null vector. Later matrices often share it, as Laplacians do.
     Singular(Arc<[f64]>),
     /// A factor would cost so much, and this matrix has had so many right-hand sides.
@@ -164,12 +167,14 @@ enum State {
 
 /// What a factor is worth to the caller.
 #[derive(Debug, Clone, Copy)]
-enum Demand {
+enum Demand<'a> {
     /// As much as iterating for this many right-hand sides, and for those of earlier calls. It is
     /// infinite if only a factor will do.
     Solves(f64),
     /// This much work.
     Work(f64),
+    /// Only a Cholesky factor in this order will do.
+    Cholesky(&'a EliminationOrder),
 }
 
 /// What [`advance`] has made of a matrix.
@@ -210,6 +215,25 @@ impl FactorizationCache {
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
         let (entry, reuse) = self.get(matrix, Demand::Solves(f64::INFINITY), options, cancel)?;
         Ok(entry.into_factorization(reuse))
+    }
+
+    /// Works like [`Cholesky::new_with`]. It shares nothing with the other factorizations of a matrix,
+    /// or with those in another `order`.
+    ///
+    /// # Errors
+    /// Fails like [`Cholesky::new_with`].
+    pub fn cholesky<'a>(
+        &self,
+        a: impl Into<MatrixRef<'a>>,
+        order: &EliminationOrder,
+        options: &Options,
+        cancel: &CancelToken,
+    ) -> Result<Cached<Cholesky>, Error> {
+        let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
+        check_order(order, matrix.view().order())?;
+        let (entry, reuse) = self.get(matrix, Demand::Cholesky(order), options, cancel)?;
+        let Cached { value, reuse, is_nearly_singular } = entry.into_factorization(reuse);
+        Ok(Cached { value: Cholesky::wrap(value), reuse, is_nearly_singular })
     }
 
     /// Works like [`factorize`](Self::factorize), unless the factor and one solve are predicted to take
@@ -356,14 +380,15 @@ impl FactorizationCache {
         let key = Key::of(matrix.view());
         let mut contents = self.lock();
         let is_recurring = contents.overwritten.contains(&key.fingerprint);
-        let earlier = contents.take_similar(key, &mut matrix, options.max_memory_bytes);
+        let earlier = contents.take_similar(key, demand, &mut matrix, options.max_memory_bytes);
         let nonzeros = matrix.layout().nonzeros();
         if let Some(entry) = &earlier
             && entry.has_values_of(&matrix)
-            && !matches!(entry.state, State::Iterated { .. })
+            && !matches!(entry.state, State::Iterated { .. } | State::Rejected)
         {
+            let entry = entry.in_layout_of(matrix);
             contents.insert(entry.clone());
-            return entry.clone().result(Reuse::Factor);
+            return entry.result(Reuse::Factor);
         }
         let is_used = earlier.is_some() || contents.evicted.contains(&(key.order, nonzeros));
         match &earlier {
@@ -405,6 +430,9 @@ fn advance(
     let mut solves = match demand {
         Demand::Solves(count) => count,
         Demand::Work(_) => 0.0,
+        Demand::Cholesky(order) => {
+            return Ok(Advanced::cholesky(earlier, matrix, order, max_memory_bytes, cancel));
+        }
     };
     let mut predicted = FactorCost::least(size);
     let mut changes: Option<Vec<EntryChange>> = None;
@@ -418,7 +446,7 @@ fn advance(
             State::Singular(guess) if is_null_vector(matrix, guess) => {
                 return Ok(Advanced::singular(analysis.unwrap_or_default(), Arc::clone(guess)));
             }
-            State::Singular(_) => {}
+            State::Singular(_) | State::Rejected => {}
             State::Iterated { factor, solves: before } => {
                 solves += if entry.has_values_of(stored) { *before } else { 0.0 };
                 predicted = *factor;
@@ -434,11 +462,11 @@ fn advance(
         .as_ref()
         .zip(changes.as_deref())
         .and_then(|(factor, changes)| update_cost(factor, changes, size));
-    let iteration = match demand {
-        Demand::Work(work) => work,
+    let iteration = match demand.work() {
+        Some(work) => work,
         // A similar matrix was factorized, perhaps because iterating had failed.
-        Demand::Solves(_) if was_factorized && analysis.is_some() => f64::INFINITY,
-        Demand::Solves(_) => solves * iteration_work(size),
+        None if was_factorized && analysis.is_some() => f64::INFINITY,
+        None => solves * iteration_work(size),
     };
     let costs = Costs {
         iteration,
@@ -456,7 +484,7 @@ fn advance(
     let factor = Arc::make_mut(&mut shared);
     factor.options = FactorOptions {
         max_work: iteration,
-        retains_ordering: matches!(demand, Demand::Work(_)),
+        retains_ordering: demand.work().is_some(),
         skips_null_space: true,
         ..factor_options(max_memory_bytes)
     };
@@ -464,9 +492,9 @@ fn advance(
         (Plan::Update, Some(changes), Some(rows)) => factor.update(&changes, rows),
         _ => factor.invalidate(),
     }
-    let completed = match demand {
-        Demand::Solves(_) => factor.complete(matrix, &mut FactorWorkspace::default(), cancel),
-        Demand::Work(work) => complete_within(factor, matrix, work, cancel),
+    let completed = match demand.work() {
+        None => factor.complete(matrix, &mut FactorWorkspace::default(), cancel),
+        Some(work) => complete_within(factor, matrix, work, cancel),
     };
     match completed {
         Ok(steps) => {
@@ -525,7 +553,15 @@ fn complete_within(
     Ok(steps)
 }
 
-impl Demand {
+impl<'a> Demand<'a> {
+    fn work(self) -> Option<f64> {
+        if let Self::Work(work) = self { Some(work) } else { None }
+    }
+
+    fn cholesky_order(self) -> Option<&'a EliminationOrder> {
+        if let Self::Cholesky(order) = self { Some(order) } else { None }
+    }
+
     /// Returns the demand of a solve whose right-hand sides have `len` entries in all.
     fn of_solve(matrix: MatrixView, len: usize, refine: Refine) -> Self {
         // Only a factor gives the accuracy of extended precision.
@@ -537,6 +573,27 @@ impl Demand {
 }
 
 impl Advanced {
+    /// Computes a Cholesky factor with the analysis of `earlier`. It is never updated, because an
+    /// update does not check the signs of the pivots.
+    fn cholesky(
+        earlier: Option<Entry>,
+        matrix: MatrixView,
+        order: &EliminationOrder,
+        max_memory_bytes: u64,
+        cancel: &CancelToken,
+    ) -> Self {
+        let fits = |factor: &Arc<Factor>| {
+            factor.peak_bytes().is_some_and(|bytes| bytes <= max_memory_bytes)
+        };
+        let analysis = earlier.and_then(|entry| entry.factored.analysis().cloned()).filter(fits);
+        let reuse = if analysis.is_some() { Reuse::Analysis } else { Reuse::Nothing };
+        let factor = analysis.unwrap_or_else(|| Arc::new(Factor::cholesky(order.clone())));
+        let workspace = &mut FactorWorkspace::default();
+        let inverse = Inverse::new(matrix, Some(factor), max_memory_bytes, workspace, cancel);
+        let has_failed = matches!(inverse, Inverse::Failed(..));
+        Self { inverse, state: if has_failed { State::Rejected } else { State::Factorized }, reuse }
+    }
+
     fn iterated(analysis: Option<Arc<Factor>>, factor: FactorCost, solves: f64) -> Self {
         Self {
             inverse: Inverse::Iterative(analysis),
@@ -611,12 +668,14 @@ impl Contents {
     fn take_similar(
         &mut self,
         key: Key,
+        demand: Demand,
         matrix: &mut StoredMatrix,
         max_bytes: u64,
     ) -> Option<Entry> {
         let is_candidate = |(_, entry): &(usize, &Entry)| {
             entry.key.field == key.field
                 && entry.key.order == key.order
+                && entry.cholesky_order() == demand.cholesky_order()
                 && entry.memory_bytes() <= max_bytes
         };
         let mut candidates = Vec::from_iter(self.entries.iter().enumerate().filter(is_candidate));
@@ -672,6 +731,20 @@ impl Entry {
         self.factored.view().values() == matrix.view().values()
     }
 
+    fn cholesky_order(&self) -> Option<&EliminationOrder> {
+        self.factored.analysis()?.cholesky_order()
+    }
+
+    /// Returns this entry for an equal `matrix`, whose caller may have its values in another order.
+    fn in_layout_of(&self, matrix: StoredMatrix) -> Self {
+        match matrix.layout().shares_order_with(self.factored.matrix().layout()) {
+            true => self.clone(),
+            false => {
+                Self { factored: Arc::new(self.factored.duplicate_for(matrix)), ..self.clone() }
+            }
+        }
+    }
+
     /// Returns whether a matrix with fewer entries should reuse this analysis.
     fn may_pad(&self) -> bool {
         self.factored.analysis().is_some()
@@ -696,7 +769,7 @@ impl Entry {
         let size = self.factored.view().into();
         match self.state {
             State::Iterated { factor, .. } => factor,
-            State::Factorized | State::Singular(_) => {
+            State::Factorized | State::Singular(_) | State::Rejected => {
                 let cost = self.factored.analysis().and_then(|factor| factor.cost(size));
                 cost.unwrap_or(FactorCost::least(size))
             }

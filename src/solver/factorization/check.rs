@@ -86,7 +86,7 @@ impl<const K: usize> Block<'_, K> {
         factor.solve_with(x, self.orientation, &mut workspace.refinement.scratch);
         let extra_steps = match refine {
             Refine::None => return Solved { x, residual: &[], checks: [Check::default(); K] },
-            Refine::Auto => [0; K],
+            Refine::Auto | Refine::Lenient => [0; K],
             Refine::Extra => self.refine_extra(factor, x, &mut workspace.refinement),
         };
 

@@ -9,12 +9,12 @@ use super::factors::Factors;
 use super::iteration;
 use super::options::{Refine, SolveOptions, SolveReport};
 use super::stored::{StoredMatrix, check_finite, check_lengths};
-use crate::direct::{Block, Factor, FactorError, FactorOptions, FactorWorkspace};
+use crate::direct::{Block, CholeskyError, Factor, FactorError, FactorOptions, FactorWorkspace};
 use crate::driver::Driver;
 use crate::error::{Diagnosis, Error};
 use crate::sparse::csr::SystemField;
-use crate::sparse::huge_pages;
 use crate::sparse::view::MatrixView;
+use crate::sparse::{huge_pages, kernel};
 use crate::types::cancel::CancelToken;
 use crate::types::error_bound::ErrorBound;
 use crate::types::options::MethodName;
@@ -102,16 +102,25 @@ impl Factored {
 
     /// Returns a copy that shares the factor until one of the two is refactorized.
     pub fn duplicate(&self) -> Self {
+        self.duplicate_for(self.matrix.clone())
+    }
+
+    /// Works like [`duplicate`](Self::duplicate), for the same `matrix` in another layout.
+    pub fn duplicate_for(&self, matrix: StoredMatrix) -> Self {
         let inverse = match &self.inverse {
             Inverse::Direct(factors) => Inverse::Direct(Factors::new(Arc::clone(factors.last()))),
             Inverse::Iterative(analysis) => Inverse::Iterative(analysis.clone()),
             Inverse::Failed(factor, error) => Inverse::Failed(Arc::clone(factor), error.clone()),
         };
-        Self::new(self.matrix.clone(), inverse, self.max_memory_bytes)
+        Self::new(matrix, inverse, self.max_memory_bytes)
     }
 
     pub fn matrix(&self) -> &StoredMatrix {
         &self.matrix
+    }
+
+    pub fn max_memory_bytes(&self) -> u64 {
+        self.max_memory_bytes
     }
 
     pub fn view(&self) -> MatrixView<'_> {
@@ -191,7 +200,10 @@ impl Factored {
         };
         let mut columns = Columns { factors, options, workspace, cancel, bounds: None };
         let worst = columns.solve(self.view(), b, x)?;
-        if worst.backward_error > MAX_RETURNED_ERROR {
+        let is_acceptable = worst.backward_error <= MAX_RETURNED_ERROR
+            || options.refine == Refine::Lenient
+                && normwise_error(self.view(), options.orientation, b, x) <= MAX_RETURNED_ERROR;
+        if !is_acceptable {
             let evidence =
                 format!("and no pivots give a backward error below {MAX_RETURNED_ERROR:e}");
             return Err(Diagnosis::Stopped(StopReason::Singular { evidence }).into());
@@ -245,7 +257,8 @@ impl Factored {
 }
 
 impl Inverse {
-    fn new(
+    /// Factorizes `matrix`. The result is a Cholesky factor if `earlier` is one.
+    pub fn new(
         matrix: MatrixView,
         earlier: Option<Arc<Factor>>,
         max_memory_bytes: u64,
@@ -260,10 +273,16 @@ impl Inverse {
         let factor = Arc::make_mut(&mut shared);
         factor.options = factor_options(max_memory_bytes);
         factor.invalidate();
-        match factor.complete(matrix, workspace, cancel) {
-            Ok(_) => Self::Direct(Factors::new(shared)),
-            Err(FactorError::OutOfMemory { .. }) => Self::Iterative(None),
-            Err(FactorError::Cancelled) => {
+        let completed = match factor.is_cholesky() {
+            true => factor.complete_cholesky(matrix, workspace, cancel),
+            false => match factor.complete(matrix, workspace, cancel) {
+                Err(FactorError::OutOfMemory { .. }) => return Self::Iterative(None),
+                completed => completed.map(drop).map_err(CholeskyError::Factor),
+            },
+        };
+        match completed {
+            Ok(()) => Self::Direct(Factors::new(shared)),
+            Err(CholeskyError::Factor(FactorError::Cancelled)) => {
                 let message = "the factorization was cancelled".to_owned();
                 let hint = "reset the token, and factorize or refactorize again".to_owned();
                 Self::Failed(
@@ -274,6 +293,21 @@ impl Inverse {
             Err(error) => Self::Failed(shared, error.into()),
         }
     }
+}
+
+/// Returns the largest normwise backward error of the finite columns of `x`, with scaled rows.
+fn normwise_error(matrix: MatrixView, orientation: Orientation, b: &[f64], x: &[f64]) -> f64 {
+    let n = matrix.real_order();
+    let mut norms = vec![0.0; n];
+    matrix.row_norms(orientation, &mut norms);
+    let mut error = 0.0_f64;
+    for (b, x) in b.chunks(n).zip(x.chunks(n)) {
+        let x_max = kernel::max_abs(x).max(f64::MIN_POSITIVE);
+        matrix.for_each_residual(orientation, [b], x.as_chunks().0, &mut vec![], |row| {
+            error = error.max(row.residual[0].abs() / norms[row.row] / x_max);
+        });
+    }
+    error
 }
 
 /// Computes the value outside the lock, for which a process forked meanwhile would wait forever.

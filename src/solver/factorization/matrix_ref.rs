@@ -66,6 +66,17 @@ pub(super) struct Structure<'a> {
     /// The pointers or, for coordinates, the rows.
     pub outer: Cow<'a, [u32]>,
     pub inner: Cow<'a, [u32]>,
+    /// The triangle that defines a symmetric matrix. `None` if all values count.
+    pub triangle: Option<Triangle>,
+}
+
+/// One side of the diagonal of a matrix.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Triangle {
+    /// Below the diagonal.
+    Lower,
+    /// Above the diagonal.
+    Upper,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,6 +119,34 @@ impl<'a, T: Scalar> MatrixRef<'a, T> {
         Self::new((n, n), Format::Coo, rows, cols, values)
     }
 
+    /// Returns the symmetric matrix that the diagonal and one `triangle` of this one define, without
+    /// conjugation. The values in the other triangle are ignored, but must be finite.
+    ///
+    /// # Examples
+    /// ```
+    /// use weir_solver::{Factorization, MatrixRef, Triangle};
+    ///
+    /// let upper = MatrixRef::from_csr(2, &[0, 2, 3], &[0, 1, 1], &[2.0, 1.0, -4.0]);
+    /// let mut x = [3.0, -3.0];
+    /// Factorization::new(upper.symmetric_from(Triangle::Upper))?.solve_in_place(&mut x)?;
+    /// assert_eq!(x, [1.0, 1.0]);
+    /// # Ok::<(), weir_solver::Error>(())
+    /// ```
+    pub fn symmetric_from(mut self, triangle: Triangle) -> Self {
+        if let Ok(input) = &mut self.input {
+            input.structure.triangle = Some(triangle);
+        }
+        self
+    }
+
+    /// Returns a matrix with the same indices and other `values`.
+    pub fn with_values(mut self, values: &'a [T]) -> Self {
+        if let Ok(input) = &mut self.input {
+            input.values = parts(values).into();
+        }
+        self
+    }
+
     fn new(
         shape: (usize, usize),
         format: Format,
@@ -117,7 +156,8 @@ impl<'a, T: Scalar> MatrixRef<'a, T> {
     ) -> Self {
         let (outer_field, inner_field) = format.fields();
         let input = narrow(outer_field, outer).and_then(|outer| {
-            let structure = Structure { shape, format, outer, inner: narrow(inner_field, inner)? };
+            let inner = narrow(inner_field, inner)?;
+            let structure = Structure { shape, format, outer, inner, triangle: None };
             Ok(Input { structure, values: parts(values).into(), field: field::<T>() })
         });
         Self { input, scalar: PhantomData }
@@ -185,7 +225,7 @@ impl Structure<'_> {
     pub fn to_static(&self) -> Structure<'static> {
         let outer = self.outer.to_vec().into();
         let inner = self.inner.to_vec().into();
-        Structure { shape: self.shape, format: self.format, outer, inner }
+        Structure { shape: self.shape, format: self.format, outer, inner, triangle: self.triangle }
     }
 
     /// Copies the indices into arrays that can be assembled.
@@ -240,7 +280,13 @@ impl From<Matrix> for MatrixRef<'_> {
     fn from(matrix: Matrix) -> Self {
         let (shape, arrays) = matrix.into_parts();
         let to_input = |format, outer: Vec<u32>, inner: Vec<u32>, values: Vec<f64>| {
-            let structure = Structure { shape, format, outer: outer.into(), inner: inner.into() };
+            let structure = Structure {
+                shape,
+                format,
+                outer: outer.into(),
+                inner: inner.into(),
+                triangle: None,
+            };
             Input { structure, values: values.into(), field: Field::Real }
         };
         let input = arrays.map(|arrays| match arrays {

@@ -1,6 +1,7 @@
 //! [`Factorization`]: analyze, factorize, refactorize and solve, for real and complex matrices.
 //!
 //! ```text
+//! Cholesky           a Factorization with positive pivots, and its triangular factor
 //! Factorization<T>   the typed interface, and the buffers of its owner
 //! Factored           the values of A, and its factors or an iteration in their place
 //! Factors            the first factor, and those with better pivots
@@ -10,8 +11,11 @@
 mod bounds;
 mod cache;
 mod check;
+mod cholesky;
 mod factored;
 mod factors;
+mod inertia;
+mod inversion;
 mod iteration;
 mod matrix_ref;
 mod options;
@@ -39,16 +43,19 @@ use crate::types::orientation::Orientation;
 pub use bounds::BlockSolution;
 pub use cache::{Budgeted, Cached, FactorizationCache, Reuse};
 use check::SolveWorkspace;
+pub use cholesky::Cholesky;
 pub(crate) use factored::BLOCK_WIDTH;
 use factored::{Factored, Inverse, factor_options};
 use factors::Factors;
-pub use matrix_ref::MatrixRef;
+pub use inertia::Inertia;
+pub use inversion::{Fallback, InverseDiagonal, InversionOptions, SelectedInverse};
 use matrix_ref::parts;
+pub use matrix_ref::{MatrixRef, Triangle};
 pub use options::{Refine, SolveOptions, SolveReport};
 pub use scalar::{Scalar, SparseIndex};
 use stored::{CsrArrays, StoredMatrix};
 pub use symbolic::SymbolicFactorization;
-pub use triangular::{DiagonalKind, Triangle, solve_triangular};
+pub use triangular::{DiagonalKind, solve_triangular};
 
 /// The modulus of a complex error is at most √2 times its larger part, which this rounds up.
 const MODULUS_FACTOR: f64 = 1.5;
@@ -331,8 +338,7 @@ impl<T: Scalar> Factorization<T> {
     /// Returns a copy of `A` in CSR form, with sorted rows and without duplicates. Its values may
     /// therefore be in another order than [`refactorize`](Self::refactorize) expects.
     pub fn to_matrix(&self) -> CsMatI<T, u32> {
-        let CsrArrays { pointers, indices, values } = self.factored.matrix().to_arrays();
-        CsMatI::new((self.order(), self.order()), pointers, indices, from_parts(values))
+        to_csr(self.factored.matrix())
     }
 
     /// Returns whether `a` has the same arrays as the matrix that was factorized last.
@@ -455,6 +461,12 @@ pub fn slogdet_with<'a, T: Scalar>(
 
 fn store<T: Scalar>(a: MatrixRef<T>) -> Result<StoredMatrix, Diagnosis> {
     a.into_input().and_then(|input| StoredMatrix::new(&input)).map_err(Diagnosis::System)
+}
+
+fn to_csr<T: Scalar>(matrix: &StoredMatrix) -> CsMatI<T, u32> {
+    let n = matrix.view().order();
+    let CsrArrays { pointers, indices, values } = matrix.to_arrays();
+    CsMatI::new((n, n), pointers, indices, from_parts(values))
 }
 
 fn typed<T: Scalar>(determinant: LogDeterminant<Complex64>) -> LogDeterminant<T> {

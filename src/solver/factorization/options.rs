@@ -9,6 +9,10 @@ pub enum Refine {
     /// precision while it exceeds 1e-14 and still halves. If that fails, takes new pivots.
     #[default]
     Auto,
+    /// Works like `Auto`, but does not fail if no pivots give a small componentwise error. That can
+    /// happen for a sparse `b`, if `x` has exact zeros. It then accepts a normwise backward error
+    /// `maxᵢ |b − A x|ᵢ / (‖aᵢ‖₁ ‖x‖∞)` of 1e-12.
+    Lenient,
     /// Also refines with residuals in twice the working precision, until `x` stops changing. That
     /// makes `x` accurate to about 1e-16 unless `A` is nearly singular, at two to three times the cost.
     Extra,

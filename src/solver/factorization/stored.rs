@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sprs::CsMatI;
 
-use super::matrix_ref::{Format, Input, Structure};
+use super::matrix_ref::{Format, Input, Structure, Triangle};
 use crate::error::{Diagnosis, Error};
 use crate::sparse::assembly::{self, check_values};
 use crate::sparse::csr::{CsrMatrix, SystemError, SystemField};
@@ -40,6 +40,8 @@ struct Scatter {
     structure: Structure<'static>,
     /// The entry to which each of the caller's values is added.
     entries: Vec<u32>,
+    /// If one triangle defines the matrix, the index of the value for each of the `entries` instead.
+    sources: Option<Arc<[u32]>>,
 }
 
 /// The arrays of a real or complex matrix in CSR form.
@@ -73,6 +75,9 @@ impl StoredMatrix {
         };
         let mut matrix = Self::from_csr(assemble(structure)?);
         matrix.layout.field = *field;
+        if let Some(triangle) = structure.triangle.filter(|_| rows > 0) {
+            return Layout::mirrored(structure, triangle, *field)?.with_values(&input.values);
+        }
         if rows > 0 && !matrix.layout.matches(input) {
             let scatter = Scatter::new(structure.to_static(), matrix.layout.pattern.lists());
             matrix.layout.scatter = Some(Arc::new(scatter));
@@ -141,30 +146,67 @@ impl StoredMatrix {
         let max_len =
             (earlier.nonzeros() + max_new).min(self.layout.given_entries * MAX_PADDED_THIRDS / 3);
         let Some(union) = Union::new(own, earlier.pattern.lists(), max_len) else { return false };
+        let known = Some(&earlier.pattern).filter(|_| union.indices.len() == earlier.nonzeros());
+        *self = self.spread_over(union, known.cloned());
+        true
+    }
+
+    /// Returns a copy with a zero wherever only the sorted lists `other` have an entry, or `None` if
+    /// it would have too many entries.
+    pub fn padded_to(&self, other: Adjacency) -> Option<Self> {
+        let own = self.layout.pattern.lists();
+        let union = Union::new(own, other, own.indices.len() + other.indices.len())?;
+        let known = Some(&self.layout.pattern).filter(|_| union.indices.len() == own.indices.len());
+        Some(self.spread_over(union, known.cloned()))
+    }
+
+    /// Moves the values to a `union` with their pattern. `known` is its pattern, if that exists.
+    fn spread_over(&self, union: Union, known: Option<Arc<SparsityPattern>>) -> Self {
+        let own = self.layout.pattern.lists();
         let parts = self.layout.field.parts();
         let mut values = vec![0.0; parts * union.indices.len()];
         for (value, &entry) in self.values.chunks(parts).zip(&union.entries) {
             values[parts * entry as usize..][..parts].copy_from_slice(value);
         }
         let scatter = match self.layout.scatter.as_deref() {
-            Some(Scatter { structure, entries }) => Scatter {
+            Some(Scatter { structure, entries, sources }) => Scatter {
                 structure: structure.clone(),
                 entries: entries.iter().map(|&entry| union.entries[entry as usize]).collect(),
+                sources: sources.clone(),
             },
-            None => Scatter { structure: csr_structure(own).to_static(), entries: union.entries },
+            None => Scatter {
+                structure: csr_structure(own).to_static(),
+                entries: union.entries,
+                sources: None,
+            },
         };
-        let n = own.count();
-        self.layout.pattern = match union.indices.len() == earlier.nonzeros() {
-            true => Arc::clone(&earlier.pattern),
-            false => {
-                let units = vec![(); union.indices.len()];
-                let matrix = CsMatI::new((n, n), union.pointers, union.indices, units);
-                Arc::new(SparsityPattern::split(matrix).0)
-            }
-        };
-        self.layout.scatter = Some(Arc::new(scatter));
-        self.values = values;
-        true
+        let pattern = known.unwrap_or_else(|| {
+            let shape = (own.count(), own.count());
+            let units = vec![(); union.indices.len()];
+            let matrix = CsMatI::new(shape, union.pointers, union.indices, units);
+            Arc::new(SparsityPattern::split(matrix).0)
+        });
+        Self { layout: Layout { pattern, scatter: Some(Arc::new(scatter)), ..self.layout }, values }
+    }
+
+    /// Returns a matrix with the same layout and other `values`, which are in the stored order.
+    pub fn with_stored_values(self, values: Vec<f64>) -> Self {
+        assert!(values.len() == self.values.len());
+        Self { values, ..self }
+    }
+
+    /// Returns the stored value at the position of each of the caller's values, or 0 if that is
+    /// ignored.
+    pub fn gather(&self) -> Vec<f64> {
+        let Some(scatter) = &self.layout.scatter else { return self.values.clone() };
+        let parts = self.layout.field.parts();
+        let mut values = vec![0.0; parts * scatter.structure.inner.len()];
+        for (index, &entry) in scatter.entries.iter().enumerate() {
+            let source = scatter.sources.as_ref().map_or(index, |sources| sources[index] as usize);
+            let stored = &self.values[parts * entry as usize..][..parts];
+            values[parts * source..][..parts].copy_from_slice(stored);
+        }
+        values
     }
 
     /// Returns the matrix without its padding.
@@ -197,6 +239,40 @@ impl StoredMatrix {
 }
 
 impl Layout {
+    /// Returns the layout of the symmetric matrix that one `triangle` of a valid `structure` defines.
+    fn mirrored(
+        structure: &Structure,
+        triangle: Triangle,
+        field: Field,
+    ) -> Result<Self, Vec<SystemError>> {
+        let mut rows = vec![];
+        let mut cols = vec![];
+        let mut sources = vec![];
+        let mut source = 0;
+        structure.for_each_position(|row, col| {
+            let is_read = (row > col) == (triangle == Triangle::Lower);
+            let copies = if row == col { 1 } else { 2 * usize::from(is_read) };
+            rows.extend_from_slice(&[row, col][..copies]);
+            cols.extend_from_slice(&[col, row][..copies]);
+            sources.extend_from_slice(&[source; 2][..copies]);
+            source += 1;
+        });
+        let shape @ (n, _) = structure.shape;
+        let positions = Structure {
+            shape,
+            format: Format::Coo,
+            outer: rows.into(),
+            inner: cols.into(),
+            triangle: None,
+        };
+        let zeros = assembly::assemble(n, n, positions.with_values(vec![0.0; sources.len()]))?;
+        let layout = StoredMatrix::from_csr(zeros).layout;
+        let entries = Scatter::new(positions, layout.pattern.lists()).entries;
+        let scatter =
+            Scatter { structure: structure.to_static(), entries, sources: Some(sources.into()) };
+        Ok(Self { scatter: Some(Arc::new(scatter)), field, ..layout })
+    }
+
     /// Returns the number of stored entries.
     pub fn nonzeros(&self) -> usize {
         self.pattern.lists().indices.len()
@@ -216,6 +292,12 @@ impl Layout {
             }
     }
 
+    /// Returns whether the caller's values have the same order in both layouts of one pattern. It may
+    /// miss that.
+    pub fn shares_order_with(&self, other: &Self) -> bool {
+        self.scatter.as_ref().map(Arc::as_ptr) == other.scatter.as_ref().map(Arc::as_ptr)
+    }
+
     pub fn has_pattern_of(&self, other: &Self) -> bool {
         self.pattern.view().equals(&other.pattern)
     }
@@ -229,7 +311,7 @@ impl Layout {
 
     fn check(&self, values: &[f64]) -> Result<(), Vec<SystemError>> {
         let expected =
-            self.scatter.as_ref().map_or(self.nonzeros(), |scatter| scatter.entries.len());
+            self.scatter.as_ref().map_or(self.nonzeros(), |scatter| scatter.structure.inner.len());
         let found = values.len() / self.field.parts();
         if found != expected {
             let expected = format!("{expected} values (one per index of the matrix)");
@@ -275,6 +357,7 @@ fn csr_structure(lists: Adjacency<'_>) -> Structure<'_> {
         format: Format::Csr,
         outer: lists.pointers.into(),
         inner: lists.indices.into(),
+        triangle: None,
     }
 }
 
@@ -295,13 +378,21 @@ impl Scatter {
             entries.push(*cursor);
             *cursor += 1;
         });
-        Self { structure, entries }
+        Self { structure, entries, sources: None }
     }
 
     fn add<const P: usize>(&self, values: &[f64], sums: &mut [f64]) {
         let sums = sums.as_chunks_mut::<P>().0;
-        for (&entry, value) in self.entries.iter().zip(values.as_chunks::<P>().0) {
+        let values = values.as_chunks::<P>().0;
+        let add = |(&entry, value): (&u32, &[f64; P])| {
             sums[entry as usize].iter_mut().zip(value).for_each(|(sum, part)| *sum += part);
+        };
+        match &self.sources {
+            None => self.entries.iter().zip(values).for_each(add),
+            Some(sources) => {
+                let values = sources.iter().map(|&source| &values[source as usize]);
+                self.entries.iter().zip(values).for_each(add);
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! [`solve_triangular`]: forward and back substitution with the caller's matrix.
 
-use super::matrix_ref::{MatrixRef, parts};
+use super::matrix_ref::{MatrixRef, Triangle, parts};
 use super::scalar::Scalar;
 use super::stored::{StoredMatrix, check_finite, check_lengths};
 use crate::error::{Diagnosis, Error};
@@ -8,15 +8,6 @@ use crate::sparse::csr::{SystemError, SystemField};
 use crate::sparse::pattern::Adjacency;
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::StopReason;
-
-/// The side of the diagonal on which a triangular matrix has its entries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Triangle {
-    /// Below the diagonal.
-    Lower,
-    /// Above the diagonal.
-    Upper,
-}
 
 /// The diagonal of a triangular matrix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -23,7 +23,7 @@ use super::{FactorError, FactorOptions, fill};
 use crate::sparse::pattern::Adjacency;
 
 pub(super) use elimination_tree::NONE;
-pub(super) use graph::{Graph, inverse};
+pub(crate) use graph::{Graph, inverse};
 use graph::{select, sort_by_keys};
 pub(super) use matching::{match_rows, scaling_exponents};
 pub(super) use pattern::{Pattern, Supernode};
@@ -123,7 +123,7 @@ impl Ordering {
         let dissected =
             (flops_per_edge > dissection_flops).then(|| arrange(dissection::order(graph.lists())));
         let (order, parents) = dissected.filter(is_better).unwrap_or_else(|| arrange(order));
-        let mut this = Self {
+        let this = Self {
             layout: Layout::Pairs,
             supernodes: vec![],
             is_nearly_symmetric,
@@ -132,21 +132,43 @@ impl Ordering {
             stages,
             order,
         };
+        Ok(this.with_supernodes(&parents, pairing))
+    }
+
+    /// Follows the permutation `order`, up to a rearrangement that changes no entry of the factor.
+    pub fn following(rows: Adjacency, order: &[u32]) -> Self {
+        let (graph, stages) = symmetrize(rows, Some(rows));
+        let (order, parents) = postorder(&graph, &sort_by_keys(order, &stages));
+        let this = Self {
+            layout: Layout::Pairs,
+            supernodes: vec![],
+            is_nearly_symmetric: graph.neighbors.len() <= rows.indices.len() + stages.len(),
+            graph,
+            members: Graph::singletons(rows.count()),
+            stages,
+            order,
+        };
+        this.with_supernodes(&parents, Pairing::Forbidden)
+    }
+
+    /// Chooses the layout and its supernodes. `parents` is the elimination tree of the groups.
+    fn with_supernodes(mut self, parents: &[u32], pairing: Pairing) -> Self {
+        let n = self.members.neighbors.len();
         // A node with only one unknown is padded.
         let has_pairs = pairing == Pairing::Allowed
-            && 8 * this.widths().iter().sum::<u32>() as usize <= MAX_PAIRED_EIGHTHS * n;
+            && 8 * self.widths().iter().sum::<u32>() as usize <= MAX_PAIRED_EIGHTHS * n;
         let pairs =
-            has_pairs.then(|| this.columns(&parents)).filter(|columns| is_very_sparse(columns));
-        this.layout = if pairs.is_some() { Layout::Pairs } else { Layout::Simplicial };
-        let columns = pairs.unwrap_or_else(|| this.columns(&parents));
+            has_pairs.then(|| self.columns(parents)).filter(|columns| is_very_sparse(columns));
+        self.layout = if pairs.is_some() { Layout::Pairs } else { Layout::Simplicial };
+        let columns = pairs.unwrap_or_else(|| self.columns(parents));
         match is_very_sparse(&columns) {
-            true => this.sort_by_height(&columns, &parents),
+            true => self.sort_by_height(&columns, parents),
             false => {
-                this.layout = Layout::Multifrontal;
-                this.supernodes = amalgamate(&columns, &parents);
+                self.layout = Layout::Multifrontal;
+                self.supernodes = amalgamate(&columns, parents);
             }
         }
-        Ok(this)
+        self
     }
 
     pub fn layout(&self) -> Layout {

@@ -10,6 +10,7 @@
 #![expect(clippy::needless_range_loop, reason = "the kernels index several small arrays together")]
 
 mod couplings;
+mod inversion;
 mod multifrontal;
 mod plan;
 mod simplicial;
@@ -35,6 +36,7 @@ use multifrontal::Multifrontal;
 pub(super) use plan::Plan;
 use simplicial::Simplicial;
 pub(super) use symmetry::is_symmetric;
+pub(crate) use symmetry::{Asymmetry, find_asymmetry};
 pub(crate) use update::EntryChange;
 pub(super) use update::NetChanges;
 
@@ -57,6 +59,8 @@ pub(super) struct StaticLu {
     floors: Vec<f64>,
     mean_path_entries: f64,
     field: Field,
+    /// Whether a pivot that is not positive is an error.
+    is_definite: bool,
     /// Whether a tiny pivot was replaced, so that every solve needs refinement.
     pub is_perturbed: bool,
     /// The estimated relative error that updates have accumulated since the factorization.
@@ -153,6 +157,7 @@ impl Entries<'_> {
 struct Pivoting<'a> {
     /// The least magnitude of the pivot of each node. Empty if no pivot is replaced.
     floors: &'a [f64],
+    is_definite: bool,
     is_perturbed: AtomicBool,
     cancel: &'a CancelToken,
 }
@@ -161,6 +166,14 @@ impl Pivoting<'_> {
     #[inline(always)]
     fn check_cancelled(&self) -> Result<(), KernelError> {
         if self.cancel.is_cancelled() { Err(KernelError::Cancelled) } else { Ok(()) }
+    }
+
+    #[inline(always)]
+    fn check_sign(&self, node: u32, pivot: f64) -> Result<(), KernelError> {
+        match !self.is_definite || pivot >= f64::MIN_POSITIVE {
+            true => Ok(()),
+            false => Err(KernelError::NotPositive { node }),
+        }
     }
 
     /// Returns the real number that replaces a real or complex `pivot`, if that is too small.
@@ -253,8 +266,12 @@ impl StaticLu {
             entry.map_or(0.0, |entry| MIN_MATCHED_PIVOT * matrix.magnitude(entry as usize))
         }));
         self.couplings.assign(matrix.values());
-        let pivoting =
-            Pivoting { floors: &self.floors, is_perturbed: AtomicBool::new(false), cancel };
+        let pivoting = Pivoting {
+            floors: &self.floors,
+            is_definite: self.is_definite,
+            is_perturbed: AtomicBool::new(false),
+            cancel,
+        };
         match &mut self.kernel {
             Kernel::Scalars(kernel) => kernel.factorize(matrix, &pivoting),
             Kernel::Pairs(kernel) => kernel.factorize(matrix, &pivoting),
@@ -325,6 +342,21 @@ impl StaticLu {
             (Kernel::Complex(kernel), _) => {
                 kernel.for_each_inverse_pivot(|[p, q]| visit(Complex64::new(p, q)));
             }
+        }
+    }
+
+    /// Returns the nodes in the order of elimination.
+    pub fn elimination_order(&self) -> impl Iterator<Item = usize> {
+        self.nodes(0..self.pattern.count())
+    }
+
+    /// Calls `visit` with the row, the column and the value of each entry below the diagonal of `L`,
+    /// including explicit zeros. The rows and the columns are nodes, which must be real scalars.
+    pub fn for_each_lower_entry(&self, visit: impl FnMut(u32, u32, f64)) {
+        match &self.kernel {
+            Kernel::Scalars(kernel) => kernel.for_each_lower_entry(visit),
+            Kernel::Real(kernel) => kernel.for_each_lower_entry(visit),
+            Kernel::Pairs(_) | Kernel::Complex(_) => unreachable!("the nodes are real scalars"),
         }
     }
 

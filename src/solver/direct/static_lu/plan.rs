@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Kernel, Multifrontal, Simplicial, StaticLu, is_symmetric, with_kernel};
 use crate::direct::fill::{FillEstimate, Weights};
 use crate::direct::ordering::{Graph, Layout, Ordering, Pairing, Supernode, inverse, match_rows};
-use crate::direct::{FactorError, FactorOptions, Level};
+use crate::direct::{EliminationOrder, FactorError, FactorOptions, Level};
 use crate::sparse::csr::Rows;
 use crate::sparse::pattern::Adjacency;
 use crate::sparse::view::{Field, MatrixView};
@@ -25,6 +25,7 @@ pub(crate) struct Plan {
     matching: Option<Vec<u32>>,
     field: Field,
     is_symmetric: bool,
+    is_definite: bool,
     /// The number of `f64` values in a vector, and in the matrix.
     order: u64,
     nonzeros: u64,
@@ -42,13 +43,8 @@ impl Plan {
         options: FactorOptions,
         cancel: &CancelToken,
     ) -> Result<Option<Self>, FactorError> {
-        let order = matrix.real_order() as u64;
-        let nonzeros = matrix.values().len() as u64;
-        if nonzeros > u64::from(u32::MAX / 2) {
-            return Err(FactorError::TOO_LARGE);
-        }
-        let field = matrix.field();
-        let is_complex = field == Field::Complex;
+        check_entry_count(matrix)?;
+        let is_complex = matrix.field() == Field::Complex;
         let is_symmetric = options.is_symmetric && !is_complex || is_symmetric(matrix, &mut vec![]);
         let magnitudes: Vec<f64>;
         let rows = match matrix.real_rows() {
@@ -82,8 +78,41 @@ impl Plan {
             options,
             check_size,
         )?;
+        Ok(Some(Self { matching, is_symmetric, ..Self::with_ordering(matrix, ordering) }))
+    }
+
+    /// Analyzes a real symmetric `matrix` for a factor whose pivots are its diagonal, and must be
+    /// positive.
+    ///
+    /// # Errors
+    /// Fails like [`new`](Self::new).
+    pub fn definite(
+        matrix: MatrixView,
+        order: &EliminationOrder,
+        options: FactorOptions,
+    ) -> Result<Self, FactorError> {
+        check_entry_count(matrix)?;
+        let check_size = |graph: Adjacency| options.check_front(graph, matrix.into(), true);
+        let ordering = match order.permutation(matrix.order()) {
+            Some(permutation) => Ordering::following(matrix.lists(), &permutation),
+            None => Ordering::new(matrix.lists(), Pairing::Forbidden, options, check_size)?,
+        };
+        Ok(Self { is_symmetric: true, is_definite: true, ..Self::with_ordering(matrix, ordering) })
+    }
+
+    fn with_ordering(matrix: MatrixView, ordering: Ordering) -> Self {
         let (entries, flops) = Supernode::totals(ordering.supernodes().iter().copied());
-        Ok(Some(Self { ordering, entries, flops, matching, field, is_symmetric, order, nonzeros }))
+        Self {
+            ordering,
+            entries,
+            flops,
+            matching: None,
+            field: matrix.field(),
+            is_symmetric: false,
+            is_definite: false,
+            order: matrix.real_order() as u64,
+            nonzeros: matrix.values().len() as u64,
+        }
     }
 
     pub fn level(&self) -> Level {
@@ -172,10 +201,18 @@ impl Plan {
             placement: None,
             floors: vec![],
             field: self.field,
+            is_definite: self.is_definite,
             is_perturbed: false,
             update_error: 0.0,
         };
         Ok((factor, FillEstimate { symbolic_bytes, factor_bytes, peak_bytes, ..fill }))
+    }
+}
+
+fn check_entry_count(matrix: MatrixView) -> Result<(), FactorError> {
+    match matrix.values().len() <= (u32::MAX / 2) as usize {
+        true => Ok(()),
+        false => Err(FactorError::TOO_LARGE),
     }
 }
 

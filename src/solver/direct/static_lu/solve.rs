@@ -34,6 +34,23 @@ impl StaticLu {
         }
     }
 
+    /// Overwrites `block` with `L⁻¹ block`, or with `L⁻ᵀ D⁻¹ block` if it is transposed. The nodes
+    /// must be the unknowns.
+    pub fn solve_lower<const K: usize>(
+        &self,
+        block: &mut [[f64; K]],
+        orientation: Orientation,
+        scratch: &mut Vec<f64>,
+    ) {
+        let range = 0..self.pattern.count();
+        let all = slice::from_ref(&range);
+        let gathered = aligned_block(scratch, self.gathered_rows());
+        match orientation {
+            Orientation::Normal => self.substitute(all, &[], Side::L, block, gathered),
+            Orientation::Transposed => self.substitute(&[], all, Side::M, block, gathered),
+        }
+    }
+
     /// Returns the number of rows that a substitution needs for a copy of one supernode.
     fn gathered_rows(&self) -> usize {
         match &self.kernel {

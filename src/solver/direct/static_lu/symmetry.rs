@@ -3,9 +3,21 @@
 use crate::analysis::SYMMETRY_ROUNDING;
 use crate::sparse::view::{Field, MatrixView};
 
+/// The position of an entry that differs from its mirror image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Asymmetry {
+    pub row: usize,
+    pub col: usize,
+}
+
 /// Returns whether `matrix` equals its transpose up to rounding, without conjugation. One pass over
 /// `A`, which ends at the first difference. `cursors` is a scratch buffer.
 pub(crate) fn is_symmetric(matrix: MatrixView, cursors: &mut Vec<u32>) -> bool {
+    find_asymmetry(matrix, cursors).is_none()
+}
+
+/// Works like [`is_symmetric`], and returns the first difference.
+pub(crate) fn find_asymmetry(matrix: MatrixView, cursors: &mut Vec<u32>) -> Option<Asymmetry> {
     // The first entry of each row that no earlier row has looked up.
     cursors.clear();
     cursors.extend_from_slice(matrix.lists().pointers);
@@ -15,7 +27,7 @@ pub(crate) fn is_symmetric(matrix: MatrixView, cursors: &mut Vec<u32>) -> bool {
     }
 }
 
-fn scan<const P: usize>(matrix: MatrixView, cursors: &mut [u32]) -> bool {
+fn scan<const P: usize>(matrix: MatrixView, cursors: &mut [u32]) -> Option<Asymmetry> {
     let lists = matrix.lists();
     let values = matrix.values().as_chunks::<P>().0;
     let equals = |entry: usize, mirror: [f64; P]| {
@@ -39,15 +51,15 @@ fn scan<const P: usize>(matrix: MatrixView, cursors: &mut [u32]) -> bool {
                     mirror = values[other];
                     break;
                 } else if !equals(other, [0.0; P]) {
-                    return false;
+                    return Some(Asymmetry { row: col, col: lists.indices[other] as usize });
                 }
             }
             if !equals(entry, mirror) {
-                return false;
+                return Some(Asymmetry { row, col });
             }
         }
     }
-    true
+    None
 }
 
 /// Returns `√|aᵢᵢ aⱼⱼ|` for the entry `aᵢⱼ`. If that has cancelled, it has the absolute error of terms

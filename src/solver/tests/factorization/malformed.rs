@@ -9,8 +9,9 @@ use crate::advanced::analysis::Analysis;
 use crate::advanced::{LinearSystem, Rows};
 use crate::tests::oracle::TestRng;
 use crate::{
-    CancelToken, CsrMatrix, Factorization, FactorizationCache, Matrix, MatrixRef, MethodName,
-    Options, Orientation, Refine, SolveOptions, Solver, SymbolicFactorization, Update, slogdet,
+    CancelToken, CsrMatrix, EliminationOrder, Factorization, FactorizationCache, Matrix, MatrixRef,
+    MethodName, Options, Orientation, Refine, SolveOptions, Solver, SymbolicFactorization,
+    Triangle, Update, slogdet,
 };
 
 /// Arrays that describe a matrix, unless they have been damaged.
@@ -98,7 +99,38 @@ fn call_factorizations<T: Number>(rng: &mut TestRng, cache: &FactorizationCache)
     let _ = lu.condition_number();
     let _ = lu.is_nearly_singular();
     let _ = lu.to_matrix();
+    let _ = lu.inertia();
+    let _ = lu.inverse_diagonal();
+    let _ = lu.selected_inverse(orientation).map(|inverse| inverse.to_values());
     lu.solve_in_place(&mut b).is_ok() && !b.is_empty()
+}
+
+/// Returns whether a matrix was factorized.
+fn call_cholesky(rng: &mut TestRng, cache: &FactorizationCache) -> bool {
+    let mut arrays = Arrays::<f64>::random(rng);
+    // The last value of most rows is on the diagonal.
+    for end in arrays.pointers.iter().filter_map(|end| usize::try_from(end - 1).ok()) {
+        arrays.values.get_mut(end).into_iter().for_each(|value| *value += 20.0);
+    }
+    let a = MatrixRef::from_csr(arrays.n, &arrays.pointers, &arrays.indices, &arrays.values);
+    let a = a.symmetric_from([Triangle::Lower, Triangle::Upper][rng.below(2)]);
+    let mut permutation = Vec::from_iter((0..arrays.n.min(100) as u32).rev());
+    if rng.below(4) == 0 {
+        replace_one(rng, &mut permutation, 5);
+    }
+    let orders = [EliminationOrder::Auto, EliminationOrder::Given(permutation.into())];
+    let cancel = &CancelToken::new();
+    let cached = cache.cholesky(a, &orders[rng.below(2)], &Options::default(), cancel);
+    let Ok(mut cholesky) = cached.map(|cached| cached.value) else { return false };
+    arrays.damage(rng);
+    let _ = cholesky.refactorize(&arrays.values);
+    let b = arrays.vector(rng);
+    let mut x = if rng.below(4) == 0 { arrays.vector(rng) } else { b.clone() };
+    let _ = cholesky.solve_lower(&b, &mut x, Orientation::Normal, cancel);
+    let _ = cholesky.sample(&b, &mut x, cancel);
+    let _ = cholesky.to_lower();
+    let _ = cholesky.selected_inverse(Orientation::Normal).map(|inverse| inverse.to_values());
+    true
 }
 
 /// Returns whether a system was solved.
@@ -163,12 +195,13 @@ mod memory {
         advanced.expect("only products may panic");
 
         let cache = FactorizationCache::new(u64::MAX);
-        let mut solved = [0; 3];
+        let mut solved = [0; 4];
         for seed in 0..600 {
             let rng = &mut TestRng::seeded(seed);
             solved[0] += u32::from(call_factorizations::<f64>(rng, &cache));
             solved[1] += u32::from(call_factorizations::<Complex64>(rng, &cache));
             solved[2] += u32::from(call_solver(rng));
+            solved[3] += u32::from(call_cholesky(rng, &cache));
         }
         assert!(solved.iter().all(|count| (30..500).contains(count)), "{solved:?}");
     }

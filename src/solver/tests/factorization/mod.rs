@@ -3,7 +3,9 @@
 mod allocation;
 mod backward_error;
 mod budget;
+mod cholesky;
 mod inputs;
+mod inversion;
 mod malformed;
 mod pivoting;
 mod problem;

@@ -74,6 +74,14 @@ impl<T: Number> Problem<T> {
         MatrixRef::from_coo(self.n, &self.rows, &self.cols, &self.values)
     }
 
+    pub fn to_dense(&self) -> Vec<Vec<Complex64>> {
+        let mut dense = vec![vec![Complex64::ZERO; self.n]; self.n];
+        for ((&row, &col), &value) in self.rows.iter().zip(&self.cols).zip(&self.values) {
+            dense[row][col] += value.into();
+        }
+        dense
+    }
+
     /// Multiplies each row and its column by a random factor between `1 / spread` and `spread`.
     pub fn rescale(&mut self, rng: &mut TestRng, spread: f64) {
         let scales = Vec::from_iter((0..self.n).map(|_| spread.powf(rng.number())));

@@ -246,7 +246,9 @@ impl<'a, const P: usize> Front<'a, P> {
         let mut unscaled = [[[[0.0; 4]; P]; 4]; 2];
         for j in first..4 {
             let mut pivot = array!(part < P => quads[index(0, part, j)][j]);
-            if let Some(value) = pivoting.replacement(nodes[col + j - shape.skip], pivot) {
+            let node = nodes[col + j - shape.skip];
+            pivoting.check_sign(node, pivot[0])?;
+            if let Some(value) = pivoting.replacement(node, pivot) {
                 pivot = array!(part < P => [value, 0.0][part]);
             }
             inverses[j] = invert(pivot)?;

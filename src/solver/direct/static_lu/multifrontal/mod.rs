@@ -9,6 +9,7 @@
 //! 34 (1992).
 
 mod front;
+mod inversion;
 mod packing;
 mod substitution;
 mod tree;
@@ -18,7 +19,7 @@ use std::hint::select_unpredictable;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::{Entries, Pivoting};
+use super::{Entries, Pivoting, Side};
 use crate::direct::KernelError;
 use crate::direct::ordering::{Graph, NONE, Pattern};
 use crate::sparse::huge_pages;
@@ -65,6 +66,13 @@ fn panel_len(width: usize, below: usize) -> usize {
 #[inline(always)]
 fn panels(width: usize) -> impl DoubleEndedIterator<Item = Range<usize>> {
     (0..width.div_ceil(4)).rev().map(move |k| (width - 4 * k).saturating_sub(4)..width - 4 * k)
+}
+
+/// Writes the index of each node of `list` to `indices`. Padding does not count.
+fn number_nodes(list: &[u32], indices: &mut [u32]) {
+    for (index, &node) in list.iter().enumerate().rev() {
+        indices[node as usize] = index as u32;
+    }
 }
 
 impl<const P: usize> Multifrontal<P> {
@@ -118,8 +126,9 @@ impl<const P: usize> Multifrontal<P> {
         self.streams = Default::default();
     }
 
-    /// Finds the slots of the `entries`. Returns `None` if one is outside the pattern.
-    pub fn place(&mut self, entries: Entries) -> Option<()> {
+    /// Returns the `entries` with their positions, and the indices of those that belong to each
+    /// supernode. With one side, it omits the upper triangle.
+    fn locate(&self, entries: Entries, sides: usize) -> (Vec<Located>, Graph) {
         let pattern = &*self.pattern;
         let mut owners = huge_pages::filled(0, entries.count());
         let mut found = huge_pages::filled(Located::default(), entries.count());
@@ -136,21 +145,25 @@ impl<const P: usize> Multifrontal<P> {
                 col: col as u32,
                 plane: plane as u32,
             };
-            count += usize::from(!(is_upper & self.is_symmetric));
+            count += usize::from(!(is_upper & (sides == 1)));
             Some(())
         });
         owners.truncate(count);
         found.truncate(count);
-        self.entries = Graph::from_edges(pattern.count(), &owners, 0..found.len() as u32);
+        (found, Graph::from_edges(pattern.count(), &owners, 0..count as u32))
+    }
+
+    /// Finds the slots of the `entries`. Returns `None` if one is outside the pattern.
+    pub fn place(&mut self, entries: Entries) -> Option<()> {
+        let pattern = &*self.pattern;
+        let (found, by_supernode) = self.locate(entries, self.sides());
+        self.entries = by_supernode;
         self.slots = huge_pages::with_capacity(found.len());
         let mut indices = vec![0; pattern.owners().len()];
         for (at, ends) in self.entries.pointers.windows(2).enumerate() {
             let list = pattern.list(at);
             let shape = Shape::new(pattern.shape(at));
-            list.iter()
-                .enumerate()
-                .rev()
-                .for_each(|(index, &node)| indices[node as usize] = index as u32);
+            number_nodes(list, &mut indices);
             for id in &mut self.entries.neighbors[ends[0] as usize..ends[1] as usize] {
                 let Located { entry, row, col, plane } = found[*id as usize];
                 let i = indices[row as usize] as usize;
@@ -190,6 +203,47 @@ impl<const P: usize> Multifrontal<P> {
     /// Returns the number of rows of `f64` values that a substitution gathers at most.
     pub fn gathered_rows(&self) -> usize {
         P * self.longest_list
+    }
+
+    /// Calls `visit` with the row, the column and the value of each entry in the panel `cols` of the
+    /// supernode `at`. Both are indices into its list, and the diagonal is that of `D⁻¹`.
+    #[inline(always)]
+    fn for_each_in_panel(
+        &self,
+        side: Side,
+        at: usize,
+        cols: Range<usize>,
+        mut visit: impl FnMut(usize, usize, [f64; P]),
+    ) {
+        let size = self.pattern.list(at).len();
+        let start = self.offsets[at] + P * panel_len(cols.start, size - cols.start);
+        let stream = &self.streams[side as usize % self.sides()][start..];
+        let (triangle, tiles) = stream.split_at(P * panel_len(cols.len(), 0));
+        let mut triangle = triangle.as_chunks::<P>().0.iter();
+        for row in cols.clone() {
+            (cols.start..=row).zip(&mut triangle).for_each(|(col, &value)| visit(row, col, value));
+        }
+        let mut columns = tiles.as_chunks::<4>().0.as_chunks::<P>().0.iter();
+        for first in (cols.end..size).step_by(4) {
+            for (col, column) in cols.clone().zip(&mut columns) {
+                (0..4).for_each(|lane| visit(first + lane, col, column.map(|part| part[lane])));
+            }
+        }
+    }
+
+    /// Calls `visit` with the two nodes and the first part of each entry below the diagonal of `L`.
+    /// Padding repeats the last node with the value 0.
+    pub fn for_each_lower_entry(&self, mut visit: impl FnMut(u32, u32, f64)) {
+        for at in 0..self.pattern.count() {
+            let list = self.pattern.list(at);
+            for cols in panels(self.pattern.width(at)) {
+                self.for_each_in_panel(Side::L, at, cols, |row, col, value| {
+                    if row > col {
+                        visit(list[row], list[col], value[0]);
+                    }
+                });
+            }
+        }
     }
 
     /// Calls `visit` with each entry of `D⁻¹`.

@@ -5,6 +5,8 @@
 //! Source: Gustavson, Liniger and Willoughby, *Symbolic generation of an optimal Crout algorithm for
 //! sparse systems of linear equations*, J. ACM 17 (1970).
 
+mod inversion;
+
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -67,6 +69,11 @@ impl<const B: usize> Simplicial<B> {
 
     /// Finds the slots of the `entries`. Returns `None` if one is outside the pattern.
     pub fn place(&mut self, entries: Entries) -> Option<()> {
+        self.slots = Arc::new(self.find_slots(entries)?);
+        Some(())
+    }
+
+    fn find_slots(&self, entries: Entries) -> Option<Vec<u32>> {
         let pattern = &*self.pattern;
         let len = self.pattern.nodes().len();
         let mut slots = vec![(2 * len * B * B) as u32; entries.count()];
@@ -81,8 +88,7 @@ impl<const B: usize> Simplicial<B> {
             slots[entry] = ((block * B + col % B) * B + row % B) as u32;
             Some(())
         })?;
-        self.slots = Arc::new(slots);
-        Some(())
+        Some(slots)
     }
 
     /// Lists the targets from the root down. The rows of a column are among those of its parent, so its
@@ -233,6 +239,16 @@ impl<const B: usize> Simplicial<B> {
         self.pattern.starts()[..self.pattern.count()]
             .iter()
             .map(|&start| self.values[start as usize])
+    }
+
+    /// Calls `visit` with the two nodes and the first value of each block below the diagonal of `L`.
+    pub fn for_each_lower_entry(&self, mut visit: impl FnMut(u32, u32, f64)) {
+        let nodes = self.pattern.nodes();
+        for range in (0..self.pattern.count()).map(|column| self.pattern.range(column)) {
+            for entry in range.start + 1..range.end {
+                visit(nodes[entry], nodes[range.start], self.values[entry][0][0]);
+            }
+        }
     }
 
     fn side(&self, side: Side) -> &[Block<B>] {
@@ -432,6 +448,7 @@ fn invert<const B: usize>(
     node: u32,
     pivoting: &Pivoting,
 ) -> Result<Block<B>, KernelError> {
+    pivoting.check_sign(node, a[0][0])?;
     if let Some(pivot) = pivoting.replacement(node, a[0]) {
         a = from_quad([pivot, 0.0, 0.0, pivot]);
     }

@@ -1,0 +1,142 @@
+//! The number of negative eigenvalues of a real symmetric matrix.
+//!
+//! A factor `F = L D Lᵀ` has as many as `D` (Sylvester's law of inertia). So has `A`, if no matrix
+//! between `F` and `A` is singular. That holds if iterative refinement with `F` converges, so `F` may be
+//! inaccurate, or the factor of a perturbed `A`.
+
+use super::condition::random_values;
+use super::determinant::Scaling;
+use super::static_lu::StaticLu;
+use super::{
+    CholeskyError, EliminationOrder, Factor, FactorError, FactorOptions, FactorWorkspace,
+    random_probe,
+};
+use crate::sparse::assembly::assemble;
+use crate::sparse::csr::{CsrMatrix, MatrixArrays, Rows};
+use crate::sparse::kernel;
+use crate::sparse::view::MatrixView;
+use crate::types::cancel::CancelToken;
+use crate::types::orientation::Orientation;
+
+/// The relative perturbations of the diagonal that are tried, so that no pivot is 0. A larger one
+/// limits the rounding errors of the factor, and a smaller one admits a larger condition number.
+const PERTURBATIONS: [f64; 4] = [1e-8, 1e-11, 1e-14, 1e-5];
+
+/// Refinement converges if it reduces a random error to this size within so many steps. An
+/// eigenvector that it does not reduce would have to be nearly orthogonal to that error.
+const CONVERGED_ERROR: f64 = 1e-18;
+const MAX_STEPS: usize = 60;
+
+impl Factor {
+    /// Returns the number of negative eigenvalues of the symmetric `rows`, or `None` if it cannot be
+    /// verified. This ready factor is used if it is a symmetric factor of `rows`.
+    ///
+    /// # Errors
+    /// Fails if another factor would exceed the memory limit of this one, or on cancellation.
+    pub fn negative_eigenvalues(
+        &self,
+        rows: Rows,
+        cancel: &CancelToken,
+    ) -> Result<Option<usize>, FactorError> {
+        if let Some(count) = self.verified_count(rows.into(), cancel)? {
+            return Ok(Some(count));
+        }
+        let options = FactorOptions {
+            max_memory_bytes: self.options.max_memory_bytes.saturating_sub(self.memory_bytes()),
+            max_work: f64::INFINITY,
+            ..self.options
+        };
+        if let Some(count) = count_if_quasidefinite(rows, options, cancel)? {
+            return Ok(Some(count));
+        }
+        let scaling = Scaling::new(rows.into(), cancel);
+        let units = Vec::from_iter((0..rows.count()).map(|row| scaling.diagonal_unit(row)));
+        for amount in PERTURBATIONS {
+            let Some(perturbed) = symmetrized(rows, &units, amount) else { continue };
+            let mut factor = Self::new(options);
+            if factor.compute_static(Rows::from_matrix(&perturbed).into(), cancel)?
+                && let Some(count) = factor.verified_count(rows.into(), cancel)?
+            {
+                return Ok(Some(count));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the number of negative pivots, if this factor is symmetric and refines solutions of
+    /// `matrix`.
+    fn verified_count(
+        &self,
+        matrix: MatrixView,
+        cancel: &CancelToken,
+    ) -> Result<Option<usize>, FactorError> {
+        let Some(count) = self.static_lu().and_then(StaticLu::negative_eigenvalues) else {
+            return Ok(None);
+        };
+        let zeros = vec![0.0; matrix.order()];
+        let mut error = random_probe(&vec![1.0; matrix.order()]);
+        let mut step = vec![[0.0]; matrix.order()];
+        let scratch = &mut vec![];
+        for _ in 0..MAX_STEPS {
+            if cancel.is_cancelled() {
+                return Err(FactorError::Cancelled);
+            }
+            let x = error.as_chunks().0;
+            matrix.accurate_residual(Orientation::Normal, [&zeros], x, &mut step, scratch);
+            self.solve_with(&mut step, Orientation::Normal, scratch);
+            error.iter_mut().zip(&step).for_each(|(error, [step])| *error += step);
+            if kernel::max_abs(&error) <= CONVERGED_ERROR {
+                return Ok(Some(count));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the number of negative diagonal entries, if they form a negative definite block and the
+/// others a positive definite one. That is the number of negative eigenvalues, however ill-conditioned
+/// the whole matrix is.
+///
+/// Source: Vanderbei, *Symmetric quasidefinite matrices*, SIAM J. Optim. 5 (1995).
+fn count_if_quasidefinite(
+    rows: Rows,
+    options: FactorOptions,
+    cancel: &CancelToken,
+) -> Result<Option<usize>, FactorError> {
+    let signs =
+        Vec::from_iter((0..rows.count()).map(|row| rows.diagonal(row).unwrap_or(0.0).signum()));
+    let blocks = triplets(rows)
+        .filter(|&(row, col, _)| signs[row as usize] == signs[col as usize])
+        .map(|(row, col, value)| (row, col, signs[row as usize] * value));
+    let Some(blocks) = from_triplets(rows.count(), blocks) else { return Ok(None) };
+    let mut factor = Factor { options, ..Factor::cholesky(EliminationOrder::Auto) };
+    let workspace = &mut FactorWorkspace::default();
+    match factor.complete_cholesky(Rows::from_matrix(&blocks).into(), workspace, cancel) {
+        Ok(()) => Ok(Some(signs.iter().filter(|sign| **sign < 0.0).count())),
+        Err(CholeskyError::Factor(error)) => Err(error),
+        Err(CholeskyError::NotSymmetric(_) | CholeskyError::NotPositiveDefinite { .. }) => Ok(None),
+    }
+}
+
+/// Returns `(A + Aᵀ) / 2`, with each diagonal entry moved away from 0 by about `amount` of its unit.
+fn symmetrized(rows: Rows, units: &[f64], amount: f64) -> Option<CsrMatrix> {
+    let halves = triplets(rows)
+        .flat_map(|(row, col, value)| [(row, col, value / 2.0), (col, row, value / 2.0)]);
+    let shifts = (0..).zip(units).zip(random_values()).map(|((row, unit), random)| {
+        let shift = amount * unit * (1.0 + random / 2.0);
+        let is_positive = rows.diagonal(row as usize).is_some_and(|diagonal| diagonal > 0.0);
+        (row, row, if is_positive { shift } else { -shift })
+    });
+    from_triplets(rows.count(), halves.chain(shifts))
+}
+
+fn triplets(rows: Rows<'_>) -> impl Iterator<Item = (u32, u32, f64)> {
+    let entries = rows.lists().entry_rows().zip(rows.indices()).zip(rows.values());
+    entries.map(|((row, &col), &value)| (row, col, value))
+}
+
+/// Returns `None` if a value overflows.
+fn from_triplets(n: usize, triplets: impl Iterator<Item = (u32, u32, f64)>) -> Option<CsrMatrix> {
+    let (row_indices, col_indices, values) = triplets.collect();
+    assemble(n, n, MatrixArrays::Coordinates { row_indices, col_indices, values }).ok()
+}
