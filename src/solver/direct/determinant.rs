@@ -166,9 +166,9 @@ impl Scaling {
         values
     }
 
-    /// Returns the size of the entry `(index, index)` that would be scaled to 1.
-    pub fn diagonal_unit(&self, index: usize) -> f64 {
-        times_power_of_two(1.0, -self.rows[index] - self.cols[index])
+    /// Returns the size of an entry at this position that would be scaled to 1.
+    pub fn unit(&self, row: usize, col: usize) -> f64 {
+        times_power_of_two(1.0, -self.rows[row] - self.cols[col])
     }
 
     fn log_determinant(&self) -> f64 {

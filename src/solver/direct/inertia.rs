@@ -50,7 +50,7 @@ impl Factor {
             return Ok(Some(count));
         }
         let scaling = Scaling::new(rows.into(), cancel);
-        let units = Vec::from_iter((0..rows.count()).map(|row| scaling.diagonal_unit(row)));
+        let units = Vec::from_iter((0..rows.count()).map(|row| scaling.unit(row, row)));
         for amount in PERTURBATIONS {
             let Some(perturbed) = symmetrized(rows, &units, amount) else { continue };
             let mut factor = Self::new(options);

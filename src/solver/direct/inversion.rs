@@ -1,17 +1,23 @@
-//! Selected inversion with static pivots, and its check. Unlike a solution, its result cannot be
+//! Selected inversion with static pivots, and its checks. Unlike a solution, its result cannot be
 //! refined.
+//!
+//! Every result must give the diagonal of `A A⁻¹` and `A⁻¹ A`. That suffices for a definite factor.
+//! Otherwise a small pivot `p` can cause an error of `ε / p²` in an entry that this check multiplies by
+//! `p`. The factor must then also solve accurately, and a second run with other rounding errors must agree.
 
 use num_complex::Complex64;
 
 use super::determinant::Scaling;
-use super::{Factor, FactorError, FactorOptions, FactorWorkspace, Level};
+use super::static_lu::StaticLu;
+use super::{Factor, FactorError, FactorOptions, FactorWorkspace, KernelError, Level};
 use crate::sparse::view::{Field, MatrixView};
 use crate::types::cancel::CancelToken;
 
-/// The largest backward error of an unrefined solve with the factor, and of a diagonal entry of `A A⁻¹`
-/// or `A⁻¹ A`. The second alone would miss the cancellation after a tiny pivot, because it multiplies
-/// the wrong entry by that pivot.
+/// The largest backward error of a solve, and of a diagonal entry of `A A⁻¹` or `A⁻¹ A`.
 const MAX_BACKWARD_ERROR: f64 = 1e-10;
+
+/// The second run computes this multiple of the inverse, so that every operation is rounded differently.
+const SECOND_SCALE: f64 = std::f64::consts::SQRT_2;
 
 /// Another factor may cost as much as this share of n single solves, but at least so many. Its inversion
 /// costs twice as much again, and the solves would run in blocks, which are three times as fast.
@@ -22,12 +28,14 @@ impl Factor {
     /// Returns the values of `A⁻ᵀ` on the pattern of `matrix`, which is the matrix of this ready factor
     /// with any explicit zeros. If this factor lacks one of them, or is unsuitable, others with static
     /// pivots are tried. Returns `None` if no result passes the check, or n solves would be cheaper.
+    /// `tolerance` is the relative difference that two runs may have.
     ///
     /// # Errors
     /// Fails if it needs more than `max_bytes` in addition to this factor, or is cancelled.
     pub fn transposed_inverse(
         &self,
         matrix: MatrixView,
+        tolerance: f64,
         max_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<Option<Vec<f64>>, FactorError> {
@@ -38,16 +46,11 @@ impl Factor {
             retains_ordering: false,
             ..self.options
         };
-        let scaling = Scaling::new(matrix, cancel);
         let invert = |factor: &Self, used_bytes: u64| {
-            let is_stable = !factor.is_perturbed()
-                && factor.componentwise_error(matrix, &scaling) <= MAX_BACKWARD_ERROR;
-            let Some(kernel) = factor.static_lu().filter(|_| is_stable) else { return Ok(None) };
+            let Some(kernel) = factor.static_lu() else { return Ok(None) };
             options.check_memory(used_bytes + kernel.inversion_bytes(matrix))?;
-            match kernel.transposed_inverse(matrix, cancel) {
-                Ok(values) => Ok(is_transposed_inverse(matrix, &values).then_some(values)),
-                Err(error) => factor.fatal_error(error).map_or(Ok(None), Err),
-            }
+            (factor.checked_inverse(kernel, matrix, tolerance, cancel))
+                .or_else(|error| factor.fatal_error(error).map_or(Ok(None), Err))
         };
         if let Some(values) = invert(self, 0)? {
             return Ok(Some(values));
@@ -62,6 +65,29 @@ impl Factor {
             }
         }
         Ok(None)
+    }
+
+    /// Inverts with the `kernel` of this factor. Returns `None` if a check fails.
+    fn checked_inverse(
+        &self,
+        kernel: &StaticLu,
+        matrix: MatrixView,
+        tolerance: f64,
+        cancel: &CancelToken,
+    ) -> Result<Option<Vec<f64>>, KernelError> {
+        let is_definite = kernel.negative_eigenvalues() == Some(0);
+        let scaling = (!is_definite).then(|| Scaling::new(matrix, cancel));
+        let is_stable = |scaling| self.componentwise_error(matrix, scaling) <= MAX_BACKWARD_ERROR;
+        if kernel.is_perturbed || !scaling.as_ref().is_none_or(is_stable) {
+            return Ok(None);
+        }
+        let values = kernel.transposed_inverse(matrix, 1.0, cancel)?;
+        let mut is_accurate = is_transposed_inverse(matrix, &values);
+        if let Some(scaling) = scaling.filter(|_| is_accurate) {
+            let second = kernel.transposed_inverse(matrix, SECOND_SCALE, cancel)?;
+            is_accurate = runs_agree(matrix, &scaling, &values, &second, tolerance);
+        }
+        Ok(is_accurate.then_some(values))
     }
 
     /// Analyzes and factorizes `matrix` without a test. Returns whether static pivots have given a
@@ -108,6 +134,39 @@ fn is_transposed_inverse(matrix: MatrixView, values: &[f64]) -> bool {
         }
     }
     sums.iter().all(|sum| (sum.value - 1.0).l1_norm() / sum.size <= MAX_BACKWARD_ERROR)
+}
+
+/// Returns whether each difference between the two runs is small beside the largest of the `values` in
+/// its row or column, for the scaled matrix.
+fn runs_agree(
+    matrix: MatrixView,
+    scaling: &Scaling,
+    values: &[f64],
+    second: &[f64],
+    tolerance: f64,
+) -> bool {
+    let lists = matrix.lists();
+    let n = matrix.order();
+    let mut sizes = vec![0.0_f64; 2 * n];
+    let mut errors = Vec::with_capacity(lists.indices.len());
+    let positions =
+        || lists.entry_rows().zip(lists.indices).map(|(row, &col)| (row as usize, col as usize));
+    let parts = matrix.field().parts();
+    for ((row, col), (value, second)) in
+        positions().zip(values.chunks(parts).zip(second.chunks(parts)))
+    {
+        let unit = scaling.unit(row, col);
+        let size = unit * value.iter().map(|part| part.abs()).sum::<f64>();
+        let differences = value.iter().zip(second).map(|(part, other)| part - other / SECOND_SCALE);
+        errors.push(unit * differences.map(f64::abs).sum::<f64>());
+        for line in [row, n + col] {
+            sizes[line] = sizes[line].max(size);
+        }
+    }
+    let is_small = |((row, col), error): ((usize, usize), f64)| {
+        error <= tolerance * sizes[row].max(sizes[n + col])
+    };
+    positions().zip(errors).all(is_small)
 }
 
 #[cfg(test)]

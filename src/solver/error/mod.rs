@@ -267,7 +267,8 @@ impl From<CholeskyError> for Error {
     fn from(error: CholeskyError) -> Self {
         match error {
             CholeskyError::NotSymmetric(Asymmetry { row, col }) => {
-                let hint = "if only one triangle holds the matrix, name it with `triangle`";
+                let hint = "if the difference is rounding, pass (A + Aᵀ) / 2; if only one triangle \
+                            holds the matrix, name it with `triangle`";
                 Self::new(Diagnosis::NotSymmetric { row, col }, Some(hint.to_owned()))
             }
             CholeskyError::NotPositiveDefinite { row } => {
@@ -295,7 +296,7 @@ impl From<Diagnosis> for Error {
             Diagnosis::Stopped(reason) => hint::for_stop_reason(reason, AlternativeMethod::None),
             Diagnosis::NotPositiveDefinite { .. } => Some(
                 "add a small multiple of the identity to a semidefinite matrix; factorize an \
-                 indefinite one by LU"
+                 indefinite one by LU (`splu` in Python)"
                     .to_owned(),
             ),
             Diagnosis::System(_)

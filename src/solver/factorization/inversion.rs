@@ -20,16 +20,25 @@ use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
 use crate::types::orientation::Orientation;
 
+/// The size of a factorization in bytes times its order, up to which n solves take about a second.
+const MAX_QUICK_SOLVES_BYTES: f64 = 1e10;
+
+/// The relative rounding error that the Takahashi equations may have, if solves would be quick or slow.
+/// Among the pivots of a large indefinite mesh, some are small by chance, and cause errors of about 1e-7.
+const QUICK_TOLERANCE: f64 = 1e-10;
+const SLOW_TOLERANCE: f64 = 1e-6;
+
 /// What a selected inversion does if it cannot use the Takahashi equations. That happens if `A` needs
 /// partial pivoting, or they need too much memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Fallback {
     /// It solves for all n columns of the identity, which can take thousands of times as long.
     #[default]
-    Solves,
-    /// It fails with [`PrecisionLimit`](crate::ErrorKind::PrecisionLimit) or
-    /// [`MemoryBudget`](crate::ErrorKind::MemoryBudget).
-    Fail,
+    AnySolves,
+    /// It does so only if that is expected to take less than a second. Otherwise it fails with
+    /// [`PrecisionLimit`](crate::ErrorKind::PrecisionLimit) or
+    /// [`MemoryBudget`](crate::ErrorKind::MemoryBudget), so that the caller can warn first.
+    QuickSolves,
 }
 
 /// The options of a selected inversion.
@@ -48,7 +57,7 @@ pub struct InversionOptions {
 pub struct InverseDiagonal<T = f64> {
     /// The n diagonal entries of `A⁻¹`.
     pub values: Vec<T>,
-    /// Whether they were computed by [solves](Fallback::Solves).
+    /// Whether they were computed by [solves](Fallback).
     pub used_solves: bool,
 }
 
@@ -81,7 +90,7 @@ impl<T: Scalar> SelectedInverse<T> {
         to_csr(&self.matrix)
     }
 
-    /// Returns whether the entries were computed by [solves](Fallback::Solves).
+    /// Returns whether the entries were computed by [solves](Fallback).
     pub fn used_solves(&self) -> bool {
         self.used_solves
     }
@@ -127,9 +136,10 @@ impl<T: Scalar> Factorization<T> {
     /// [`Orientation::Transposed`] they are those of `A⁻ᵀ`, which is the gradient of `log det A`.
     ///
     /// The Takahashi equations cost two to three numeric factorizations, and another factorization if
-    /// the pattern of the factor lacks an entry. Their result is accepted if an unrefined solve, and
-    /// each diagonal entry of `A A⁻¹` and `A⁻¹ A`, has a backward error of at most 1e-10. Otherwise the
-    /// entries come from [solves](Fallback::Solves).
+    /// the pattern of the factor lacks an entry. Their result must give the diagonals of `A A⁻¹` and
+    /// `A⁻¹ A` to 10 digits of their terms. Unless `A` is symmetric positive definite, a second run with
+    /// other rounding errors must also agree to 10 digits, or to 6 if solves would take more than a
+    /// second. If not, the entries come from [solves](Fallback).
     ///
     /// # Errors
     /// Fails if the last refactorization has failed, or if one of those solves fails.
@@ -200,9 +210,16 @@ impl Factored {
         };
         // The solves fail too if the refactorization has failed or `cancel` is triggered.
         match options.fallback {
-            Fallback::Solves => Ok((self.solve_for_rows(padded.view(), cancel)?, true)),
-            Fallback::Fail => Err(error),
+            Fallback::QuickSolves if self.has_slow_solves() => Err(error),
+            Fallback::QuickSolves | Fallback::AnySolves => {
+                Ok((self.solve_for_rows(padded.view(), cancel)?, true))
+            }
         }
+    }
+
+    fn has_slow_solves(&self) -> bool {
+        let bytes = self.memory_bytes() as f64 * self.view().order() as f64;
+        self.is_iterative() || bytes > MAX_QUICK_SOLVES_BYTES
     }
 
     /// Uses the Takahashi equations, within a `limit` on all memory.
@@ -214,7 +231,13 @@ impl Factored {
     ) -> Result<Vec<f64>, Error> {
         let factor = self.require_factor(cancel)?;
         let used = self.memory_bytes() + padded.memory_bytes();
-        match factor.transposed_inverse(padded.view(), limit.saturating_sub(used), cancel) {
+        let tolerance = if self.has_slow_solves() { SLOW_TOLERANCE } else { QUICK_TOLERANCE };
+        match factor.transposed_inverse(
+            padded.view(),
+            tolerance,
+            limit.saturating_sub(used),
+            cancel,
+        ) {
             Ok(Some(values)) => Ok(values),
             Ok(None) => Err(Diagnosis::Unverified { result: "the selected inverse" }.into()),
             Err(FactorError::OutOfMemory { needed_bytes, .. }) => {

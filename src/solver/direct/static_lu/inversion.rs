@@ -12,8 +12,8 @@ use crate::direct::KernelError;
 use crate::sparse::view::{Field, MatrixView};
 use crate::types::cancel::CancelToken;
 
-/// The memory for the position and the result of each value.
-const BYTES_PER_VALUE: u64 = 32;
+/// The memory for the position of each value, and for two results.
+const BYTES_PER_VALUE: u64 = 40;
 
 impl StaticLu {
     /// Returns the memory that [`transposed_inverse`](Self::transposed_inverse) needs.
@@ -22,7 +22,7 @@ impl StaticLu {
             + BYTES_PER_VALUE * matrix.values().len() as u64
     }
 
-    /// Returns the values of `A⁻ᵀ` on the pattern of `matrix`. Those at the couplings between stages
+    /// Returns the values of `scale · A⁻ᵀ` on the pattern of `matrix`. Those at the couplings between stages
     /// are 0.
     ///
     /// # Errors
@@ -30,15 +30,18 @@ impl StaticLu {
     pub fn transposed_inverse(
         &self,
         matrix: MatrixView,
+        scale: f64,
         cancel: &CancelToken,
     ) -> Result<Vec<f64>, KernelError> {
         let stages = self.stages_of_places();
         let entries = Entries { matrix, places: self.places.as_ref(), stages: &stages };
         let mut values = match &self.kernel {
-            Kernel::Scalars(kernel) => kernel.transposed_inverse(entries, cancel),
-            Kernel::Pairs(kernel) => kernel.transposed_inverse(entries, cancel),
-            Kernel::Real(kernel) => kernel.transposed_inverse::<f64>(entries, cancel),
-            Kernel::Complex(kernel) => kernel.transposed_inverse::<Complex64>(entries, cancel),
+            Kernel::Scalars(kernel) => kernel.transposed_inverse(entries, scale, cancel),
+            Kernel::Pairs(kernel) => kernel.transposed_inverse(entries, scale, cancel),
+            Kernel::Real(kernel) => kernel.transposed_inverse::<f64>(entries, scale, cancel),
+            Kernel::Complex(kernel) => {
+                kernel.transposed_inverse::<Complex64>(entries, scale, cancel)
+            }
         }?;
         // This kernel has transposed the real form, which also conjugates.
         if self.field == Field::Complex && !self.is_multifrontal() {

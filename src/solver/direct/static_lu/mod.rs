@@ -301,6 +301,11 @@ impl StaticLu {
         }
         let stages = self.stages_of_places();
         let all = Entries { matrix, places: self.places.as_ref(), stages: &[] };
+        // A kernel with one side ignores the upper triangle, so it would not notice the mirror image
+        // of a coupling.
+        if has_one_side && !stages.is_empty() {
+            all.try_for_each(|_, row, col| (stages[row] >= stages[col]).then_some(()))?;
+        }
         self.couplings = Couplings::find(all, &stages, self.pattern.stage_ends().len());
         with_kernel!(&mut self.kernel, kernel => kernel.place(Entries { stages: &stages, ..all }))?;
         let matched_entry =

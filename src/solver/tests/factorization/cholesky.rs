@@ -221,6 +221,37 @@ fn cache_reuses_an_analysis_only_for_the_same_order() {
 }
 
 #[test]
+fn unmirrored_zero_of_an_earlier_matrix_does_not_hide_a_later_entry() {
+    let rng = &mut TestRng::seeded(1);
+    let with_entries = |problem: &Problem<f64>, entries: &[(usize, usize, f64)]| {
+        let mut problem = Problem { n: 61, ..problem.clone() };
+        for &(row, col, value) in entries.iter().chain(&[(60, 60, 2.0)]) {
+            problem.rows.push(row);
+            problem.cols.push(col);
+            problem.values.push(value);
+        }
+        problem
+    };
+    let options = &Options::default();
+    let cancel = &CancelToken::new();
+    for (links, zero) in
+        [2, 40].into_iter().flat_map(|links| [(links, (0, 60, 0.0)), (links, (60, 0, 0.0))])
+    {
+        let block = definite(rng, 60, links);
+        let earlier = with_entries(&block, &[zero]);
+        let later = with_entries(&block, &[(0, 60, 1.0), (60, 0, 1.0)]);
+        let cache = FactorizationCache::new(u64::MAX);
+        for problem in [&earlier, &later] {
+            let cached = cache.cholesky(problem.matrix(), &EliminationOrder::Auto, options, cancel);
+            check_factor(&cached.unwrap().value, problem, rng);
+            let lu = cache.factorize(problem.matrix(), options, cancel).unwrap().value;
+            let report = lu.solve_in_place(&mut problem.right_hand_sides(rng, 1)).unwrap();
+            assert_eq!(report.refinements, 0);
+        }
+    }
+}
+
+#[test]
 fn inertia_counts_the_eigenvalues_of_a_grid_below_a_shift() {
     let side = 14;
     let mode = |k: usize| 2.0 * (std::f64::consts::PI * (k + 1) as f64 / (side + 1) as f64).cos();

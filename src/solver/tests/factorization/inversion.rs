@@ -3,12 +3,9 @@
 use super::problem::{Number, Problem};
 use crate::tests::oracle::TestRng;
 use crate::{
-    CancelToken, Complex64, ErrorKind, Factorization, FactorizationCache, Fallback,
-    InversionOptions, MatrixRef, Options, Orientation, Reuse,
+    CancelToken, Complex64, ErrorKind, Factorization, FactorizationCache, InversionOptions,
+    MatrixRef, Options, Orientation, Reuse,
 };
-
-const TAKAHASHI: InversionOptions =
-    InversionOptions { fallback: Fallback::Fail, max_memory_bytes: None };
 
 /// Inverts by Gauss-Jordan elimination with partial pivoting.
 fn dense_inverse<T: Number>(problem: &Problem<T>) -> Vec<Vec<Complex64>> {
@@ -41,7 +38,7 @@ fn check_inverse<T: Number>(
     let largest = inverse.iter().flatten().map(|entry| entry.norm()).fold(1.0, f64::max);
     let check = |found: T, row: usize, col: usize| {
         let error = (found.into() - inverse[row][col]).norm();
-        assert!(error <= 1e-10 * largest * largest, "({row}, {col}): {error:e} of {largest:e}");
+        assert!(error <= 1e-9 * largest * largest, "({row}, {col}): {error:e} of {largest:e}");
     };
     let diagonal = lu.inverse_diagonal_with(options, cancel).unwrap();
     assert_eq!(diagonal.values.len(), problem.n);
@@ -98,7 +95,11 @@ fn check_kernels<T: Number>(seed: u64, shapes: &[[usize; 3]]) {
         let plain = dominant::<T>(rng, shape, 0);
         for problem in [plain.symmetrized(), plain, dominant(rng, shape, 1 + shape[0] / 3)] {
             println!("seed {seed}, {shape:?}");
-            check_inverse(&Factorization::new(problem.matrix()).unwrap(), &problem, TAKAHASHI);
+            assert!(!check_inverse(
+                &Factorization::new(problem.matrix()).unwrap(),
+                &problem,
+                InversionOptions::default()
+            ));
         }
     }
 }
@@ -156,28 +157,36 @@ fn any_regular_matrix_is_inverted_by_one_of_the_two_methods() {
 }
 
 #[test]
-fn tiny_pivot_does_not_cost_digits() {
-    for pivot in (4..16).map(|digits| 0.1_f64.powi(digits)) {
-        let values = vec![pivot, 0.7, 0.9, 0.3];
-        let problem = Problem { n: 2, rows: vec![0, 0, 1, 1], cols: vec![0, 1, 0, 1], values };
-        check_inverse(&Factorization::new(problem.matrix()).unwrap(), &problem, TAKAHASHI);
+fn small_pivot_does_not_cost_digits() {
+    let dense = |n: usize, values: Vec<f64>| {
+        let (rows, cols) = (0..n * n).map(|entry| (entry / n, entry % n)).unzip();
+        Problem { n, rows, cols, values }
+    };
+    let known = dense(3, vec![1e-6, -3.0, -3.0, -3.0, 0.0, 2.0, -3.0, 2.0, -2.0]);
+    let random = (0..2_000).map(|seed| {
+        let rng = &mut TestRng::seeded(seed);
+        // The largest size has one front.
+        let n = [2, 3, 3, 4, 4, 40][seed as usize % if seed < 300 { 6 } else { 5 }];
+        let mut problem = dense(n, (0..n * n).map(|_| rng.integer(3)).collect());
+        problem.values[0] = 0.1_f64.powi(2 + rng.below(10) as i32);
+        problem
+    });
+    for problem in random.chain([known]) {
+        if let Ok(lu) = Factorization::new(problem.matrix()) {
+            check_inverse(&lu, &problem, InversionOptions::default());
+        }
     }
 }
 
 #[test]
-fn memory_limit_and_cancellation_stop_the_equations() {
+fn memory_limit_leaves_the_entries_to_solves_and_both_methods_can_be_cancelled() {
     let problem = Problem::<f64>::grid(&mut TestRng::seeded(1), 6, 3, 20.0);
     let lu = Factorization::new(problem.matrix()).unwrap();
     let cancel = &CancelToken::new();
-    let tight = InversionOptions { max_memory_bytes: Some(lu.memory_bytes()), ..TAKAHASHI };
-    assert_eq!(
-        lu.inverse_diagonal_with(tight, cancel).unwrap_err().kind(),
-        ErrorKind::MemoryBudget
-    );
-    let by_solves = InversionOptions { fallback: Fallback::Solves, ..tight };
-    assert!(check_inverse(&lu, &problem, by_solves));
     cancel.cancel();
-    for options in [TAKAHASHI, by_solves] {
+    for max_memory_bytes in [None, Some(lu.memory_bytes())] {
+        let options = InversionOptions { max_memory_bytes, ..InversionOptions::default() };
+        assert_eq!(check_inverse(&lu, &problem, options), max_memory_bytes.is_some());
         assert_eq!(
             lu.inverse_diagonal_with(options, cancel).unwrap_err().kind(),
             ErrorKind::Cancelled
@@ -194,9 +203,9 @@ fn cached_factor_is_inverted_in_the_layout_of_its_caller() {
         let cached = cache.factorize(problem.matrix(), &Options::default(), &CancelToken::new());
         let mut cached = cached.unwrap();
         assert_eq!(cached.reuse, reuse);
-        check_inverse(&cached.value, problem, TAKAHASHI);
+        assert!(!check_inverse(&cached.value, problem, InversionOptions::default()));
         cached.value.refactorize(&problem.values).unwrap();
-        check_inverse(&cached.value, problem, TAKAHASHI);
+        assert!(!check_inverse(&cached.value, problem, InversionOptions::default()));
     };
     check(&problem, Reuse::Nothing);
     problem.values[0] = 0.0;

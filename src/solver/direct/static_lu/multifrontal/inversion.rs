@@ -2,7 +2,7 @@
 //! `Z = A⁻¹` for its nodes. It takes the part for the nodes below it from the front of its parent,
 //! which waits on a stack.
 
-use std::ops::{AddAssign, Neg, Range};
+use std::ops::{AddAssign, MulAssign, Neg, Range};
 
 use bytemuck::Pod;
 use faer::linalg::matmul::matmul;
@@ -25,11 +25,11 @@ const BLOCK_WIDTH: usize = 96;
 
 /// A number that consists of the parts of an entry.
 pub(in crate::direct::static_lu) trait Number:
-    ComplexField + Pod + From<f64> + Neg<Output = Self> + AddAssign
+    ComplexField + Pod + From<f64> + Neg<Output = Self> + AddAssign + MulAssign
 {
 }
 
-impl<T: ComplexField + Pod + From<f64> + Neg<Output = Self> + AddAssign> Number for T {}
+impl<T: ComplexField + Pod + From<f64> + Neg<Output = Self> + AddAssign + MulAssign> Number for T {}
 
 impl<const P: usize> Multifrontal<P> {
     /// Returns the size of the workspace of [`transposed_inverse`](Self::transposed_inverse).
@@ -65,10 +65,11 @@ impl<const P: usize> Multifrontal<P> {
         peak
     }
 
-    /// Returns the value of the transposed inverse at each of the `entries`.
+    /// Returns the value of the transposed inverse at each of the `entries`, times `scale`.
     pub fn transposed_inverse<T: Number>(
         &self,
         entries: Entries,
+        scale: f64,
         cancel: &CancelToken,
     ) -> Result<Vec<f64>, KernelError> {
         packing::check_buffer()?;
@@ -93,7 +94,8 @@ impl<const P: usize> Multifrontal<P> {
                 if cancel.is_cancelled() {
                     return Err(KernelError::Cancelled);
                 }
-                self.invert_columns(at, end.saturating_sub(BLOCK_WIDTH)..end, front, &mut factors);
+                let cols = end.saturating_sub(BLOCK_WIDTH)..end;
+                self.invert_columns(at, cols, scale, front, &mut factors);
             }
             number_nodes(list, &mut indices);
             for &id in by_supernode.lists().cols(at) {
@@ -138,6 +140,7 @@ impl<const P: usize> Multifrontal<P> {
         &self,
         at: usize,
         cols: Range<usize>,
+        scale: f64,
         front: &mut [T],
         factors: &mut [T],
     ) {
@@ -153,6 +156,9 @@ impl<const P: usize> Multifrontal<P> {
                     dense[index] = bytemuck::cast_slice(&parts)[0];
                 });
             }
+        }
+        for pivot in factors.iter_mut().step_by(height + 1).take(cols.len()) {
+            *pivot *= T::from(scale);
         }
         let view = |side: usize| {
             MatRef::from_column_major_slice(&factors[side * len..][..len], height, cols.len())

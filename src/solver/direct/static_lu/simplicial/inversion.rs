@@ -13,10 +13,11 @@ impl<const B: usize> Simplicial<B> {
         size_of_val(&self.values[..]) as u64
     }
 
-    /// Returns the value of the transposed inverse at each of the `entries`.
+    /// Returns the value of the transposed inverse at each of the `entries`, times `scale`.
     pub fn transposed_inverse(
         &self,
         entries: Entries,
+        scale: f64,
         cancel: &CancelToken,
     ) -> Result<Vec<f64>, KernelError> {
         let slots = self.find_slots(entries).ok_or(KernelError::Mismatch)?;
@@ -25,8 +26,8 @@ impl<const B: usize> Simplicial<B> {
         Simd::run(
             #[inline(always)]
             |simd| match B == 1 && self.is_symmetric {
-                true => self.invert::<1>(simd, &mut inverse, cancel),
-                false => self.invert::<2>(simd, &mut inverse, cancel),
+                true => self.invert::<1>(simd, scale, &mut inverse, cancel),
+                false => self.invert::<2>(simd, scale, &mut inverse, cancel),
             },
         )?;
         if self.is_symmetric {
@@ -42,6 +43,7 @@ impl<const B: usize> Simplicial<B> {
     fn invert<const SIDES: usize>(
         &self,
         simd: Simd,
+        scale: f64,
         inverse: &mut [Block<B>],
         cancel: &CancelToken,
     ) -> Result<(), KernelError> {
@@ -68,7 +70,7 @@ impl<const B: usize> Simplicial<B> {
                     }
                 }
             }
-            let mut block = factors[0][diagonal];
+            let mut block = array!(j < B => array!(i < B => scale * factors[0][diagonal][j][i]));
             for a in rows {
                 let mirrored = transpose(inverse[(SIDES - 1) * len + a]);
                 subtract(simd, &mut block, multiply(simd, mirrored, factors[0][a]));
