@@ -8,9 +8,11 @@ use weir_solver::{Error, ErrorKind};
 
 /// Returns the exception for a solver error, with its code as `reason` and its `hint`.
 pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
-    let is_unknown_name = matches!(error.diagnosis(), Diagnosis::Network(it) if it.is_unknown_name);
+    let is_unknown_name =
+        matches!(error.diagnosis(), Diagnosis::Network(error) if error.is_unknown_name);
     let (class, reason) = match error.kind() {
         _ if is_unknown_name => ("UnknownName", "unknown_name"),
+        kind if error.failed_row().is_some() => ("NotPositiveDefinite", kind.code()),
         // The reasons of invalid input are those that the server reports.
         ErrorKind::InvalidSystem => ("InvalidSystem", "invalid_system"),
         ErrorKind::InvalidUpdate => ("InvalidSystem", "invalid_costs"),
@@ -28,7 +30,11 @@ pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
         | ErrorKind::MemoryBudget) => ("SolveError", kind.code()),
         kind @ (ErrorKind::Corrupted | ErrorKind::Cancelled) => ("WeirError", kind.code()),
     };
-    new(py, class, &error.to_string(), reason, error.hint())
+    let exception = new(py, class, &error.to_string(), reason, error.hint());
+    match error.failed_row().map(|row| exception.value(py).setattr("row", row)) {
+        Some(Err(failure)) => failure,
+        Some(Ok(())) | None => exception,
+    }
 }
 
 /// Returns the `WeirError` for the payload of a panic.

@@ -30,7 +30,9 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     threads::initialize(module.py())?;
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     module.add_function(wrap_pyfunction!(panic, module)?)?;
+    module.add_class::<factorization::Batch>()?;
     module.add_class::<factorization::Cache>()?;
+    module.add_class::<factorization::Cholesky>()?;
     module.add_function(wrap_pyfunction!(factorization::slogdet, module)?)?;
     module.add_function(wrap_pyfunction!(factorization::least_factor_cost, module)?)?;
     module.add_function(wrap_pyfunction!(factorization::solve_triangular, module)?)?;

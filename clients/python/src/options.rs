@@ -25,11 +25,14 @@ pub fn from_dict(
         max_iterations: count(given, "max_iterations")?.unwrap_or(default.max_iterations),
         damping: float(given, "damping")?.unwrap_or(default.damping),
         restart: count(given, "restart")?.map_or(default.restart, |restart| restart as usize),
-        max_memory_bytes: count(given, "max_memory_bytes")?
-            .unwrap_or(default.max_memory_bytes)
-            .min(free_bytes),
+        max_memory_bytes: max_memory_bytes(given)?.min(free_bytes),
         ..default
     })
+}
+
+/// Returns the memory limit that was given, or the default.
+pub fn max_memory_bytes(given: &Bound<'_, PyDict>) -> PyResult<u64> {
+    Ok(count(given, "max_memory_bytes")?.unwrap_or(Options::default().max_memory_bytes))
 }
 
 fn name<T: FromStr<Err: Display>>(given: &Bound<'_, PyDict>, key: &str) -> PyResult<Option<T>> {

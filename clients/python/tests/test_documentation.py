@@ -24,7 +24,11 @@ def test_stubs_match_the_extension_module() -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-@pytest.mark.parametrize("module", [module.name for module in pkgutil.walk_packages(weir.__path__, "weir.")])
+# tests/frameworks runs the examples of the modules that need JAX or PyTorch.
+MODULES = {module.name for module in pkgutil.walk_packages(weir.__path__, "weir.")} - {"weir.jax", "weir.torch"}
+
+
+@pytest.mark.parametrize("module", sorted(MODULES))
 def test_doctests_pass(module: str) -> None:
     assert doctest.testmod(importlib.import_module(module)).failed == 0
 

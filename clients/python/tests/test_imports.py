@@ -47,3 +47,8 @@ def test_a_cycle_is_detected(source: str) -> None:
 def test_aio_is_imported_on_first_use() -> None:
     program = "import sys, weir; assert 'weir.aio' not in sys.modules and weir.aio.solve and not hasattr(weir, 'io')"
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_frameworks_are_not_imported_with_the_package() -> None:
+    program = "import sys, weir; assert not {'jax', 'torch', 'weir.jax', 'weir.torch'} & sys.modules.keys()"
+    subprocess.run([sys.executable, "-c", program], check=True)

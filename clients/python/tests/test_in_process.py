@@ -69,6 +69,17 @@ def test_ctrl_c_interrupts_a_factorization() -> None:
     assert time.thread_time() - start < 3
 
 
+def test_ctrl_c_interrupts_a_selected_inversion() -> None:
+    rng = np.random.default_rng(0)
+    lu = weir.splu(sparse.random_array((5_000, 5_000), density=6e-4, rng=rng) + 9 * sparse.eye_array(5_000))
+    start = time.process_time()
+    lu.inverse_diagonal()
+    whole = time.process_time() - start
+    with pytest.raises(KeyboardInterrupt), when_busy(press_ctrl_c, whole / 10):
+        lu.inverse_diagonal()
+    assert time.process_time() - start < 1.8 * whole
+
+
 def test_live_system_continues_after_ctrl_c() -> None:
     with weir.live(**SLOW_SOLVE) as system:
         with pytest.raises(KeyboardInterrupt), when_busy(press_ctrl_c):

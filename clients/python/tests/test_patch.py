@@ -123,7 +123,7 @@ def test_an_exception_from_a_signal_handler_is_not_an_internal_failure(monkeypat
         raise TimeoutError
 
     # The signal arrives during weir's attempt.
-    monkeypatch.setattr("weir._scipy._memory_option", lambda _: signal.raise_signal(signal.SIGUSR1))
+    monkeypatch.setattr("weir._scipy.memory_option", lambda _: signal.raise_signal(signal.SIGUSR1))
     earlier = signal.signal(signal.SIGUSR1, time_out)
     with weir.patch_scipy(), pytest.raises(TimeoutError):
         linalg.spsolve(A, b)

@@ -1,11 +1,13 @@
 """Generates the manual's Python reference from the docstrings. `INSTA_UPDATE=always` rewrites the page."""
 
+import ast
 import inspect
 import os
 import re
 import textwrap
 from functools import cached_property
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, get_args
 
 import weir
@@ -86,6 +88,18 @@ def describe(name: str) -> list[str]:
     return describe_class(name, value)
 
 
+def describe_module(name: str) -> list[str]:
+    """Describe a module and its functions from its source, because its framework may not be installed."""
+    module = ast.parse((Path(weir.__file__).parent / f"{name}.py").read_text(encoding="utf-8"))
+    blocks = [f"## weir.{name}", prose(ast.get_docstring(module))]
+    for node in module.body:
+        if isinstance(node, ast.FunctionDef) and not node.name.startswith("_"):
+            call = f"weir.{name}.{node.name}({', '.join(argument.arg for argument in node.args.args)})"
+            documented = SimpleNamespace(__doc__=ast.get_docstring(node))
+            blocks += [f"### weir.{name}.{node.name}", f"```py\n{call}\n```", *docstring(documented)]
+    return blocks
+
+
 def reference() -> str:
     errors = [name for name, it in vars(weir).items() if isinstance(it, type) and issubclass(it, Exception)]
     functions = [name for name in weir.__all__ if name.islower()]
@@ -98,7 +112,9 @@ def reference() -> str:
         index.append(f"**{title}:** {', '.join(links)}")
         for name, heading in headings.items():
             blocks += [f"## {heading}", *describe(name)]
-    return "\n" + "\n\n".join([*index, *blocks, "## weir.aio", *docstring(weir.aio)]) + "\n"
+    index.append("**Modules:** [weir.aio](#weiraio), [weir.jax](#weirjax), [weir.torch](#weirtorch)")
+    blocks += ["## weir.aio", *docstring(weir.aio), *describe_module("jax"), *describe_module("torch")]
+    return "\n" + "\n\n".join([*index, *blocks]) + "\n"
 
 
 def test_reference_page_is_up_to_date() -> None:

@@ -9,9 +9,13 @@
 ``spsolve``      Drop-in replacement for ``scipy.sparse.linalg.spsolve``.
 ``factorized``   Drop-in replacement for ``scipy.sparse.linalg.factorized``.
 ``splu``         Drop-in replacement for ``scipy.sparse.linalg.splu``.
+``cholesky``     Factorize a symmetric positive definite matrix, sample from it, and compute variances.
 ``slogdet``      Compute the sign and the logarithm of a determinant.
+``solve_batch``  Solve many systems with one sparsity pattern.
 ``connect``      Use a shared server. ``Server.open`` gives access to its named live systems.
 ``weir.aio``     ``solve``, ``live``, ``network`` and ``connect`` for ``asyncio``.
+``weir.jax``     Differentiable ``spsolve`` and ``logdet`` for JAX.
+``weir.torch``   The same for PyTorch.
 ===============  ==================================================================================
 
 The computation runs in this process, without holding the GIL, and Ctrl-C interrupts it. ``connect`` returns a
@@ -34,20 +38,24 @@ if not _IS_COMMAND:
 
     from weir._adapters import from_networkx
     from weir._api import live, network, solve
+    from weir._batch import solve_batch
     from weir._cache import CacheInfo, cache_info, clear_cache, set_cache_limit
     from weir._certificates import Certificate
+    from weir._cholesky import Cholesky, cholesky
     from weir._directory import SessionInfo
     from weir._errors import (
         AuthenticationError,
         Closed,
         InvalidOption,
         InvalidSystem,
+        NotPositiveDefinite,
         PermissionDenied,
         QuotaExceeded,
         ServerError,
         SessionEnded,
         SessionExists,
         SessionNotFound,
+        SingularMatrix,
         SolveError,
         UnknownName,
         UpdateLost,
@@ -69,7 +77,7 @@ if not _IS_COMMAND:
     from weir._patch.report import CallSite
     from weir._remote import RemoteLive
     from weir._reports import Aggregation
-    from weir._scipy import Factorization, SingularMatrix, factorized, slogdet, splu, spsolve
+    from weir._scipy import Factorization, Inertia, factorized, slogdet, splu, spsolve
     from weir._server import Server, connect
     from weir._solve import Method, Preconditioner, Solution, Undetermined
     from weir._states import State
@@ -84,6 +92,7 @@ __all__ = [
     "Case",
     "CaseResult",
     "Certificate",
+    "Cholesky",
     "Closed",
     "Contingency",
     "Edge",
@@ -93,12 +102,14 @@ __all__ = [
     "FeedCursor",
     "FeedInfo",
     "Grid",
+    "Inertia",
     "InvalidOption",
     "InvalidSystem",
     "Island",
     "Live",
     "LoadingSeries",
     "Method",
+    "NotPositiveDefinite",
     "Output",
     "OutputValue",
     "OutputValues",
@@ -132,6 +143,7 @@ __all__ = [
     "WeirWarning",
     "WhatIfResults",
     "cache_info",
+    "cholesky",
     "clear_cache",
     "connect",
     "factorized",
@@ -147,6 +159,7 @@ __all__ = [
     "set_num_threads",
     "slogdet",
     "solve",
+    "solve_batch",
     "splu",
     "spsolve",
 ]
@@ -155,7 +168,7 @@ __all__ = [
 if not _typing.TYPE_CHECKING:
 
     def __getattr__(name):
-        """Import ``weir.aio`` on first use, because ``asyncio`` is slow to load."""
-        if name == "aio":
-            return _importlib.import_module("weir.aio")
+        """Import a submodule on first use, because its dependency is optional or slow to load."""
+        if name in ("aio", "jax", "torch"):
+            return _importlib.import_module(f"weir.{name}")
         raise AttributeError(f"module 'weir' has no attribute {name!r}")

@@ -88,6 +88,22 @@ class SolveError(WeirError, np.linalg.LinAlgError):
     x: np.ndarray[Any, Any] | None = None
 
 
+class SingularMatrix(SolveError, RuntimeError):
+    """The matrix is singular. :func:`splu` raises it if SciPy would raise ``RuntimeError``."""
+
+
+class NotPositiveDefinite(SolveError):
+    """The matrix of :func:`cholesky` is indefinite, or singular to working precision.
+
+    Attributes
+    ----------
+    row : int
+        The row of `A` whose pivot is at fault. It depends on the ordering.
+    """
+
+    row: int
+
+
 class ServerError(WeirError, ConnectionError):
     """The server is unreachable, or rejected the request."""
 

@@ -10,17 +10,29 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Literal, get_args
+from functools import cached_property
+from typing import Any, Literal, NamedTuple, get_args
 
 import numpy as np
 import scipy
 from scipy import sparse
 from scipy.sparse.linalg import MatrixRankWarning
 from weir import _native, _reasons
-from weir._arrays import Array, as_compressed, as_dense, as_numbers, check_structure, compressed, is_complex
+from weir._arrays import Array, as_compressed, check_structure, is_complex
 from weir._cache import CACHE, SCIPY
-from weir._complex import join, split
-from weir._errors import InvalidOption, InvalidSystem, SolveError, WeirError, warn
+from weir._errors import InvalidOption, InvalidSystem, SingularMatrix, SolveError, WeirError, warn
+from weir._inversion import Invertible
+from weir._operands import (
+    NEARLY_SINGULAR,
+    NO_FACTOR,
+    as_columns,
+    as_matrix,
+    as_rhs,
+    memory_option,
+    rounded,
+    shaped_like,
+    to_sparse,
+)
 
 Outcome = tuple[Any, str, bool]
 """A result, how weir obtained it (`CallSite.methods`) or why SciPy did, and whether the matrix is nearly singular."""
@@ -29,10 +41,6 @@ Refine = Literal["auto", "extra", "none"]
 REFINEMENTS = get_args(Refine)
 
 EXACTLY_SINGULAR = "Factor is exactly singular"
-NEARLY_SINGULAR = (
-    "the matrix is nearly singular or badly scaled, so solutions may be inaccurate; "
-    "weir.solve(A, b) gives a diagnosis and an error bound"
-)
 
 NO_MEMORY_LIMIT = 1 << 62
 """The `max_memory` of patched calls, for which only the free memory counts."""
@@ -40,16 +48,10 @@ NO_MEMORY_LIMIT = 1 << 62
 SPARSE_COLUMNS_PER_SOLVE = 64
 """A sparse `b` is solved in blocks, so that it is never dense as a whole."""
 
-_COMPRESSED = sparse.csr_array, sparse.csc_array, sparse.csr_matrix, sparse.csc_matrix
-_DOUBLE = np.dtype(np.float64), np.dtype(np.complex128)
 _ONE = sparse.csc_array([[1.0]])
 _DEFAULT_CLASS = SCIPY["spsolve"].__globals__.get("csc_array", sparse.csc_matrix)
 """The class to which the installed SciPy converts other formats. It determines the meaning of ``*`` for a result."""
 _HAS_SINGLE_TRIANGULAR = np.lib.NumpyVersion(scipy.__version__) >= "1.14.0"
-
-
-class SingularMatrix(SolveError, RuntimeError):
-    """The matrix of :func:`factorized` or :func:`splu` is exactly singular. SciPy raises ``RuntimeError`` then."""
 
 
 def spsolve(
@@ -116,16 +118,16 @@ def solve_once(
     """Work like :func:`spsolve`, without weir's own warning. With `needs_room`, decline if no factor fits in memory."""
     if type(b) is not np.ndarray and sparse.issparse(b) and b.ndim == 2 and b.shape[1] != 1:
         return _solve_for_sparse(A, b, max_memory, refine, needs_room)
-    (matrix, dtype), options = _as_matrix(A), _memory_option(max_memory)
-    rhs, dtype = _as_rhs(b, matrix.shape[0], dtype)
+    (matrix, dtype), options = as_matrix(A), memory_option(max_memory)
+    rhs, dtype = as_rhs(b, matrix.shape[0], dtype)
     if permc_spec not in (None, "COLAMD", "NATURAL", "MMD_ATA", "MMD_AT_PLUS_A"):
         _check_arguments((permc_spec,))
     try:
-        solved = CACHE.native.solve(matrix, _columns(rhs, matrix.dtype), refine, options, needs_room)
+        solved = CACHE.native.solve(matrix, as_columns(rhs, matrix.dtype), refine, options, needs_room)
         if solved is None:
             raise _reasons.Declined(_reasons.MEMORY)
         solution, method, is_nearly_singular = solved
-        x: Any = _shaped_like(rhs, solution)
+        x: Any = shaped_like(rhs, solution)
     except (InvalidSystem, SolveError) as error:
         if error.reason == "memory_budget":
             raise
@@ -143,7 +145,7 @@ def solve_once(
                 raise
             warn("Matrix is exactly singular", MatrixRankWarning)
             x = np.full(rhs.shape, np.nan)
-    return _rounded(x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x, dtype), method, is_nearly_singular
+    return rounded(x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x, dtype), method, is_nearly_singular
 
 
 def _solve_for_sparse(A: Any, b: Any, max_memory: int | None, refine: Refine, needs_room: bool) -> Outcome:
@@ -166,8 +168,8 @@ def factorize_within(A: Any, max_work: float) -> tuple[Outcome, tuple[float, flo
     The result is None, or a function that solves for a vector without a check. Also return the work of the
     factorization and of a solve, or their predictions.
     """
-    matrix, matrix_type = _as_matrix(A.astype(float) if A.dtype.kind in "iu" else A)
-    found, cost = CACHE.native.factorize_within(matrix, max_work, _memory_option(NO_MEMORY_LIMIT))
+    matrix, matrix_type = as_matrix(A.astype(float) if A.dtype.kind in "iu" else A)
+    found, cost = CACHE.native.factorize_within(matrix, max_work, memory_option(NO_MEMORY_LIMIT))
     if found is None:
         return (None, _reasons.MEMORY if cost[0] == np.inf else _reasons.CHEAPER, False), cost
     factor, method, is_nearly_singular = found
@@ -175,8 +177,8 @@ def factorize_within(A: Any, max_work: float) -> tuple[Outcome, tuple[float, flo
         return (None, _reasons.SINGULAR, True), cost
 
     def solve(b: Array) -> Array:
-        rhs, dtype = _as_rhs(b.astype(float) if b.dtype.kind in "iu" else b, matrix.shape[0], matrix_type)
-        return _rounded(_shaped_like(rhs, factor.solve(_columns(rhs, matrix.dtype), False, "none")), dtype)
+        rhs, dtype = as_rhs(b.astype(float) if b.dtype.kind in "iu" else b, matrix.shape[0], matrix_type)
+        return rounded(shaped_like(rhs, factor.solve(as_columns(rhs, matrix.dtype), False, "none")), dtype)
 
     return (solve, method, False), cost
 
@@ -184,10 +186,10 @@ def factorize_within(A: Any, max_work: float) -> tuple[Outcome, tuple[float, flo
 def solve_triangular(A: Any, b: Array, *, lower: bool, unit_diagonal: bool) -> Array:
     """Solve by substitution. Raise :class:`WeirError` unless `A` is triangular and regular."""
     # SciPy divides integers by the diagonal before it chooses a precision.
-    matrix, dtype = _as_matrix(A.astype(float) if A.dtype.kind in "iu" and not unit_diagonal else A)
-    rhs, dtype = _as_rhs(b, matrix.shape[0], dtype)
-    x = _native.solve_triangular(matrix, _columns(rhs, matrix.dtype), lower, unit_diagonal)
-    return _rounded(_shaped_like(rhs, x), dtype if _HAS_SINGLE_TRIANGULAR else rhs.dtype)
+    matrix, dtype = as_matrix(A.astype(float) if A.dtype.kind in "iu" and not unit_diagonal else A)
+    rhs, dtype = as_rhs(b, matrix.shape[0], dtype)
+    x = _native.solve_triangular(matrix, as_columns(rhs, matrix.dtype), lower, unit_diagonal)
+    return rounded(shaped_like(rhs, x), dtype if _HAS_SINGLE_TRIANGULAR else rhs.dtype)
 
 
 def reason_for(error: WeirError) -> str:
@@ -259,7 +261,7 @@ def splu(
     """
     lu = Factorization(A, (permc_spec, diag_pivot_thresh, relax, panel_size, options), max_memory, refine)
     if lu._method == "iterated":
-        warn("the factorization does not fit in memory, so an iterative method is used; see max_memory")
+        warn(NO_FACTOR)
     if lu._is_nearly_singular:
         warn(NEARLY_SINGULAR)
     return lu
@@ -314,7 +316,7 @@ def slogdet(A: Any, *, max_memory: int | None = None) -> tuple[Any, float]:
     >>> sign, round(logabsdet, 4)
     (-1.0, 2.0794)
     """
-    options, is_real = _memory_option(max_memory), not is_complex(A)
+    options, is_real = memory_option(max_memory), not is_complex(A)
     matrix = as_compressed(A, np.float64 if is_real else np.complex128)
     return _determinant(_native.slogdet(matrix, options), matrix.dtype)
 
@@ -324,7 +326,21 @@ def _determinant(parts: tuple[float, float, float], dtype: np.dtype[Any]) -> tup
     return complex(real, imaginary) if dtype.kind == "c" else real, logarithm
 
 
-class Factorization:
+class Inertia(NamedTuple):
+    """The signs of the eigenvalues of a symmetric matrix, as returned by :attr:`Factorization.inertia`.
+
+    Attributes
+    ----------
+    positive, negative, zero : int
+        The number of eigenvalues of each sign. `zero` is always 0, because a singular matrix is an error.
+    """
+
+    positive: int
+    negative: int
+    zero: int
+
+
+class Factorization(Invertible):
     """A factorization of a sparse matrix, as returned by :func:`splu`. It never changes, and threads can share it.
 
     weir's factor does not have the form ``Pr @ A @ Pc == L @ U``. The first access to `L`, `U`, `perm_r`, `perm_c` or
@@ -339,11 +355,12 @@ class Factorization:
     def __init__(
         self, A: Any, arguments: tuple[Any, ...] = (), max_memory: int | None = None, refine: Refine = "auto"
     ) -> None:
-        matrix, self._dtype = _as_matrix(A)
-        options = _memory_option(max_memory)
+        matrix, self._dtype = as_matrix(A)
+        options = memory_option(max_memory)
         self._arguments = _check_arguments(arguments)
         self._max_memory = max_memory
         self._refine = _check_refine(refine)
+        self._format = matrix.format
         self.shape: tuple[int, int] = matrix.shape
         self._factor: _native.Factorization | None = None
         self._scipy_factor = None
@@ -361,10 +378,14 @@ class Factorization:
     def _original(self) -> Any:
         if self._factor is None:
             return self._matrix.copy()
-        values, indices, pointers = self._factor.csr_arrays()
-        index_type = np.int32 if len(values) < 2**31 else np.int64
-        arrays = values, indices.astype(index_type), pointers.astype(index_type)
-        return sparse.csr_array(arrays, self.shape, self._dtype).tocsc()
+        return to_sparse(sparse.csr_array, self._factor.csr_arrays(), self._dtype).tocsc()
+
+    def _native_factor(self) -> _native.Factorization:
+        if self._factor is None:
+            as_compressed(self._matrix, np.complex128)  # It reports an entry that is not finite.
+            hint = "if its entries span many orders of magnitude, scale its rows and columns"
+            raise SingularMatrix("the matrix is singular to working precision, or too badly scaled", "singular", hint)
+        return self._factor
 
     @property
     def _superlu(self) -> Any:
@@ -402,7 +423,7 @@ class Factorization:
         return int(self._explicit_factors().nnz)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Factorization, (self._original(), self._arguments, self._max_memory, self._refine)
+        return Factorization, (self._original().asformat(self._format), self._arguments, self._max_memory, self._refine)
 
     def __repr__(self) -> str:
         return f"<weir.Factorization of {self.shape[0]:,} unknowns>"
@@ -437,11 +458,33 @@ class Factorization:
                 return _determinant(self._factor.slogdet(), self._dtype)
         return slogdet(self._original(), max_memory=self._max_memory)
 
+    @cached_property
+    def inertia(self) -> Inertia:
+        """The numbers of positive, negative and zero eigenvalues of a real symmetric or complex Hermitian matrix.
+
+        The count is verified, which costs a few solves. A matrix that needs pivoting is factorized up to five more
+        times.
+
+        Raises
+        ------
+        InvalidSystem
+            If the matrix is not symmetric, or a complex one is not Hermitian.
+        SolveError
+            If the matrix is singular to working precision, or the count cannot be verified.
+
+        Examples
+        --------
+        >>> import weir
+        >>> weir.splu([[2, 0, 1], [0, 2, 1], [1, 1, 0]]).inertia
+        Inertia(positive=2, negative=1, zero=0)
+        """
+        return Inertia(*self._native_factor().inertia(), 0)
+
     def _solve(self, rhs: Any, trans: str, refine: Refine | None = None) -> Outcome:
         if trans not in ("N", "T", "H", "n", "t", "h"):
             raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
-        b, dtype = _as_rhs(rhs, self.shape[0], self._dtype)
-        columns = _columns(b, self._dtype)
+        b, dtype = as_rhs(rhs, self.shape[0], self._dtype)
+        columns = as_columns(b, self._dtype)
         trans = trans.upper()
         is_conjugated = trans == "H" and self._dtype.kind == "c"
         reason = self._method
@@ -455,70 +498,11 @@ class Factorization:
                     raise
                 reason = _reasons.INVALID if isinstance(error, InvalidSystem) else _reasons.INACCURATE
             else:
-                return _rounded(_shaped_like(b, x.conj() if is_conjugated else x), dtype), "reused", False
+                return rounded(shaped_like(b, x.conj() if is_conjugated else x), dtype), "reused", False
         factor = self._superlu if self._factor else self._solving_factor
-        block = _rounded(columns.reshape(-1, len(b)).T, self._dtype)
+        block = rounded(columns.reshape(-1, len(b)).T, self._dtype)
         x = factor.solve(block, trans).ravel("F").astype(columns.dtype)
-        return _rounded(_shaped_like(b, x), dtype), reason, False
-
-
-def _as_matrix(A: Any) -> tuple[Any, np.dtype[Any]]:
-    """Return `A` in CSR or CSC format and double precision, and the type in which SciPy would factorize it."""
-    if type(A) in _COMPRESSED and A.data.dtype in _DOUBLE and A.shape == (len(A.indptr) - 1,) * 2:
-        if A.indptr[-1] == len(A.data) == len(A.indices):
-            return A, A.data.dtype  # The general case takes a tenth of the time of a tiny solve.
-    if sparse.issparse(A) and A.shape != (A.shape[0],) * 2:
-        raise InvalidSystem(f"can only factor square matrices, but A has shape {A.shape}", "invalid_system")
-    dtype = _floating_type(A)
-    return compressed(A, np.complex128 if dtype.kind == "c" else np.float64), dtype
-
-
-def _as_rhs(rhs: Any, size: int, matrix_type: np.dtype[Any]) -> tuple[Array, np.dtype[Any]]:
-    """Return `rhs` as a dense array in double precision, and the type of the solution."""
-    if type(rhs) is np.ndarray and rhs.dtype == matrix_type in _DOUBLE and rhs.shape == (size,):
-        return rhs, matrix_type
-    dtype = np.promote_types(matrix_type, _floating_type(rhs))
-    b = as_numbers(as_dense(rhs, "b"), "b", dtype=np.complex128 if dtype.kind == "c" else np.float64)
-    if b.ndim not in (1, 2) or len(b) != size:
-        problem = "object too deep for desired array" if b.ndim > 2 else "b is of incompatible size"
-        detail = f"{problem}: expected b as a vector or matrix with {size:,} rows, found shape {b.shape}"
-        raise InvalidSystem(detail, "invalid_system")
-    return b, dtype
-
-
-def _floating_type(values: Any) -> np.dtype[Any]:
-    """Return single precision if that holds every value of the type, as it does for ``int16`` and ``bool``."""
-    dtype = getattr(values, "dtype", None)
-    if not isinstance(dtype, np.dtype):
-        return np.dtype("D" if is_complex(values) else "d")
-    return np.dtype(dtype.char.replace("G", "D") if dtype.kind == "c" else "f" if dtype.char in "?bBhHef" else "d")
-
-
-def _columns(b: Array, matrix_type: np.dtype[Any]) -> Array:
-    """Return the columns of `b` one after another. For a real matrix, each part of a complex one is a column."""
-    return split(np.atleast_2d(b.T)).ravel() if b.dtype.kind != matrix_type.kind else b.ravel("F")
-
-
-def _shaped_like(b: Array, x: Array) -> Array:
-    """Invert :func:`_columns`."""
-    if x.dtype != b.dtype:
-        return join(x.reshape(2 * len(np.atleast_2d(b.T)), len(b))).T.reshape(b.shape)
-    return x if b.ndim == 1 else x.reshape(b.shape, order="F")
-
-
-def _rounded(x: Array, dtype: np.dtype[Any]) -> Array:
-    if x.dtype == dtype:
-        return x
-    with np.errstate(all="ignore"):
-        return x.astype(dtype)
-
-
-def _memory_option(max_memory: Any) -> dict[str, Any]:
-    if max_memory is None:
-        return {}
-    if not (isinstance(max_memory, int | float | np.number) and 0 < max_memory < 2**64):
-        raise InvalidOption(f"max_memory: expected a positive number of bytes, found {max_memory!r}", "invalid_request")
-    return {"max_memory_bytes": int(max_memory)}
+        return rounded(shaped_like(b, x), dtype), reason, False
 
 
 def _check_refine(refine: Refine) -> Refine:

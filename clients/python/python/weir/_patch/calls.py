@@ -14,9 +14,9 @@ import numpy as np
 from scipy import sparse
 from weir import _reasons
 from weir._cache import CACHE
-from weir._errors import WeirError
+from weir._errors import SingularMatrix, WeirError
 from weir._patch.report import METHODS, CallSite, Key
-from weir._scipy import Outcome, SingularMatrix, reason_for
+from weir._scipy import Outcome, reason_for
 
 MAX_SITES = 1_000
 SUPPORTED_TYPES = "bBhHiIlLqQfdFD"

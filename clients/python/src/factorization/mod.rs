@@ -1,4 +1,7 @@
-//! The factorization behind `spsolve`, `factorized` and `splu`.
+//! The factorizations behind `spsolve`, `splu`, `cholesky` and the gradients.
+
+mod batch;
+mod cholesky;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,14 +11,18 @@ use pyo3::exceptions::PyValueError;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use weir_solver::sprs::{CsMatI, SpIndex};
 use weir_solver::{
     BlockSolution, Cached, CancelToken, Complex64, DiagonalKind, Error, FactorCost,
-    FactorizationCache, LogDeterminant, Options, Orientation, Refine, Reuse, Scalar, SolveOptions,
-    Triangle,
+    FactorizationCache, Fallback, InversionOptions, LogDeterminant, Options, Orientation, Refine,
+    Reuse, Scalar, SolveOptions, Triangle,
 };
 
 use crate::memory::{Reserve, Size};
 use crate::{arrays, call, memory, options};
+
+pub use batch::Batch;
+pub use cholesky::Cholesky;
 
 /// A result, the name of how it was obtained, and whether the matrix is nearly singular.
 type Described<T> = (T, &'static str, bool);
@@ -63,6 +70,26 @@ impl Cache {
             true => self.factorize_as(a, options, Typed::Complex),
             false => self.factorize_as(a, options, Typed::Real),
         }
+    }
+
+    /// Computes the Cholesky factor of the real `a`. `ordering` is "auto", "natural" or a permutation.
+    fn cholesky(
+        &self,
+        a: &Bound<'_, PyAny>,
+        ordering: &Bound<'_, PyAny>,
+        lower: Option<bool>,
+        options: &Bound<'_, PyDict>,
+    ) -> PyResult<Described<Cholesky>> {
+        let order = cholesky::elimination_order(ordering)?;
+        let options = self.options::<f64>(a, options)?;
+        let cached = arrays::with_matrix::<f64, _>(a, |matrix| {
+            let matrix = match lower {
+                Some(lower) => matrix.symmetric_from(triangle(lower)),
+                None => matrix,
+            };
+            call::run(a.py(), |cancel| self.cache.cholesky(matrix, &order, &options, cancel))
+        })?;
+        Ok((Cholesky(cached.value), method_name(cached.reuse, false), cached.is_nearly_singular))
     }
 
     /// Factorizes `a` unless that would take more than `max_work`, and returns the cost too.
@@ -184,12 +211,16 @@ pub fn solve_triangular<'py>(
     lower: bool,
     unit_diagonal: bool,
 ) -> PyResult<Bound<'py, PyAny>> {
-    let triangle = if lower { Triangle::Lower } else { Triangle::Upper };
+    let triangle = triangle(lower);
     let diagonal = if unit_diagonal { DiagonalKind::Unit } else { DiagonalKind::Stored };
     match is_complex(a)? {
         true => solve_triangular_as::<Complex64>(a, b, triangle, diagonal),
         false => solve_triangular_as::<f64>(a, b, triangle, diagonal),
     }
+}
+
+fn triangle(lower: bool) -> Triangle {
+    if lower { Triangle::Lower } else { Triangle::Upper }
 }
 
 fn solve_triangular_as<'py, T: Scalar + Element>(
@@ -236,8 +267,8 @@ impl Factorization {
         transposed: bool,
         refine: &str,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
-        let options = SolveOptions { orientation, refine: parse_refine(refine)? };
+        let options =
+            SolveOptions { orientation: orientation(transposed), refine: parse_refine(refine)? };
         let (x, _) = with_typed!(self, lu => {
             require_workspace(lu, b)?;
             solve_into_new(b, |b, x, cancel| lu.solve_with(b, x, options, cancel))?
@@ -252,13 +283,88 @@ impl Factorization {
 
     /// Returns the values, the column indices and the row pointers of the matrix.
     fn csr_arrays<'py>(&self, py: Python<'py>) -> [Bound<'py, PyAny>; 3] {
+        with_typed!(self, lu => compressed_arrays(py, lu.to_matrix()))
+    }
+
+    /// Returns the numbers of positive and of negative eigenvalues.
+    fn inertia(&self, py: Python<'_>) -> PyResult<(usize, usize)> {
+        let inertia = with_typed!(self, lu => {
+            memory::limit(py, size(lu), Reserve::DROP_IN)?;
+            call::run(py, |cancel| lu.inertia_with(cancel))?
+        });
+        Ok((inertia.positive, inertia.negative))
+    }
+
+    fn inverse_diagonal<'py>(
+        &self,
+        allows_slow: bool,
+        options: &Bound<'py, PyDict>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let py = options.py();
         with_typed!(self, lu => {
-            let (pointers, indices, values) = lu.to_matrix().into_raw_storage();
-            let [indices, pointers] =
-                [indices, pointers].map(|array| PyArray1::from_vec(py, array).into_any());
-            [PyArray1::from_vec(py, values).into_any(), indices, pointers]
+            let options = inversion_options(lu, allows_slow, options)?;
+            let diagonal = call::run(py, |cancel| lu.inverse_diagonal_with(options, cancel))?;
+            Ok(PyArray1::from_vec(py, diagonal.values).into_any())
         })
     }
+
+    /// Returns the CSR arrays of the inverse or of its transpose, on the pattern of the matrix.
+    fn selected_inverse<'py>(
+        &self,
+        transposed: bool,
+        allows_slow: bool,
+        options: &Bound<'py, PyDict>,
+    ) -> PyResult<[Bound<'py, PyAny>; 3]> {
+        let py = options.py();
+        with_typed!(self, lu => {
+            let options = inversion_options(lu, allows_slow, options)?;
+            let invert = |cancel: &CancelToken| {
+                Ok(lu.selected_inverse_with(orientation(transposed), options, cancel)?.to_matrix())
+            };
+            Ok(compressed_arrays(py, call::run(py, invert)?))
+        })
+    }
+}
+
+fn fallback(allows_slow: bool) -> Fallback {
+    if allows_slow { Fallback::AnySolves } else { Fallback::QuickSolves }
+}
+
+/// Returns the options of an inversion, whose factor is already in memory.
+fn inversion_options<T>(
+    lu: &weir_solver::Factorization<T>,
+    allows_slow: bool,
+    given: &Bound<'_, PyDict>,
+) -> PyResult<InversionOptions> {
+    let free_bytes = memory::limit(given.py(), size(lu), Reserve::DROP_IN)?;
+    let max_bytes = options::max_memory_bytes(given)?;
+    Ok(InversionOptions {
+        fallback: fallback(allows_slow),
+        max_memory_bytes: Some(max_bytes.min(free_bytes.saturating_add(lu.memory_bytes()))),
+    })
+}
+
+/// Returns the size of the matrix, or of its real form.
+fn size<T>(lu: &weir_solver::Factorization<T>) -> Size {
+    let parts = size_of::<T>() / size_of::<f64>();
+    Size { order: parts * lu.order(), entries: parts * parts * lu.nonzeros() }
+}
+
+fn orientation(transposed: bool) -> Orientation {
+    if transposed { Orientation::Transposed } else { Orientation::Normal }
+}
+
+/// Returns the values, the indices and the pointers of a CSR or CSC matrix.
+fn compressed_arrays<'py, T: Element, P: SpIndex + Element>(
+    py: Python<'py>,
+    matrix: CsMatI<T, u32, P>,
+) -> [Bound<'py, PyAny>; 3] {
+    let (pointers, indices, values) = matrix.into_raw_storage();
+    [
+        PyArray1::from_vec(py, values).into_any(),
+        PyArray1::from_vec(py, indices).into_any(),
+        PyArray1::from_vec(py, pointers).into_any(),
+    ]
 }
 
 /// Returns both parts of the sign of the determinant of `a`, and the logarithm of its modulus.
@@ -290,13 +396,12 @@ fn require_workspace<T: Scalar>(
     lu: &weir_solver::Factorization<T>,
     b: &Bound<'_, PyAny>,
 ) -> PyResult<()> {
-    let parts = size_of::<T>() / size_of::<f64>();
-    let order = parts * lu.order();
+    let Size { order, entries } = size(lu);
     if !lu.is_iterative() {
         return memory::require_vectors(order);
     }
     // An iteration collects its solutions, and then copies them.
-    let entries = parts * parts * lu.nonzeros() + parts * b.len()? / 2;
+    let entries = entries + size_of::<T>() / size_of::<f64>() * b.len()? / 2;
     memory::limit(b.py(), Size { order, entries }, Reserve::DROP_IN).map(drop)
 }
 
@@ -325,6 +430,7 @@ fn is_complex(a: &Bound<'_, PyAny>) -> PyResult<bool> {
 fn parse_refine(name: &str) -> PyResult<Refine> {
     match name {
         "auto" => Ok(Refine::Auto),
+        "lenient" => Ok(Refine::Lenient),
         "extra" => Ok(Refine::Extra),
         "none" => Ok(Refine::None),
         _ => Err(PyValueError::new_err(format!("unknown refinement `{name}`"))),
@@ -344,5 +450,5 @@ fn method_name(reuse: Reuse, is_iterative: bool) -> &'static str {
 /// Returns the largest relative error bound of the columns that are not exact.
 pub fn largest_relative_error<T>(solution: &BlockSolution<T>) -> f64 {
     let inexact = solution.error_bounds.iter().filter(|bound| bound.absolute > 0.0);
-    inexact.map(|it| it.relative.unwrap_or(f64::INFINITY)).fold(0.0, f64::max)
+    inexact.map(|bound| bound.relative.unwrap_or(f64::INFINITY)).fold(0.0, f64::max)
 }

@@ -1,0 +1,101 @@
+"""Selected inversion, which both kinds of factorization offer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import numpy as np
+from scipy import sparse
+from weir import _native
+from weir._arrays import Array
+from weir._errors import SolveError, warn
+from weir._operands import memory_option, rounded, to_sparse
+
+T = TypeVar("T")
+
+
+def warn_before_solves(invert: Callable[[bool], T]) -> T:
+    """Return ``invert(False)``, which fails if it would need n slow solves. Then warn, and allow them."""
+    try:
+        return invert(False)
+    except SolveError as error:
+        if error.reason not in ("precision_limit", "memory_budget"):
+            raise
+        cause = "the matrix needs partial pivoting" if error.reason == "precision_limit" else error.args[0]
+    warn(f"the entries of the inverse take one solve for each row, which is slow: {cause}")
+    return invert(True)
+
+
+class Invertible:
+    """The methods of a factorization that compute entries of the inverse."""
+
+    _dtype: np.dtype[Any]
+    _format: str
+    _max_memory: int | None
+
+    def _native_factor(self) -> _native.Factorization:
+        raise NotImplementedError
+
+    def _invert(self, method: Callable[[bool, dict[str, Any]], T]) -> T:
+        options = memory_option(self._max_memory)
+        return warn_before_solves(lambda allows_slow: method(allows_slow, options))
+
+    def inverse_diagonal(self) -> Array:
+        """Compute the diagonal of the inverse. It has the cost, the check and the errors of :meth:`selected_inverse`.
+
+        Returns
+        -------
+        ndarray, shape (n,)
+            The diagonal of ``inv(A)``. If `A` is a precision matrix, these are the marginal variances.
+
+        Examples
+        --------
+        >>> import weir
+        >>> weir.splu([[2, 1], [1, 1]]).inverse_diagonal()
+        array([1., 2.])
+        """
+        return rounded(self._invert(self._native_factor().inverse_diagonal), self._dtype)
+
+    def selected_inverse(self, *, transposed_pattern: bool = False) -> Any:
+        """Compute the entries of the inverse on the sparsity pattern of `A`, including its explicit zeros.
+
+        The Takahashi equations give them in one to three times the time of the first factorization. The result must
+        give the diagonals of ``A @ inv(A)`` and ``inv(A) @ A`` to 10 digits of their terms. Unless `A` is symmetric
+        positive definite, a second run with other rounding errors must also agree to 10 digits, or to 6 if solves would
+        take more than a second. If not, or if the equations would exceed `max_memory`, each row takes a solve instead.
+
+        Parameters
+        ----------
+        transposed_pattern : bool, optional
+            Whether to use the pattern of ``A.T``. Those entries determine ``trace(inv(A) @ B)`` for any `B` with the
+            pattern of `A`.
+
+        Returns
+        -------
+        csr_array or csc_array, shape (n, n)
+            The entries, with sorted indices. The format is CSC if that of `A` is. An entry outside the pattern is not
+            stored, although it is usually not 0 in the inverse.
+
+        Raises
+        ------
+        SingularMatrix
+            If the matrix is singular to working precision.
+
+        Warns
+        -----
+        WeirWarning
+            Before it starts solves that are expected to take more than a second.
+
+        Examples
+        --------
+        >>> import weir
+        >>> weir.splu([[2, 1], [0, 4]]).selected_inverse().toarray()
+        array([[ 0.5  , -0.125],
+               [ 0.   ,  0.25 ]])
+        """
+        factor = self._native_factor()
+        arrays = self._invert(lambda *arguments: factor.selected_inverse(bool(transposed_pattern), *arguments))
+        # The CSR arrays of the transposed inverse are the CSC arrays of the inverse.
+        array_class = sparse.csc_array if transposed_pattern else sparse.csr_array
+        return to_sparse(array_class, arrays, self._dtype).asformat(self._format)

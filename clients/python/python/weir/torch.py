@@ -1,0 +1,295 @@
+"""Differentiable sparse solves and log-determinants for PyTorch, on the CPU.
+
+A matrix is a sparse tensor, or the tuple ``(data, indices, indptr)`` of its arrays in CSR format. Use the tuple for
+second derivatives and for ``vmap`` over the values, which PyTorch's sparse tensors do not support. The functions
+compute in double precision, and return the precision of their arguments.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+import torch
+from weir._arrays import Array
+from weir._batch import Matrices, check_pattern, check_shapes
+from weir._errors import InvalidSystem, warn
+
+__all__ = ["logdet", "spsolve"]
+
+
+def spsolve(A: Any, b: Any) -> Any:
+    """Solve ``A x = b``.
+
+    It has derivatives of any order with respect to `data` and `b`, and first derivatives for a sparse tensor. The
+    adjoint solve finds the factor in the cache of :func:`weir.splu`, unless another matrix with this pattern was solved
+    in between.
+
+    Parameters
+    ----------
+    A : sparse tensor of shape (n, n), or tuple
+        Real or complex matrix in COO, CSR or CSC layout, or ``(data, indices, indptr)`` in CSR format.
+    b : tensor, shape (n,) or (n, k)
+        One or more right-hand sides.
+
+    Returns
+    -------
+    x : tensor
+        The solution, shaped like `b`.
+
+    Raises
+    ------
+    SingularMatrix
+        If `A` is singular to working precision.
+    InvalidSystem
+        If a shape or an index is wrong, or a tensor is not on the CPU.
+
+    Examples
+    --------
+    >>> import torch, weir
+    >>> data = torch.tensor([2.0, 1.0, 4.0], requires_grad=True)
+    >>> weir.torch.spsolve((data, [0, 1, 1], [0, 2, 3]), torch.tensor([4.0, 8.0])).sum().backward()
+    >>> data.grad
+    tensor([-0.5000, -1.0000, -0.2500])
+    """
+    data, pattern = _as_matrix(A)
+    b = _as_tensor(b, "b")
+    if b.layout != torch.strided:
+        raise InvalidSystem(f"expected b to be dense, found the layout {b.layout}", "invalid_system")
+    if b.ndim not in (1, 2) or len(b) != pattern.order:
+        detail = f"expected b as a vector or matrix with {pattern.order:,} rows, found shape {tuple(b.shape)}"
+        raise InvalidSystem(detail, "invalid_system")
+    dtype = _floating_type(torch.promote_types(data.dtype, b.dtype))
+    return _Solve.apply(data.to(dtype), b.to(dtype).t(), pattern, False).t()
+
+
+def logdet(A: Any) -> Any:
+    """Compute the natural logarithm of the absolute value of the determinant of `A`.
+
+    Its gradient with respect to the stored values of `A` costs a selected inversion. It has no second derivative.
+
+    Parameters
+    ----------
+    A : sparse tensor of shape (n, n), or tuple
+        See :func:`spsolve`.
+
+    Returns
+    -------
+    tensor
+        A real number. Unlike ``torch.logdet``, it is not NaN for a negative determinant.
+
+    Raises
+    ------
+    SingularMatrix, InvalidSystem
+        See :func:`spsolve`.
+    """
+    data, pattern = _as_matrix(A)
+    return _LogDet.apply(data.to(_floating_type(data.dtype)), pattern)
+
+
+class _Pattern:
+    """The valid CSR pattern of `A`. It is not a tensor, so transforms leave it alone."""
+
+    def __init__(self, data: Any, indices: Any, indptr: Any) -> None:
+        self.indices = _as_indices(indices, "indices")
+        self.indptr = _as_indices(indptr, "indptr")
+        self.order = check_shapes(tuple(data.shape), self.indices, self.indptr)
+        check_pattern(self.indices, self.indptr)
+
+    def matrices(self, data: Any) -> Matrices:
+        return Matrices(data.numpy(force=True), self.indices, self.indptr)
+
+    def positions(self, transposed: bool) -> tuple[Any, Any]:
+        """Return the row and the column of each value, or the reverse."""
+        rows = torch.from_numpy(np.repeat(np.arange(self.order), np.diff(self.indptr)))
+        cols = torch.from_numpy(self.indices.astype(np.int64))
+        return (cols, rows) if transposed else (rows, cols)
+
+
+def _as_matrix(A: Any) -> tuple[Any, _Pattern]:
+    if isinstance(A, tuple):
+        if len(A) != 3:
+            raise InvalidSystem(f"expected A as (data, indices, indptr), found {len(A)} items", "invalid_system")
+        data = _as_tensor(A[0], "data")
+        if data.ndim != 1:
+            detail = f"expected data to be a vector, found shape {tuple(data.shape)}"
+            raise InvalidSystem(detail, "invalid_system", "use torch.func.vmap")
+        return data, _Pattern(data, *A[1:])
+    if not isinstance(A, torch.Tensor) or A.layout not in (torch.sparse_coo, torch.sparse_csr, torch.sparse_csc):
+        found = f"a tensor with the layout {A.layout}" if isinstance(A, torch.Tensor) else type(A).__name__
+        detail = f"expected A as a sparse tensor (COO, CSR or CSC), or as (data, indices, indptr), found {found}"
+        raise InvalidSystem(detail, "invalid_system")
+    _as_tensor(A, "A")
+    if A.ndim != 2 or A.shape[0] != A.shape[1] or A.dense_dim():
+        found = f"shape {tuple(A.shape)} with {A.dense_dim()} dense axes"
+        raise InvalidSystem(f"expected A to be a square matrix with two sparse axes, found {found}", "invalid_system")
+    is_csr = A.layout == torch.sparse_csr
+    A = A if is_csr else A.to_sparse_coo().coalesce()
+    data = A.values()
+    if data.requires_grad:
+        data.register_hook(_warn_of_second_derivatives)
+    if is_csr:
+        return data, _Pattern(data, A.col_indices(), A.crow_indices())
+    rows, cols = _as_indices(A.indices(), "A")
+    return data, _Pattern(data, cols, np.searchsorted(rows, np.arange(len(A) + 1)))
+
+
+def _warn_of_second_derivatives(_grad: Any) -> None:
+    if torch.is_grad_enabled():
+        warn(
+            "if you differentiate this gradient again, pass A as (data, indices, indptr); "
+            "PyTorch silently omits second derivatives with respect to the values of a sparse tensor"
+        )
+
+
+def _as_tensor(values: Any, name: str) -> Any:
+    tensor = torch.as_tensor(values)
+    if tensor.device.type != "cpu":
+        detail = f"weir runs on the CPU, but {name} is on the device {tensor.device}"
+        raise InvalidSystem(detail, "invalid_system", "move it with .cpu(), which is differentiable")
+    return tensor
+
+
+def _as_indices(indices: Any, name: str) -> Array:
+    """Return a copy, which stays valid until the backward pass."""
+    if isinstance(indices, torch.Tensor):
+        return _ToNumPy.apply(_as_tensor(indices, name))()  # type: ignore[no-any-return]
+    return np.array(indices)
+
+
+def _floating_type(dtype: Any) -> Any:
+    return torch.promote_types(dtype, torch.float32)
+
+
+class _ToNumPy(torch.autograd.Function):
+    """Returns a function that returns a copy of a tensor. Under `torch.func`, only `forward` can read its storage."""
+
+    @staticmethod
+    def forward(tensor: Any) -> Any:
+        return tensor.numpy(force=True).copy().view
+
+    @staticmethod
+    def setup_context(ctx: Any, inputs: tuple[Any, ...], output: Any) -> None:
+        pass
+
+    @staticmethod
+    def vmap(info: Any, in_dims: tuple[int | None, ...], tensor: Any) -> Any:
+        raise InvalidSystem("the matrices of a batch must have one pattern", "invalid_system")
+
+
+def _batch_first(tensor: Any, axis: int | None, ndim: int) -> Any:
+    """Move the batch `axis` to the front, and insert axes after it, so that `ndim` others follow."""
+    tensor = tensor.unsqueeze(0) if axis is None else tensor.movedim(axis, 0)
+    return tensor.reshape(len(tensor), *[1] * (ndim + 1 - tensor.ndim), *tensor.shape[1:])
+
+
+class _Solve(torch.autograd.Function):
+    """Solves for `data` of shape (..., nnz) and `b` of shape (..., n), whose leading axes broadcast."""
+
+    @staticmethod
+    def forward(data: Any, b: Any, pattern: _Pattern, transposed: bool) -> Any:
+        return torch.from_numpy(pattern.matrices(data).solve(b.numpy(force=True), transposed))
+
+    @staticmethod
+    def setup_context(ctx: Any, inputs: tuple[Any, ...], output: Any) -> None:
+        data, b, ctx.pattern, ctx.transposed = inputs
+        ctx.b_shape = b.shape
+        ctx.save_for_backward(data, output)
+        ctx.save_for_forward(data, output)
+
+    @staticmethod
+    def backward(ctx: Any, x_grad: Any) -> tuple[Any, ...]:
+        data, x = ctx.saved_tensors
+        adjoint = _Solve.apply(data, x_grad.conj(), ctx.pattern, not ctx.transposed).conj()
+        data_grad = None
+        if ctx.needs_input_grad[0]:
+            rows, cols = ctx.pattern.positions(ctx.transposed)
+            data_grad = -(adjoint.index_select(-1, rows) * x.index_select(-1, cols).conj()).sum_to_size(data.shape)
+        return data_grad, adjoint.sum_to_size(ctx.b_shape), None, None
+
+    @staticmethod
+    def jvp(ctx: Any, data_tangent: Any, b_tangent: Any, *_: Any) -> Any:
+        data, x = ctx.saved_tensors
+        residual = _Residual.apply(data_tangent, x, b_tangent, *ctx.pattern.positions(ctx.transposed))
+        return _Solve.apply(data, residual, ctx.pattern, ctx.transposed)
+
+    @staticmethod
+    def vmap(info: Any, in_dims: tuple[int | None, ...], data: Any, b: Any, *others: Any) -> tuple[Any, int]:
+        data_axis, b_axis, *_ = in_dims
+        ndim = max(data.ndim - (data_axis is not None), b.ndim - (b_axis is not None))
+        return _Solve.apply(_batch_first(data, data_axis, ndim), _batch_first(b, b_axis, ndim), *others), 0
+
+
+class _Residual(torch.autograd.Function):
+    """Computes ``b - A x``. Within a `jvp` method, plain operations would lose the tangents of an outer transform."""
+
+    generate_vmap_rule = True
+
+    @staticmethod
+    def forward(data: Any, x: Any, b: Any, rows: Any, cols: Any) -> Any:
+        return b - torch.zeros_like(x).index_add(-1, rows, data * x.index_select(-1, cols))
+
+    @staticmethod
+    def setup_context(ctx: Any, inputs: tuple[Any, ...], output: Any) -> None:
+        ctx.save_for_backward(*inputs)
+        ctx.save_for_forward(*inputs)
+
+    @staticmethod
+    def backward(ctx: Any, grad: Any) -> tuple[Any, ...]:
+        data, x, b, rows, cols = ctx.saved_tensors
+        data_grad = -(grad.index_select(-1, rows) * x.index_select(-1, cols).conj()).sum_to_size(data.shape)
+        x_grad = _Residual.apply(data.conj(), grad, torch.zeros_like(x), cols, rows)
+        return data_grad, x_grad, grad.sum_to_size(b.shape), None, None
+
+    @staticmethod
+    def jvp(ctx: Any, data_tangent: Any, x_tangent: Any, b_tangent: Any, *_: Any) -> Any:
+        data, x, _b, *positions = ctx.saved_tensors
+        return _Residual.apply(data, x_tangent, _Residual.apply(data_tangent, x, b_tangent, *positions), *positions)
+
+
+class _LogDet(torch.autograd.Function):
+    """The log-determinants for `data` of shape (..., nnz)."""
+
+    @staticmethod
+    def forward(data: Any, pattern: _Pattern) -> Any:
+        return torch.from_numpy(pattern.matrices(data).logdet())
+
+    @staticmethod
+    def setup_context(ctx: Any, inputs: tuple[Any, ...], output: Any) -> None:
+        data, ctx.pattern = inputs
+        ctx.save_for_backward(data)
+        ctx.save_for_forward(data)
+
+    @staticmethod
+    def backward(ctx: Any, grad: Any) -> tuple[Any, ...]:
+        return grad.unsqueeze(-1) * _TransposedInverse.apply(*ctx.saved_tensors, ctx.pattern).conj(), None
+
+    @staticmethod
+    def jvp(ctx: Any, tangent: Any, *_: Any) -> Any:
+        return (tangent * _TransposedInverse.apply(*ctx.saved_tensors, ctx.pattern)).sum(-1).real
+
+    @staticmethod
+    def vmap(info: Any, in_dims: tuple[int, ...], data: Any, pattern: _Pattern) -> tuple[Any, int]:
+        return _LogDet.apply(data.movedim(in_dims[0], 0), pattern), 0
+
+
+class _TransposedInverse(torch.autograd.Function):
+    """The gradient of a log-determinant, up to conjugation."""
+
+    @staticmethod
+    def forward(data: Any, pattern: _Pattern) -> Any:
+        return torch.from_numpy(pattern.matrices(data).transposed_inverse())
+
+    @staticmethod
+    def setup_context(ctx: Any, inputs: tuple[Any, ...], output: Any) -> None:
+        pass
+
+    @staticmethod
+    def backward(ctx: Any, *_: Any) -> Any:
+        raise NotImplementedError("weir.torch.logdet has no second derivative")
+
+    jvp = backward
+
+    @staticmethod
+    def vmap(info: Any, in_dims: tuple[int, ...], data: Any, pattern: _Pattern) -> tuple[Any, int]:
+        return _TransposedInverse.apply(data.movedim(in_dims[0], 0), pattern), 0

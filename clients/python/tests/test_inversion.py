@@ -1,0 +1,168 @@
+"""Selected inversion and batches, compared with dense results and with Foster's theorem."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+import scipy.io
+import weir
+from numpy.testing import assert_allclose, assert_array_equal
+from scipy import sparse
+from textbook import FAMILIES, is_singular, laplacian
+
+SYSTEMS = Path(__file__).parents[3] / "scenarios/systems"
+CASES = Path(__file__).parents[3] / "tests/it/cases"
+GRIDS = sorted(path for path in SYSTEMS.glob("*.mtx") if not path.stem.endswith("_b"))
+
+
+def check_selections(factor, A, inverse, tolerance):
+    """Compare with the dense `inverse`. `tolerance` is a number, or has one for each entry."""
+    tolerance = np.broadcast_to(tolerance, A.shape)
+    assert (abs(factor.inverse_diagonal() - inverse.diagonal()) <= tolerance.diagonal()).all()
+    for transposed in False, True:
+        Z = factor.selected_inverse(transposed_pattern=transposed)
+        pattern = (A.T if transposed else A).asformat(A.format).sorted_indices()
+        assert (Z.format, Z.dtype) == (A.format, A.dtype)
+        assert_array_equal(Z.indptr, pattern.indptr)
+        assert_array_equal(Z.indices, pattern.indices)
+        Z = Z.tocoo()
+        assert (abs(Z.data - inverse[Z.coords]) <= tolerance[Z.coords]).all()
+
+
+def first_order_bound(A, inverse):
+    """Return how much the inverse can change if the entries of `A` change in their 12th digit."""
+    return 1e-12 * (abs(inverse) @ abs(A) @ abs(inverse) + abs(inverse).max(axis=0) * 1e-3)
+
+
+@pytest.mark.filterwarnings("ignore:the matrix is nearly singular")
+@pytest.mark.parametrize("family", [name for name in FAMILIES if not is_singular(name)])
+def test_textbook_matrix_has_the_entries_of_the_dense_inverse(family):
+    A = FAMILIES[family](350, np.random.default_rng(0))
+    inverse = np.linalg.inv(A.toarray())
+    check_selections(weir.splu(A), A, inverse, first_order_bound(A, inverse))
+
+
+@pytest.mark.parametrize("unit", [1, 1j])
+@pytest.mark.parametrize("array_class", [sparse.csr_array, sparse.csc_array])
+def test_random_patterns_that_need_a_matching_or_pivoting(unit, array_class):
+    rng = np.random.default_rng(0)
+    for n in rng.integers(1, 90, 40):
+        dense = (rng.random((n, n)) < rng.uniform(0, 8) / n) * rng.choice([1, -unit], (n, n))
+        dense = dense + np.eye(n)[rng.permutation(n)]
+        if np.linalg.matrix_rank(dense) == n:
+            A = array_class(dense)
+            inverse = np.linalg.inv(dense)
+            check_selections(weir.splu(A), A, inverse, 1e-10 * abs(inverse).max() ** 2)
+
+
+@pytest.mark.parametrize("path", GRIDS, ids=lambda path: path.stem)
+def test_effective_resistances_of_a_grid_obey_fosters_theorem(path):
+    A = sparse.csc_array(scipy.io.mmread(path))
+    lu = weir.splu(A)
+    Z = lu.selected_inverse()
+    variances = Z.diagonal()
+    assert_array_equal(lu.inverse_diagonal(), variances)
+    # The sum of conductance times effective resistance over all edges, including those to the ground, is n.
+    edges = sparse.triu(A, 1).tocoo()
+    resistances = variances[edges.row] + variances[edges.col] - 2 * Z[edges.row, edges.col]
+    assert -edges.data @ resistances + A.sum(axis=1) @ variances == pytest.approx(A.shape[0], rel=1e-9)
+    columns = np.random.default_rng(0).choice(A.shape[0], 20)
+    expected = sparse.linalg.splu(A).solve(sparse.eye_array(A.shape[0], format="csc")[:, columns].toarray())
+    assert_allclose(Z[:, columns].toarray(), expected * (A[:, columns] != 0).toarray(), rtol=1e-8, atol=1e-12)
+
+
+@pytest.mark.parametrize("factorize", [weir.splu, weir.cholesky])
+def test_explicit_zeros_select_entries_whatever_the_cache_holds(factorize):
+    A = laplacian(2, "dirichlet", 400).tocoo()
+    padded = sparse.csr_array((np.r_[A.data, 0, 0], (np.r_[A.row, 0, 7], np.r_[A.col, 399, 250])))
+    inverse = np.linalg.inv(A.toarray())
+    for matrix in padded, A.tocsr(), padded, padded.astype("f"), A.tocsc():
+        check_selections(factorize(matrix), matrix, inverse, 1e-13 if matrix.dtype == "d" else 1e-7)
+
+
+@pytest.mark.filterwarnings("error")
+def test_ill_conditioned_definite_matrix_needs_no_solves():
+    """Platzman's model of the oceans, from the Harwell-Boeing collection, has a condition number of 2e11."""
+    A = sparse.load_npz(CASES / "plat362.npz")
+    diagonal = weir.cholesky(sparse.block_diag([A] * 40)).inverse_diagonal()
+    assert_allclose(diagonal, np.tile(np.linalg.inv(A.toarray()).diagonal(), 40), rtol=1e-4)
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("shift", [0.5, 0.5 + 0.01j])
+def test_large_indefinite_mesh_has_six_digits_without_solves(shift):
+    modes = np.pi * np.arange(1, 101) / 101
+    eigenvalues = np.add.outer(*[2 - 2 * np.cos(modes)] * 2) - shift
+    squares = np.sin(np.outer(np.arange(1, 101), modes)) ** 2 * 2 / 101
+    expected = (squares @ (1 / eigenvalues) @ squares.T).ravel()
+    lu = weir.splu(laplacian(2, "dirichlet", 10_000) - shift * sparse.eye_array(10_000))
+    assert_allclose(lu.inverse_diagonal(), expected, atol=1e-6 * abs(expected).max())
+
+
+def test_unit_vectors_are_solved_although_no_pivots_give_a_small_componentwise_error():
+    """The KKT matrix of a quadratic program from the collection of Maros and Mészáros."""
+    A = sparse.load_npz(CASES / "qp_QSHIP12L.npz").tocsr()
+    b = sparse.eye_array(A.shape[0], format="csr")[:16].toarray()
+    x = weir.solve_batch(A.data, A.indices, A.indptr, b)
+    assert abs(A @ x.T - b.T).max() < 1e-12 * abs(x).max()
+
+
+@pytest.mark.filterwarnings("error")
+def test_slow_solves_are_announced_before_they_start():
+    A = laplacian(2, "dirichlet", 22_500)
+    weir.clear_cache()
+    weir.cholesky(A)
+    factor = weir.cholesky(A, max_memory=1.2 * weir.cache_info().size)
+    with pytest.raises(weir.WeirWarning, match="one solve for each row.*memory limit"):
+        factor.inverse_diagonal()
+
+
+def test_matrix_that_is_singular_to_working_precision_has_no_inverse():
+    with pytest.warns(weir.WeirWarning):
+        lu = weir.splu(0.1 * laplacian(2, "neumann", 100))
+    with pytest.raises(weir.SingularMatrix):
+        lu.inverse_diagonal()
+
+
+def random_batch(rng, shape, dtype="d"):
+    """Return the values, the indices, the pointers and the dense matrices of a batch with duplicates."""
+    indices = np.c_[rng.integers(9, size=(9, 3)), np.arange(9)].ravel()
+    data = rng.standard_normal((*shape, 36)) + np.tile([0, 0, 0, 6], 9)
+    data = (data * np.exp(1j * rng.random(data.shape)) if dtype in "FD" else data).astype(dtype)
+    dense = np.zeros((*shape, 9, 9), "D")
+    np.add.at(dense, (..., np.repeat(np.arange(9), 4), indices), data)
+    return data, indices, np.arange(0, 37, 4), dense
+
+
+@pytest.mark.parametrize("types", ["dd", "ff", "fd", "dD", "Dd", "FF"])
+@pytest.mark.parametrize("shapes", [((), ()), ((5,), (5,)), ((5,), ()), ((), (11,)), ((1, 3), (4, 1)), ((0,), ())])
+def test_batch_broadcasts_like_numpy(types, shapes):
+    rng = np.random.default_rng(0)
+    data, indices, indptr, dense = random_batch(rng, shapes[0], types[0])
+    b = rng.standard_normal((*shapes[1], 9)).astype(types[1]) * (1 - 2j if types[1] in "FD" else 1)
+    x = weir.solve_batch(data, indices, indptr, b)
+    assert x.dtype == np.result_type(data, b)
+    assert_allclose(x, np.linalg.solve(dense, b[..., None])[..., 0], atol=100 * np.finfo(x.dtype).eps)
+
+
+@pytest.mark.parametrize("position", [0, 2])
+def test_one_bad_system_does_not_affect_the_rest_of_its_batch(position):
+    rng = np.random.default_rng(0)
+    data, indices, indptr, dense = random_batch(rng, (4, 1))
+    b = rng.standard_normal((3, 9))
+    expected = np.linalg.solve(dense, b[..., None])[..., 0].real
+    data[position, 0, 5] = b[1, 3] = expected[position] = expected[:, 1] = np.nan
+    assert_allclose(weir.solve_batch(data, indices, indptr, b), expected, atol=1e-14)
+    data[position, 0, 4:8] = 0
+    with pytest.raises(weir.SingularMatrix, match=f"position {position}, 0 "):
+        weir.solve_batch(data, indices, indptr, b)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{"data": [1]}, {"indices": [0, 2]}, {"indices": [0.0, 1.0]}, {"indptr": [0, 2, 1]}, {"indptr": []}, {"b": [1]}],
+    ids=str,
+)
+def test_invalid_batch_is_rejected(changes):
+    with pytest.raises(weir.InvalidSystem):
+        weir.solve_batch(**{"data": [1, 1], "indices": [0, 1], "indptr": [0, 1, 2], "b": [1, 1], **changes})
