@@ -1,0 +1,148 @@
+"""`weir.torch`, compared with PyTorch's gradient checkers and its dense solver."""
+
+import doctest
+
+import numpy as np
+import pytest
+import torch
+import weir
+from torch.autograd import gradcheck, gradgradcheck
+from torch.testing import assert_close
+
+pytestmark = pytest.mark.filterwarnings("ignore:Sparse (CS.|invariant)")
+
+
+def solvers(system):
+    pattern = tuple(map(torch.tensor, system.pattern))
+    return (
+        lambda data, b: weir.torch.spsolve((data, *pattern), b),
+        lambda data, b: torch.linalg.solve(torch.tensor(system.scatter).to(data.dtype) @ data, b),
+    )
+
+
+def logdets(system):
+    return (
+        lambda data: weir.torch.logdet((data, *system.pattern)),
+        lambda data: torch.linalg.slogdet(torch.tensor(system.scatter).to(data.dtype) @ data).logabsdet,
+    )
+
+
+def leaves(*arrays):
+    return tuple(torch.tensor(array, requires_grad=True) for array in arrays)
+
+
+@pytest.mark.parametrize("columns", [None, 2])
+def test_solve_passes_the_gradient_checkers_to_second_order(system, columns):
+    arguments = leaves(system.data, system.b if columns is None else np.c_[system.b, system.b[::-1]])
+    own, dense = solvers(system)
+    assert_close(own(*arguments), dense(*arguments))
+    assert gradcheck(own, arguments, check_forward_ad=True)
+    assert gradgradcheck(own, arguments, check_fwd_over_rev=True)
+
+
+def test_logdet_passes_the_gradient_checker_and_has_no_second_derivative(system):
+    (data,) = leaves(system.data)
+    own, dense = logdets(system)
+    assert_close(own(data), dense(data))
+    assert gradcheck(own, data, check_forward_ad=True)
+    (gradient,) = torch.autograd.grad(own(data), data, create_graph=True)
+    with pytest.raises(NotImplementedError):
+        gradient.abs().sum().backward()
+
+
+@pytest.mark.parametrize("layout", [torch.sparse_coo, torch.sparse_csr], ids=str)
+def test_sparse_tensor_gets_the_dense_gradient_on_its_pattern(system, layout):
+    dense, b = leaves(system.scatter @ system.data, system.b)
+    A = dense.detach().to_sparse(layout=layout).requires_grad_()
+    (weir.torch.spsolve(A, b).abs().sum() + weir.torch.logdet(A)).backward()
+    (torch.linalg.solve(dense, b).abs().sum() + torch.linalg.slogdet(dense).logabsdet).backward()
+    assert A.grad.layout == layout
+    assert_close(A.grad.to_dense(), dense.grad * (dense != 0))
+    assert_close(weir.torch.spsolve(dense.detach().to_sparse_csc(), b), torch.linalg.solve(dense, b))
+
+
+def test_duplicates_of_a_coordinate_tensor_are_summed_and_differentiated(system):
+    positions = torch.tensor(np.array([np.repeat(np.arange(6), 3), system.indices]))
+    solve = lambda data, b: weir.torch.spsolve(torch.sparse_coo_tensor(positions, data, (6, 6)), b)  # noqa: E731
+    data, b = leaves(system.data, system.b)
+    assert gradcheck(solve, (data, b))
+    with pytest.warns(weir.WeirWarning, match="second derivatives"):
+        torch.autograd.grad(solve(data, b).abs().sum(), data, create_graph=True)
+
+
+@pytest.mark.parametrize("is_single", [False, True])
+@pytest.mark.parametrize("axes", [(0, 0), (0, None), (None, 0)])
+def test_batched_functional_gradients_match_the_dense_ones(system, axes, is_single):
+    dtype = np.dtype(system.data.dtype.char.translate(str.maketrans("dD", "fF") if is_single else {}))
+    scales = np.random.default_rng(0).uniform(0.5, 2, (2, 3, 18))
+    arguments = [
+        torch.tensor((array if axis is None else array * scales[..., : len(array)]).astype(dtype))
+        for array, axis in zip((system.data, system.b), axes)
+    ]
+
+    def gradients(solve, logdet):
+        loss = lambda data, b: solve(data, torch.stack([b, b**2], 1)).abs().square().sum() + logdet(data)  # noqa: E731
+        return torch.vmap(torch.vmap(torch.func.grad_and_value(loss, (0, 1)), axes), axes)(*arguments)
+
+    assert_close(*(gradients(*pair) for pair in zip(solvers(system), logdets(system))))
+
+
+@pytest.mark.parametrize("system", ["d"], indirect=True)
+@pytest.mark.parametrize("transform", [torch.func.jacrev, torch.func.jacfwd, torch.func.hessian])
+def test_jacobians_and_hessians_match_the_dense_ones(system, transform):
+    arguments = torch.tensor(system.data), torch.tensor(system.b)
+    assert_close(*(transform(solve, (0, 1))(*arguments) for solve in solvers(system)))
+
+
+@pytest.mark.parametrize("system", ["d"], indirect=True)
+@pytest.mark.parametrize("modes", ["ff", "rf", "fff", "ffr", "rrf"])
+def test_nested_modes_match_the_derivatives_of_the_inverse(system, modes):
+    b = torch.tensor(system.b)
+    directions = torch.tensor(np.random.default_rng(0).standard_normal((18, 2)))
+    own, _ = solvers(system)
+
+    def derivative(solve, modes):
+        function = lambda point: solve(torch.tensor(system.data) + directions @ point**2, b * point[0])  # noqa: E731
+        for mode in modes:
+            function = {"f": torch.func.jacfwd, "r": torch.func.jacrev}[mode](function)
+        return function(torch.tensor([0.3, 0.4], dtype=torch.double))
+
+    dense = lambda data, b: torch.linalg.inv(torch.tensor(system.scatter) @ data) @ b  # noqa: E731
+    assert_close(derivative(own, modes), derivative(dense, "r" * len(modes)))
+
+
+def test_adjoint_solve_finds_the_factor_in_the_cache(system, is_cached):
+    own, _ = solvers(system)
+    x = own(*leaves(system.data, system.b))
+    assert is_cached(system)
+    weir.clear_cache()
+    x.abs().sum().backward()
+    assert is_cached(system)
+
+
+def test_singular_matrix_raises(system):
+    own, _ = solvers(system)
+    batch = torch.tensor(np.stack([system.data, system.data * (np.arange(18) >= 3)]))
+    for function in lambda data: own(data, torch.tensor(system.b)), logdets(system)[0]:
+        for transformed, data in (function, batch[1]), (torch.vmap(function), batch):
+            with pytest.raises(weir.SingularMatrix):
+                transformed(data)
+
+
+@pytest.mark.parametrize(
+    ("A", "b", "message"),
+    [
+        (torch.eye(2), torch.ones(2), "sparse tensor"),
+        (torch.ones(2, 3).to_sparse(), torch.ones(2), "square"),
+        (torch.eye(2).to_sparse(), torch.ones(3), "2 rows"),
+        (torch.eye(2).to_sparse(), torch.ones(2, device="meta"), "runs on the CPU"),
+        ((torch.ones(2), [0, 2], [0, 1, 2]), torch.ones(2), "indices"),
+    ],
+)
+def test_invalid_system_is_rejected(A, b, message):
+    with pytest.raises(weir.InvalidSystem, match=message):
+        weir.torch.spsolve(A, b)
+
+
+def test_examples_in_the_docstrings():
+    assert doctest.testmod(weir.torch).failed == 0
