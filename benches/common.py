@@ -169,12 +169,17 @@ def today() -> str:
     return datetime.now(timezone.utc).date().isoformat()
 
 
-def store(part: str, results: dict) -> None:
-    """Replaces one part of the stored results, and redraws the benchmark page and the chart."""
+def replace_part(part: str, results: dict) -> None:
+    """Replaces one part of the stored results."""
     stored = read_results(RESULTS)
     stored[part] = results
     stored["setup"]["measured_separately"][part] = today()
     write_results(RESULTS, stored)
+
+
+def store(part: str, results: dict) -> None:
+    """Replaces one part of the stored results, and redraws the benchmark page and the chart."""
+    replace_part(part, results)
     subprocess.run([sys.executable, ROOT / "benches/report.py", "--redraw"], check=True)
 
 

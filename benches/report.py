@@ -2,7 +2,8 @@
 
 A full run stores its raw results in benches/results.json. With --quick, --compare or --save, the
 repository is left unchanged. The benchmark page lists the requirements. The real matrices are not in
-the repository, so their stored results are retained unless --matrices names a folder.
+the repository, so their stored results are retained unless --matrices names a folder. So are
+those of inverse.py, which needs another environment.
 """
 
 import argparse
@@ -22,6 +23,7 @@ import applications
 import chart
 import cold
 import common
+import inverse
 import load_profile
 import loop
 import matrices
@@ -42,8 +44,14 @@ PACKAGES = {
 }
 # Applications and cold solves fork, so they run before this process has used any solver.
 PYTHON_PARTS = {"applications": applications, "cold": cold, "loop": loop}
-PARTS = PYTHON_PARTS | {"matrices": matrices, "what_if": n1, "newton": newton, "server": load_profile}
-PART_NAMES = {"newton": "bulk updates"}
+PARTS = PYTHON_PARTS | {
+    "matrices": matrices,
+    "what_if": n1,
+    "inverse": inverse,
+    "newton": newton,
+    "server": load_profile,
+}
+PART_NAMES = {"newton": "bulk updates", "inverse": "Cholesky factors, inverses and gradients"}
 CHANGES = {"matrices": matrices.changes, "newton": newton.changes, "server": load_profile.changes}
 """The parts that `common.changes` cannot compare."""
 
@@ -76,12 +84,13 @@ def run(server_bench: str, sequences: dict[str, list[Path]] | None) -> dict:
     return results
 
 
-def retain_matrices(results: dict, stored: dict) -> None:
-    """Adds the stored results of the real matrices, and their date, to a run that has none."""
-    if "matrices" not in results:
-        results["matrices"] = stored["matrices"]
-        date = stored["setup"]["measured_separately"].get("matrices", stored["setup"]["date"])
-        results["setup"]["measured_separately"]["matrices"] = date
+def retain_separate_parts(results: dict, stored: dict) -> None:
+    """Adds the stored results of the parts that a run has not measured, and their dates."""
+    for part in ("matrices", "inverse"):
+        if part not in results:
+            results[part] = stored[part]
+            date = stored["setup"]["measured_separately"].get(part, stored["setup"]["date"])
+            results["setup"]["measured_separately"][part] = date
 
 
 def describe(setup: dict) -> str:
@@ -135,7 +144,7 @@ def main() -> None:
     if arguments.quick or arguments.compare or arguments.save:
         print_results(results, arguments.compare)
     else:
-        retain_matrices(results, common.read_results(RESULTS))
+        retain_separate_parts(results, common.read_results(RESULTS))
         common.write_results(RESULTS, results)
         results = common.read_results(RESULTS)  # Rounded, so that --redraw gives the same page.
         write_page(results)
