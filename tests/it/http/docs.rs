@@ -24,11 +24,14 @@ const OTHER_DOCUMENTS: [&str; 7] = [
     "benches/README.md",
     "deploy/README.md",
 ];
-/// Pages that need pandapower, scikit-fem or Matplotlib, which only `.ci/run system` installs.
-const HEAVY_PAGES: [&str; 5] = [
+/// Pages that need pandapower, scikit-fem, JAX or Matplotlib, which only `.ci/run system` installs.
+const HEAVY_PAGES: [&str; 8] = [
+    "docs/how-to/gradients.md",
     "docs/how-to/pandapower.md",
     "docs/how-to/power-grids.md",
+    "docs/tutorials/gaussian-field.md",
     "docs/tutorials/heat-equation.md",
+    "docs/tutorials/inverse-problem.md",
     "docs/tutorials/pagerank.md",
     "docs/tutorials/power-grid.md",
 ];
