@@ -6,11 +6,10 @@ use std::ops::{AddAssign, MulAssign, Neg, Range};
 
 use bytemuck::Pod;
 use faer::linalg::matmul::matmul;
-use faer::linalg::matmul::triangular::{self, BlockStructure};
 use faer::linalg::triangular_solve::solve_unit_upper_triangular_in_place;
 use faer::reborrow::{Reborrow, ReborrowMut};
 use faer::traits::ComplexField;
-use faer::{Accum, MatMut, MatRef, Par};
+use faer::{Accum, Mat, MatMut, MatRef, Par};
 
 use super::{Located, Multifrontal, number_nodes, packing, panels};
 use crate::direct::KernelError;
@@ -191,17 +190,17 @@ fn takahashi<T: Number>(z: MatMut<T>, l: MatRef<T>, m: Option<MatRef<T>>) {
 
     matmul(z11.rb_mut(), Accum::Replace, z12.rb(), l21, minus_one, Par::Seq);
     if let Some(m) = m {
-        triangular::matmul(
-            z11.rb_mut(),
-            BlockStructure::StrictTriangularUpper,
+        // faer's triangular product gives wrong complex results under valgrind, which has only AVX2.
+        let mut upper = Mat::zeros(width, width);
+        matmul(
+            &mut upper,
             Accum::Replace,
             m.get(width.., ..).transpose(),
-            BlockStructure::Rectangular,
-            z21.rb(),
-            BlockStructure::Rectangular,
+            z21,
             minus_one,
             Par::Seq,
         );
+        z11.copy_from_strict_triangular_upper(upper);
     }
     complete_diagonal_block(z11, l11, m.map(|m| m.get(..width, ..)));
 }
