@@ -2,13 +2,16 @@
 //! a null space. Each solve unwinds if the computation has been cancelled.
 
 use std::cell::RefCell;
+use std::mem::ManuallyDrop;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use crate::types::cancel::CancelToken;
 
 thread_local! {
-    /// The token of the computation that is running on this thread.
-    static CANCEL_TOKEN: RefCell<Option<CancelToken>> = const { RefCell::new(None) };
+    /// The token of the computation that is running on this thread. It is empty between calls.
+    /// Without a destructor, it also serves the calls of a C program's exit handlers.
+    static CANCEL_TOKEN: ManuallyDrop<RefCell<Option<CancelToken>>> =
+        const { ManuallyDrop::new(RefCell::new(None)) };
 }
 
 /// The error and unwind payload of a cancelled computation.
@@ -20,9 +23,9 @@ pub(crate) fn run_cancellable<T>(
     cancel: &CancelToken,
     work: impl FnOnce() -> T,
 ) -> Result<T, Cancelled> {
-    CANCEL_TOKEN.set(Some(cancel.clone()));
+    CANCEL_TOKEN.with(|token| token.replace(Some(cancel.clone())));
     let result = catch_unwind(AssertUnwindSafe(work));
-    CANCEL_TOKEN.set(None);
+    CANCEL_TOKEN.with(|token| token.take());
     result.or_else(|payload| match payload.downcast::<Cancelled>() {
         Ok(cancelled) => Err(*cancelled),
         Err(panic) => resume_unwind(panic),
@@ -32,8 +35,8 @@ pub(crate) fn run_cancellable<T>(
 /// Unwinds if the computation running on this thread has been cancelled. The panic hook does not
 /// run, so nothing is printed.
 pub(crate) fn check_cancelled() {
-    let cancel = CANCEL_TOKEN
-        .with_borrow(|token| token.as_ref().is_some_and(|cancel| cancel.is_cancelled()));
+    let cancel =
+        CANCEL_TOKEN.with(|token| token.borrow().as_ref().is_some_and(CancelToken::is_cancelled));
     if cancel {
         resume_unwind(Box::new(Cancelled));
     }

@@ -268,7 +268,8 @@ impl From<CholeskyError> for Error {
         match error {
             CholeskyError::NotSymmetric(Asymmetry { row, col }) => {
                 let hint = "if the difference is rounding, pass (A + Aᵀ) / 2; if only one triangle \
-                            holds the matrix, name it with `triangle`";
+                            holds the matrix, name it (`triangle` in Python, WEIR_LOWER or \
+                            WEIR_UPPER in C)";
                 Self::new(Diagnosis::NotSymmetric { row, col }, Some(hint.to_owned()))
             }
             CholeskyError::NotPositiveDefinite { row } => {
@@ -296,7 +297,7 @@ impl From<Diagnosis> for Error {
             Diagnosis::Stopped(reason) => hint::for_stop_reason(reason, AlternativeMethod::None),
             Diagnosis::NotPositiveDefinite { .. } => Some(
                 "add a small multiple of the identity to a semidefinite matrix; factorize an \
-                 indefinite one by LU (`splu` in Python)"
+                 indefinite one by LU (`splu` in Python, `weir_factorize` in C)"
                     .to_owned(),
             ),
             Diagnosis::System(_)

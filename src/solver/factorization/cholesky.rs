@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use sprs::CsMatI;
 
-use super::factored::{BLOCK_WIDTH, Factored};
+use super::factored::{BLOCK_WIDTH, Factored, overflow_error};
 use super::matrix_ref::MatrixRef;
 use super::stored::{check_finite, check_lengths};
 use super::{Factorization, NEVER_CANCELLED, store};
@@ -21,7 +21,7 @@ use crate::sparse::view::Field;
 use crate::types::cancel::CancelToken;
 use crate::types::options::{OptionError, Options};
 use crate::types::orientation::Orientation;
-use crate::types::outcome::{MethodError, StopReason};
+use crate::types::outcome::MethodError;
 
 /// The sparse Cholesky factorization `L Lᵀ = P A Pᵀ` of a real symmetric positive definite n × n matrix.
 ///
@@ -230,11 +230,7 @@ impl Cholesky {
                 false => self.substitute_block::<BLOCK_WIDTH>(factor, substitution, b, x, buffer),
             }
         }
-        if x.iter().all(|entry| entry.is_finite()) {
-            return Ok(());
-        }
-        let evidence = "so that the solution overflows".to_owned();
-        Err(Diagnosis::Stopped(StopReason::Singular { evidence }).into())
+        if x.iter().all(|entry| entry.is_finite()) { Ok(()) } else { Err(overflow_error()) }
     }
 
     /// Solves for up to `K` columns. Spare lanes repeat the last one.

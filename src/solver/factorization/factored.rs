@@ -295,6 +295,13 @@ impl Inverse {
     }
 }
 
+/// Returns the error for a solution that is not finite, although its right-hand side is.
+pub(super) fn overflow_error() -> Error {
+    let quantity = "the reciprocal of an entry of x";
+    Diagnosis::Stopped(StopReason::Breakdown { method: MethodName::Direct, iteration: 1, quantity })
+        .into()
+}
+
 /// Returns the largest normwise backward error of the finite columns of `x`, with scaled rows.
 fn normwise_error(matrix: MatrixView, orientation: Orientation, b: &[f64], x: &[f64]) -> f64 {
     let n = matrix.real_order();
@@ -348,10 +355,7 @@ impl Columns<'_> {
             if worst.backward_error.is_infinite() {
                 // An entry of `b` that is not finite always gets here, so a valid `b` needs no pass.
                 check_finite(SystemField::B, b, matrix.field()).map_err(Diagnosis::System)?;
-                let method = MethodName::Direct;
-                let quantity = "the reciprocal of an entry of x";
-                let overflow = StopReason::Breakdown { method, iteration: 1, quantity };
-                return Err(Diagnosis::Stopped(overflow).into());
+                return Err(overflow_error());
             }
         }
         Ok(worst)

@@ -256,7 +256,11 @@ impl<T: Scalar> Factorization<T> {
         self.solve_in_place_with(b, SolveOptions { orientation, ..SolveOptions::default() })
     }
 
-    fn solve_in_place_with(
+    /// Works like [`solve_in_place`](Self::solve_in_place), as `options` say.
+    ///
+    /// # Errors
+    /// Same as [`solve_in_place`](Self::solve_in_place).
+    pub fn solve_in_place_with(
         &self,
         x: &mut [T],
         options: SolveOptions,

@@ -26,6 +26,7 @@ mod sequential {
 #[cfg(feature = "rayon")]
 mod threaded {
     use std::cell::{LazyCell, RefCell};
+    use std::mem::ManuallyDrop;
     use std::sync::Arc;
 
     use rayon::ThreadPool;
@@ -34,8 +35,10 @@ mod threaded {
     type Choice = LazyCell<Option<Arc<ThreadPool>>>;
 
     thread_local! {
-        /// The choice of the innermost [`with_thread_pool`].
-        static CHOICE: RefCell<Option<Choice>> = const { RefCell::new(None) };
+        /// The choice of the innermost [`with_thread_pool`]. It is empty between calls. Without a
+        /// destructor, it also serves the calls of a C program's exit handlers.
+        static CHOICE: ManuallyDrop<RefCell<Option<Choice>>> =
+            const { ManuallyDrop::new(RefCell::new(None)) };
     }
 
     /// Runs `work` on the calling thread, and the parallel parts of its solver calls on the pool that
@@ -58,7 +61,7 @@ mod threaded {
         choose: fn() -> Option<Arc<ThreadPool>>,
         work: impl FnOnce() -> T,
     ) -> T {
-        let _restore = Restore(CHOICE.replace(Some(LazyCell::new(choose))));
+        let _restore = Restore(CHOICE.with(|choice| choice.replace(Some(LazyCell::new(choose)))));
         work()
     }
 
@@ -67,7 +70,7 @@ mod threaded {
 
     impl Drop for Restore {
         fn drop(&mut self) {
-            CHOICE.set(self.0.take());
+            CHOICE.with(|choice| choice.replace(self.0.take()));
         }
     }
 
@@ -80,7 +83,7 @@ mod threaded {
     }
 
     fn threads() -> Threads {
-        CHOICE.with_borrow(|choice| match choice.as_deref() {
+        CHOICE.with(|choice| match choice.borrow().as_deref() {
             None => Threads::Ambient,
             Some(Some(pool)) => Threads::Pool(Arc::clone(pool)),
             Some(None) => Threads::Caller,
