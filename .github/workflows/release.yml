@@ -38,9 +38,28 @@ jobs:
           path: target/dist
           if-no-files-found: error
 
+  c:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15, windows-2025, windows-11-arm]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    defaults:
+      run: { shell: bash }
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@1.95
+      # The script uses `realpath` and `sha256sum` of GNU coreutils.
+      - if: runner.os == 'macOS'
+        run: brew install coreutils && echo "$(brew --prefix coreutils)/libexec/gnubin" >>"$GITHUB_PATH"
+      - run: .ci/release c
+      - uses: actions/upload-artifact@v4
+        with: { name: "c-${{ matrix.os }}", path: target/dist/*.tar.gz, if-no-files-found: error }
+
   pypi:
     if: github.ref_type == 'tag'
-    needs: [test, build]
+    needs: [test, build, c]
     runs-on: ubuntu-24.04
     environment: release
     permissions: { contents: read, id-token: write }
@@ -51,7 +70,7 @@ jobs:
 
   crates:
     if: github.ref_type == 'tag'
-    needs: [test, build]
+    needs: [test, build, c]
     runs-on: ubuntu-24.04
     environment: release
     permissions: { contents: read, id-token: write }
@@ -66,7 +85,7 @@ jobs:
 
   npm:
     if: github.ref_type == 'tag'
-    needs: [test, build]
+    needs: [test, build, c]
     runs-on: ubuntu-24.04
     environment: release
     permissions: { contents: read, id-token: write }

@@ -1,0 +1,10 @@
+# Links a program with each of the installed libraries. It is also the smoke test of a release.
+cmake_minimum_required(VERSION 3.20)
+project(package C)
+find_package(weir 0.1 REQUIRED)
+enable_testing()
+foreach(library weir static)
+  add_executable(with_${library} solve.c)
+  target_link_libraries(with_${library} PRIVATE weir::${library})
+  add_test(NAME ${library} COMMAND with_${library})
+endforeach()
