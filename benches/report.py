@@ -3,7 +3,7 @@
 A full run stores its raw results in benches/results.json. With --quick, --compare or --save, the
 repository is left unchanged. The benchmark page lists the requirements. The real matrices are not in
 the repository, so their stored results are retained unless --matrices names a folder. So are
-those of inverse.py, which needs another environment.
+those of inverse.py and c_library.py, which need other tools.
 """
 
 import argparse
@@ -20,6 +20,7 @@ from pathlib import Path
 
 # Each of these imports `common` first, which limits the threads of NumPy.
 import applications
+import c_library
 import chart
 import cold
 import common
@@ -48,10 +49,11 @@ PARTS = PYTHON_PARTS | {
     "matrices": matrices,
     "what_if": n1,
     "inverse": inverse,
+    "c": c_library,
     "newton": newton,
     "server": load_profile,
 }
-PART_NAMES = {"newton": "bulk updates", "inverse": "Cholesky factors, inverses and gradients"}
+PART_NAMES = {"newton": "bulk updates", "inverse": "Cholesky factors, inverses and gradients", "c": "C library"}
 CHANGES = {"matrices": matrices.changes, "newton": newton.changes, "server": load_profile.changes}
 """The parts that `common.changes` cannot compare."""
 
@@ -86,7 +88,7 @@ def run(server_bench: str, sequences: dict[str, list[Path]] | None) -> dict:
 
 def retain_separate_parts(results: dict, stored: dict) -> None:
     """Adds the stored results of the parts that a run has not measured, and their dates."""
-    for part in ("matrices", "inverse"):
+    for part in ("matrices", "inverse", "c"):
         if part not in results:
             results[part] = stored[part]
             date = stored["setup"]["measured_separately"].get(part, stored["setup"]["date"])

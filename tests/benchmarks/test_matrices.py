@@ -134,8 +134,8 @@ def test_store_replaces_only_the_matrices(folder: Path, tmp_path: Path) -> None:
 
 
 def test_a_full_run_without_a_folder_retains_the_stored_matrices_and_their_date() -> None:
-    stored = {"matrices": {"row": {}}, "inverse": {}, "setup": {"date": "2026-01-01", "measured_separately": {}}}
+    stored = {"matrices": {"row": {}}, "inverse": {}, "c": {}, "setup": {"date": "2026-01-01", "measured_separately": {}}}
     results = {"setup": {"date": "2026-02-02", "measured_separately": {}}}
     report.retain_separate_parts(results, stored)
     assert results["matrices"] == stored["matrices"]
-    assert results["setup"]["measured_separately"] == {"matrices": "2026-01-01", "inverse": "2026-01-01"}
+    assert results["setup"]["measured_separately"] == dict.fromkeys(["matrices", "inverse", "c"], "2026-01-01")
