@@ -120,7 +120,8 @@ fn only_the_named_triangle_is_read() {
     for triangle in [Triangle::Lower, Triangle::Upper] {
         let mut given = problem.clone();
         for (index, value) in given.values.iter_mut().enumerate() {
-            let (row, col) = (problem.rows[index], problem.cols[index]);
+            let row = problem.rows[index];
+            let col = problem.cols[index];
             if row != col && (row > col) != (triangle == Triangle::Lower) {
                 *value = 99.0;
             }
