@@ -8,6 +8,7 @@ import scipy.io
 import weir
 from numpy.testing import assert_allclose, assert_array_equal
 from scipy import sparse
+from sweep import sample_or_full
 from textbook import FAMILIES, is_singular, laplacian
 
 SYSTEMS = Path(__file__).parents[3] / "scenarios/systems"
@@ -53,6 +54,28 @@ def test_random_patterns_that_need_a_matching_or_pivoting(unit, array_class):
             A = array_class(dense)
             inverse = np.linalg.inv(dense)
             check_selections(weir.splu(A), A, inverse, 1e-10 * abs(inverse).max() ** 2)
+
+
+def check_in_units(B, rows, cols):
+    A = sparse.csc_array(rows[:, None] * B * cols)
+    inverse = np.linalg.inv(B)
+    units = np.outer(cols, rows)
+    weir.clear_cache()
+    check_selections(weir.splu(A), A, inverse / units, 1e-8 * abs(inverse).max() / units)
+
+
+@pytest.mark.filterwarnings("ignore:the matrix is nearly singular")
+def test_inverse_does_not_depend_on_the_units_of_rows_and_columns():
+    check_in_units([[-3, -3, 1], [2, 2, 0], [0, 3, 3]], np.array([1e-3, 1e-17, 1e-10]), np.array([1e17, 1e-8, 1e9]))
+    unconverged_equilibrations = 44_855, 65_026, 69_218
+    for seed in *unconverged_equilibrations, *range(sample_or_full(300, 20_000)):
+        rng = np.random.default_rng(seed)
+        n = rng.choice([2, 3, 3, 4, 5, 6, 8, 12, 30])
+        B = rng.integers(-3, 4, (n, n)) * (rng.random((n, n)) < rng.uniform(1, 6) / n) + np.eye(n)[rng.permutation(n)]
+        if seed % 4 == 0:
+            B = B * rng.choice([1, 1j], (n, n))
+        if np.linalg.matrix_rank(B) == n:
+            check_in_units(B, *10.0 ** rng.integers(-20, 21, (2, n)))
 
 
 @pytest.mark.parametrize("path", GRIDS, ids=lambda path: path.stem)

@@ -3,11 +3,13 @@
 //! The test measures how much a solve amplifies a random probe, so it does not depend on how the
 //! last pivot happens to round.
 
+use super::determinant::Scaling;
 use super::{Factor, Level};
 use crate::accuracy::reduce;
 use crate::sparse::kernel;
 use crate::sparse::kernel::lanes::aligned_block;
 use crate::sparse::view::MatrixView;
+use crate::types::cancel::CancelToken;
 use crate::types::orientation::Orientation;
 
 /// Largest backward error of a factor without pivoting. A tiny pivot can wipe out entries of `A`,
@@ -37,6 +39,9 @@ const MAX_SYMMETRIC_DRIFT: f64 = 4.0;
 
 /// The largest backward error at which a failed test is blamed on `A` instead of on its factor.
 const MAX_ACCURATE_ERROR: f64 = 16.0 * f64::EPSILON;
+
+/// The largest error of a solve that counts as accurate in units that equilibrate `A`.
+const MAX_SCALED_ERROR: f64 = 1e-8;
 
 /// The factor by which an error estimate allows the estimated condition number to be too small.
 const CONDITION_SAFETY_FACTOR: f64 = 3.0;
@@ -248,9 +253,8 @@ impl Factor {
                 && (sensitivity <= RESOLUTION_LIMIT.powi(3)
                     || f64::EPSILON * self.refined_inverse_norm(matrix, sizes)
                         <= RESOLUTION_LIMIT * z_max);
-            if !is_resolved {
-                let is_accurate = backward_error <= MAX_ACCURATE_ERROR;
-                return if is_accurate { Verdict::Singular } else { Verdict::Unstable };
+            if !is_resolved && let Some(verdict) = self.confirm_failure(matrix, backward_error) {
+                return verdict;
             }
         }
 
@@ -278,6 +282,21 @@ impl Factor {
         let skeel = weighted_sum(norms);
         let typical = skeel.min(weighted_sum(sizes) / z_max);
         Verdict::Trusted(Condition { skeel: Some(skeel), typical, sensitivity })
+    }
+
+    /// Returns the verdict after a failed test with this `backward_error`, unless only the units of the
+    /// unknowns have caused the failure. They can also hide an inaccurate pivot.
+    fn confirm_failure(&self, matrix: MatrixView, backward_error: f64) -> Option<Verdict> {
+        let mut is_accurate = backward_error <= MAX_ACCURATE_ERROR;
+        // A live system needs the condition in its own units, so it solves a scaled copy instead.
+        if self.options.defers_condition {
+            let errors = self.scaled_errors(matrix, &Scaling::new(matrix, &CancelToken::new()));
+            if errors.forward <= MAX_SCALED_ERROR {
+                return None;
+            }
+            is_accurate &= errors.backward <= MAX_SCALED_ERROR;
+        }
+        Some(if is_accurate { Verdict::Singular } else { Verdict::Unstable })
     }
 
     /// Overwrites `z` with `A⁻¹ z`, and returns the largest entry of `A⁻¹ norms`, from the same pass over the

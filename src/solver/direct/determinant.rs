@@ -4,7 +4,7 @@ use super::ordering::scaling_exponents;
 use super::setup::perturbed;
 use super::{Factor, FactorError, FactorOptions, FactorWorkspace, Kernel, Level, random_probe};
 use crate::sparse::csr::Rows;
-use crate::sparse::kernel::error_free;
+use crate::sparse::kernel::{error_free, max_abs};
 use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
 use crate::types::orientation::Orientation;
@@ -63,7 +63,8 @@ impl Factor {
         cancel: &CancelToken,
     ) -> Result<LogDeterminant<Complex64>, FactorError> {
         let scaling = Scaling::new(matrix, cancel);
-        if !self.is_perturbed() && self.componentwise_error(matrix, &scaling) <= MAX_BACKWARD_ERROR
+        if !self.is_perturbed()
+            && self.scaled_errors(matrix, &scaling).backward <= MAX_BACKWARD_ERROR
         {
             return Ok(self.product_of_pivots());
         }
@@ -119,9 +120,9 @@ impl Factor {
         LogDeterminant { sign: inverse.sign.conj(), log_abs: 0.0 - inverse.log_abs }
     }
 
-    /// Returns the componentwise backward error of a solve in which the matched entry of each row
-    /// contributes most to `b`. It does not depend on the units of the rows and the columns.
-    pub(super) fn componentwise_error(&self, matrix: MatrixView, scaling: &Scaling) -> f64 {
+    /// Returns the errors of a solve in which the matched entry of each row contributes most to `b`.
+    /// They do not depend on the units of the rows and the columns.
+    pub(super) fn scaled_errors(&self, matrix: MatrixView, scaling: &Scaling) -> ScaledErrors {
         let weight =
             |col: usize| times_power_of_two(1.0, scaling.cols[col / matrix.field().parts()]);
         let weights = Vec::from_iter((0..matrix.real_order()).map(weight));
@@ -129,12 +130,20 @@ impl Factor {
         let mut b = vec![0.0; probe.len()];
         matrix.for_each_entry(Orientation::Normal, |row, col, value| b[row] += value * probe[col]);
         if !weights.iter().all(|weight| weight.is_normal()) {
-            return f64::INFINITY;
+            return ScaledErrors { backward: f64::INFINITY, forward: f64::INFINITY };
         }
         let mut x = b.clone();
         self.solve(x.as_chunks_mut::<1>().0, Orientation::Normal);
-        matrix.backward_error(&b, &x)
+        let backward = matrix.backward_error(&b, &x);
+        x.iter_mut().zip(probe).for_each(|(entry, exact)| *entry = *entry / exact - 1.0);
+        ScaledErrors { backward, forward: max_abs(&x) }
     }
+}
+
+/// The componentwise relative errors of a solve.
+pub(super) struct ScaledErrors {
+    pub backward: f64,
+    pub forward: f64,
 }
 
 /// The powers of 2 that remove the units of the rows and the columns, which could hide an inaccurate pivot
@@ -164,6 +173,13 @@ impl Scaling {
             parts.iter_mut().for_each(|part| *part = times_power_of_two(*part, exponent));
         }
         values
+    }
+
+    /// Multiplies each of `values` by the scale of its row.
+    pub fn scale_rows(&self, values: &mut [f64]) {
+        for (value, &exponent) in values.iter_mut().zip(&self.rows) {
+            *value = times_power_of_two(*value, exponent);
+        }
     }
 
     /// Returns the size of an entry at this position that would be scaled to 1.

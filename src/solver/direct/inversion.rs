@@ -77,7 +77,8 @@ impl Factor {
     ) -> Result<Option<Vec<f64>>, KernelError> {
         let is_definite = kernel.negative_eigenvalues() == Some(0);
         let scaling = (!is_definite).then(|| Scaling::new(matrix, cancel));
-        let is_stable = |scaling| self.componentwise_error(matrix, scaling) <= MAX_BACKWARD_ERROR;
+        let is_stable =
+            |scaling| self.scaled_errors(matrix, scaling).backward <= MAX_BACKWARD_ERROR;
         if kernel.is_perturbed || !scaling.as_ref().is_none_or(is_stable) {
             return Ok(None);
         }

@@ -215,7 +215,10 @@ impl Factor {
             }
             Verdict::Singular if self.options.skips_null_space => None,
             Verdict::Singular if !self.is_pivoted() => Some(self.at_level(Level::Pivoted)),
-            Verdict::Singular | Verdict::Unstable => self.with_better_pivots(matrix),
+            Verdict::Singular => self.with_better_pivots(matrix),
+            Verdict::Unstable => {
+                self.with_better_pivots(matrix).or_else(|| self.with_better_scaling())
+            }
         };
         match better {
             Some(better) => *self = better,
@@ -225,6 +228,14 @@ impl Factor {
             None => self.raise_pivoted_level(Level::Perturbed),
         }
         Ok(Step::Escalated(name))
+    }
+
+    /// Returns a factor, which is not ready, whose partial pivoting does not depend on the units. A live
+    /// system scales its matrix instead.
+    fn with_better_scaling(&self) -> Option<Self> {
+        let lu = self.pivoted_lu().filter(|_| self.options.defers_condition)?;
+        let kernel = Kernel::Pivoted(Box::new(lu.with_better_scaling()?));
+        Some(Self { kernel: Some((kernel, lu.actual_cost())), ..self.at_level(self.level) })
     }
 
     /// Tests the values that were just computed, unless the last test shows that to be needless.

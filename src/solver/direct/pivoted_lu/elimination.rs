@@ -6,6 +6,7 @@ use std::collections::BinaryHeap;
 
 use super::{Columns, Factors, PivotedLu, invert};
 use crate::direct::KernelError;
+use crate::direct::determinant::Scaling;
 use crate::direct::ordering::NONE;
 use crate::sparse::kernel;
 use crate::sparse::kernel::lanes::{self, Row, aligned_block};
@@ -87,6 +88,9 @@ impl PivotedLu {
         let values = aligned_block::<W>(&mut workspace.values, P * n);
         self.factors.reset(n);
         let (row_scales, piece_scales) = self.factors.row_scales.split_at_mut(matrix.order());
+        if self.scales_by_matching {
+            Scaling::new(matrix, cancel).scale_rows(row_scales);
+        }
         equilibrate(matrix, row_scales, &mut values.as_flattened_mut()[..matrix.order()]);
         for (scale, &origin) in piece_scales.iter_mut().zip(self.columns.origins()) {
             *scale = row_scales[origin as usize];

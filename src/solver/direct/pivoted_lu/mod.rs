@@ -50,6 +50,8 @@ pub(super) struct PivotedLu {
     factors: Factors,
     /// Whether the pivots were chosen for earlier values.
     is_replayed: bool,
+    /// Whether the scaling of the rows starts from that of a weighted matching.
+    scales_by_matching: bool,
 }
 
 /// Empty before the first factorization and after a failed one.
@@ -171,6 +173,7 @@ impl PivotedLu {
             max_entries,
             factors: Factors::default(),
             is_replayed: false,
+            scales_by_matching: false,
         };
         let fill = lu.cost(lower_entries + upper_entries, flops);
         (lu, fill)
@@ -229,6 +232,13 @@ impl PivotedLu {
     pub fn without_values(&self) -> Self {
         let columns = Arc::clone(&self.columns);
         Self { columns, factors: Factors::default(), is_replayed: false, ..*self }
+    }
+
+    /// Returns the analysis with a better scaling for an inaccurate factor, unless it has that already.
+    /// Equilibration is cheaper than a matching, but may not converge if the units differ widely.
+    pub fn with_better_scaling(&self) -> Option<Self> {
+        (self.has_values() && !self.scales_by_matching)
+            .then(|| Self { scales_by_matching: true, ..self.without_values() })
     }
 
     /// Frees the factor, so that the next one gets new pivots.
