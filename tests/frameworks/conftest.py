@@ -39,10 +39,18 @@ def system(request: pytest.FixtureRequest) -> System:
 
 
 @pytest.fixture
-def is_cached():
-    """Return whether the cache holds the factor of a system's matrix."""
+def factorizations(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """The number of factorizations in each call of the solver since the cache was empty."""
     import weir
-    from scipy import sparse
+    from weir._batch import Matrices
+
+    counts = []
+    report = Matrices._report
+
+    def count_and_report(matrices, batch):
+        counts.append(batch.factorizations)
+        report(matrices, batch)
 
     weir.clear_cache()
-    return lambda system: weir.splu(sparse.csr_array((system.data, *system.pattern)))._method == "reused"
+    monkeypatch.setattr(Matrices, "_report", count_and_report)
+    return counts

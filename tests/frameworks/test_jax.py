@@ -71,13 +71,11 @@ def test_pattern_can_be_an_argument_of_a_compiled_function(system):
     assert_allclose(jax.jit(jax.grad(loss))(system.data, *system.pattern), expected, atol=1e-14)
 
 
-def test_adjoint_solve_finds_the_factor_in_the_cache(system, is_cached):
+def test_adjoint_solve_reuses_the_factor(system, factorizations):
     own, _ = solvers(system)
     x, pullback = jax.vjp(partial(own, b=system.b), system.data)
-    assert is_cached(system)
-    weir.clear_cache()
     jax.block_until_ready(pullback(x))
-    assert is_cached(system)
+    assert factorizations == [1, 0]
 
 
 def test_singular_matrix_raises_unless_the_call_is_compiled(system):

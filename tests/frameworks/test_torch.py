@@ -111,13 +111,11 @@ def test_nested_modes_match_the_derivatives_of_the_inverse(system, modes):
     assert_close(derivative(own, modes), derivative(dense, "r" * len(modes)))
 
 
-def test_adjoint_solve_finds_the_factor_in_the_cache(system, is_cached):
+def test_adjoint_solve_reuses_the_factor(system, factorizations):
     own, _ = solvers(system)
     x = own(*leaves(system.data, system.b))
-    assert is_cached(system)
-    weir.clear_cache()
     x.abs().sum().backward()
-    assert is_cached(system)
+    assert factorizations == [1, 0]
 
 
 def test_singular_matrix_raises(system):

@@ -5,7 +5,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use weir_solver::{
     CancelToken, Complex64, Error, ErrorKind, Factorization, InversionOptions, Orientation, Refine,
-    Scalar, SolveOptions,
+    Reuse, Scalar, SolveOptions,
 };
 
 use super::{Cache, fallback, is_complex, orientation};
@@ -33,6 +33,9 @@ pub struct Batch {
     is_nearly_singular: bool,
     #[pyo3(get)]
     is_iterative: bool,
+    /// The number of factors that were computed or updated, and not found in the cache.
+    #[pyo3(get)]
+    factorizations: usize,
 }
 
 #[pymethods]
@@ -47,6 +50,7 @@ impl Batch {
             first_singular: None,
             is_nearly_singular: false,
             is_iterative: false,
+            factorizations: 0,
         }
     }
 
@@ -129,13 +133,17 @@ impl Batch {
                         continue;
                     }
                     let factorized = match &mut current {
-                        Some(lu) => lu.refactorize_with(values, cancel),
+                        Some(lu) => lu.refactorize_with(values, cancel).map(|()| Reuse::Analysis),
                         None => (cache.cache)
                             .factorize(pattern.clone().with_values(values), &options, cancel)
-                            .map(|cached| current = Some(cached.value)),
+                            .map(|cached| {
+                                current = Some(cached.value);
+                                cached.reuse
+                            }),
                     };
                     let result = &mut results[index * len..][..len];
-                    let evaluated = factorized.and_then(|()| {
+                    let evaluated = factorized.and_then(|reuse| {
+                        self.factorizations += usize::from(reuse != Reuse::Factor);
                         let lu = current.as_ref().expect("the matrix is factorized");
                         self.is_nearly_singular |= lu.is_nearly_singular();
                         self.is_iterative |= lu.is_iterative();
