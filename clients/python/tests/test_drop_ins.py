@@ -299,8 +299,17 @@ def test_scipys_own_tests_pass(suite: Any, test: Any, arguments: Any, monkeypatc
         test(instance, **arguments)
 
 
-def test_a_matrix_that_superlu_gives_up_on_raises_a_typed_error() -> None:
+def test_a_matrix_that_superlu_gives_up_on_is_exactly_singular() -> None:
     matrix = sparse.csc_array([[1.0, 2, 5], [0, 0, 0], [0, 0, 0]])
-    for module, error in ((linalg, RuntimeError), (weir, weir.SingularMatrix)):
-        with pytest.raises(error, match="failed to factorize"):
-            module.spsolve(matrix, np.ones(3))
+    with pytest.warns(sparse.linalg.MatrixRankWarning):
+        assert np.isnan(weir.spsolve(matrix, np.ones(3))).all()
+
+
+def test_structurally_singular_matrix_is_exactly_singular() -> None:
+    """SuperLU crashes on some of these, and returns a factor of others."""
+    rng = np.random.default_rng(0)
+    for n in rng.integers(4, 25, 300):
+        dense = rng.standard_normal((n, n)) * (rng.random((n, n)) < 0.5)
+        dense[: n // 2 + 1, n // 2 :] = 0
+        with pytest.raises(weir.SingularMatrix, match="exactly singular"):
+            weir.splu(sparse.csc_array(dense[rng.permutation(n)]))

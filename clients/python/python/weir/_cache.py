@@ -9,13 +9,15 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 import numpy as np
-from scipy.sparse import linalg
+from scipy.sparse import csr_array, linalg
 from weir import _native
 from weir._client import reset_after_fork
 from weir._errors import InvalidOption
 
 SCIPY = {name: getattr(linalg, name) for name in linalg.__all__}
 """SciPy's own functions, where :func:`patch_scipy` does not replace them."""
+
+EXACTLY_SINGULAR = "Factor is exactly singular"
 
 DEFAULT_LIMIT = 1 << 30
 MAX_SUPERLU_FACTORS = 4
@@ -61,12 +63,12 @@ class Cache:
     def superlu(self, A: Any, arguments: tuple[Any, ...]) -> Any:
         """Return SciPy's ``splu(A, *arguments)`` for a CSC matrix."""
         if threading.current_thread() is not threading.main_thread():
-            return SCIPY["splu"](_copy(A), *arguments)  # SciPy leaks a factor that another thread frees.
+            return _splu(A, arguments)  # SciPy leaks a factor that another thread frees.
         arrays = A.data.tobytes(), A.indices.tobytes(), A.indptr.tobytes()
         key, entries = (A.dtype, repr(arguments), *arrays), self._superlu
         found = next((entry for entry in entries if entry.key == key), None)
         if found is None:
-            factor = SCIPY["splu"](_copy(A), *arguments)
+            factor = _splu(A, arguments)
             found = _SuperLUEntry(key, factor, (A.dtype.itemsize + 4) * factor.nnz + sum(map(len, arrays)))
         retained, free = [], self.limit
         for entry in [found, *(entry for entry in entries if entry is not found)][:MAX_SUPERLU_FACTORS]:
@@ -76,6 +78,17 @@ class Cache:
         self._superlu = retained
         self.native.set_max_bytes(free)
         return found.factor
+
+
+def _splu(A: Any, arguments: tuple[Any, ...]) -> Any:
+    """Call SuperLU, unless the matrix is structurally singular, which can make it corrupt its memory."""
+    from scipy.sparse.csgraph import structural_rank
+
+    if not A.diagonal().all():
+        rows = csr_array((A.data, A.indices.astype(np.int32), A.indptr.astype(np.int32)), A.shape)
+        if structural_rank(rows) < A.shape[0]:
+            raise RuntimeError(EXACTLY_SINGULAR)
+    return SCIPY["splu"](_copy(A), *arguments)
 
 
 def _copy(A: Any) -> Any:

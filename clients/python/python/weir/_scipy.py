@@ -19,7 +19,7 @@ from scipy import sparse
 from scipy.sparse.linalg import MatrixRankWarning
 from weir import _native, _reasons
 from weir._arrays import Array, as_compressed, check_structure, is_complex
-from weir._cache import CACHE, SCIPY
+from weir._cache import CACHE, EXACTLY_SINGULAR, SCIPY
 from weir._errors import InvalidOption, InvalidSystem, SingularMatrix, SolveError, WeirError, warn
 from weir._inversion import Invertible
 from weir._operands import (
@@ -39,8 +39,6 @@ Outcome = tuple[Any, str, bool]
 
 Refine = Literal["auto", "extra", "none"]
 REFINEMENTS = get_args(Refine)
-
-EXACTLY_SINGULAR = "Factor is exactly singular"
 
 NO_MEMORY_LIMIT = 1 << 62
 """The `max_memory` of patched calls, for which only the free memory counts."""
