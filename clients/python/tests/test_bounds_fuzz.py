@@ -295,7 +295,8 @@ class PageRankModel:
             "personalization": self.random_distribution(),
             "dangling": self.random_distribution(),
         }
-        self.ranks = weir.pagerank([(*edge, weight) for edge, weight in self.edges.items()], **self.options)
+        rows = [(*edge, weight) for edge, weight in self.edges.items()]
+        self.ranks = weir.pagerank(rows, repeated="replace", **self.options)
 
     def random_weight(self) -> float:
         return 10 ** (self.orders * self.rng.uniform(-0.5, 0.5)) if self.rng.random() < 0.97 else 0.0

@@ -99,3 +99,117 @@ def test_copy_is_independent_and_can_become_dense() -> None:
     other.add_edges_from(list(dense.edges())[1:])
     assert_matches(other, dense)
     assert_matches(ranks, nx.path_graph(2))
+
+
+@pytest.mark.parametrize("kind", [nx.Graph, nx.DiGraph, nx.MultiGraph, nx.MultiDiGraph])
+@pytest.mark.parametrize("arguments", [{}, {"personalization": {0: 1, 210: 2}, "dangling": {0: 1, 5: 3, 205: 1}}])
+def test_tables_of_any_size_match_networkx(kind: Any, arguments: dict[str, Any]) -> None:
+    rng = np.random.default_rng(1)
+    graph = kind(nx.gnm_random_graph(200, 300, seed=1, directed=True))
+    ranks = weir.pagerank(graph, **arguments)
+    for step, size in enumerate([1, 4, 4, 8, 150] * 5):
+        ends = rng.integers(rng.choice([6, 200 + 5 * step]), size=(2, size))
+        weights = rng.choice([0, 0.5, 7], size)
+        if step % 3:
+            ranks.add_edges_from((*ends, weights))
+            graph.add_weighted_edges_from(zip(*ends.tolist(), weights))
+        else:
+            ranks.add_edges_from(ends.T)
+            graph.add_edges_from(ends.T.tolist())
+        for target in (graph, ranks):
+            target.remove_edge(*ends[:, 0])
+            target.remove_nodes_from({ends[1, -1]} - {0})
+        assert_matches(ranks, graph, **arguments)
+
+
+@pytest.mark.parametrize("kind", [nx.MultiGraph, nx.MultiDiGraph])
+def test_keys_of_parallel_edges_match_networkx(kind: Any) -> None:
+    rng = random.Random(1)
+    graph = kind([(0, 1, "a", {"weight": 3}), (0, 1, 2, {}), (0, 1), (1, 2), (1, 2)])
+    ranks = weir.pagerank(graph)
+    for step in range(200):
+        u, v = rng.choices(range(3), k=2)
+        key = rng.choice([None, None, "a", 1, 4])
+        graph.add_edge(u, v, key, weight=step)
+        if key is None:
+            ranks.add_edges_from(([u], [v], [step]))
+        else:
+            ranks.add_edge(u, v, step, key=key)
+        u, v, key = rng.choice(list(graph.edges))
+        graph.edges[u, v, key]["weight"] = step / 2
+        ranks.set_weight(u, v, step / 2, key=key)
+        for target in (graph, ranks):
+            if step % 50 == 25:
+                target.remove_node(u)
+            elif step % 2:
+                target.remove_edges_from([(u, v, key)])
+        for u, v, key, weight in graph.edges(keys=True, data="weight", default=1):
+            assert ranks.get_weight(u, v, key=key) == weight
+    assert_matches(ranks, graph)
+
+
+@pytest.mark.parametrize(("kind", "repeated", "total"), [(nx.Graph, "add", 5), (nx.MultiGraph, "replace", 4)])
+def test_option_overrides_the_rule_for_repeated_edges(kind: Any, repeated: Any, total: float) -> None:
+    ranks = weir.pagerank(nx.path_graph(3, kind), repeated=repeated)
+    ranks.add_edge(0, 1, 4)
+    assert ranks.get_weight(1, 0) == total
+    ranks.set_weight(1, 0, 2)
+    assert_matches(ranks, nx.Graph([(0, 1, {"weight": 2}), (1, 2)]))
+    ranks.remove_edge(0, 1)
+    assert not ranks.has_edge(1, 0)
+
+
+def test_rejected_weight_key_or_personalization_is_not_applied() -> None:
+    graph = nx.path_graph(3)
+    ranks = weir.pagerank(graph)
+    for error, change in [
+        (weir.UnknownName, lambda: ranks.set_weight(0, 2, 1)),
+        (weir.UnknownName, lambda: ranks.remove_edge(0, 1, "key")),
+        (weir.InvalidOption, lambda: ranks.add_edge(0, 9, key="key")),
+        (weir.InvalidSystem, lambda: ranks.set_weight(0, 1, -1)),
+        (weir.InvalidSystem, lambda: ranks.add_edges_from(([0, 0], [9, 2], [1, -1]))),
+        (weir.InvalidSystem, lambda: ranks.set_personalization({9: 1})),
+    ]:
+        with pytest.raises(error):
+            change()
+        assert_matches(ranks, graph)
+
+
+@pytest.mark.parametrize("dangling", [None, {3: 1}])
+def test_new_personalization_matches_networkx(dangling: Any) -> None:
+    graph = nx.gnm_random_graph(1_000, 3_000, seed=1, directed=True)
+    ranks = weir.pagerank(graph, dangling=dangling)
+    for step, seeds in enumerate([{0: 1, "new 0": 2}, {5: 1e90}, {7: 1e-90}, None, {1: 1, 2: 0}]):
+        ranks.set_personalization(seeds)
+        assert_matches(ranks, graph, personalization=seeds, dangling=dangling)
+        for target in (graph, ranks):
+            target.add_edge(f"new {step}", step)
+        assert_matches(ranks, graph, personalization=seeds, dangling=dangling)
+
+
+def test_threads_grow_the_graph() -> None:
+    ranks = weir.pagerank([])
+
+    def extend(node: int) -> float:
+        ranks.add_edge(node, node + 1)
+        return ranks[node]
+
+    with ThreadPoolExecutor(4) as pool:
+        assert min(pool.map(extend, range(300))) > 0
+    assert_matches(ranks, nx.path_graph(301, nx.DiGraph))
+
+
+def test_state_stays_bounded_while_nodes_and_edges_come_and_go() -> None:
+    rng = random.Random(1)
+    graph = nx.cycle_graph(200, nx.MultiDiGraph)
+    ranks = weir.pagerank(graph)
+    sizes = []
+    for step in range(2_000):
+        u, v = rng.sample(range(200), 2)
+        ranks.add_edges_from([(u, v), (u, str(step), "key", {}), (str(step), v)])
+        ranks.remove_edge(u, v)
+        ranks.remove_node(str(step))
+        if step % 200 == 0:
+            sizes.append(len(pickle.dumps(ranks)))
+    assert max(sizes) < 1.3 * sizes[0]
+    assert_matches(ranks, graph)

@@ -1,0 +1,187 @@
+"""Reading of edges in bulk: from columns, dense arrays, sparse matrices and DataFrames."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sized
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+from scipy import sparse
+from weir._arrays import Vector, check_structure
+from weir._errors import InvalidOption, InvalidSystem, warn
+from weir._names import as_list, has_index
+from weir._pagerank.edges import POSITION, Edges
+from weir._pagerank.links import Keys
+from weir._pagerank.numbering import Numbering, number_nodes
+from weir._pagerank.weights import MAX_WEIGHT, invalid_weight
+
+_DENSE_HINT = "pass scipy.sparse.csr_array(array) for an adjacency matrix, or the columns tuple(array.T) for edges"
+
+
+@dataclass(frozen=True)
+class Schema:
+    """The caller's names for the columns or attributes of an edge. If `weight` is None, weights are ignored."""
+
+    source: Any
+    target: Any
+    weight: Any
+
+
+@dataclass(frozen=True)
+class EdgeTable:
+    """Distinct nodes, edges between their indices, and the keys of a multigraph by source."""
+
+    nodes: list[Any]
+    edges: Edges
+    keys: dict[int, Keys] = field(default_factory=dict)
+
+
+def read_table(data: Any, schema: Schema) -> EdgeTable | None:
+    """Read edges without running Python code for each. Return None if `data` has to be read row by row."""
+    if sparse.issparse(data):
+        return _read_adjacency(data, schema)
+    columns = _as_columns(data, schema)
+    if columns is None:
+        return None
+    has_weights = len(columns) == 3 and schema.weight is not None
+    return _table(number_nodes(columns[0], columns[1]), columns[2] if has_weights else None)
+
+
+def rows_to_remove(data: Any, schema: Schema) -> Iterable[Any]:
+    """Convert edges to rows. Of a DataFrame, only the ends are read."""
+    if _is_frame(data):
+        data = tuple(_select(data, _end_names(list(data.columns), schema)))
+    columns = _as_columns(data, schema)
+    return as_list(data) if columns is None else zip(*map(as_list, columns))
+
+
+def _is_frame(data: Any) -> bool:
+    return has_index(data) and data.ndim == 2
+
+
+def _as_columns(data: Any, schema: Schema) -> list[Any] | None:
+    """Return the sources, the targets and any weights of a DataFrame, a dense array or a tuple of columns."""
+    if _is_frame(data):
+        ends = _end_names(list(data.columns), schema)
+        return _select(data, ends + _weight_names(data, ends, schema))
+    if isinstance(data, np.ndarray) and data.ndim == 2:
+        if data.shape[1] not in (2, 3):
+            detail = f"expected an array of edges with 2 or 3 columns, found shape {data.shape}"
+            raise InvalidSystem(detail, "invalid_system", _DENSE_HINT)
+        return list(np.asarray(data).T)
+    if isinstance(data, tuple) and len(data) in (2, 3):
+        _check_columns(data)
+        return list(data)
+    return None
+
+
+def reject_dense_adjacency(data: Any, schema: Schema) -> None:
+    """Raise :class:`InvalidSystem` for a dense array or a DataFrame that could be an adjacency matrix."""
+    if isinstance(data, np.ndarray) and data.ndim == 2:
+        is_ambiguous = data.shape[0] == data.shape[1] and data.dtype.kind in "biuf"
+        hint = _DENSE_HINT
+    elif isinstance(data, list) and data and all(isinstance(row, list) and len(row) == len(data) for row in data):
+        is_ambiguous = all(isinstance(item, int | float) for item in data[0])
+        hint = "pass scipy.sparse.csr_array(rows) for an adjacency matrix, or a tuple for each edge"
+    elif _is_frame(data):
+        is_ambiguous = schema.source is None and data.index.equals(data.columns)
+        hint = "pass scipy.sparse.csr_array(frame) for an adjacency matrix, or name `source` and `target` for edges"
+    else:
+        return
+    if is_ambiguous:
+        detail = "a square dense table is ambiguous: expected edges, but it may be an adjacency matrix"
+        raise InvalidSystem(detail, "invalid_system", hint)
+
+
+def _check_columns(columns: tuple[Any, ...]) -> None:
+    hint = "pass single edges in a list, and each column as a list or an array"
+    if not all(map(_is_column, columns)) or len(set(map(len, columns))) > 1:
+        detail = "expected (sources, targets) or (sources, targets, weights) of equal length"
+        raise InvalidSystem(detail, "invalid_system", hint)
+    if all(isinstance(column, tuple) and len(column) in (2, 3) for column in columns):
+        raise InvalidSystem(f"{columns!r} is ambiguous: its items may be edges or columns", "invalid_system", hint)
+
+
+def _is_column(item: Any) -> bool:
+    return isinstance(item, Sized) and not isinstance(item, str | bytes) and getattr(item, "ndim", 1) == 1
+
+
+def _select(frame: Any, selected: list[Any]) -> list[Any]:
+    """Return the columns with the `selected` names: of the sources, the targets and any weights."""
+    names = list(frame.columns)
+    for option, name in zip(("source", "target", "weight"), selected):
+        if names.count(name) != 1:
+            detail = f"{option}: expected the name of exactly one of the columns {names}, found {name!r}"
+            raise InvalidOption(detail, "invalid_request")
+    return [frame[name] for name in selected]
+
+
+def _end_names(names: list[Any], schema: Schema) -> list[Any]:
+    if schema.source is not None:
+        return [schema.source, schema.target]
+    if "source" in names and "target" in names:
+        return ["source", "target"]
+    candidates = [name for name in names if name != schema.weight]
+    if len(candidates) < 2:
+        raise InvalidSystem(f"expected columns of sources and of targets, found {names}", "invalid_system")
+    if str(candidates[0]).lower() == "target" or str(candidates[1]).lower() == "source":
+        detail = f"the columns {candidates[:2]} would be the sources and the targets, in this order"
+        raise InvalidOption(detail, "invalid_request", "name them with `source` and `target`")
+    return candidates[:2]
+
+
+def _weight_names(frame: Any, ends: list[Any], schema: Schema) -> list[Any]:
+    """Return a list with the column of the weights, if there is one."""
+    if schema.weight is None:
+        return []
+    remaining = [name for name in frame.columns if name not in ends]
+    if schema.weight in remaining or schema.weight != "weight":
+        return [schema.weight]
+    if schema.source is not None or ends == ["source", "target"]:
+        if numeric := [name for name in frame.select_dtypes("number").columns if name not in ends]:
+            warn(f"the columns {numeric} are ignored; name one of them as `weight`, or pass weight=None")
+        return []
+    if len(remaining) > 1:
+        detail = f"weight: any of the columns {remaining} may have the weights"
+        raise InvalidOption(detail, "invalid_request", "name one of them, or pass weight=None")
+    return remaining
+
+
+def _read_adjacency(matrix: Any, schema: Schema) -> EdgeTable:
+    if matrix.ndim != 2 or matrix.shape[0] != matrix.shape[1]:
+        raise InvalidSystem(f"expected a square adjacency matrix, found shape {matrix.shape}", "invalid_system")
+    rows = check_structure(matrix, "the adjacency matrix").tocsr()
+    if not rows.has_canonical_format:
+        rows = rows.copy()
+        rows.sum_duplicates()
+    nodes = np.arange(rows.shape[0], dtype=POSITION)
+    sources = np.repeat(nodes, np.diff(rows.indptr))
+    targets = rows.indices[: rows.nnz].astype(POSITION)
+    weights = None if schema.weight is None else rows.data[: rows.nnz]
+    return _table(Numbering(nodes.tolist(), sources, targets), weights)
+
+
+def _table(numbering: Numbering, column: Any) -> EdgeTable:
+    """Combine the ends of edges with a column of weights, or None."""
+    nodes, sources, targets = numbering
+    if column is None:
+        return EdgeTable(nodes, Edges(sources, targets, np.broadcast_to(np.nan, len(sources))))
+    weights = _as_floats(column)
+    is_valid = (weights >= 0) & (weights <= MAX_WEIGHT)
+    if not is_valid.all():
+        first = is_valid.argmin()
+        raise invalid_weight(float(weights[first]), "weight", (nodes[sources[first]], nodes[targets[first]]))
+    return EdgeTable(nodes, Edges(sources, targets, weights))
+
+
+def _as_floats(column: Any) -> Vector:
+    hint = "pass a column of real numbers, or weight=None to ignore it"
+    try:
+        array = np.asarray(column)
+        # NumPy would also convert complex numbers and times.
+        if array.dtype.kind not in "cmM":
+            return array.astype(np.float64, copy=False).reshape(len(column))
+    except (TypeError, ValueError, OverflowError) as error:
+        raise InvalidSystem(f"cannot convert the weights to numbers: {error}", "invalid_system", hint) from error
+    raise InvalidSystem(f"expected real weights, found {array.dtype}", "invalid_system", hint)
