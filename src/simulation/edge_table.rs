@@ -3,7 +3,7 @@
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use weir_solver::{Edge, Id, Limits, Network, NetworkDefinition, Output, Update};
+use weir_solver::{Edge, EdgeChange, Id, Limits, Network, NetworkDefinition, Output, Update};
 
 use crate::checker::solve_augmented;
 
@@ -121,7 +121,9 @@ impl EdgeTable {
             }
             (4, _) => {
                 self.offsets[edge] += step;
-                update.edit_edge(self.output_name(edge), None, Some(self.offsets[edge]));
+                let change =
+                    EdgeChange { offset: Some(self.offsets[edge]), ..EdgeChange::default() };
+                update.edit_edge(self.output_name(edge), change);
             }
             (5, _) => {
                 self.limits[edge] *= rng.random_range(0.5..2.0);

@@ -148,7 +148,8 @@ pub use types::assignments::Assignments;
 pub use types::cancel::CancelToken;
 pub use types::error_bound::{Accuracy, BoundKind, ErrorBound};
 pub use types::network::{
-    Edge, Ground, Id, Limits, NetworkDefinition, NetworkEdits, NetworkError, NetworkField, Output,
+    Edge, EdgeChange, Ground, Id, Limits, NetworkDefinition, NetworkEdits, NetworkError,
+    NetworkField, Output,
 };
 pub use types::options::{MethodName, Options, ParseNameError, PreconditionerName, Sweep};
 pub use types::orientation::Orientation;

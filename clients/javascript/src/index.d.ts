@@ -145,7 +145,7 @@ export interface Edge extends Limits {
   to: Id | null;
   /** 0 takes the edge out of service, including its offset. */
   weight: number;
-  /** In the units of `x`, such as the voltage of a source in series. It cannot be changed later. */
+  /** In the units of `x`, such as the voltage of a source in series. */
   shift?: number;
   offset?: number;
 }
@@ -180,6 +180,7 @@ export type EdgeId = Id | { from: string; to: string };
 /** Each field has one value for all edges, or one for each. */
 export interface EdgeChange {
   weight?: number | Numbers;
+  shift?: number | Numbers;
   offset?: number | Numbers;
 }
 
@@ -283,7 +284,7 @@ export interface Live {
   add(index: Index, value: number | Numbers): Promise<void>;
   /** Sets entries of `b` or `A`. A single value applies to every entry. */
   set(index: Index, value: number | Numbers): Promise<void>;
-  /** Changes the weight or the offset of edges. */
+  /** Changes the weight, the shift or the offset of edges. */
   setEdge(edges: EdgeId | ArrayLike<EdgeId>, change: EdgeChange): Promise<void>;
   /**
    * Adds isolated nodes to a system with labels. Their entries of `b` are 0 by default. Other nodes keep their positions,

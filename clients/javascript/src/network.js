@@ -87,10 +87,10 @@ function toEdgeUpdates(given, change) {
   const code = 'invalid-costs', edges = toEdgeIds(given);
   const isValid = it => Number.isFinite(it) || listOf(NUMBER)[0](it) && it.length === edges.length;
   const values = optional([isValid, 'a finite number, or one for each edge']);
-  const { weight, offset } = checked(change, { weight: values, offset: values }, 'change', code);
-  if (weight == null && offset == null) throw invalid(code, 'change', 'a weight or an offset', 'neither');
+  const { weight, shift, offset } = checked(change, { weight: values, shift: values, offset: values }, 'change', code);
+  if ((weight ?? shift ?? offset) == null) throw invalid(code, 'change', 'a weight, a shift or an offset', 'none');
   const at = (value, k) => isList(value) ? value[k] : value ?? undefined;
-  return edges.map((edge, k) => ({ edge, weight: at(weight, k), offset: at(offset, k) }));
+  return edges.map((edge, k) => ({ edge, weight: at(weight, k), shift: at(shift, k), offset: at(offset, k) }));
 }
 
 const nameByEnds = ({ from, to }) => `${from ?? 'ground'}-${to ?? 'ground'}`;

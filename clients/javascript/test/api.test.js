@@ -73,6 +73,11 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     assertClose(valuesOf((await grid.outputs({ names: ['G'] })).outputs), [4]);
   });
 
+  testGrid('a new shift moves flow to a parallel edge', async grid => {
+    await grid.setEdge('L1', { weight: 1, shift: 1 });
+    assertClose(valuesOf((await grid.outputs({ names: ['L1', 'L2, old'] })).outputs), [1, 2]);
+  });
+
   testGrid('invalid input to a network is rejected', async grid => {
     await rejects(grid.setEdge('L9', { weight: 0 }), weir.InvalidSystem, 'unknown-name');
     await rejects(grid.add('nort', 1), weir.InvalidSystem, 'unknown-name');

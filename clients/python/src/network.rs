@@ -3,7 +3,7 @@
 use pyo3::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use weir_solver::{Edge, Ground, Id, Limits, NetworkDefinition, Output, Update};
+use weir_solver::{Edge, EdgeChange, Ground, Id, Limits, NetworkDefinition, Output, Update};
 
 /// An argument or a result that is converted by its serde implementation.
 pub struct Json<T>(pub T);
@@ -139,6 +139,7 @@ pub struct Document {
 struct EdgeUpdate {
     edge: Id,
     weight: Option<f64>,
+    shift: Option<f64>,
     offset: Option<f64>,
 }
 
@@ -183,8 +184,8 @@ impl From<Document> for Update {
         document.add_nodes.into_iter().fold(&mut update, Self::add_node);
         document.ground.into_iter().fold(&mut update, Self::ground);
         document.add_edges.into_iter().flat_map(Edges::into_rows).fold(&mut update, Self::add_edge);
-        for EdgeUpdate { edge, weight, offset } in document.edge_updates {
-            update.edit_edge(edge, weight, offset);
+        for EdgeUpdate { edge, weight, shift, offset } in document.edge_updates {
+            update.edit_edge(edge, EdgeChange { weight, shift, offset });
         }
         let BIncrements { indices, values } = document.delta_costs;
         for (row, value) in indices.into_iter().zip(values) {

@@ -274,12 +274,15 @@ impl Solver {
     fn solve_block<'py>(
         &mut self,
         b: PyReadonlyArray1<'py, f64>,
+        x0: Option<PyReadonlyArray1<'py, f64>>,
         transposed: bool,
     ) -> PyResult<(Vector<'py>, bool, f64)> {
         let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
         let columns = &*arrays::elements(&b)?;
+        let x0 = x0.as_ref().map(arrays::elements).transpose()?;
         memory::require(size_of_val(columns))?;
-        let solution = self.run(b.py(), |this, _| this.solver.solve_block(columns, orientation))?;
+        let solution = self
+            .run(b.py(), |this, _| this.solver.solve_block(columns, x0.as_deref(), orientation))?;
         let error = largest_relative_error(&solution);
         Ok((PyArray1::from_vec(b.py(), solution.x), solution.is_iterative, error))
     }

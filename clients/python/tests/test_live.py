@@ -458,3 +458,35 @@ def test_private_system_notices_another_client_and_is_no_longer_reopened(server:
         opened.delete()
         with pytest.raises(weir.SessionEnded):
             creator.add(0, 1.0)
+
+
+def neighbor_graph_matrix(n: int) -> sparse.csr_array:
+    """Return the matrix of label spreading on a random graph, whose factor is expensive."""
+    W = sparse.random_array((n, n), density=5 / n, rng=np.random.default_rng(0)) + sparse.eye_array(n)
+    scale = sparse.diags_array((W + W.T).sum(1) ** -0.5)
+    return sparse.csr_array(sparse.eye_array(n) - 0.9 * scale @ (W + W.T) @ scale)
+
+
+@pytest.mark.parametrize("transposed", [False, True])
+@pytest.mark.parametrize("unit", [1, 1j])
+def test_block_solve_starts_from_its_guesses(unit: complex, transposed: bool) -> None:
+    A = unit * neighbor_graph_matrix(5_000)
+    exact = np.random.default_rng(1).standard_normal((5_000, 3))
+    B = A @ exact
+    system = weir.live(A, B[:, 0])
+    assert not np.array_equal(system.solve(B, transposed), exact)
+    X = system.solve(B, transposed, x0=exact)
+    assert np.array_equal(X, exact)
+    B[7, 1] += 1
+    for _ in range(2):
+        X = system.solve(B, transposed, x0=X)
+        assert abs(system.read_system()[0] @ X - B).max() < 1e-9
+        system.add((3, 3), unit)
+
+
+def test_guesses_of_a_block_solve_are_validated_and_may_be_poor(backend: Backend) -> None:
+    system = backend.live([[2, 1], [0, 4]], [3, 4])
+    assert np.allclose(system.solve([3, 4], x0=[1e9, 0]), [1, 1])
+    for x0 in [1], [[1, 1], [1, 1]], [np.nan, 1]:
+        with pytest.raises(weir.InvalidSystem):
+            system.solve([3, 4], x0=x0)

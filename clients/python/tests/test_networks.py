@@ -367,3 +367,14 @@ def test_asyncio_has_networks() -> None:
                 await line.set(0, 2)
 
     assert asyncio.run(main()) == ("violated", 1)
+
+
+def test_shift_changes_in_a_case_and_live(backend: Backend) -> None:
+    grid = backend.network([0, 0, 0], [1, 1, 1], 100.0, [0, -90], ground=0, edge_names=["out", "shifter", "line"])
+    case = weir.Case().set_edge("out", weight=0).set_edge("shifter", shift=0.2)
+    assert grid.what_if(case, report={"outputs": ["line"]})[0].outputs["line"].value == pytest.approx(45 + 20 / 2)
+    grid.set_edge("shifter", shift=0.3)
+    assert grid.outputs["line"].value == pytest.approx(30 + 30 / 3)
+    assert grid.read_edges()["shifter"].shift == 0.3
+    with pytest.raises(weir.UnknownName, match="add_edge"):
+        grid.set_edge("new", weight=1)

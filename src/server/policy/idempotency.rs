@@ -138,7 +138,12 @@ impl Content for Update {
         let EditHasher { mut hasher, buffer } = hasher;
         hasher.update(&buffer);
         if let Some(edits) = network {
-            hasher.update(b"N").update(&encode(&edits));
+            let mut bytes = encode(&edits);
+            if !edits.has_shifts() {
+                // The digests in earlier backups lack the last field, which is then one byte.
+                bytes.pop();
+            }
+            hasher.update(b"N").update(&bytes);
         }
         short_digest(&hasher)
     }

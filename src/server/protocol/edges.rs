@@ -45,12 +45,25 @@ pub struct Edges {
     pub limit: Option<Vec<Option<f64>>>,
 }
 
+/// Names an edge, given its position and its ends.
+pub type DefaultName = fn(usize, [&Option<weir_solver::Id>; 2]) -> String;
+
+/// Returns the default name of an edge in `edges`.
+pub fn name_after_position(position: usize, _: [&Option<weir_solver::Id>; 2]) -> String {
+    position.to_string()
+}
+
+/// Returns the default name of an edge in `add_edges`.
+pub fn name_after_ends(_: usize, ends: [&Option<weir_solver::Id>; 2]) -> String {
+    ends.map(|end| end.as_ref().map_or("ground".to_owned(), ToString::to_string)).join("-")
+}
+
 impl Edges {
-    /// Combines the arrays at `pointer`. `default_name` gets the position and the ends of an edge.
+    /// Combines the arrays at `pointer`.
     pub fn validate(
         self,
         pointer: &str,
-        default_name: fn(usize, [&Option<weir_solver::Id>; 2]) -> String,
+        default_name: DefaultName,
         findings: &mut Findings,
     ) -> Vec<Edge> {
         let mut columns = Columns { pointer, length: self.from.len(), is_ragged: false, findings };

@@ -1,7 +1,7 @@
 //! Parsing of a resistor network that is uploaded as an edge table, with the nodes to ground and
 //! the currents to inject.
 
-use weir_formats::edge_table::{EdgeTable, EdgeTableError, parse_injection};
+use weir_formats::edge_table::{EdgeTable, EdgeTableError, Injection, parse_injection};
 
 use crate::options::RequestOptions;
 use crate::problem::{Problem, ProblemEntry, ProblemKind};
@@ -27,15 +27,11 @@ pub struct NetworkParts {
 }
 
 impl SolveRequest {
-    /// Builds the nodal system of a network. Its unknowns are the potentials of the ungrounded
-    /// nodes, in order of first appearance in the table, and their labels are the node names.
+    /// Parses the parts of an upload for [`from_edge_table`](Self::from_edge_table).
     ///
     /// # Errors
     /// Returns a problem that names the invalid part.
-    pub fn from_network(
-        parts: &NetworkParts,
-        mut options: RequestOptions,
-    ) -> Result<Self, Problem> {
+    pub fn from_network(parts: &NetworkParts, options: RequestOptions) -> Result<Self, Problem> {
         let grounds = parse_parts("ground", &parts.ground, |node| Ok(node.trim().to_owned()))?;
         let injections = parse_parts("inject", &parts.inject, parse_injection)?;
         if injections.is_empty() {
@@ -43,10 +39,24 @@ impl SolveRequest {
                  such as battery=1";
             return Err(part_problem(ProblemKind::InvalidRequest, "inject", detail));
         }
-        let table = EdgeTable::read(&parts.edges[..]).map_err(|error| {
+        Self::from_edge_table(&parts.edges, &grounds, &injections, options)
+    }
+
+    /// Builds the nodal system of a network. Its unknowns are the potentials of the ungrounded
+    /// nodes, in order of first appearance in the table, and their labels are the node names.
+    ///
+    /// # Errors
+    /// Returns a problem that names `edges`, `ground` or `inject`.
+    pub fn from_edge_table(
+        csv: &[u8],
+        grounds: &[String],
+        injections: &[Injection],
+        mut options: RequestOptions,
+    ) -> Result<Self, Problem> {
+        let table = EdgeTable::read(csv).map_err(|error| {
             part_problem(ProblemKind::MalformedBody, "edges", &error.to_string())
         })?;
-        let network = table.to_network(&grounds, &injections).map_err(|error| {
+        let network = table.to_network(grounds, injections).map_err(|error| {
             let part = match &error {
                 EdgeTableError::UnknownNode { name, .. } if grounds.contains(name) => "ground",
                 EdgeTableError::AllGrounded => "ground",

@@ -3,7 +3,7 @@
 
 mod body;
 
-pub use body::SolveBody;
+pub use body::{SolveBody, build_network};
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError, matrix_errors};
 use weir_solver::{Network, Options};
 

@@ -299,13 +299,15 @@ impl Solver {
     /// Neither `b` nor `x` changes.
     ///
     /// It uses the factorization that keeps `x` solved. If the method is iterative, `A` is
-    /// factorized only if that is predicted to be cheaper than iterating for every column.
+    /// factorized only if that is predicted to be cheaper than iterating for every column. An iteration
+    /// starts from `x0`, which has the layout of `b`, or else from zero.
     ///
     /// # Errors
     /// Fails like [`Factorization::new_with`] and [`Factorization::solve_with_bounds`].
     pub fn solve_block(
         &mut self,
         b: &[f64],
+        x0: Option<&[f64]>,
         orientation: Orientation,
     ) -> Result<BlockSolution, Error> {
         let cancel = self.driver.cancel_token().clone();
@@ -318,7 +320,7 @@ impl Solver {
                 Factorization::from_factor(self.matrix(), factor, max_bytes)
             }
         };
-        let solution = factorization.solve_for(&mut self.driver, b, orientation, &cancel);
+        let solution = factorization.solve_for(&mut self.driver, b, x0, orientation, &cancel);
         self.factorization = Some(factorization).filter(is_direct);
         solution
     }

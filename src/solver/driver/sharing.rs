@@ -45,14 +45,14 @@ impl Driver {
         {
             self.direct.invalidate();
         }
-        let worth = match self.selector.is_direct() {
+        let iteration = match self.selector.is_direct() {
+            // Before the first solve, an ordering may still show that the factor is too expensive.
+            true if self.attempt.demand.is_first && self.is_solving() => self.iteration_cost(),
             true => f64::INFINITY,
-            false => {
-                let least = MIN_SOLVE_PASSES * self.system.size().pass();
-                let iteration = least.max(self.iterative.cost().unwrap_or(0) as f64);
-                (solves * iteration).max(prediction::NEGLIGIBLE_WORK)
-            }
+            false => self.iterative.cost().unwrap_or(0) as f64,
         };
+        let least = MIN_SOLVE_PASSES * self.system.size().pass();
+        let worth = (solves * iteration.max(least)).max(prediction::NEGLIGIBLE_WORK);
         match self.factorize(worth) {
             Ok(factor) => Ok(Some(factor)),
             Err(FactorError::TooExpensive(_) | FactorError::OutOfMemory { .. }) => Ok(None),
@@ -75,6 +75,11 @@ impl Driver {
     /// Returns the work of a refactorization relative to that at the first call, if there is a factor.
     pub fn factor_growth(&mut self) -> Option<f64> {
         self.direct.growth(self.system.size())
+    }
+
+    /// Returns the cost of a factor, or its best prediction so far.
+    pub fn factor_cost(&self) -> FactorCost {
+        self.direct.factor_cost(self.system.size())
     }
 
     /// Makes a driver that has taken no step start with an iteration, because a factor of its matrix is
@@ -108,7 +113,7 @@ impl Driver {
         }
         self.iterative.take_method_of(&mut owner.iterative);
         self.knowledge.share_probe(&owner.knowledge);
-        self.iterate_first(owner.direct.factor_cost(owner.system.size()));
+        self.iterate_first(owner.factor_cost());
         let result = solve(self);
         self.finish_run();
         let mut candidates = self.selector.iterative().zip(owner.selector.iterative()).into_iter();

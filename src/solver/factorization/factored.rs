@@ -6,11 +6,10 @@ use std::sync::{Arc, OnceLock};
 use super::bounds::{BlockSolution, Bounds};
 use super::check::{Check, SolveWorkspace, Solved};
 use super::factors::Factors;
-use super::iteration;
+use super::iteration::{self, Start};
 use super::options::{Refine, SolveOptions, SolveReport};
 use super::stored::{StoredMatrix, check_finite, check_lengths};
 use crate::direct::{Block, CholeskyError, Factor, FactorError, FactorOptions, FactorWorkspace};
-use crate::driver::Driver;
 use crate::error::{Diagnosis, Error};
 use crate::sparse::csr::SystemField;
 use crate::sparse::view::MatrixView;
@@ -195,7 +194,7 @@ impl Factored {
     ) -> Result<SolveReport, Error> {
         check_lengths(self.view(), b.len(), x.len())?;
         let Some(factors) = self.factors()? else {
-            x.copy_from_slice(&self.iterate(None, b, options.orientation, cancel)?.x);
+            x.copy_from_slice(&self.iterate(Start::default(), b, options.orientation, cancel)?.x);
             return Ok(SolveReport { is_iterative: self.is_iterative(), ..SolveReport::default() });
         };
         let mut columns = Columns { factors, options, workspace, cancel, bounds: None };
@@ -215,18 +214,17 @@ impl Factored {
         })
     }
 
-    /// Solves `A x = b` or `Aᴴ x = b`, and bounds the error of each solution. An iteration uses the
-    /// preconditioner of `owner`, which solves a system with the same matrix.
+    /// Solves `A x = b` or `Aᴴ x = b`, and bounds the error of each solution.
     pub fn solve_with_bounds(
         &self,
-        owner: Option<&mut Driver>,
+        start: Start,
         b: &[f64],
         orientation: Orientation,
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
-        check_lengths(self.view(), b.len(), b.len())?;
+        check_lengths(self.view(), b.len(), start.x0.unwrap_or(b).len())?;
         let Some(factors) = self.factors()? else {
-            return self.iterate(owner, b, orientation, cancel);
+            return self.iterate(start, b, orientation, cancel);
         };
         let mut solution = BlockSolution::default();
         let mut x = huge_pages::zeros(b.len());
@@ -243,7 +241,7 @@ impl Factored {
 
     fn iterate(
         &self,
-        owner: Option<&mut Driver>,
+        start: Start,
         b: &[f64],
         orientation: Orientation,
         cancel: &CancelToken,
@@ -252,7 +250,7 @@ impl Factored {
             return Ok(BlockSolution::default());
         }
         check_finite(SystemField::B, b, self.view().field()).map_err(Diagnosis::System)?;
-        iteration::solve(self.view(), self.max_memory_bytes, owner, b, orientation, cancel)
+        iteration::solve(self.view(), self.max_memory_bytes, start, b, orientation, cancel)
     }
 }
 

@@ -32,7 +32,16 @@ pub(super) enum Shortfall {
     Inaccurate,
 }
 
-/// Solves for one right-hand side after another, each from zero, all with the same setup.
+/// What an iterative solve can start from.
+#[derive(Default)]
+pub(super) struct Start<'a> {
+    /// A solver of the same matrix, whose method and preconditioner are used.
+    pub owner: Option<&'a mut Driver>,
+    /// An initial guess for each column. The default is zero.
+    pub x0: Option<&'a [f64]>,
+}
+
+/// Solves for one right-hand side after another, all with the same setup.
 struct Iteration<'a> {
     matrix: &'a CsrMatrix,
     options: Options,
@@ -49,13 +58,14 @@ impl Iteration<'_> {
     fn solve(
         &mut self,
         b: &[f64],
+        guess: Option<Vec<f64>>,
         budget: &mut u64,
         result: &mut BlockSolution,
     ) -> Result<(), Error> {
         let system =
             LinearSystem::new(self.matrix.clone(), b.to_vec()).map_err(Diagnosis::System)?;
         let analysis = self.previous.as_ref().and_then(Driver::known_analysis).cloned();
-        let mut driver = Driver::new(system, analysis, None, self.options.clone(), Mode::Once)
+        let mut driver = Driver::new(system, analysis, guess, self.options.clone(), Mode::Once)
             .map_err(Diagnosis::Rejected)?;
         driver.set_cancel_token(self.cancel.clone());
         if let Some(cost) = self.factor_cost {
@@ -98,7 +108,7 @@ impl Iteration<'_> {
         x.fill(0.0);
         let [state] = refine([Convergence::Improving], MAX_ROUNDS, |_| {
             let mut step = BlockSolution::default();
-            if let Err(error) = self.solve(&r, budget, &mut step) {
+            if let Err(error) = self.solve(&r, None, budget, &mut step) {
                 if error.kind() == ErrorKind::Cancelled && !self.cancel.is_cancelled() {
                     shortfall = Shortfall::TooSlow;
                 }
@@ -121,11 +131,11 @@ impl Iteration<'_> {
     }
 }
 
-/// Solves for each column of `b`, with the method of `owner` if there is one.
+/// Solves for each column of `b`.
 pub(super) fn solve(
     matrix: MatrixView,
     max_memory_bytes: u64,
-    owner: Option<&mut Driver>,
+    Start { owner, x0 }: Start,
     b: &[f64],
     orientation: Orientation,
     cancel: &CancelToken,
@@ -148,12 +158,15 @@ pub(super) fn solve(
             ..Options::default()
         },
         cancel,
+        factor_cost: owner.as_deref().map(Driver::factor_cost),
         lender: owner.filter(|_| transposed.is_none()),
         previous: None,
-        factor_cost: None,
     };
     let mut result = BlockSolution { is_iterative: true, ..BlockSolution::default() };
-    b.chunks(matrix.rows()).try_for_each(|b| iteration.solve(b, &mut { u64::MAX }, &mut result))?;
+    let mut guesses = x0.unwrap_or_default().chunks(matrix.rows()).map(<[f64]>::to_vec);
+    for column in b.chunks(matrix.rows()) {
+        iteration.solve(column, guesses.next(), &mut { u64::MAX }, &mut result)?;
+    }
     Ok(result)
 }
 

@@ -49,6 +49,7 @@ use factored::{Factored, Inverse, factor_options};
 use factors::Factors;
 pub use inertia::Inertia;
 pub use inversion::{Fallback, InverseDiagonal, InversionOptions, SelectedInverse};
+use iteration::Start;
 use matrix_ref::parts;
 pub use matrix_ref::{MatrixRef, Triangle};
 pub use options::{Refine, SolveOptions, SolveReport};
@@ -328,7 +329,7 @@ impl<T: Scalar> Factorization<T> {
         let mut copy = vec![];
         let b = conjugated_for(orientation, b, &mut copy);
         let BlockSolution { mut x, residual_norms, mut error_bounds, is_iterative } =
-            self.factored.solve_with_bounds(None, b, orientation, cancel)?;
+            self.factored.solve_with_bounds(Start::default(), b, orientation, cancel)?;
         conjugate_for::<T>(orientation, &mut x);
         if T::IS_COMPLEX {
             for bound in &mut error_bounds {
@@ -417,15 +418,16 @@ impl Factorization {
     }
 
     /// Works like [`solve_with_bounds`](Self::solve_with_bounds). An iteration uses the preconditioner
-    /// of `owner`, which solves a system with the same matrix.
+    /// of `owner`, which solves a system with the same matrix, and starts from `x0`.
     pub(crate) fn solve_for(
         &self,
         owner: &mut Driver,
         b: &[f64],
+        x0: Option<&[f64]>,
         orientation: Orientation,
         cancel: &CancelToken,
     ) -> Result<BlockSolution, Error> {
-        self.factored.solve_with_bounds(Some(owner), b, orientation, cancel)
+        self.factored.solve_with_bounds(Start { owner: Some(owner), x0 }, b, orientation, cancel)
     }
 }
 

@@ -75,7 +75,7 @@ pub(super) struct Terminals {
     pub shift: f64,
 }
 
-/// The part of the edges that only structural updates change. Ground is node n.
+/// The part of the edges that only structural updates and new shifts change. Ground is node n.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Topology {
     pub(super) names: Names,

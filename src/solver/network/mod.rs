@@ -198,8 +198,14 @@ impl Network {
             .and(check_value(shift))
             .and(check_value(offset))
             .and(check_limits(limits))?;
+        let terminals = Terminals { nodes, shift };
+        Ok((terminals, EdgeValues { weight, offset, shift: self.total_shift(terminals) }))
+    }
+
+    /// Returns the shift of an edge, including the potentials of its grounded ends.
+    fn total_shift(&self, Terminals { nodes, shift }: Terminals) -> f64 {
         let [from, to] = nodes.map(|node| self.potential(node).unwrap_or(0.0));
-        Ok((Terminals { nodes, shift }, EdgeValues { weight, offset, shift: shift - (from - to) }))
+        shift - (from - to)
     }
 
     /// Returns the value of `x` at a grounded node.

@@ -4,14 +4,16 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::edges::{EdgeValues, Edges, lookup};
+use super::edges::{EdgeValues, Edges, Terminals, lookup};
 use super::structure::Journal;
 use super::target::Target;
 use super::{Direction, Network, PlainOutputs, check_limits, check_value};
 use crate::error::{Diagnosis, Error};
 use crate::sparse::csr::LinearSystem;
 use crate::system::Storage;
-use crate::types::network::{Coordinate, Id, Limits, NetworkError, NetworkField, OutputEdit};
+use crate::types::network::{
+    Coordinate, EdgeChange, Id, Limits, NetworkError, NetworkField, OutputEdit,
+};
 use crate::types::update::{
     BIndex, Change, Edit, EditError, EntryIndex, Update, UpdateField, plan_edits,
 };
@@ -20,6 +22,8 @@ use crate::types::update::{
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub edges: Vec<(u32, EdgeValues)>,
+    /// The shifts of edges as they were given.
+    pub shifts: Vec<(u32, f64)>,
     /// Entries of the injection or, without edges, of `b`.
     pub b: Vec<(u32, f64)>,
     pub entries: Vec<(EntryIndex, f64)>,
@@ -129,6 +133,9 @@ impl Network {
         changes.limits.iter().for_each(|&(output, limits)| self.limits[output as usize] = limits);
         if let Some(edges) = &mut self.edges {
             changes.edges.iter().for_each(|&(edge, values)| edges.values[edge as usize] = values);
+            for &(edge, shift) in &changes.shifts {
+                Arc::make_mut(&mut edges.topology).terminals[edge as usize].shift = shift;
+            }
             changes.b.iter().for_each(|&(node, value)| edges.injection[node as usize] = value);
         }
     }
@@ -143,7 +150,7 @@ impl Network {
         if self.has_edges() && update.edits_matrix() {
             return Err(matrix_edit_error().into());
         }
-        let edges = self.edge_changes(update)?;
+        let edge_changes = self.edge_changes(update)?;
         let update = self.resolve_labels(update)?;
         let order = self.order;
         let mut errors = vec![];
@@ -170,7 +177,7 @@ impl Network {
         let b = b.iter().map(|edit| (edit.position.row as u32, edit.value));
         let b = b.filter(|&(node, _)| self.potential(node).is_none()).collect();
         let entries = entries.iter().map(|edit| (edit.position, edit.value)).collect();
-        Ok(Changes { edges, b, entries, limits: vec![] })
+        Ok(Changes { b, entries, ..edge_changes })
     }
 
     /// Validates the edits of limits in a what-if case.
@@ -183,22 +190,34 @@ impl Network {
         Ok(limits.map(|(output, limits)| (output as u32, limits)).collect())
     }
 
-    fn edge_changes(&self, update: &Update) -> Result<Vec<(u32, EdgeValues)>, NetworkError> {
+    fn edge_changes(&self, update: &Update) -> Result<Changes, NetworkError> {
+        let Some(edits) = update.network_edits() else { return Ok(Changes::default()) };
         let mut changed = BTreeMap::new();
-        let mut apply = |(id, weight, offset): &(Id, Option<f64>, Option<f64>)| {
-            let direction = offset.map_or(Direction::Either, |_| Direction::Given);
+        let mut shifts = BTreeMap::new();
+        let mut apply = |id: &Id, EdgeChange { weight, shift, offset }| {
+            let direction = offset.or(shift).map_or(Direction::Either, |_| Direction::Given);
             let edges = self.require_edges()?;
             let edge = self.edge(id, direction)?;
             let values: &mut EdgeValues = changed.entry(edge as u32).or_insert(edges.values[edge]);
             values.weight = weight.map_or(Ok(values.weight), check_value)?;
             values.offset = offset.map_or(Ok(values.offset), check_value)?;
+            if let Some(shift) = shift {
+                shifts.insert(edge as u32, check_value(shift)?);
+                values.shift =
+                    self.total_shift(Terminals { shift, ..edges.topology.terminals[edge] });
+            }
             Ok(())
         };
-        let edits = update.network_edits().into_iter().flat_map(|edits| &edits.edges);
-        for (index, edit) in edits.enumerate() {
-            apply(edit).map_err(|error: NetworkError| error.at(NetworkField::EdgeEdits, index))?;
+        for (index, &(ref id, weight, offset)) in edits.edges.iter().enumerate() {
+            let shift = lookup(&edits.shifts, index as u32);
+            apply(id, EdgeChange { weight, shift, offset })
+                .map_err(|error: NetworkError| error.at(NetworkField::EdgeEdits, index))?;
         }
-        Ok(changed.into_iter().collect())
+        Ok(Changes {
+            edges: Vec::from_iter(changed),
+            shifts: Vec::from_iter(shifts),
+            ..Changes::default()
+        })
     }
 
     /// Returns the edits of `A` and `b`, with indices in place of labels.

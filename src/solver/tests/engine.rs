@@ -76,7 +76,7 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
         solver.apply(Update::new().add_b(row, 1.0)).unwrap();
         reports.extend(run(&mut solver));
         assert!(solver.is_settled());
-        let block = solver.solve_block(system.b(), Orientation::Normal).unwrap();
+        let block = solver.solve_block(system.b(), None, Orientation::Normal).unwrap();
         assert!(!block.is_iterative && residual_norm(&system, &block.x) < 1e-10);
         assert!(!solver.what_if().unwrap().is_iterative());
     }
@@ -177,7 +177,7 @@ fn block_solve_is_accurate_after_an_entry_has_grown() {
         let mut solver = live_solver(&system, options_for(MethodName::Direct));
         solver.apply(Update::new().set_entry(210, 210, penalty)).unwrap();
         solver.settle().unwrap();
-        let block = solver.solve_block(system.b(), Orientation::Normal).unwrap();
+        let block = solver.solve_block(system.b(), None, Orientation::Normal).unwrap();
         assert!(residual_norm(&current_system(&solver), &block.x) < 1e-11, "{penalty:e}");
     }
 }
@@ -228,7 +228,7 @@ fn block_solve_iterates_where_the_factor_would_be_large() {
     let a = Matrix::from_triplets(n, entries);
     let mut solver = Solver::new(a, vec![0.15 / n as f64; n], Options::default()).unwrap();
     solver.settle().unwrap();
-    let block = solver.solve_block(&b, Orientation::Normal).unwrap();
+    let block = solver.solve_block(&b, None, Orientation::Normal).unwrap();
     assert!(block.is_iterative);
     for (column, (x, b)) in block.x.chunks(n).zip(b.chunks(n)).enumerate() {
         let system = LinearSystem::new(solver.matrix(), b.to_vec()).unwrap();

@@ -257,7 +257,7 @@ fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
             solver.apply(Update::new().set_entry(i, j, *a)).unwrap();
             solver.settle().unwrap();
             let dense = case.dense();
-            let block = solver.solve_block(&b, Orientation::Transposed).unwrap();
+            let block = solver.solve_block(&b, None, Orientation::Transposed).unwrap();
             let transposed = Vec::from_iter((0..n * n).map(|k| dense[k % n * n + k / n]));
             for (a, x, bound) in [
                 (dense, solver.iterate(), solver.error_bound()),

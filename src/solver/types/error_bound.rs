@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::types::decimal::Decimal;
 use crate::types::undetermined::Undetermined;
 
 /// Relative error at or above which no digit of `x` can be guaranteed. From `THREE_DIGITS_ERROR`
@@ -108,7 +109,7 @@ impl fmt::Display for ErrorBound {
             return f.write_str("unknown");
         }
         // Rounding to two digits lowers a value by less than 5%.
-        write!(f, "{:.1e} ({})", 1.05 * self.absolute, self.kind.as_str())
+        write!(f, "{:.2} ({})", Decimal(1.05 * self.absolute), self.kind.as_str())
     }
 }
 

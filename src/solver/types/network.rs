@@ -149,7 +149,7 @@ pub struct Edge {
     pub from: Option<Id>,
     pub to: Option<Id>,
     pub weight: f64,
-    /// In the units of `x`, such as the voltage of a source in series. It cannot be edited.
+    /// In the units of `x`, such as the voltage of a source in series.
     pub shift: f64,
     pub offset: f64,
     pub limits: Limits,
@@ -220,6 +220,14 @@ pub struct NetworkDefinition {
     pub outputs: Vec<Output>,
 }
 
+/// New parameters of an [`Edge`]. Those that are `None` do not change.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct EdgeChange {
+    pub weight: Option<f64>,
+    pub shift: Option<f64>,
+    pub offset: Option<f64>,
+}
+
 /// The part of an [`Update`](crate::Update) that only a network can interpret.
 #[derive(Debug, Clone, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -231,6 +239,17 @@ pub struct NetworkEdits {
     pub(crate) outputs: Vec<OutputEdit>,
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) structure: StructureEdits,
+    /// New shifts, each with the index of its item in `edges`, in ascending order. They come last, so
+    /// that the digests of other updates in backups remain valid.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) shifts: Vec<(u32, f64)>,
+}
+
+impl NetworkEdits {
+    /// Returns whether the shift of an edge is edited.
+    pub fn has_shifts(&self) -> bool {
+        !self.shifts.is_empty()
+    }
 }
 
 /// The nodes and edges that an update removes and adds, in the order of these fields.

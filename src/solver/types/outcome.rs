@@ -100,7 +100,8 @@ pub enum Outcome {
 pub enum StopReason {
     #[error(
         "no convergence within `max_iterations` = {max_iterations} (residual norm \
-         {residual_norm:.3e}); increase `max_iterations` or `tolerance`"
+         {:.4}); increase `max_iterations` or `tolerance`",
+        Decimal(*residual_norm)
     )]
     IterationLimit { max_iterations: u64, residual_norm: f64 },
     /// A quantity that the method divides by became zero.
@@ -113,13 +114,15 @@ pub enum StopReason {
     )]
     Indefinite { method: MethodName, iteration: u64, evidence: String },
     #[error(
-        "{method} diverged: the residual norm grew from {from:.3e} to {to:.3e} by iteration \
-         {iteration}"
+        "{method} diverged: the residual norm grew from {:.4} to {:.4} by iteration {iteration}",
+        Decimal(*from),
+        Decimal(*to)
     )]
     Diverged { method: MethodName, iteration: u64, from: f64, to: f64 },
     #[error(
-        "{method} stagnated at residual norm {residual_norm:.3e}, which decreased by less than \
-         {expected_fall_percent}% over the last {window} iterations"
+        "{method} stagnated at residual norm {:.4}, which decreased by less than \
+         {expected_fall_percent}% over the last {window} iterations",
+        Decimal(*residual_norm)
     )]
     Stagnated { method: MethodName, residual_norm: f64, window: u64, expected_fall_percent: u32 },
     /// `A` is singular to working precision, and neither a solution nor a proof that there is none
@@ -136,7 +139,9 @@ pub enum StopReason {
     /// accept `x`.
     #[error(
         "the tolerance is not attainable in double precision: the residual norm is \
-         {residual_norm:.3e}, and rounding errors alone can cause {rounding_limit:.3e}"
+         {:.4}, and rounding errors alone can cause {:.4}",
+        Decimal(*residual_norm),
+        Decimal(*rounding_limit)
     )]
     PrecisionLimit { residual_norm: f64, rounding_limit: f64 },
     /// The preconditioner cannot be set up for this matrix.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::types::assignments::Assignments;
 use crate::types::network::{
-    Coordinate, Edge, Ground, Id, Limits, NetworkEdits, Output, OutputEdit,
+    Coordinate, Edge, EdgeChange, Ground, Id, Limits, NetworkEdits, Output, OutputEdit,
 };
 
 /// Maximum number of errors reported for one update. Further errors are omitted.
@@ -261,7 +261,7 @@ impl Update {
 
     /// Sets the weight of an edge. A weight of 0 takes it out of service.
     pub fn set_edge(&mut self, edge: impl Into<Id>, weight: f64) -> &mut Self {
-        self.edit_edge(edge, Some(weight), None)
+        self.edit_edge(edge, EdgeChange { weight: Some(weight), ..EdgeChange::default() })
     }
 
     /// Adds a node to a system with labels. Its row, its column and its entry of `b` are 0, so
@@ -319,14 +319,11 @@ impl Update {
         self
     }
 
-    /// Appends an edit of the weight of an edge, of its offset, or of both.
-    pub fn edit_edge(
-        &mut self,
-        edge: impl Into<Id>,
-        weight: Option<f64>,
-        offset: Option<f64>,
-    ) -> &mut Self {
-        self.network.get_or_insert_default().edges.push((edge.into(), weight, offset));
+    /// Appends an edit of the weight, the shift or the offset of an edge.
+    pub fn edit_edge(&mut self, edge: impl Into<Id>, change: EdgeChange) -> &mut Self {
+        let edits = self.network.get_or_insert_default();
+        edits.shifts.extend(change.shift.map(|shift| (edits.edges.len() as u32, shift)));
+        edits.edges.push((edge.into(), change.weight, change.offset));
         self
     }
 
@@ -433,6 +430,8 @@ impl Update {
                     if coordinate == Coordinate::B { self.b.len() } else { self.entries.len() };
                 own.labels.push((coordinate, first + edit, label));
             }
+            let first = own.edges.len() as u32;
+            own.shifts.extend(edits.shifts.into_iter().map(|(edit, shift)| (first + edit, shift)));
             own.edges.extend(edits.edges);
             own.outputs.extend(edits.outputs);
             own.structure.append(edits.structure);

@@ -1,7 +1,7 @@
 //! The edits of an update that has labels or changes a network.
 
 use serde::Deserialize;
-use weir_solver::{Edge, Id, Update};
+use weir_solver::{Edge, EdgeChange, Id, Update};
 
 use crate::request::ChangeKind;
 
@@ -20,6 +20,7 @@ pub enum Edit {
 pub struct EdgeUpdate {
     edge: Id,
     weight: Option<f64>,
+    shift: Option<f64>,
     offset: Option<f64>,
 }
 
@@ -38,9 +39,11 @@ fn append(update: &mut Update, edit: Edit) -> &mut Update {
                 None => update.edit_b(row, change.of(value), None),
             })
         }
-        Edit::EdgeUpdates(edges) => edges
-            .into_iter()
-            .fold(update, |update, it| update.edit_edge(it.edge, it.weight, it.offset)),
+        Edit::EdgeUpdates(edges) => {
+            edges.into_iter().fold(update, |update, EdgeUpdate { edge, weight, shift, offset }| {
+                update.edit_edge(edge, EdgeChange { weight, shift, offset })
+            })
+        }
         Edit::RemoveEdges(edges) => edges.into_iter().fold(update, Update::remove_edge),
         Edit::RemoveNodes(nodes) => nodes.into_iter().fold(update, Update::remove_node),
         Edit::AddNodes(labels) => labels.into_iter().fold(update, Update::add_node),

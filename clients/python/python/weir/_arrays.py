@@ -135,7 +135,7 @@ def as_vector(b: Any, rows: int, dtype: type = np.float64) -> Vector:
     vector = as_floats(as_dense(b, "b"), "b", dtype=dtype)
     if vector.shape not in ((rows,), (rows, 1)):
         detail = f"A has {rows:,} rows, so b must have shape ({rows},); found {vector.shape}"
-        hint = "for several right-hand sides, call weir.spsolve(A, B), weir.splu(A).solve(B) or Live.solve(B)"
+        hint = "for several right-hand sides, call weir.live(A, B[:, 0]).solve(B), which iterates or factorizes"
         raise InvalidSystem(detail, "invalid_system", hint if vector.ndim == 2 and len(vector) == rows else None)
     return vector.reshape(rows)
 

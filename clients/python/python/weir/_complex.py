@@ -88,13 +88,14 @@ class RealForm:
         inverse = self._rotations[: len(b) // 2].conj()
         return sparse.csr_array((A[::2, ::2] + 1j * A[1::2, ::2]).multiply(inverse[:, None])), join(b) * inverse
 
-    def solve(self, solve_real: Callable[[Vector, bool], Vector], b: Array, transposed: bool) -> Array:
+    def solve(self, solve_real: Callable[..., Vector], b: Array, x0: Array | None, transposed: bool) -> Array:
         """Solve with ``A`` or ``A.T``."""
         with _complex_errors():
             if not transposed:
-                return join(solve_real(self.b(b), False))
+                return join(solve_real(self.b(b), None if x0 is None else split(x0), False))
             # The transpose of the real form represents the conjugate transpose, in which the columns are rotated.
-            y = join(solve_real(split(b.conj()), True))
+            y0 = None if x0 is None else split((x0.conj().T * self._rotations[: len(b)]).T)
+            y = join(solve_real(split(b.conj()), y0, True))
         x: Array = (y.T * self._rotations[: len(b)].conj()).T
         return x.conj()
 
@@ -216,8 +217,8 @@ class ComplexBackend:
         with _complex_errors():
             return self._real.residual_norm()
 
-    def solve(self, B: Array, transposed: bool) -> Array:
-        return self._form.solve(self._real.solve, B, transposed)
+    def solve(self, B: Array, x0: Array | None, transposed: bool) -> Array:
+        return self._form.solve(self._real.solve, B, x0, transposed)
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
         # The bounds on both parts must hold together.

@@ -117,11 +117,11 @@ def output_documents(outputs: Iterable[Output]) -> list[Document]:
     return documents
 
 
-def edge_updates(edge: Any, weight: Any, offset: Any) -> list[Document]:
+def edge_updates(edge: Any, **parameters: Any) -> list[Document]:
     """Return the `edge_updates` for the arguments of ``set_edge``."""
     edges = as_edge_ids(edge, "edge")
-    given = {"weight": aligned(weight, edges, "weight"), "offset": aligned(offset, edges, "offset")}
-    columns = {name: per_item(value, len(edges), name) for name, value in given.items() if value is not None}
+    given = {name: aligned(value, edges, name) for name, value in parameters.items() if value is not None}
+    columns = {name: per_item(value, len(edges), name) for name, value in given.items()}
     if not columns:
-        raise TypeError("set_edge needs a weight, an offset or both")
+        raise TypeError("set_edge needs a weight, a shift or an offset")
     return [{"edge": item, **{name: column[k] for name, column in columns.items()}} for k, item in enumerate(edges)]

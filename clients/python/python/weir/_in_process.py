@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import threading
 import time
 from collections.abc import Callable, Generator
@@ -101,6 +102,7 @@ class InProcessBackend:
         self._snapshot: Snapshot | None = None
         self._residual_norm: float | None = None
         self._error_bound: tuple[float, str] | None = None
+        self._solved_columns: frozenset[tuple[bool, bytes]] = frozenset()
         self.size = len(b)
         self._updates = 0
         reset_after_fork(self)
@@ -169,6 +171,7 @@ class InProcessBackend:
         """Return the solver for an update. The cache is dropped first, because Ctrl-C can arrive at any later point."""
         solver = self._open_solver()
         self._snapshot = self._residual_norm = self._error_bound = None
+        self._solved_columns = frozenset()
         if self._subscribers:
             self._wake_subscribers()
         return solver
@@ -235,11 +238,30 @@ class InProcessBackend:
                 self._residual_norm = self._open_solver().status().residual_norm
             return self._residual_norm
 
-    def solve(self, B: Vector, transposed: bool) -> Vector:
+    def solve(self, B: Vector, x0: Vector | None, transposed: bool) -> Vector:
         with self.lock:
-            X, _, error = self._open_solver().solve_block(B.ravel(order="F"), transposed)
+            if x0 is None:
+                X, _, error = self._open_solver().solve_block(B.ravel(order="F"), None, transposed)
+            else:
+                X, error = self._solve_from(np.ascontiguousarray(B.T), x0.T.copy(), transposed)
         warn_about_block(is_inaccurate=error >= INACCURATE)
         return X.reshape(B.shape, order="F")
+
+    def _solve_from(self, B: Vector, X: Vector, transposed: bool) -> tuple[Vector, float]:
+        """Improve the guesses in the rows of `X`, except those that the previous call returned for the same `b`."""
+        solver = self._open_solver()
+
+        def key(row: int) -> tuple[bool, bytes]:
+            return transposed, hashlib.sha256(B[row].tobytes() + X[row].tobytes()).digest()
+
+        keys = list(map(key, range(len(B)))) if self._solved_columns else [None] * len(B)
+        error = 0.0
+        if rows := [row for row, known in enumerate(keys) if known not in self._solved_columns]:
+            solutions, is_iterative, error = solver.solve_block(B[rows].ravel(), X[rows].ravel(), transposed)
+            X[rows] = solutions.reshape(len(rows), -1)
+            if is_iterative and error < INACCURATE:
+                self._solved_columns = self._solved_columns.intersection(keys).union(map(key, rows))
+        return X.ravel(), error
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
         with self.lock:

@@ -169,8 +169,8 @@ class Backend(Protocol):
 
     def residual_norm(self) -> float: ...
 
-    def solve(self, B: Vector, transposed: bool) -> Vector:
-        """Solve for the columns of `B`, of shape (n, k) with k > 0."""
+    def solve(self, B: Vector, x0: Vector | None, transposed: bool) -> Vector:
+        """Solve for the columns of `B`, of shape (n, k) with k > 0. An iteration may start from `x0`."""
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries: ...
 
@@ -462,7 +462,7 @@ class Live(NetworkMethods):
         """Groups of unknowns that a singular matrix leaves undetermined. If there are any, :attr:`x` is not unique."""
         return self._backend.read().undetermined
 
-    def solve(self, B: Any, transposed: bool = False) -> Array:
+    def solve(self, B: Any, transposed: bool = False, *, x0: Any = None) -> Array:
         """Solve for other right-hand sides with the current ``A``, without changing ``b`` or ``x``.
 
         Parameters
@@ -471,6 +471,9 @@ class Live(NetworkMethods):
             One or more right-hand sides.
         transposed : bool, optional
             Whether to solve ``A.T @ X = B`` instead of ``A @ X = B``. Default is False.
+        x0 : array_like, optional
+            Initial guesses in the shape of `B`, such as the solutions before a change. They shorten an iteration, and
+            do not affect the accuracy. A solve with a factorization needs none, and a server does not receive them.
 
         Returns
         -------
@@ -480,7 +483,7 @@ class Live(NetworkMethods):
         Raises
         ------
         InvalidSystem
-            If `B` has the wrong shape or is not finite.
+            If `B` or `x0` has the wrong shape or is not finite.
         InvalidOption
             If `transposed` is not a bool.
         SolveError
@@ -509,9 +512,14 @@ class Live(NetworkMethods):
         if block.ndim not in (1, 2) or len(block) != size:
             detail = f"A has {size:,} rows, so B must have shape ({size},) or ({size}, k); found {block.shape}"
             raise InvalidSystem(detail, "invalid_system")
+        if x0 is not None:
+            x0 = as_floats(as_dense(self._aligned(x0, "x0"), "x0"), "x0", dtype=self._dtype)
+            if x0.shape != block.shape:
+                raise InvalidSystem(f"x0 must have the shape of B, {block.shape}; found {x0.shape}", "invalid_system")
         if not block.size:
             return block.copy()
-        return self._backend.solve(block.reshape(size, -1), bool(transposed)).reshape(block.shape)
+        guesses = None if x0 is None else x0.reshape(size, -1)
+        return self._backend.solve(block.reshape(size, -1), guesses, bool(transposed)).reshape(block.shape)
 
     def states(self, indices: Any = None) -> Generator[State]:
         """Iterate over the solution and the solver's progress until the system is closed.

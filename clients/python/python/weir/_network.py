@@ -8,7 +8,7 @@ from typing import Any, Literal, Protocol
 
 from weir._arrays import Array
 from weir._definition import edge_columns, edge_updates, limit_documents, output_documents
-from weir._errors import InvalidOption
+from weir._errors import InvalidOption, UnknownName
 from weir._names import (
     EdgeId,
     Id,
@@ -210,15 +210,15 @@ class NetworkMethods:
         """
         self._network.edit({"remove_edges": as_edge_ids(edge, "edge")})
 
-    def set_edge(self, edge: Any, *, weight: Any = None, offset: Any = None) -> None:
-        """Change the weight or the offset of edges, in one atomic update.
+    def set_edge(self, edge: Any, *, weight: Any = None, shift: Any = None, offset: Any = None) -> None:
+        """Change the weight, the shift or the offset of edges, in one atomic update.
 
         Parameters
         ----------
         edge : str, int, tuple, or list of these
             Names or indices of the edges. The pair ``(u, v)`` is the only edge from ``u`` to ``v`` or, unless the
-            offset is set, the only one in the other direction.
-        weight, offset : float or array_like, optional
+            shift or the offset is set, the only one in the other direction.
+        weight, shift, offset : float or array_like, optional
             New values: one for all edges, or one for each. A weight of 0 takes an edge out of service, including its
             offset. By default the value is unchanged.
 
@@ -227,8 +227,15 @@ class NetworkMethods:
         UnknownName, InvalidSystem
             If an edge does not exist, or a value is not finite. Nothing is applied.
         """
-        if updates := edge_updates(edge, weight, offset):
+        if updates := edge_updates(edge, weight=weight, shift=shift, offset=offset):
+            self._edit_edges(updates)
+
+    def _edit_edges(self, updates: list[Document]) -> None:
+        try:
             self._network.edit({"edge_updates": updates})
+        except UnknownName as error:
+            error.hint = "; ".join(filter(None, [error.hint, "to create an edge, call add_edge"]))
+            raise
 
     def read_edges(self) -> dict[str, Edge]:
         """Return the current edges by name. ``pandas.DataFrame(edges.values())`` converts them to a table.

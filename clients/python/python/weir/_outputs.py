@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import importlib
 import math
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, fields
 from itertools import islice
 from itertools import repeat
@@ -95,6 +95,8 @@ class OutputValue:
         The value as a fraction of the limit on its side of 0, if there is one.
     base : float or None
         In the result of a what-if case, the value without the case.
+    device_name : str or None
+        In a grid, the ``name`` of the device.
     """
 
     name: str
@@ -106,19 +108,25 @@ class OutputValue:
     max: float | None
     loading: float | None
     base: float | None
+    device_name: str | None = None
 
     def __repr__(self) -> str:
         return f"<weir.OutputValue {self}>"
 
     def __str__(self) -> str:
+        name = title(self.name, self.device_name)
         if self.value is None:
-            return f"{self.name}: undetermined"
+            return f"{name}: undetermined"
         loading = "" if self.loading is None else f", {self.loading:.0%} of its limit"
         state = "" if self.state == "within" else f", {self.state}"
-        return f"{self.name}: {self.value:.6g} ± {self.error_bound:.0e}{loading}{state}"
+        return f"{name}: {self.value:.6g} ± {self.error_bound:.0e}{loading}{state}"
 
 
-VALUE_COLUMNS = [field.name for field in fields(OutputValue)]
+VALUE_COLUMNS = [field.name for field in fields(OutputValue) if field.name != "device_name"]
+
+
+def title(name: Id, device_name: str | None) -> str:
+    return str(name) if device_name in (None, name) else f"{name} ({device_name})"
 
 
 def edge_rows(definition: Document) -> Iterator[Edge]:
@@ -137,8 +145,21 @@ def value_row(value: Document) -> tuple[Any, ...]:
     return *head, value["state"], get("min"), get("max"), get("loading"), get("base")
 
 
+def _output_value(value: Document, device_names: Mapping[Any, str]) -> OutputValue:
+    row: tuple[Any, ...] = (*value_row(value), device_names.get(value["name"]))
+    return OutputValue(*row)
+
+
+def key_of_device(name: Any, keys: Iterable[Any], device_name: Callable[[Any], str | None]) -> Any:
+    """Return the only one of `keys` whose device has this `name`, or else `name` itself."""
+    found = [key for key in keys if device_name(key) == name] if isinstance(name, str) else []
+    return found[0] if len(found) == 1 else name
+
+
 class OutputValues(Mapping[str, OutputValue]):
     """A read-only mapping from names to the :class:`OutputValue` objects of one version.
+
+    In a grid, the unique ``name`` of a device also serves as a key.
 
     Attributes
     ----------
@@ -146,17 +167,23 @@ class OutputValues(Mapping[str, OutputValue]):
         The version of the system.
     """
 
-    def __init__(self, values: Iterable[Document], version: int) -> None:
-        self._values = {value["name"]: value for value in values}
+    def __init__(self, values: Iterable[Document], version: int, device_names: Mapping[Any, str] | None = None) -> None:
+        self._documents = list(values)
+        self._values = {value["name"]: value for value in self._documents}
+        self._device_names = device_names or {}
         self.version = version
 
+    def _key(self, name: Any) -> Any:
+        name = by_name(name)
+        return name if name in self._values else key_of_device(name, self._values, self._device_names.get)
+
     def __getitem__(self, name: str) -> OutputValue:
-        if (name := by_name(name)) not in self._values:
+        if (name := self._key(name)) not in self._values:
             raise unknown_name("one of these outputs", name, self._values)
-        return OutputValue(*value_row(self._values[name]))
+        return _output_value(self._values[name], self._device_names)
 
     def __contains__(self, name: object) -> bool:
-        return by_name(name) in self._values
+        return self._key(name) in self._values
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._values)
@@ -169,7 +196,7 @@ class OutputValues(Mapping[str, OutputValue]):
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame`` with the attributes of the values as columns, indexed by name."""
-        return value_table(map(value_row, self._values.values()), [])
+        return value_table(map(value_row, self._values.values()), [], self._device_names)
 
 
 class ReportedValues(OutputValues):
@@ -212,7 +239,13 @@ class WatchSource(Protocol):
 
 
 class _Largest(dict[K, float]):
+    def __init__(self, derivatives: Any, device_names: Mapping[Any, str] | None = None) -> None:
+        super().__init__(derivatives)
+        self._device_names = device_names or {}
+
     def __missing__(self, key: K) -> float:
+        if (key := key_of_device(key, self, self._device_names.get)) in self:
+            return self[key]
         hint = "if it exists, request more with sensitivities(..., largest=count)"
         raise UnknownName(f"{key!r} is not among the {len(self):,} largest derivatives", "unknown_name", hint)
 
@@ -233,6 +266,8 @@ class Sensitivities:
         Derivatives with respect to stored entries ``(row, column)`` of ``A``. Empty for a system with edges.
     version : int
         The version of the system.
+    device_names : dict of str to str
+        In a grid, the ``name`` of each bus and branch that has one. It also serves as a key if it is unique.
     """
 
     output: OutputValue
@@ -240,33 +275,44 @@ class Sensitivities:
     edges: dict[str, float]
     entries: dict[tuple[Id, Id], float]
     version: int
+    device_names: dict[Id, str]
 
     def _rows(self) -> list[tuple[str, Any, float]]:
         kinds = "b", "edges", "entries"
         return [(kind, name, value) for kind in kinds for name, value in getattr(self, kind).items()]
 
     def __repr__(self) -> str:
-        lines = "".join(f"\n  {kind}[{name!r}]: {derivative:+.4g}" for kind, name, derivative in self._rows())
+        lines = ""
+        for kind, name, derivative in self._rows():
+            lines += f"\n  {title(f'{kind}[{name!r}]', self.device_names.get(name))}: {derivative:+.4g}"
         return f"<weir.Sensitivities of {self.output}{lines}>"
 
     def to_pandas(self) -> Any:
-        """Return a ``pandas.Series`` of the derivatives, indexed by their kind, such as ``"b"``, and by name."""
+        """Return a ``pandas.Series`` of the derivatives, indexed by their kind, such as ``"b"``, and by name.
+
+        In a grid, ``.rename(device_names, level="name")`` replaces the keys by the names of the devices.
+        """
         return table(self._rows(), ["kind", "name", "derivative"]).set_index(["kind", "name"])["derivative"]
 
 
 def parse_sensitivities(result: Document) -> Sensitivities:
+    b = {item["unknown"]: item["derivative"] for item in result["b"]}
+    edges = {item["edge"]: item["derivative"] for item in result["edges"]}
+    known = result.get("device_names", {})
+    names = {key: known[key] for key in (*b, *edges) if key in known}
     return Sensitivities(
-        output=OutputValue(*value_row(result["output"])),
-        b=_Largest({item["unknown"]: item["derivative"] for item in result["b"]}),
-        edges=_Largest({item["edge"]: item["derivative"] for item in result["edges"]}),
+        output=_output_value(result["output"], known),
+        device_names=names,
+        b=_Largest(b, names),
+        edges=_Largest(edges, names),
         entries=_Largest({(item["row"], item["col"]): item["derivative"] for item in result["entries"]}),
         version=result["system_version"],
     )
 
 
-def listing(title: str, items: Iterable[object], count: int) -> str:
+def listing(heading: str, items: Iterable[object], count: int) -> str:
     """Return a ``repr`` with one line for each of the first of `count` items."""
-    lines = [title, *map(str, islice(items, MAX_REPR_LINES))]
+    lines = [heading, *map(str, islice(items, MAX_REPR_LINES))]
     if count > MAX_REPR_LINES:
         lines.append(f"and {count - MAX_REPR_LINES:,} more")
     return "<" + "\n  ".join(lines) + ">"
@@ -277,7 +323,10 @@ def table(rows: Iterable[tuple[Any, ...]], columns: Sequence[str]) -> Any:
     return importlib.import_module("pandas").DataFrame(list(rows), columns=columns)
 
 
-def value_table(rows: Iterable[tuple[Any, ...]], outer_index: list[str]) -> Any:
+def value_table(rows: Iterable[tuple[Any, ...]], outer_index: list[str], device_names: Mapping[Any, str]) -> Any:
     """Return a table whose rows are the items of `outer_index` followed by a `value_row`."""
     numbers = dict.fromkeys(("value", "error_bound", "min", "max", "loading", "base"), float)
-    return table(rows, outer_index + VALUE_COLUMNS).astype(numbers).set_index([*outer_index, "name"])
+    values = table(rows, outer_index + VALUE_COLUMNS).astype(numbers)
+    if device_names:
+        values.insert(0, "device_name", list(map(device_names.get, values["name"])))
+    return values.set_index([*outer_index, "name"])

@@ -240,7 +240,7 @@ class RemoteBackend:
     def residual_norm(self) -> float:
         return self._read().residual_norm
 
-    def solve(self, B: Vector, transposed: bool) -> Vector:
+    def solve(self, B: Vector, x0: Vector | None, transposed: bool) -> Vector:
         def request(session: str, version: int) -> bytes | bytearray:
             target = f"sessions/{session}/solve?transposed={int(transposed)}&at_least={version}"
             return self._session.server.request("POST", target, npz({"b": B}), NPZ, NPZ).read()

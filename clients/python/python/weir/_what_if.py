@@ -11,9 +11,21 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from weir._definition import edge_updates
 from weir._errors import InvalidOption, WeirError, error_from_problem, warn
 from weir._names import Id, aligned, as_edge_ids, as_ids, by_name, is_single, per_item, unknown_name
-from weir._outputs import Document, OutputValues, ReportedValues, listing, table, value_row, value_table
+from weir._outputs import (
+    Document,
+    OutputValues,
+    ReportedValues,
+    key_of_device,
+    listing,
+    table,
+    title,
+    value_row,
+    value_table,
+)
 
 Report = Literal["limits"] | Mapping[str, Any]
+TIE = 1e-9
+"""The relative difference within which two loadings count as equal."""
 CaseT = TypeVar("CaseT", bound="Case")
 
 
@@ -47,9 +59,9 @@ class Case:
     def _count(self) -> int:
         return len(self._edges) + len(self._added) + len(self._assigned)
 
-    def set_edge(self: CaseT, edge: Any, *, weight: Any = None, offset: Any = None) -> CaseT:
+    def set_edge(self: CaseT, edge: Any, *, weight: Any = None, shift: Any = None, offset: Any = None) -> CaseT:
         """Change edges, as :meth:`Live.set_edge` does."""
-        for update in edge_updates(edge, weight, offset):
+        for update in edge_updates(edge, weight=weight, shift=shift, offset=offset):
             self._edges.setdefault(update["edge"], {}).update(update)
         return self
 
@@ -138,12 +150,19 @@ class Island:
         The sum of its entries of ``b``.
     balanced : bool
         Whether that sum is negligible. Otherwise the flows in the island are undetermined.
+    device_names : tuple of str or None
+        In a grid, the ``name`` of the bus of each of `unknowns`.
     """
 
     unknowns: tuple[Id, ...]
     count: int
     imbalance: float
     balanced: bool
+    device_names: tuple[str | None, ...] = ()
+
+    def __repr__(self) -> str:
+        shown = {name: value for name, value in vars(self).items() if name != "device_names" or any(value)}
+        return f"Island({', '.join(f'{name}={value!r}' for name, value in shown.items())})"
 
 
 class ViolationCounts(NamedTuple):
@@ -192,6 +211,15 @@ class CaseResult:
         How the case was solved, from the cheapest to the most expensive. None if it failed.
     error : WeirError or None
         Why the case is invalid or could not be solved. A failed case has no outputs, which does not mean it is safe.
+    device_name : str or None
+        In a grid, the ``name`` of the devices after which the case is named.
+    worst_loading : float or None
+        The highest loading, as a fraction of the limit, among `outputs` and, in a grid, among all supplied branches.
+    worst_output : str or None
+        The branch or output that has it.
+    lost_load_mw, lost_generation_mw : float or None
+        In a grid, the power that the devices which fail or are cut off consume and produce without the case. An HVDC
+        link counts as neither.
     """
 
     name: Id
@@ -202,17 +230,44 @@ class CaseResult:
     island_count: int
     method: str | None
     error: WeirError | None
+    device_name: str | None
+    worst_loading: float | None
+    worst_output: str | None
+    lost_load_mw: float | None
+    lost_generation_mw: float | None
 
     def __repr__(self) -> str:
         return listing(f"weir.CaseResult {self}", self.outputs.values(), len(self.outputs))
 
     def __str__(self) -> str:
+        name = title(self.name, self.device_name)
         if self.error is not None:
-            return f"{self.name}: failed: {self.error.args[0]}"
+            return f"{name}: failed: {self.error.args[0]}"
         first = next(iter(self.outputs.values()), None)
         violations = "" if self.violations is None else f"violations {self.violation_counts}; "
-        summary = f"{self.name}: {violations}islands {self.island_count:,}"
+        summary = f"{name}: {violations}islands {self.island_count:,}"
+        for kind, lost in ("load", self.lost_load_mw), ("generation", self.lost_generation_mw):
+            summary += f"; lost {kind} {lost:.6g} MW" if lost and round(lost, 9) else ""
+        if self.worst_loading is not None and self.worst_output not in self.outputs:
+            summary += f"; worst loading {self.worst_loading:.0%}"
         return summary if first is None else f"{summary} ({first})"
+
+
+class CaseEffects(NamedTuple):
+    """The last fields of a :class:`CaseResult`, which the solver does not report."""
+
+    worst_loading: float | None = None
+    worst_output: str | None = None
+    lost_load_mw: float | None = None
+    lost_generation_mw: float | None = None
+
+
+def case_device_name(case: Id, device_names: Mapping[Any, str]) -> str | None:
+    """Return the names of the devices in the name of a case, such as ``"line 3 + line 4"``, if they have any."""
+    if not device_names or not isinstance(case, str):
+        return None
+    name = " + ".join(device_names.get(device, device) for device in case.split(" + "))
+    return device_names.get(case) if name == case else name
 
 
 class RawResults(NamedTuple):
@@ -225,6 +280,9 @@ class RawResults(NamedTuple):
     case: Callable[[int], Document]
     """Decodes one case. Decoding all of them can take longer than solving them."""
     base_undetermined: int
+    effects: Callable[[int], CaseEffects] | None = None
+    """Those of one case of a grid."""
+    device_names: Mapping[Any, str] | None = None
 
 
 class WhatIfResults:
@@ -250,6 +308,8 @@ class WhatIfResults:
         self._case, self._count = raw.case, int(raw.totals["cases"])
         self.version, self.base_violations = raw.version, raw.base_violations
         self.base_undetermined = raw.base_undetermined
+        self._grid_effects = raw.effects
+        self._device_names = raw.device_names or {}
         self.with_violations: int | None = raw.totals["with_violations"] if is_counted else None
         self.with_islands: int = raw.totals["with_islands"]
         self.failed: int = raw.totals["failed"]
@@ -257,7 +317,9 @@ class WhatIfResults:
             warn(f"the base case has an unbalanced island; limits that cannot be checked: {self.base_undetermined:,}")
 
     def __getstate__(self) -> dict[str, Any]:
-        return self.__dict__ | {"_case": [case for _, case in self._documents()].__getitem__}
+        lazy = {"_case": self._case, "_grid_effects": self._grid_effects}
+        decoded = {name: list(map(get, range(self._count))).__getitem__ for name, get in lazy.items() if get}
+        return self.__dict__ | decoded
 
     def __len__(self) -> int:
         return self._count
@@ -268,17 +330,31 @@ class WhatIfResults:
     def __getitem__(self, case: Id) -> CaseResult:
         case = by_name(case)
         if isinstance(case, str) and case not in self._positions:
+            case = key_of_device(case, self._positions, self._device_name)
+        if isinstance(case, str) and case not in self._positions:
             raise unknown_name("the name of a case", case, self._positions)
         index = self._positions[case] if isinstance(case, str) else range(self._count)[case]
         result = self._case(index)
-        islands = tuple(
-            Island(tuple(island["unknowns"]), island["count"], island["imbalance"], island["balanced"])
-            for island in result.get("islands", ())
-        )
+        islands = tuple(map(self._island, result.get("islands", ())))
         name, violations, island_count, method, error = self._summary(index, result)
-        outputs = ReportedValues(result.get("values", ()), self.version)
+        outputs = ReportedValues(result.get("values", ()), self.version, self._device_names)
         counts = None if violations is None else ViolationCounts(**result.get("violation_counts", {}))
-        return CaseResult(name, outputs, violations, counts, islands, island_count, method, error)
+        details = self._device_name(name), *self._effects(index, result)
+        return CaseResult(name, outputs, violations, counts, islands, island_count, method, error, *details)
+
+    def _island(self, island: Document) -> Island:
+        names = tuple(map(self._device_names.get, island["unknowns"])) if self._device_names else ()
+        return Island(tuple(island["unknowns"]), island["count"], island["imbalance"], island["balanced"], names)
+
+    def _device_name(self, case: Id) -> str | None:
+        return case_device_name(case, self._device_names)
+
+    def _effects(self, index: int, case: Document) -> CaseEffects:
+        effects = self._grid_effects(index) if self._grid_effects else CaseEffects()
+        reported = _most_loaded(case)
+        if reported and reported["loading"] * (1 + TIE) >= (effects.worst_loading or 0):
+            return effects._replace(worst_loading=reported["loading"], worst_output=reported["name"])
+        return effects
 
     def _summary(self, index: int, case: Document) -> tuple[Id, int | None, int, str | None, WeirError | None]:
         problem = case.get("problem")
@@ -299,7 +375,7 @@ class WhatIfResults:
         if self.with_violations is None:
             raise InvalidOption("violations were not counted", "invalid_request", 'use report="limits"')
         ranked = sorted(
-            (-(_loading(case) or 0.0), index) for index, case in self._documents() if case.get("violations")
+            (-_most_loaded(case).get("loading", 0), index) for index, case in self._documents() if case.get("violations")
         )
         return [self[index] for _, index in ranked[:count]]
 
@@ -318,8 +394,9 @@ class WhatIfResults:
         return list(self) if len(self) <= 5 else self.worst() if self.with_violations else []
 
     def __repr__(self) -> str:
-        title, shown = f"weir.WhatIfResults of {self._totals()}", self._shown()
-        return listing(title, shown, max(self.with_violations or 0, len(shown))) if shown else f"<{title}>"
+        heading = f"weir.WhatIfResults of {self._totals()}"
+        shown = self._shown()
+        return listing(heading, shown, max(self.with_violations or 0, len(shown))) if shown else f"<{heading}>"
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame`` with one row per reported value, indexed by case and output.
@@ -331,40 +408,54 @@ class WhatIfResults:
             for index, case in self._documents()
             for value in case.get("values", ())
         )
-        return value_table(rows, ["case"])
+        values = value_table(rows, ["case"], self._device_names)
+        if self._device_names:
+            values.insert(0, "case_device_name", list(map(self._device_name, values.index.get_level_values("case"))))
+        return values
 
     def summary(self) -> Any:
         """Return a ``pandas.DataFrame`` with one row per case, indexed by case.
 
-        ``worst_loading`` is the largest among the reported values, and ``imbalance`` is that of the least balanced
-        island. Either is NaN if there is none. The counts of violations are NaN if they were not counted.
+        It has the numbers and names of each :class:`CaseResult`, with NaN for None. ``imbalance`` is that of the least
+        balanced island. To rank the cases of a grid, sort them by ``worst_loading``.
         """
         rows = (
             (
-                *self._summary(index, it),
-                _loading(it),
-                _imbalance(it),
-                *ViolationCounts(**it.get("violation_counts", {})),
+                *self._summary(index, case),
+                *self._effects(index, case),
+                _imbalance(case),
+                *ViolationCounts(**case.get("violation_counts", {})),
             )
-            for index, it in self._documents()
+            for index, case in self._documents()
         )
         counts = list(ViolationCounts._fields)
-        columns = ["case", "violations", "island_count", "method", "error", "worst_loading", "imbalance", *counts]
-        numbers = dict.fromkeys(("violations", "worst_loading", "imbalance", *counts), float)
+        losses = ["lost_load_mw", "lost_generation_mw"]
+        columns = ["case", "violations", "island_count", "method", "error", *CaseEffects._fields, "imbalance", *counts]
+        numbers = dict.fromkeys(("violations", "worst_loading", "imbalance", *losses, *counts), float)
         summary = table(rows, columns).astype(numbers)
         summary.loc[summary.violations.isna(), counts] = float("nan")
-        return summary.set_index("case")
+        if self._device_names:
+            worst_names = list(map(self._device_names.get, summary["worst_output"]))
+            summary.insert(columns.index("worst_output") + 1, "worst_device_name", worst_names)
+            summary.insert(0, "device_name", list(map(self._device_name, summary["case"])))
+        return summary.drop(columns=[] if self._grid_effects else losses).set_index("case")
 
     def _repr_html_(self) -> str:
         """Render the totals and the worst cases in a Jupyter notebook."""
         rows = [["case", "worst output", "value", "loading", *ViolationCounts._fields, "islands"]]
         for case in self._shown():
-            first = next(iter(case.outputs.values()), None)
-            value = "" if first is None or first.value is None else f"{first.value:.4g}"
-            loading = "" if first is None or first.loading is None else f"{first.loading:.1%}"
-            name = case.error.args[0] if case.error else first.name if first else ""
-            counts = case.violation_counts or [""] * 4
-            rows.append([str(cell) for cell in (case.name, name, value, loading, *counts, case.island_count)])
+            name = next(iter(case.outputs), case.worst_output or "")
+            first = case.outputs.get(name)
+            loading = case.worst_loading if first is None else first.loading
+            cells = [
+                title(case.name, case.device_name),
+                case.error.args[0] if case.error else title(name, self._device_names.get(name)),
+                "" if first is None or first.value is None else f"{first.value:.4g}",
+                "" if loading is None else f"{loading:.1%}",
+                *(case.violation_counts or [""] * 4),
+                case.island_count,
+            ]
+            rows.append(list(map(str, cells)))
         head, *body = ("".join(f"<td>{escape(cell)}</td>" for cell in row) for row in rows)
         lines = "".join(f"<tr>{row}</tr>" for row in body)
         return f"<p>{self._totals()}</p><table><thead><tr>{head.replace('td>', 'th>')}</tr></thead>{lines}</table>"
@@ -375,8 +466,10 @@ def _name(index: int, case: Document) -> Id:
     return index if name is None else name
 
 
-def _loading(case: Document) -> float | None:
-    return max((it["loading"] for it in case.get("values", ()) if it.get("loading") is not None), default=None)
+def _most_loaded(case: Document) -> Document:
+    """Return the reported value with the highest loading, or an empty document."""
+    loaded = (value for value in case.get("values", ()) if value.get("loading") is not None)
+    return max(loaded, key=lambda value: value["loading"], default={})
 
 
 def _imbalance(case: Document) -> float | None:

@@ -4,9 +4,9 @@
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
 use serde_json::json;
-use weir_solver::{Assignments, Change, Update};
+use weir_solver::{Assignments, Change, EdgeChange, Update};
 
-use crate::edges::{Edges, GroundedNode};
+use crate::edges::{Edges, GroundedNode, name_after_ends};
 use crate::id::{EdgeId, Id, Ids, Name};
 use crate::limits::MAX_EDITS;
 use crate::outputs::{LimitUpdate, add_limits};
@@ -97,13 +97,14 @@ pub struct MatrixUpdate {
     pub new_value: f64,
 }
 
-/// Sets the weight of an edge, its offset, or both. Weight 0 takes the edge out of service.
+/// Sets the weight, the shift or the offset of an edge. Weight 0 takes the edge out of service.
 #[derive(Debug, Deserialize, JsonSchema)]
-#[schemars(extend("anyOf" = [{ "required": ["weight"] }, { "required": ["offset"] }]))]
+#[schemars(extend("anyOf" = [{ "required": ["weight"] }, { "required": ["shift"] }, { "required": ["offset"] }]))]
 #[schemars(deny_unknown_fields)]
 pub struct EdgeUpdate {
     pub edge: EdgeId,
     pub weight: Option<f64>,
+    pub shift: Option<f64>,
     pub offset: Option<f64>,
 }
 
@@ -185,8 +186,8 @@ impl<Header> Edits<Header> {
     }
 
     fn add_network_edits(&mut self, update: &mut Update, findings: &mut Findings) {
-        for EdgeUpdate { edge, weight, offset } in take_items(&mut self.edge_updates) {
-            update.edit_edge(edge.0, weight, offset);
+        for EdgeUpdate { edge, weight, shift, offset } in take_items(&mut self.edge_updates) {
+            update.edit_edge(edge.0, EdgeChange { weight, shift, offset });
         }
         add_limits(take_items(&mut self.limits), update, findings);
         for EdgeId(edge) in take_items(&mut self.remove_edges) {
@@ -225,10 +226,6 @@ impl<Header> Edits<Header> {
 
 fn take_items<T>(field: &mut Option<Vec<T>>) -> Vec<T> {
     field.take().unwrap_or_default()
-}
-
-fn name_after_ends(_: usize, ends: [&Option<weir_solver::Id>; 2]) -> String {
-    ends.map(|end| end.as_ref().map_or("ground".to_owned(), ToString::to_string)).join("-")
 }
 
 impl SparseVector {

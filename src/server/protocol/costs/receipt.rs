@@ -91,7 +91,12 @@ impl Receipt {
             NetworkField::Selection => format!("/local_costs/indices/{index}"),
         };
         let pointer = format!("{}{edit}", self.pointer);
-        Problem::from_network_error(ProblemKind::InvalidCosts, pointer, error)
+        let mut problem = Problem::from_network_error(ProblemKind::InvalidCosts, pointer, error);
+        if error.field == NetworkField::AddEdges {
+            // Unlike the pointer, this has the position of the edge.
+            problem.detail = error.to_string();
+        }
+        problem
     }
 
     /// Returns the problem for an idempotency key that was already used by a different update,

@@ -9,7 +9,7 @@ use weir_solver::advanced::Diagnosis;
 use weir_solver::{MethodName, Network, NetworkDefinition};
 
 use super::SolveRequest;
-use crate::edges::{Edges, GroundedNode};
+use crate::edges::{Edges, GroundedNode, name_after_position};
 use crate::feeds::MAX_FEEDS_PER_SESSION;
 use crate::matrix::{Matrix, MatrixRequest, Vector};
 use crate::options::{Options, RequestOptions};
@@ -91,9 +91,7 @@ impl SolveBody {
         if self.matrix.is_some() && self.edges.is_some() {
             findings.reject("/edges", "either `matrix` or `edges`", "both");
         }
-        let edges = self
-            .edges
-            .map(|edges| edges.validate("/edges", |index, _| index.to_string(), findings));
+        let edges = self.edges.map(|edges| edges.validate("/edges", name_after_position, findings));
         let definition = NetworkDefinition {
             order: self.vector.0.0.len(),
             labels: self.labels,
@@ -154,7 +152,11 @@ impl ParsedSystem {
     }
 }
 
-fn build_network(definition: NetworkDefinition) -> Result<Network, Problem> {
+/// Builds a network.
+///
+/// # Errors
+/// Locates the invalid item in a solve request.
+pub fn build_network(definition: NetworkDefinition) -> Result<Network, Problem> {
     Network::restore(definition).map_err(|error| match error.diagnosis() {
         Diagnosis::Network(error) => error.into(),
         _ => Problem::new(ProblemKind::InvalidSystem, error.to_string()),

@@ -152,7 +152,7 @@ fn call_solver(rng: &mut TestRng) -> bool {
     let row = indices[rng.below(4)];
     let col = indices[rng.below(4)];
     let _ = solver.apply(Update::new().set_entry(row, col, 3.0).add_b(col, 1.0));
-    let _ = solver.solve_block(&arrays.vector(rng), Orientation::Transposed);
+    let _ = solver.solve_block(&arrays.vector(rng), None, Orientation::Transposed);
     solver.settle().is_ok()
 }
 

@@ -173,7 +173,7 @@ fn solver_solves_blocks_with_its_current_matrix() {
     let mut solver = Solver::new(a, b.clone(), Options::default()).unwrap();
     for (row, col) in [(0, 0), (1, 0), (3, 60)] {
         let expected = dense_solution(&transpose(&dense), &b).unwrap();
-        let x = solver.solve_block(&b, Orientation::Transposed).unwrap().x;
+        let x = solver.solve_block(&b, None, Orientation::Transposed).unwrap().x;
         assert!(x.iter().zip(expected).all(|(x, expected)| (x - expected).abs() < 1e-10));
         solver.apply(Update::new().add_entry(row, col, 0.5)).unwrap();
         dense[row][col] += 0.5;

@@ -55,6 +55,26 @@ fn potentials_and_shifts_survive_updates() {
     }
 }
 
+fn shift_to(shift: f64) -> EdgeChange {
+    EdgeChange { shift: Some(shift), ..EdgeChange::default() }
+}
+
+#[test]
+fn shift_changes_in_a_case_and_in_an_update() {
+    let solver = &mut divider();
+    let mut update = Update::new();
+    update.set_edge("lower", 3.0);
+    update.append(Update::new().edit_edge("upper", shift_to(2.0)).clone());
+    let report = Report::Entries(vec!["tap".into()]);
+    let cases = std::slice::from_ref(&update);
+    let results = solver.what_if().unwrap().evaluate(cases, &report, &CancelToken::new()).unwrap();
+    assert!((results[0].as_ref().unwrap().values[0].value.unwrap() - 1.0).abs() < 1e-9);
+    assert!(solver.apply(update.clone().edit_edge("lower", shift_to(f64::NAN))).is_err());
+    assert_potentials(solver, [6.0, 2.5, 0.0]);
+    solver.apply(&update).unwrap();
+    assert_potentials(solver, [6.0, 1.0, 0.0]);
+}
+
 #[test]
 fn pair_names_one_edge_and_never_reverses_a_flow() {
     let solver = &mut divider();
@@ -63,7 +83,9 @@ fn pair_names_one_edge_and_never_reverses_a_flow() {
     let mut read = |pair: (&str, &str)| solver.outputs(&OutputSelection::Listed(vec![pair.into()]));
     assert_eq!(read(("tap", "bottom")).unwrap()[0].name, "lower");
     assert_eq!(network_error(read(("bottom", "tap"))).closest, Some("lower".into()));
-    assert!(solver.apply(Update::new().edit_edge(("tap", "top"), None, Some(1.0))).is_err());
+    for change in [shift_to(1.0), EdgeChange { offset: Some(1.0), ..EdgeChange::default() }] {
+        assert!(solver.apply(Update::new().edit_edge(("tap", "top"), change)).is_err());
+    }
     solver.apply(Update::new().add_edge(Edge::new("second", "tap", "bottom", 1.0))).unwrap();
     assert_eq!(
         network_error(solver.apply(Update::new().remove_edge(("tap", "bottom")))).found,

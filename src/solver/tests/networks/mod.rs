@@ -57,7 +57,8 @@ impl Table {
             self.weights[edge] = random_weight(random, decades) * random.below(2) as f64;
             let offset = (random.below(4) == 0).then(|| random.number());
             self.offsets[edge] = offset.unwrap_or(self.offsets[edge]);
-            update.edit_edge(format!("e{edge}"), Some(self.weights[edge]), offset);
+            let weight = Some(self.weights[edge]);
+            update.edit_edge(format!("e{edge}"), EdgeChange { weight, shift: None, offset });
         }
         for _ in 0..random.below(3) {
             let node = random.below(self.injection.len());
