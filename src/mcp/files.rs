@@ -3,10 +3,10 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use weir_formats::edge_table::Injection;
 use weir_formats::numpy::inflated_bytes;
 use weir_http::request::raw::{estimate_file_bytes, estimate_json_bytes, estimate_table_bytes};
 use weir_policy::request_memory::Reservation;
-use weir_protocol::network::NetworkParts;
 use weir_protocol::options::RequestOptions;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::solve::{PreparedSolve, SolveRequest};
@@ -28,7 +28,7 @@ pub struct SystemFiles {
     pub vector: Option<String>,
     /// For a table of edges, the grounded nodes and the injected currents.
     pub ground: Vec<String>,
-    pub inject: Vec<String>,
+    pub inject: Vec<Injection>,
 }
 
 impl FileRoot {
@@ -50,10 +50,12 @@ impl FileRoot {
         let (is_edge_table, named) = (is_edge_table(&matrix), self.0.join(&matrix));
         let matrix = self.resolve(Path::new(&matrix))?;
         if is_edge_table && vector.is_none() {
-            let bytes = |texts: Vec<String>| texts.into_iter().map(String::into_bytes).collect();
-            let edges = load(&matrix, estimate_table_bytes, memory)?;
-            let parts = NetworkParts { edges, ground: bytes(ground), inject: bytes(inject) };
-            return SolveRequest::from_network(&parts, options)?.assemble();
+            if inject.is_empty() {
+                return Err(invalid("nothing is injected into the network".to_owned())
+                    .with_hint(r#"pass `inject`, such as [{"node": "battery", "amount": 1}]"#));
+            }
+            let csv = load(&matrix, estimate_table_bytes, memory)?;
+            return SolveRequest::from_edge_table(&csv, &ground, &inject, options)?.assemble();
         }
         if is_edge_table || !ground.is_empty() || !inject.is_empty() {
             let detail =

@@ -26,12 +26,14 @@ use crate::summary::resource_uri;
 use crate::tool::{Call, Outcome, Tool};
 use crate::tools::{TOOLS, list_page};
 
-const INSTRUCTIONS: &str = "weir solves sparse linear systems A x = b, with an error bound on \
-    every answer. Use it instead of doing linear algebra yourself. `sublinear_solver_stream` \
-    solves a system and keeps it in a session. `update_session` changes entries of A or b and \
-    returns the new solution, which is much faster than solving again. `solver_verification` \
-    checks a solution. `what_if` evaluates changes without applying them. Indices start at 0. \
-    Report the error bound with any number that you quote.";
+const INSTRUCTIONS: &str = "weir solves sparse linear systems A x = b, and the flows in networks. \
+    Use it instead of doing linear algebra yourself. `sublinear_solver_stream` solves a system \
+    and keeps it in a session. `update_session` changes entries of A or b and returns the new \
+    solution, which is much faster than solving again. `solver_verification` checks a solution. \
+    `what_if` evaluates changes without applying them. Indices start at 0. An error bound is \
+    `proven` or `estimated`, or has the kind `none` if it is unknown. Report it, or that it is \
+    unknown, with any number that you quote. Text is rounded to seven significant digits; the \
+    bounds apply to the structured content, which has all digits.";
 
 /// How long a client may cache the tools and templates. They change only with its permissions.
 const LIST_TTL_MS: u64 = 60_000;

@@ -6,9 +6,12 @@
 mod executor;
 mod files;
 mod handler;
+mod lists;
 mod output;
 mod pages;
+mod ranking;
 mod schema;
+mod selection;
 mod stdio;
 mod summary;
 mod tool;

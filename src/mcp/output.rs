@@ -6,7 +6,8 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Serialize;
 use serde_json::Value;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_solver::OutputValue;
+use weir_solver::advanced::Decimal;
+use weir_solver::{ErrorBound, OutputValue};
 
 /// Maximum size of a result in JSON, which leaves room for the envelope within 20,000 characters.
 const MAX_RESULT_BYTES: usize = 19_000;
@@ -64,16 +65,18 @@ pub fn describe(problem: &Problem) -> String {
     text
 }
 
-/// Describes an output, such as `L2 = 1.25 ± 1e-15 (was 0.5), violated, loading 125.0%`.
+/// Describes an output, such as `L2 = 1.25 ± 1e-15 (proven), was 0.5, violated, loading 125%`.
 pub fn describe_value(output: &OutputValue) -> String {
-    let OutputValue { name, value, error_bound, state, loading, base, .. } = output;
+    let OutputValue { name, value, error_bound, error_bound_kind, state, loading, base, .. } =
+        output;
     let Some(value) = value else { return format!("{name} is undetermined") };
-    let mut text = format!("{name} = {value} ± {error_bound:.0e}");
-    text.extend(base.map(|base| format!(" (was {base})")));
+    let bound = ErrorBound { kind: *error_bound_kind, absolute: *error_bound, relative: None };
+    let mut text = format!("{name} = {} ± {bound}", Decimal(*value));
+    text.extend(base.map(|base| format!(", was {}", Decimal(base))));
     if output.min.or(output.max).is_some() {
         let _ = write!(text, ", {}", state.as_str());
     }
-    text.extend(loading.map(|loading| format!(", loading {:.1}%", 100.0 * loading)));
+    text.extend(loading.map(|loading| format!(", loading {:.4}%", Decimal(100.0 * loading))));
     text
 }
 

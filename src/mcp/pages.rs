@@ -53,7 +53,7 @@ struct Page<'a> {
 ///
 /// # Errors
 /// Fails if the session cannot be read.
-pub async fn read_named(
+async fn read_named(
     access: &Access,
     name: SessionName,
     unknowns: &Unknowns,

@@ -1,9 +1,12 @@
 //! The JSON Schemas of tools. They have no `$ref`, no schema `true` and no `format`, because widely
 //! used clients reject each of these.
 
+use std::borrow::Cow;
+use std::marker::PhantomData;
+
 use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, Transform};
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value};
 use weir_protocol::options::Options;
 use weir_protocol::schema::{non_null, normalize, optional_fields};
@@ -11,6 +14,20 @@ use weir_protocol::schema::{non_null, normalize, optional_fields};
 // An object whose fields the argument's description lists, which is shorter than a schema.
 #[derive(JsonSchema)]
 pub struct AnyObject {}
+
+/// The schema of an argument that is either a list of `Item`s or an `Object`.
+pub struct ListOr<Item, Object = AnyObject>(PhantomData<(Item, Object)>);
+
+impl<Item: JsonSchema, Object: JsonSchema> JsonSchema for ListOr<Item, Object> {
+    fn schema_name() -> Cow<'static, str> {
+        format!("ListOf{}Or{}", Item::schema_name(), Object::schema_name()).into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let choices = [generator.subschema_for::<Vec<Item>>(), generator.subschema_for::<Object>()];
+        json_schema!({ "anyOf": choices })
+    }
+}
 
 pub fn input<T: JsonSchema>() -> Map<String, Value> {
     generate::<T>(SchemaSettings::draft2020_12().for_deserialize(), &[])

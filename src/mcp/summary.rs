@@ -5,20 +5,24 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::Serialize;
 use weir_http::api::solution::check_not_expired;
-use weir_policy::ids::{SessionName, SystemVersion};
+use weir_node::Node;
+use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_protocol::accuracy::ErrorBoundDef;
 use weir_protocol::frame::EndReason;
-use weir_protocol::json::string_bytes;
+use weir_protocol::json::{is_default, string_bytes};
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::solution::Residual;
 use weir_protocol::warning::Warning;
-use weir_session::query::{ReadResult, SolutionState, Unknowns};
-use weir_solver::{ErrorBound, Id, MethodName};
+use weir_session::query::{OutputsResult, ReadResult, SolutionState};
+use weir_solver::advanced::Decimal;
+use weir_solver::{ErrorBound, LimitState, MethodName, OutputSelection, OutputValue};
 
-use crate::output::shorten;
-use crate::tool::invalid_arguments;
+use crate::output::{describe_value, shorten};
+use crate::ranking::main_outputs;
+use crate::selection::Selection;
 
-pub const MAX_ENTRIES: usize = 100;
+/// Number of flows and other outputs that are shown if the caller asks for none.
+const MAIN_OUTPUTS: usize = 10;
 /// Number of entries that are shown if the caller asks for none.
 const LARGEST_ENTRIES: usize = 10;
 /// Fewer are shown if their labels take more than this as JSON.
@@ -43,6 +47,15 @@ pub struct Summary {
     pub error_bound: ErrorBound,
     /// The requested entries, or else those of the largest magnitude.
     pub entries: Vec<Entry>,
+    /// The requested flows and other outputs, or else the main ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outputs: Vec<OutputValue>,
+    /// The number of edges and other outputs that the session has.
+    #[serde(skip_serializing_if = "is_default")]
+    pub output_count: usize,
+    /// With the main outputs, how many of all outputs violate a limit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub violated: usize,
     /// The URI of the resource that has all of `x`.
     pub resource: String,
     pub warnings: Vec<String>,
@@ -56,38 +69,6 @@ pub struct Entry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
     pub value: f64,
-}
-
-/// The entries of `x` that a caller asks for.
-#[derive(Debug, Clone)]
-pub struct Selection(pub Unknowns);
-
-impl Selection {
-    /// # Errors
-    /// Fails for too many indices.
-    pub fn new(indices: Option<Vec<Id>>) -> Result<Self, Problem> {
-        match indices {
-            Some(indices) if indices.len() > MAX_ENTRIES => Err(invalid_arguments(format!(
-                "entries: expected at most {MAX_ENTRIES} indices, found {}",
-                indices.len()
-            ))
-            .with_hint("read the session's resource to get all of x")),
-            ids => Ok(Self(Unknowns { ids: ids.filter(|ids| !ids.is_empty()), with_labels: true })),
-        }
-    }
-
-    /// # Errors
-    /// Fails if an index is not less than `unknowns`.
-    pub fn check(&self, unknowns: usize) -> Result<(), Problem> {
-        let Some(index) =
-            self.0.ids.iter().flatten().find(|id| matches!(id, Id::Index(it) if *it >= unknowns))
-        else {
-            return Ok(());
-        };
-        let detail =
-            format!("entries: expected zero-based indices less than {unknowns}, found {index}");
-        Err(Problem::new(ProblemKind::UnknownIndex, detail))
-    }
 }
 
 /// Returns the selected entries of `x`, or else the largest ones. O(n).
@@ -148,13 +129,63 @@ impl Summary {
             residual: Residual { residual_norm, relative_residual, residual_is_bound, converged },
             error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
             entries: entries(result, &state.x),
+            outputs: vec![],
+            output_count: status.output_count(),
+            violated: 0,
             resource: resource_uri(status.session_id),
             warnings: notes.iter().map(|note| shorten(note)).collect(),
-            heading: match selection.0.ids {
+            heading: match selection.unknowns.ids {
                 None if status.unknowns > LARGEST_ENTRIES => "Largest entries",
                 None | Some(_) => "Entries",
             },
         })
+    }
+
+    /// Adds the outputs that `selection` names, if the system is solved.
+    ///
+    /// # Errors
+    /// Fails for an unknown name.
+    pub async fn add_selected_outputs(
+        &mut self,
+        node: &Node,
+        session: SessionId,
+        selection: &Selection,
+    ) -> Result<(), Problem> {
+        if self.settled
+            && let Some(result) = selection.read_outputs(node, session).await?
+        {
+            self.check_version(&result);
+            self.outputs = result.values;
+        }
+        Ok(())
+    }
+
+    /// Adds the main outputs of a solved network, unless others were selected. The caller has not
+    /// asked for them, so a failure is only a warning.
+    pub async fn add_main_outputs(&mut self, node: &Node, session: SessionId) {
+        if !self.settled || self.output_count == 0 || !self.outputs.is_empty() {
+            return;
+        }
+        match node.reserved_outputs(session, OutputSelection::All, None).await {
+            Ok((result, _memory)) => {
+                self.check_version(&result);
+                let states = result.values.iter().map(|output| output.state);
+                self.violated = states.filter(|&state| state == LimitState::Violated).count();
+                self.outputs = main_outputs(&result.values, MAIN_OUTPUTS);
+            }
+            Err(error) => {
+                self.warnings.push(shorten(&format!("flows and limits were not read: {error}")));
+            }
+        }
+    }
+
+    /// Warns if another client's update has come between the reads of `x` and of the outputs.
+    fn check_version(&mut self, result: &OutputsResult) {
+        if result.system_version != self.system_version {
+            let version = result.system_version.0;
+            let state = if result.converged { "solved" } else { "NOT solved yet" };
+            self.warnings.push(format!("the outputs are of version {version}, which is {state}"));
+        }
     }
 }
 
@@ -186,6 +217,10 @@ pub fn solution(ReadResult { status, state, .. }: &ReadResult) -> Result<&Soluti
     }
 }
 
+fn describe_entry(Entry { index, label, value }: &Entry) -> String {
+    format!("x[{}] = {}", label.as_ref().unwrap_or(&index.to_string()), Decimal(*value))
+}
+
 fn describe_warning(Warning { pointer, detail }: &Warning) -> String {
     if pointer.is_empty() { detail.clone() } else { format!("{pointer}: {detail}") }
 }
@@ -198,13 +233,20 @@ impl fmt::Display for Summary {
             false => "NOT solved yet; call `read_entries` to wait longer",
         };
         writeln!(f, "Session `{session_id}`, version {version}, {unknowns} unknowns: {outcome}.")?;
-        let (residual, bound) = (self.residual.relative_residual, self.error_bound);
-        writeln!(f, "Relative residual {residual:.1e}. Error bound of each entry: {bound}.")?;
-        // `Debug` prints every digit, and uses an exponent where that is shorter.
-        let entries = self.entries.iter().map(|it| {
-            format!("x[{}] = {:?}", it.label.as_ref().unwrap_or(&it.index.to_string()), it.value)
-        });
-        write!(f, "{}: {}", self.heading, Vec::from_iter(entries).join(", "))?;
+        let residual = Decimal(self.residual.relative_residual);
+        let bound = self.error_bound;
+        write!(f, "Relative residual {residual:.2}. Error bound of each entry: {bound}.")?;
+        if !self.entries.is_empty() {
+            let entries = Vec::from_iter(self.entries.iter().map(describe_entry));
+            write!(f, "\n{}: {}", self.heading, entries.join(", "))?;
+        }
+        if !self.outputs.is_empty() {
+            write!(f, "\nFlows and outputs ({} of {}):", self.outputs.len(), self.output_count)?;
+            self.outputs.iter().try_for_each(|output| write!(f, "\n{}", describe_value(output)))?;
+        }
+        if self.violated > 0 {
+            write!(f, "\nViolations of limits: {}.", self.violated)?;
+        }
         self.warnings.iter().try_for_each(|warning| write!(f, "\nWarning: {warning}"))
     }
 }

@@ -22,7 +22,7 @@ use crate::schema;
 pub type Outcome = Result<Output, HttpProblem>;
 
 /// The arguments that refer to files, which only `weir mcp` offers.
-const FILE_ARGUMENTS: [&str; 4] = ["matrix_file", "b_file", "ground", "inject"];
+const FILE_ARGUMENTS: [&str; 2] = ["matrix_file", "b_file"];
 
 pub struct Tool {
     pub name: &'static str,
@@ -134,6 +134,11 @@ pub fn invalid_arguments(detail: impl Into<String>) -> Problem {
 
 /// Encodes the fields that are present as the body of the equivalent HTTP request.
 pub fn request_body<const N: usize>(fields: [(&str, Option<Value>); N]) -> Vec<u8> {
+    request_object(fields).to_string().into_bytes()
+}
+
+/// Returns an object with the fields that are present.
+pub fn request_object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
     let present = fields.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    Value::from_iter(present).to_string().into_bytes()
+    Value::from_iter(present)
 }

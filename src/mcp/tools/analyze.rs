@@ -10,7 +10,6 @@ use weir_http::api::system::download_slot;
 use weir_http::error::HttpProblem;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::{Purpose, Reservation};
-use weir_protocol::matrix::Matrix;
 use weir_protocol::problem::Problem;
 use weir_protocol::solve::SolveRequest;
 use weir_protocol::system::SystemSnapshot;
@@ -38,7 +37,8 @@ pub const TOOL: Tool = Tool {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Arguments {
-    #[schemars(with = "Option<Matrix>")]
+    /// As for `sublinear_solver_stream`.
+    #[schemars(with = "Option<schema::ListOr<Vec<f64>>>")]
     matrix: Option<Value>,
     /// The path of a Matrix Market, Harwell-Boeing, .npz or .npy file.
     matrix_file: Option<String>,

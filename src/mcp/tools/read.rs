@@ -1,21 +1,24 @@
-//! `read_entries`: the equivalent of `GET /api/v1/sessions/{id}/solution?settled=1`.
+//! `read_entries`: the equivalent of `GET /api/v1/sessions/{id}/solution?settled=1` and `/outputs`.
 
 use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use weir_http::api::solution::read_current;
+use weir_http::request::params::DEFAULT_WAIT;
 use weir_policy::access::Permission;
 use weir_solver::Id;
 
 use crate::output::Output;
-use crate::pages::read_named;
 use crate::schema;
-use crate::summary::{MAX_ENTRIES, Selection, Summary};
+use crate::selection::{MAX_ENTRIES, MAX_OUTPUTS, Selection};
+use crate::summary::Summary;
 use crate::tool::{Call, Effect, Outcome, Tool, session_name};
 
 pub const TOOL: Tool = Tool {
     name: "read_entries",
-    title: "Read entries of a solution",
-    description: "Returns entries of a session's current solution x, with their error bound.",
+    title: "Read entries and flows",
+    description: "Returns entries of a session's current solution x, and flows of edges or other \
+        outputs, with their error bounds. By default, the largest entries and the main flows.",
     permission: Permission::Read,
     is_rate_limited: false,
     effect: Effect::ReadOnly,
@@ -28,15 +31,31 @@ pub const TOOL: Tool = Tool {
 #[serde(deny_unknown_fields)]
 struct Arguments {
     session_id: String,
-    /// Labels or zero-based indices. By default, those of the largest entries.
+    /// Labels or zero-based indices of `x`, or names of edges or outputs.
     #[schemars(length(max = MAX_ENTRIES))]
     entries: Option<Vec<Id>>,
+    /// Names of edges or outputs, even if a label is the same.
+    #[schemars(length(max = MAX_OUTPUTS))]
+    outputs: Option<Vec<String>>,
 }
 
 async fn run(mut call: Call) -> Outcome {
-    let Arguments { session_id, entries } = call.parse()?;
-    let (selection, name) = (Selection::new(entries)?, session_name(&session_id)?);
-    let read = read_named(&call.access, name, &selection.0).await?;
-    let summary = Summary::new(&read, &selection, &[])?;
+    let Arguments { session_id, entries, outputs } = call.parse()?;
+    let selection = Selection::new(entries)?.with_outputs(outputs.unwrap_or_default())?;
+    let name = session_name(&session_id)?;
+    call.access.charge_if_unknown(name, Box::pin(read(&call, &session_id, &selection))).await
+}
+
+async fn read(call: &Call, name: &str, selection: &Selection) -> Outcome {
+    let node = &call.access.node;
+    let session = call.resolve(name).await?;
+    let selection = selection.resolve(node, session).await?;
+    let read = read_current(&call.access, session, None, DEFAULT_WAIT, &selection.unknowns).await?;
+    let mut summary = Summary::new(&read, &selection, &[])?;
+    drop(read);
+    summary.add_selected_outputs(node, session, &selection).await?;
+    if selection.unknowns.ids.is_none() {
+        summary.add_main_outputs(node, session).await;
+    }
     Ok(Output::new(summary.to_string(), &summary))
 }

@@ -9,6 +9,7 @@ use serde_json::Value;
 use weir_http::api::sensitivities::compute_sensitivities;
 use weir_policy::access::Permission;
 use weir_protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
+use weir_solver::advanced::Decimal;
 
 use crate::output::{Output, describe_value};
 use crate::schema;
@@ -58,10 +59,11 @@ fn describe(response: &SensitivitiesResponse) -> String {
     let weir_solver::Sensitivities { output, b, edges, entries } = sensitivities;
     let (version, output) = (system_version.0, describe_value(output));
     let mut text = format!("Session `{session_id}`, version {version}: {output}.");
-    let b = b.iter().map(|it| format!("b[{}]: {:.3e}", it.unknown, it.derivative));
-    let edges = edges.iter().map(|it| format!("{}: {:.3e}", it.edge, it.derivative));
-    let entries =
-        entries.iter().map(|it| format!("A[{}, {}]: {:.3e}", it.row, it.col, it.derivative));
+    let b = b.iter().map(|row| format!("b[{}]: {}", row.unknown, Decimal(row.derivative)));
+    let edges = edges.iter().map(|edge| format!("{}: {}", edge.edge, Decimal(edge.derivative)));
+    let entries = entries
+        .iter()
+        .map(|entry| format!("A[{}, {}]: {}", entry.row, entry.col, Decimal(entry.derivative)));
     for (title, items) in [
         ("Per unit of b", Vec::from_iter(b)),
         ("Per relative increase of an edge's weight", edges.collect()),

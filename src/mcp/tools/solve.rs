@@ -29,7 +29,8 @@ use weir_stream::frame_channel::ClientSocket;
 
 use crate::output::{Output, shorten};
 use crate::schema;
-use crate::summary::{Selection, Summary};
+use crate::selection::Selection;
+use crate::summary::Summary;
 use crate::tool::{Call, Effect, Outcome, Tool};
 
 /// A solve has no time limit of its own here: the client cancels it.
@@ -43,8 +44,9 @@ pub const TOOL: Tool = Tool {
     name: "sublinear_solver_stream",
     title: "Solve a linear system",
     description: "Solves the sparse linear system A x = b, and returns entries of x with their \
-        error bound, or a diagnosis if there is no solution. The system stays in a session for the \
-        other tools. With only `session_id`, reports on a system that is already on the server.",
+        error bound and a network's main flows, or a diagnosis if there is no solution. The system \
+        stays in a session for the other tools. With only `session_id`, reports on a system that \
+        is already on the server.",
     permission: Permission::Solve,
     is_rate_limited: true,
     effect: Effect::Additive,
@@ -90,12 +92,15 @@ async fn run(mut call: Call) -> Outcome {
     let (access, mut history) = (&call.access, History::default());
     let frames =
         access.node.subscribe(session, Follow::Progress, None, &ClientSocket::default()).await?;
-    let read = read_current(access, session, None, NO_TIMEOUT, &selection.0);
+    let selection = selection.resolve(&access.node, session).await?;
+    let read = read_current(access, session, None, NO_TIMEOUT, &selection.unknowns);
     let read = history.follow(&call, frames, read).await?;
     let mut summary = Summary::new(&read, &selection, &history.warnings).map_err(|problem| {
         let hint = "no session was created; correct the system or the options, and solve again";
         if unfinished.0.is_some() { problem.with_hint(hint) } else { problem }
     })?;
+    summary.add_selected_outputs(&access.node, session, &selection).await?;
+    summary.add_main_outputs(&access.node, session).await;
     if has_system && summary.system_version.0 > 0 {
         summary.warnings.push(ALREADY_UPDATED.to_owned());
     }

@@ -16,10 +16,13 @@ use weir_protocol::problem::Problem;
 use weir_protocol::warning::Warning;
 use weir_solver::{Id, LimitState, OutputSelection, OutputValue};
 
+use crate::lists::{Injection, edits_to_columns};
 use crate::output::{Output, describe_value};
+use crate::ranking::main_outputs;
 use crate::schema;
-use crate::summary::{MAX_ENTRIES, Selection, Summary};
-use crate::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
+use crate::selection::{MAX_ENTRIES, Selection};
+use crate::summary::Summary;
+use crate::tool::{Call, Effect, Outcome, Tool, request_object, session_name};
 
 /// How long an update is retried while its session's queue is full.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,8 +46,8 @@ pub const TOOL: Tool = Tool {
 #[serde(deny_unknown_fields)]
 struct Arguments {
     session_id: String,
-    /// Values to add to entries of `b`.
-    #[schemars(with = "Option<SparseVector>")]
+    /// Amounts to add to entries of `b`, the injections of a network.
+    #[schemars(with = "Option<schema::ListOr<Injection, SparseVector>>")]
     delta_costs: Option<Value>,
     /// Each is {"index", "new_value", "old_value"?}, and sets an entry of `b`.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
@@ -55,7 +58,7 @@ struct Arguments {
     /// Each is {"row", "col", "new_value", "old_value"?}, and sets an entry of `A`.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     matrix_updates: Option<Value>,
-    /// Each is {"edge": name, "weight"?, "offset"?}. Weight 0 is an outage.
+    /// Each is {"edge": name, "weight"?, "shift"?, "offset"?}. Weight 0 is an outage.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     edge_updates: Option<Value>,
     #[schemars(with = "Option<Vec<String>>")]
@@ -66,12 +69,12 @@ struct Arguments {
     /// New labels, which the other fields can use.
     #[schemars(with = "Option<Vec<String>>")]
     add_nodes: Option<Value>,
-    /// The arrays `from`, `to`, `weight`, and optionally `name` and `limit`.
-    #[schemars(with = "Option<schema::AnyObject>")]
+    /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.
+    #[schemars(with = "Option<schema::ListOr<schema::AnyObject>>")]
     add_edges: Option<Value>,
     /// A unique ID that makes a retry safe: the update is applied only once.
     update_id: Option<String>,
-    /// Labels or zero-based indices of the entries of `x` to return. By default, the largest ones.
+    /// What to return: labels or zero-based indices of `x`, or names of edges or outputs.
     #[schemars(length(max = MAX_ENTRIES))]
     entries: Option<Vec<Id>>,
 }
@@ -95,11 +98,9 @@ async fn run(mut call: Call) -> Outcome {
     let mut arguments: Arguments = call.parse()?;
     let (name, selection) =
         (session_name(&arguments.session_id)?, Selection::new(arguments.entries.take())?);
-    if let Some(ids) = selection.0.ids.as_ref().filter(|_| arguments.add_nodes.is_none()) {
-        // An invalid entry must not fail the call after its update has been applied.
-        let session = call.resolve(name.as_str()).await?;
-        selection.check(call.access.node.status(session).await?.unknowns)?;
-        call.access.node.indices(session, ids).await?;
+    let adds_names = arguments.add_nodes.is_some() || arguments.add_edges.is_some();
+    if selection.unknowns.ids.is_some() && !adds_names {
+        check_selection(&call, name, &selection).await?;
     }
     let (system_version, duplicate, warnings) = apply(&call, name, arguments).await?;
     let applied = match duplicate {
@@ -112,13 +113,13 @@ async fn run(mut call: Call) -> Outcome {
             &Updated { system_version, duplicate, solution: None, violations: vec![] },
         ));
     }
-    let (summary, mut violations) =
+    let (summary, violations) =
         summarize(&call, (name, system_version), &selection, &warnings).await.map_err(|it| {
             let detail = format!("{applied} Do not send it again. But {}", it.0.detail);
             Problem { detail, retry_after: None, ..*it.0 }
         })?;
     let (mut text, count) = (format!("{applied}\n{summary}"), violations.len());
-    violations.truncate(MAX_VIOLATIONS);
+    let violations = main_outputs(&violations, MAX_VIOLATIONS);
     if count > 0 {
         let worst = Vec::from_iter(violations.iter().map(describe_value)).join("; ");
         text += &format!("\nOutputs not within their limits: {count}. {worst}");
@@ -129,12 +130,27 @@ async fn run(mut call: Call) -> Outcome {
     ))
 }
 
+/// Checks `selection` first, so that it does not fail the call after its update has been applied.
+async fn check_selection(
+    call: &Call,
+    name: SessionName,
+    selection: &Selection,
+) -> Result<(), HttpProblem> {
+    let node = &call.access.node;
+    let session = call.resolve(name.as_str()).await?;
+    let selection = selection.resolve(node, session).await?;
+    selection.check(node.status(session).await?.unknowns)?;
+    node.indices(session, selection.unknowns.ids.as_deref().unwrap_or_default()).await?;
+    selection.read_outputs(node, session).await?;
+    Ok(())
+}
+
 async fn apply(
     call: &Call,
     name: SessionName,
     arguments: Arguments,
 ) -> Result<(SystemVersion, bool, Vec<Warning>), HttpProblem> {
-    let body = request_body([
+    let mut edits = request_object([
         ("delta_costs", arguments.delta_costs),
         ("b_updates", arguments.b_updates),
         ("delta_matrix", arguments.delta_matrix),
@@ -147,13 +163,18 @@ async fn apply(
         ("source_node", arguments.update_id.as_ref().map(|_| "mcp".into())),
         ("update_id", arguments.update_id.map(Value::from)),
     ]);
+    let form = edits_to_columns(&mut edits, "")?;
+    let body = edits.take().to_string().into_bytes();
     let mut pending = PendingUpdates::default();
     pending.push(None, read_line(&body, Some(name)));
     let completed = pending.apply_all(&call.access, BACKPRESSURE_TIMEOUT).await.pop();
     match completed.expect("every update has an outcome") {
         (_, receipt, CostOutcome::Accepted(version, _)) => Ok((version, false, receipt.warnings)),
         (_, receipt, CostOutcome::Duplicate(version, _)) => Ok((version, true, receipt.warnings)),
-        (_, _, CostOutcome::Rejected(problem)) => Err(HttpProblem(problem)),
+        (_, _, CostOutcome::Rejected(mut problem)) => {
+            form.relocate(&mut problem);
+            Err(HttpProblem(problem))
+        }
         (_, _, CostOutcome::Published(..) | CostOutcome::AlreadyPublished(..)) => {
             unreachable!("the update names a session, not a feed")
         }
@@ -167,20 +188,16 @@ async fn summarize(
     warnings: &[Warning],
 ) -> Result<(Summary, Vec<OutputValue>), HttpProblem> {
     let session = call.resolve(name.as_str()).await?;
-    let read = call.access.node.read_solved(session, version, DEFAULT_WAIT, &selection.0).await?;
+    let node = &call.access.node;
+    let selection = selection.resolve(node, session).await?;
+    let read = node.read_solved(session, version, DEFAULT_WAIT, &selection.unknowns).await?;
     let is_settled = read.solves(Some(version));
-    let has_outputs = is_settled && read.status.output_count() > 0;
-    let (summary, mut values) = (Summary::new(&(read, is_settled), selection, warnings)?, vec![]);
-    if has_outputs {
-        values = call
-            .access
-            .node
-            .reserved_outputs(session, OutputSelection::Limited, None)
-            .await?
-            .0
-            .values;
-        values.retain(|output| output.state != LimitState::Within);
-        values.sort_by(|a, b| b.loading.unwrap_or(1.0).total_cmp(&a.loading.unwrap_or(1.0)));
+    let mut summary = Summary::new(&(read, is_settled), &selection, warnings)?;
+    summary.add_selected_outputs(node, session, &selection).await?;
+    let mut violations = vec![];
+    if is_settled && summary.output_count > 0 {
+        violations = node.reserved_outputs(session, OutputSelection::Limited, None).await?.0.values;
+        violations.retain(|output| output.state != LimitState::Within);
     }
-    Ok((summary, values))
+    Ok((summary, violations))
 }

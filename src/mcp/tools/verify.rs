@@ -10,6 +10,7 @@ use weir_http::api::verify::run_verification;
 use weir_policy::access::Permission;
 use weir_policy::verification::{DEFAULT_PROBES, MAX_PROBES};
 use weir_protocol::verification::{VerifyRequest, VerifyResponse};
+use weir_solver::advanced::Decimal;
 
 use crate::output::Output;
 use crate::schema;
@@ -63,11 +64,12 @@ fn describe(
     let (version, rows, unknowns) = (system_version.0, result.rows_probed, result.unknowns);
     let mut text = format!(
         "Session `{session_id}`, version {version}: {verdict}.\nRecomputed {rows} of {unknowns} \
-         rows. Their residual norm is {:.1e}, and the threshold {:.1e}.",
-        result.residual_norm_sampled, result.residual_threshold
+         rows. Their residual norm is {:.2}, and the threshold {:.2}.",
+        Decimal(result.residual_norm_sampled),
+        Decimal(result.residual_threshold)
     );
     if let Some(rows) = result.detection.rows.filter(|_| rows < unknowns) {
-        let percent = 100.0 * result.detection.confidence;
+        let percent = Decimal(100.0 * result.detection.confidence);
         let _ =
             write!(text, "\nThis finds {rows} or more faulty rows with {percent}% probability.");
     }

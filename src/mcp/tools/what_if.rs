@@ -9,8 +9,11 @@ use serde_json::Value;
 use weir_http::api::what_if::WhatIfRun;
 use weir_policy::access::Permission;
 use weir_policy::ids::SystemVersion;
+use weir_protocol::problem::Problem;
 use weir_protocol::what_if::{CaseLine, Counts, Started, WhatIfRequest, WorstCases};
+use weir_solver::advanced::Decimal;
 
+use crate::lists::{CostsForm, edits_to_columns};
 use crate::output::{Output, describe, describe_value};
 use crate::schema;
 use crate::tool::{Call, Effect, Outcome, Tool, request_body, session_name};
@@ -62,11 +65,7 @@ async fn run(mut call: Call) -> Outcome {
     let Arguments { session_id, cases, report } = call.parse()?;
     let (access, name) = (&call.access, session_name(&session_id)?);
     let session = call.resolve(&session_id).await?;
-    let parse = || {
-        let cases = cases.unwrap_or_else(|| "each_edge".into());
-        WhatIfRequest::from_json(&request_body([("cases", Some(cases)), ("report", report)]))
-    };
-    let request = access.decoder.decode_in_background(parse).await??;
+    let (request, forms) = access.decoder.decode_in_background(|| parse(cases, report)).await??;
     let _queue_permit = access.decoder.query_queue_permit()?;
     let mut run = WhatIfRun::start(access, name, session, request).await?;
     let retained = MAX_CASES.min(run.screening.started().cases) as u64;
@@ -97,10 +96,27 @@ async fn run(mut call: Call) -> Outcome {
     cases.worst.iter_mut().for_each(|case| abridge(case, values, &mut text));
     for error in &mut cases.errors {
         error.problem.errors.clear();
+        if let Some(form) = forms.get(error.index) {
+            form.relocate(&mut error.problem);
+        }
         let _ = write!(text, "\nCase {} failed: {}", error.index, describe(&error.problem));
     }
     let screened = Screened { system_version, base_violations, base_undetermined, counts, cases };
     Ok(Output::new(text, &screened))
+}
+
+/// Returns the request, and the form of `delta_costs` in each listed case.
+fn parse(
+    cases: Option<Value>,
+    report: Option<Value>,
+) -> Result<(WhatIfRequest, Vec<CostsForm>), Problem> {
+    let mut cases = cases.unwrap_or_else(|| "each_edge".into());
+    let mut forms = vec![];
+    for (index, case) in cases.as_array_mut().into_iter().flatten().enumerate() {
+        forms.push(edits_to_columns(case, &format!("/cases/{index}"))?);
+    }
+    let body = request_body([("cases", Some(cases)), ("report", report)]);
+    Ok((WhatIfRequest::from_json(&body)?, forms))
 }
 
 /// Truncates the lists of `case`, and appends a line about it to `text`.
@@ -115,8 +131,9 @@ fn abridge(case: &mut CaseLine, max_values: usize, text: &mut String) {
     for island in &mut case.result.islands {
         island.unknowns.truncate(MAX_ISLAND_UNKNOWNS);
         let unknowns = Vec::from_iter(island.unknowns.iter().map(ToString::to_string)).join(", ");
-        let (count, imbalance) = (island.count, island.imbalance);
-        parts.push(format!("island of {count} ({unknowns}) with imbalance {imbalance:.3e}"));
+        let count = island.count;
+        let imbalance = Decimal(island.imbalance);
+        parts.push(format!("island of {count} ({unknowns}) with imbalance {imbalance}"));
     }
     let _ = write!(text, "\n{}: {}", case.title(), parts.join("; "));
 }

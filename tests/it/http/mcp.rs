@@ -4,6 +4,7 @@ mod access;
 mod cancellation;
 mod files;
 mod heavy;
+mod networks;
 mod task;
 mod tools;
 
@@ -105,6 +106,14 @@ impl Client {
         let mut result = self.call(name, arguments);
         assert_eq!(result["isError"], false, "{result}");
         result["structuredContent"].take()
+    }
+
+    /// Returns the text of a call that must succeed.
+    #[track_caller]
+    fn text(&mut self, name: &str, arguments: Value) -> String {
+        let result = self.call(name, arguments);
+        assert_eq!(result["isError"], false, "{result}");
+        result["content"][0]["text"].as_str().unwrap().to_owned()
     }
 
     /// Asserts that a call fails as a tool result whose text contains all of `parts`.

@@ -5,6 +5,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use weir_http::error::HttpProblem;
 use weir_policy::request_memory::{Purpose, Reservation};
+use weir_protocol::edges::name_after_position;
+use weir_protocol::id::Name;
 use weir_protocol::matrix::{Matrix, Vector};
 use weir_protocol::options::RequestOptions;
 use weir_protocol::problem::Problem;
@@ -13,9 +15,10 @@ use weir_session::prepared::PreparedSession;
 use weir_solver::{Id, MethodName};
 
 use crate::files::SystemFiles;
+use crate::lists::{self, EdgeItem, Injection};
 use crate::schema;
-use crate::summary::{MAX_ENTRIES, Selection};
-use crate::tool::{Call, invalid_arguments, request_body};
+use crate::selection::{MAX_ENTRIES, Selection};
+use crate::tool::{Call, invalid_arguments, request_object};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -25,12 +28,12 @@ pub struct Arguments {
     /// The right-hand side `b`.
     #[schemars(with = "Option<Vector>")]
     vector: Option<Value>,
-    /// A name for each unknown.
+    /// A name for each unknown. With `inject`, by default the nodes that `edges` names.
     #[schemars(with = "Option<Vec<String>>")]
     labels: Option<Value>,
-    /// Instead of `matrix`: the arrays `name`, `from`, `to` (null is ground), `weight`, and
-    /// optionally `offset` and `limit`. An edge carries `weight·(x[from] − x[to]) + offset`.
-    #[schemars(with = "Option<schema::AnyObject>")]
+    /// Instead of `matrix`: a list, or an object with an array per field. An edge carries the flow
+    /// `weight·(x[from] − x[to] − shift) + offset`. A null end is ground.
+    #[schemars(with = "Option<schema::ListOr<EdgeItem>>")]
     edges: Option<Value>,
     /// Linear functions of x, each {"name", "indices", "values", "min"?, "max"?}.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
@@ -42,8 +45,9 @@ pub struct Arguments {
     b_file: Option<String>,
     /// With `edges` or a .csv table: the labels of the nodes at potential 0.
     ground: Option<Vec<String>>,
-    /// For a .csv table: the injections, each as NODE=AMOUNT.
-    inject: Option<Vec<String>>,
+    /// Instead of `vector`, or for a .csv table: what enters at each node. A load is negative.
+    #[schemars(with = "Option<Vec<Injection>>")]
+    inject: Option<Value>,
     /// The default, `hybrid`, chooses a method that suits the matrix.
     #[schemars(with = "Option<MethodName>")]
     method: Option<Value>,
@@ -51,7 +55,7 @@ pub struct Arguments {
     pub stream_options: StreamOptions,
     /// A short name for the new session or, without a system, the session to report on.
     session_id: Option<String>,
-    /// Labels or zero-based indices of the entries of `x` to return. By default, the largest ones.
+    /// What to return: labels or zero-based indices of `x`, or names of edges or outputs.
     #[schemars(length(max = MAX_ENTRIES))]
     pub entries: Option<Vec<Id>>,
     #[serde(default)]
@@ -117,19 +121,24 @@ impl Arguments {
     }
 
     fn system(&mut self, call: &Call) -> Result<Option<ReadSystem>, Problem> {
-        let has_file_options = self.b_file.is_some() || self.inject.is_some();
+        let has_b_file = self.b_file.is_some();
+        let inject = self.inject.take();
         let [labels, edges, outputs] =
             [&mut self.labels, &mut self.edges, &mut self.outputs].map(Option::take);
         let has_network = labels.is_some() || edges.is_some() || outputs.is_some();
         let ground = self.ground.take();
         match (self.matrix.take(), self.vector.take(), self.matrix_file.take()) {
-            (None, None, None) if !has_file_options && !has_network && ground.is_none() => Ok(None),
-            (None, Some(_), None) if self.session_id.is_some() && !has_network => {
-                Err(invalid_arguments("`vector` was given without `matrix`")
+            (None, None, None)
+                if !has_b_file && !has_network && ground.is_none() && inject.is_none() =>
+            {
+                Ok(None)
+            }
+            (None, _, None) if self.session_id.is_some() && !has_b_file && !has_network => {
+                Err(invalid_arguments("a part of a system was given without `matrix` or `edges`")
                     .with_hint("to change `b` of an existing session, call `update_session`"))
             }
-            (matrix, vector, None) if !has_file_options => Ok(Some(Box::new(|options, _| {
-                let body = request_body([
+            (matrix, vector, None) if !has_b_file => Ok(Some(Box::new(|options, _| {
+                let system = request_object([
                     ("matrix", matrix),
                     ("vector", vector),
                     ("labels", labels),
@@ -137,12 +146,20 @@ impl Arguments {
                     ("ground", ground.map(Value::from)),
                     ("outputs", outputs),
                 ]);
+                let body = solve_body(system, inject)?;
                 SolveRequest::from_json_with_options(options, &body)?.assemble()
             }))),
             (None, None, Some(matrix)) if !has_network => {
-                let (root, vector) = (call.file_root()?, self.b_file.take());
-                let [ground, inject] = [ground, self.inject.take()].map(Option::unwrap_or_default);
-                let files = SystemFiles { matrix, vector, ground, inject };
+                let root = call.file_root()?;
+                let ground = lists::parse::<Name>(&ground.unwrap_or_default().into(), "/ground")?;
+                let inject = inject.unwrap_or(Value::Array(vec![]));
+                let inject = lists::parse::<Injection>(&inject, "/inject")?;
+                let files = SystemFiles {
+                    matrix,
+                    vector: self.b_file.take(),
+                    ground: ground.into_iter().map(|Name(node)| node).collect(),
+                    inject: inject.into_iter().map(|item| (item.node.0, item.amount)).collect(),
+                };
                 Ok(Some(Box::new(move |options, memory| root.read(files, options, memory))))
             }
             _ => Err(call.file_root().err().unwrap_or_else(|| {
@@ -166,9 +183,31 @@ impl Arguments {
     }
 }
 
+/// Encodes an inline `system` as the body of a solve request, which has neither lists of edges nor
+/// `inject`.
+fn solve_body(mut system: Value, inject: Option<Value>) -> Result<Vec<u8>, Problem> {
+    if let Some(edges) = system.get_mut("edges") {
+        lists::edges_to_columns(edges, "/edges", name_after_position)?;
+    }
+    if let Some(inject) = inject {
+        if system.get("vector").is_some() {
+            return Err(invalid_arguments("expected either `vector` or `inject`, found both"));
+        }
+        let labels: Vec<String> = match (system.get("labels"), system.get("edges")) {
+            (Some(labels), _) => lists::parse(labels, "/labels")?,
+            (None, Some(edges)) => lists::node_labels(edges)?,
+            (None, None) => return Err(invalid_arguments("`inject` needs `edges` or `labels`")),
+        };
+        system["vector"] = lists::injections_to_vector(&inject, &labels)?.into();
+        system["labels"] = labels.into();
+    }
+    Ok(system.to_string().into_bytes())
+}
+
 fn no_system(call: &Call) -> Problem {
     let file = if call.files.is_some() { "`matrix_file`, " } else { "" };
     invalid_arguments("no system was given").with_hint(format!(
-        "pass `matrix` and `vector`, {file}or the `session_id` of an existing session"
+        "pass `matrix` and `vector`, `edges` and `inject`, {file}or the `session_id` of an \
+         existing session"
     ))
 }

@@ -11,6 +11,7 @@ use weir_protocol::warning::Warning;
 use weir_runtime::moment::Moment;
 use weir_session::error::NodeError;
 use weir_session::query::ReadResult;
+use weir_solver::advanced::Decimal;
 use weir_stream::frame_channel::FrameReceiver;
 
 use crate::tool::Call;
@@ -82,8 +83,9 @@ impl History {
                 return Some(format!("prepared {}", prepared.description));
             }
             FrameBody::IterationUpdate(update) => {
-                let (iteration, residual) = (update.iteration, update.relative_residual);
-                return Some(format!("iteration {iteration}, relative residual {residual:.1e}"));
+                let iteration = update.iteration;
+                let residual = Decimal(update.relative_residual);
+                return Some(format!("iteration {iteration}, relative residual {residual:.2}"));
             }
             FrameBody::MethodChanged(change) => {
                 self.reason = format!("switched from {}: {}", change.from, change.reason);
@@ -103,7 +105,9 @@ impl History {
             EndReason::MaxIterations => ProblemKind::IterationLimit,
             _ => ProblemKind::SessionEnded,
         };
-        let residual = end.relative_residual.map(|it| format!(" (relative residual {it:.1e})"));
+        let residual = end
+            .relative_residual
+            .map(|residual| format!(" (relative residual {:.2})", Decimal(residual)));
         Problem::new(kind, format!("not solved{}: {}", residual.unwrap_or_default(), end.detail))
     }
 }

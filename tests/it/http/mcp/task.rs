@@ -160,7 +160,9 @@ fn exchange_in_the_manual_is_real() {
     let manual = include_str!("../../../../docs/how-to/mcp.md");
     let exchange = manual.split("```mcp\n").nth(1).unwrap().split("```").next().unwrap();
     let words = |text: &str| {
-        text.replace(|it: char| it.is_ascii_digit() || it == '-', "").trim().to_owned()
+        text.replace(|symbol: char| symbol.is_ascii_digit() || "-.".contains(symbol), "")
+            .trim()
+            .to_owned()
     };
     let mut client = Client::stdio(ROOT);
     for step in exchange.split("→ ").skip(1) {

@@ -140,9 +140,6 @@ fn numbers_round_trip_to_the_last_bit() {
         for number in numbers {
             let result = client.call(SOLVE, json!({ "matrix": [[1]], "vector": [number] }));
             assert_eq!(values(&result["structuredContent"]), [number]);
-            assert!(
-                result["content"][0]["text"].as_str().unwrap().contains(&format!("= {number:?}\n"))
-            );
         }
     }
 }
@@ -236,7 +233,9 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
     assert_solution(&client.ok(SOLVE, json!({ "matrix_file": "own.mtx" })), &[7.0, 8.0]);
     client.ok("analyze_matrix", json!({ "matrix_file": "leak.mtx" }));
     client.fails("analyze_matrix", json!({ "matrix_file": "net.csv" }), &["solve it first"]);
-    let network = json!({ "matrix_file": "net.csv", "ground": ["c"], "inject": ["a=1"] });
+    client.fails(SOLVE, json!({ "matrix_file": "net.csv" }), &["`inject`", "amount"]);
+    let inject = json!([{ "node": "a", "amount": 1 }]);
+    let network = json!({ "matrix_file": "net.csv", "ground": ["c"], "inject": inject });
     assert_solution(&client.ok(SOLVE, network), &[5.0, 3.0]);
     for file in ["it/cases/numpy/coo.npz", "fuzz/corpus/matrix_market/harwell_boeing.rsa"] {
         fs::copy(format!("{ROOT}/tests/{file}"), root.join("copy")).unwrap();

@@ -214,7 +214,14 @@ fn uploads() -> Vec<Case> {
 fn tools() -> Vec<Case> {
     let nested = array("[[[[1]]]]", 100_000);
     let row = array("1", 300);
+    let edges = array(r#"{"from":"a","to":"b","weight":1}"#, 11_000);
     vec![
+        // This fails only after the list has become columns, and those a network.
+        Case::tool(
+            "sublinear_solver_stream",
+            format!(r#"{{"edges": {edges}, "inject": [], "entries": [2]}}"#),
+            "less than 2",
+        ),
         Case::tool(
             "sublinear_solver_stream",
             format!("{{{}}}", parallel_edges(250_000)),
@@ -242,6 +249,7 @@ fn tools() -> Vec<Case> {
             TOOL_OK,
         ),
         Case::tool("read_entries", json!({ "session_id": "grid" }), TOOL_OK),
+        Case::tool("read_entries", json!({ "session_id": "star" }), "Violations of limits"),
         Case::tool("list_sessions", "{}", TOOL_OK),
         Case::tool("delete_session", json!({ "session_id": "star" }), TOOL_OK),
     ]
