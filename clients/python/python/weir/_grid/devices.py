@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 import copy
-import inspect
 import math
+from collections.abc import Mapping
 from functools import cached_property
 from importlib import import_module
+from itertools import chain, repeat
 from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
 from weir._arrays import Array, Vector
-from weir._errors import InvalidSystem, UnknownName, warn
+from weir._errors import InvalidOption, InvalidSystem, UnknownName, warn
+from weir._grid.parameters import IGNORED, UNSUPPORTED, branch_parameters, impedance_couplers
+from weir._grid.validation import numbers, reject, validate
 from weir._names import Converted, unknown_name
 
-BRANCHES = ("line", "trafo", "trafo3w", "impedance")
+TRANSFORMERS = ("trafo", "trafo3w")
+BRANCHES = ("line", *TRANSFORMERS, "impedance")
 POWER_SIGNS = {"gen": 1, "sgen": 1, "load": -1, "storage": -1}
 """The tables with `p_mw` and `scaling`, and their sign as injections."""
+SETTABLE = (*POWER_SIGNS, "dcline")
 INJECTIONS = (*POWER_SIGNS, "ext_grid", "motor", "ward", "xward", "dcline")
 TABLES = ("bus", *BRANCHES, "switch", *INJECTIONS)
-UNSUPPORTED = ("bus_dc", "line_dc", "vsc", "vsc_stacked", "vsc_bipolar", "tcsc")
-"""They carry active power between buses, so the flows would be wrong without them."""
-IGNORED = ("svc", "ssc", "asymmetric_load", "asymmetric_sgen", "controller")
 SWITCHED = {"l": "line", "t": "trafo", "t3": "trafo3w", "b": "switch"}
 ROOT_3 = math.sqrt(3)
 
@@ -41,6 +43,7 @@ class Devices:
         `edge` is the edge that a switch interrupts, or -1 for an ideal coupler between `bus` and `other`.
     injections
         Each injects `factor * p` MW. `voltage` is its setpoint or NaN, and `angle` is finite for a slack.
+        The rows with `is_link` are the from-ends of the HVDC links, followed by their to-ends.
     """
 
     def __init__(self, net: Any) -> None:
@@ -54,10 +57,11 @@ class Devices:
             raise InvalidSystem(f"these elements are not modeled: {listed}", "invalid_system", hint)
         if listed := _in_service(net, IGNORED):
             warn(f"these elements are not modeled, and are ignored as in rundcpp: {listed}")
-        if tables := [it for it in BRANCHES if _column(net[it], "max_loading_percent_nminus1", 0).any()]:
+        if tables := [it for it in BRANCHES if numbers(net[it], "max_loading_percent_nminus1", 0).any()]:
             warn(f"max_loading_percent_nminus1 of {listing(tables)} is ignored; copy it to max_loading_percent")
         self.net = net = copy.deepcopy(net)
-        parameters, shunts = _branch_parameters(net)
+        self._problems = validate(net)
+        parameters, shunts = branch_parameters(net, self._problems)
         self.buses = _stack(
             {"device": _names("bus", net.bus), "on": net.bus.in_service, "shunt": shunts},
             {"device": _names("trafo3w", net.trafo3w) + " star", "on": True, "shunt": 0.0},
@@ -65,13 +69,9 @@ class Devices:
         self.edges = self._read_edges(parameters)
         self.edge_rows = {name: row for row, name in enumerate(self.edges.name)}
         self.switches, self.injections = self._read_switches(), self._read_injections()
-        if len(bad := self.injections.device[self.injections.on & ~np.isfinite(self.injections.p)]):
-            raise InvalidSystem(f"these elements have no finite power: {listing(bad)}", "invalid_system")
 
     def _rows(self, buses: Any) -> Array:
-        if ((rows := self.net.bus.index.get_indexer(buses)) < 0).any():
-            raise InvalidSystem(f"an element refers to the missing bus {buses[rows < 0].iloc[0]}", "invalid_system")
-        return np.asarray(rows)
+        return np.asarray(self.net.bus.index.get_indexer(buses))
 
     def _kv(self, buses: Any) -> Vector:
         return np.asarray(self.net.bus.vn_kv.to_numpy(float)[self._rows(buses)])
@@ -82,16 +82,17 @@ class Devices:
         def add(kind: str, table: Any, ends: list[Array], rating: list[Any], winding: str = "") -> None:
             count, names = len(table), _names(kind, table)
             (weight, shift), parameters[kind] = np.split(parameters.get(kind, np.empty((2, 0))), [count], 1)
-            circuits = _column(table, "parallel", 1) if kind in ("line", "trafo") else 1.0
-            rating = [np.where(np.asarray(it, float) > 0, it * _column(table, "df", 1), np.inf) for it in rating]
+            circuits = numbers(table, "parallel", 1) if kind in ("line", "trafo") else 1.0
+            rating = [np.where(np.asarray(it, float) > 0, it * numbers(table, "df", 1), np.inf) for it in rating]
             parts.append(
                 {"device": names, "name": names + winding, "element": kind, "index": table.index}
                 | {"on": table.get("in_service", True), "ends": ends, "weight": weight, "shift": shift}
-                | {"circuits": circuits, "rating": rating, "share": _column(table, "max_loading_percent", 100) / 100}
+                | {"circuits": circuits, "rating": rating, "share": numbers(table, "max_loading_percent", 100) / 100}
             )
 
         ends = net.line.from_bus, net.line.to_bus
-        add("line", net.line, [*map(self._rows, ends)], [ROOT_3 * kv(end) * net.line.max_i_ka for end in ends])
+        current = numbers(net.line, "max_i_ka")
+        add("line", net.line, [*map(self._rows, ends)], [ROOT_3 * kv(end) * current for end in ends])
         ends, nominal = (net.trafo.hv_bus, net.trafo.lv_bus), (net.trafo.vn_hv_kv, net.trafo.vn_lv_kv)
         add("trafo", net.trafo, [*map(self._rows, ends)], [net.trafo.sn_mva * kv(e) / v for e, v in zip(ends, nominal)])
         stars = len(net.bus) + np.arange(len(net.trafo3w))
@@ -102,10 +103,10 @@ class Devices:
         add(
             "impedance", net.impedance, [*map(self._rows, (net.impedance.from_bus, net.impedance.to_bus))], [np.inf] * 2
         )
-        couplers = _impedance_couplers(net)
+        couplers = impedance_couplers(net)
         ends = couplers.bus, couplers.element
         add(
-            "switch", couplers, [*map(self._rows, ends)], [ROOT_3 * kv(e) * _column(couplers, "in_ka", 0) for e in ends]
+            "switch", couplers, [*map(self._rows, ends)], [ROOT_3 * kv(e) * numbers(couplers, "in_ka", 0) for e in ends]
         )
         return _stack(*parts)
 
@@ -122,9 +123,9 @@ class Devices:
         edge = np.array([terminals.get(terminal, -1) for terminal in zip(targets, buses)], int)
         if len(loose := names[(edge < 0) & ~is_coupler]):
             raise InvalidSystem(
-                f"these switches are not at an end of their element: {listing(loose)}", "invalid_system"
+                f"the bus of these switches is not an end of their element: {listing(loose)}", "invalid_system"
             )
-        rating = ROOT_3 * self._kv(table.bus) * _column(table, "in_ka", 0)
+        rating = ROOT_3 * self._kv(table.bus) * numbers(table, "in_ka", 0)
         is_rated = (rating > 0) & np.isfinite(rating)
         if len(ideal := names[(edge < 0) & is_rated]):
             warn(f"the ratings of these bus couplers are not checked unless they have a z_ohm: {listing(ideal)}")
@@ -139,25 +140,44 @@ class Devices:
 
         def add(kind: str, p: Any, factor: Any, bus: str = "bus", vm: str = "", angle: Any = np.inf) -> None:
             table = net[kind]
-            weight = _column(table, "slack_weight", 0) * (kind in ("gen", "ext_grid"))
+            weight = numbers(table, "slack_weight", 0) if kind in ("gen", "ext_grid") else 0.0
             parts.append(
                 {"device": _names(kind, table), "on": table.in_service, "bus": self._rows(table[bus]), "angle": angle}
-                | {"p": np.asarray(p, float), "factor": factor * _column(table, "scaling", 1)}
-                | {"voltage": _column(table, vm, np.nan), "slack_weight": weight}
+                | {"p": np.asarray(p, float), "factor": factor * numbers(table, "scaling", 1)}
+                | {"voltage": numbers(table, vm, np.nan), "slack_weight": weight, "is_link": kind == "dcline"}
             )
 
-        add("ext_grid", 0, 1, vm="vm_pu", angle=np.deg2rad(_column(net.ext_grid, "va_degree", 0)))
+        add("ext_grid", 0, 1, vm="vm_pu", angle=np.deg2rad(numbers(net.ext_grid, "va_degree", 0)))
         add("gen", net.gen.p_mw, 1, vm="vm_pu", angle=np.where(net.gen.slack, 0, np.inf))
         for kind in ("sgen", "load", "storage"):
             add(kind, net[kind].p_mw, POWER_SIGNS[kind])
         add("motor", net.motor.pn_mech_mw * net.motor.loading_percent / net.motor.efficiency_percent, -1)
         for kind in ("ward", "xward"):
             add(kind, net[kind].ps_mw + net[kind].pz_mw, -1)
-        sent = net.dcline.p_mw.abs()
-        received = sent * (1 - net.dcline.loss_percent / 100) - net.dcline.loss_mw
-        for end, sends in (("from", net.dcline.p_mw > 0), ("to", net.dcline.p_mw <= 0)):
-            add("dcline", np.where(sends, -sent, received), 1, f"{end}_bus", f"vm_{end}_pu")
+        for end, power in zip(("from", "to"), _link_powers(net.dcline, net.dcline.p_mw)):
+            add("dcline", power, 1, f"{end}_bus", f"vm_{end}_pu")
         return _stack(*parts)
+
+    def terminal_powers(self, device: str, p_mw: Any) -> list[Any]:
+        """Return `p` for each row of an injection with the setpoint `p_mw`."""
+        table, index = device.split()
+        return _link_powers(self.net.dcline.loc[int(index)], p_mw) if table == "dcline" else [p_mw]
+
+    def slack_weights(self, slack: Any) -> Vector | None:
+        """Return the weight of each injection in a distributed slack, or None for a single one."""
+        injections = self.injections
+        if isinstance(slack, Mapping):
+            weights = np.zeros(len(injections.p))
+            for device, weight in slack.items():
+                _, rows = self.rows[self.find(device, (*POWER_SIGNS, "ext_grid"))]
+                weights[rows] = weight
+            return weights
+        if slack == "single":
+            return None
+        if not injections.slack_weight[np.isinf(injections.angle)].any():
+            hint = 'set it, as in net.gen["slack_weight"] = net.gen.max_p_mw, or pass slack={generator: weight}'
+            raise InvalidOption("slack: no generator has a slack_weight", "invalid_request", hint)
+        return np.asarray(injections.slack_weight)
 
     @cached_property
     def rows(self) -> dict[str, tuple[str, list[int]]]:
@@ -172,7 +192,18 @@ class Devices:
     @cached_property
     def names(self) -> dict[str, Any]:
         """The `name` of each device."""
-        return {device: name for it in TABLES for device, name in zip(_names(it, self.net[it]), self.net[it].name)}
+        columns = (zip(_names(kind, self.net[kind]), self.net[kind].get("name", repeat(None))) for kind in TABLES)
+        return dict(chain.from_iterable(columns))
+
+    @cached_property
+    def given_names(self) -> dict[str, str]:
+        """The names that are text, of devices and of their windings."""
+        names = {device: name for device, name in self.names.items() if isinstance(name, str) and name}
+        windings = self.edges.element == "trafo3w"
+        for device, edge in zip(self.edges.device[windings], self.edges.name[windings]):
+            if device in names:
+                names[edge] = names[device] + edge.removeprefix(device)
+        return names
 
     @cached_property
     def _by_name(self) -> dict[str, list[str]]:
@@ -211,6 +242,20 @@ class Devices:
             raise unknown_name(expected, f"{item[0]} {item[1]}" if is_device_pair(item) else str(item), known)
         return device
 
+    def find_valid(self, item: Any) -> str:
+        """Like `find`, but raise :class:`InvalidSystem` for a device with invalid data."""
+        device = self.find(item)
+        if device in self._problems:
+            reject([(device, self._problems[device])])
+        return device
+
+
+def _link_powers(links: Any, p_mw: Any) -> list[Any]:
+    """Return the MW that HVDC links inject at their from-buses and at their to-buses."""
+    sent = abs(p_mw)
+    received = sent * (1 - links.loss_percent / 100) - links.loss_mw
+    return [np.where(p_mw > 0, -sent, received), np.where(p_mw > 0, received, -sent)]
+
 
 def is_device_pair(item: Any) -> bool:
     return isinstance(item, tuple) and len(item) == 2 and isinstance(item[0], str) and item[0] in TABLES
@@ -229,11 +274,6 @@ def _names(kind: str, table: Any) -> Array:
     return np.array([f"{kind} {index}" for index in table.index], object)
 
 
-def _column(table: Any, name: str, default: float) -> Vector:
-    values = table[name].to_numpy(float, na_value=np.nan) if name in table else np.full(len(table), np.nan)
-    return np.where(np.isnan(values), default, values)
-
-
 def _stack(*parts: dict[str, Any]) -> Any:
     """Concatenate the columns of `parts` along their last axis. A scalar applies to all rows of its part."""
 
@@ -242,38 +282,3 @@ def _stack(*parts: dict[str, Any]) -> Any:
         return values if values.ndim else np.full(len(part["device"]), values)
 
     return SimpleNamespace(**{name: np.concatenate([column(it, name) for it in parts], -1) for name in parts[0]})
-
-
-def _impedance_couplers(net: Any) -> Any:
-    return net.switch[(net.switch.et == "b") & (_column(net.switch, "z_ohm", 0) > 0)]
-
-
-def _branch_parameters(net: Any) -> tuple[dict[str, Array], Vector]:
-    """Return the weights and shifts of the branches of each table, and the power of the shunts at each bus.
-
-    pandapower computes them, so that tap changers and characteristics are treated as in `rundcpp`. It has no public
-    function for elements that are out of service.
-    """
-    run, build = import_module("pandapower.run"), import_module("pandapower.pd2ppc")
-    buses, branches = (import_module(f"pandapower.pypower.idx_{table}") for table in ("bus", "brch"))
-    net = copy.copy(net)
-    net.bus, net.switch = net.bus.assign(in_service=True), _impedance_couplers(net).assign(closed=True)
-    net.line, net.trafo = net.line.assign(parallel=1), net.trafo.assign(parallel=1)
-    for table in ("ward", "xward", *UNSUPPORTED, *IGNORED):
-        if table in net:
-            net[table] = net[table].iloc[:0]
-    # Unlike `rundcpp`, these options do not log a warning about numba.
-    settings = {"check_connectivity": False, "numba": False, "calculate_voltage_angles": True, "init": "flat"}
-    defaults = {name: it.default for name, it in inspect.signature(run.runpp).parameters.items()}
-    net.user_pf_options = {}
-    run._init_runpp_options(**defaults | settings | {"net": net, "lightsim2grid": False, "voltage_depend_loads": False})
-    net._options["mode"] = "dc"
-    net._is_elements = build._select_is_elements_numba(net)
-    model = build._init_ppc(net, mode="dc")
-    for step in (build._build_bus_ppc, build._build_branch_ppc, build._calc_shunts_and_add_on_ppc):
-        step(net, model)
-    reactance, tap, shift = model["branch"].real[:, [branches.BR_X, branches.TAP, branches.SHIFT]].T
-    with np.errstate(divide="ignore"):
-        columns = np.array([model["baseMVA"] / (reactance * np.where(tap == 0, 1, tap)), np.deg2rad(shift)])
-    parameters = {table: columns[:, start:end] for table, (start, end) in net._pd2ppc_lookups["branch"].items()}
-    return parameters, model["bus"][net._pd2ppc_lookups["bus"][net.bus.index], buses.GS].real

@@ -7,16 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import islice
-from typing import Any, cast
+from typing import Any
 
 import numpy as np
-from weir import _native
-from weir._api import network
 from weir._arrays import Array, Vector
-from weir._grid.contingency import Plan, plans
-from weir._grid.state import Topology
-from weir._grid.table import Table, find
-from weir._in_process import InProcessBackend
+from weir._grid.plans import Plan, Planner
+from weir._grid.table import Flows, addition, step_flows
+from weir._grid.topology import Losses, Topology
 from weir._outputs import Document
 
 RESOLUTION = 1e-9
@@ -24,26 +21,6 @@ RESOLUTION = 1e-9
 MAX_BLOCK_CASES = 128
 VALUES_PER_PASS = 1 << 15
 """Keeps temporary arrays in the cache."""
-
-
-class Flows:
-    """Evaluates cases on a snapshot, by default of `table`. Edges have their order in `table`."""
-
-    def __init__(self, table: Table, snapshot: _native.WhatIf | None = None) -> None:
-        self._snapshot = snapshot or cast(InProcessBackend, table.open(network)._backend).queries()[0]
-        self._rows = find(np.array(self._snapshot.edge_names(), object), table.names)
-
-    def above(self, cases: list[Document], thresholds: Vector) -> tuple[Array, Array, Vector, list[int]]:
-        """Return the case, edge and value of the flows that reach `thresholds`, and each case's number of islands."""
-        case, edge, flows, islands = self._snapshot.flows_above(cases, thresholds[self._rows])
-        return case, self._rows[edge], flows, islands
-
-    def all(self, cases: list[Document]) -> Vector:
-        """Return all flows, with one column per case. Those in an island are NaN."""
-        case, edge, values, _ = self.above(cases, np.zeros(len(self._rows)))
-        flows = np.full((len(self._rows), len(cases)), np.nan)
-        flows[edge, case] = values
-        return flows
 
 
 def rated_edges(topology: Topology) -> Array:
@@ -60,12 +37,31 @@ def loadings(topology: Topology, flows: Vector) -> Vector:
 class Envelope:
     """For each rating and step, the highest `loading` so far or -1, and the case that is its `cause`."""
 
-    def __init__(self, base: Topology, flows: Vector) -> None:
+    def __init__(self, base: Topology, power: Vector, flows: Vector) -> None:
         self._base, self._edges = base, rated_edges(base)
         self.base_loading, self.is_unrated = loadings(base, flows), np.isinf(base.rating)
         self.loading, self.cause = np.full(self.base_loading.shape, -1.0), np.full(self.base_loading.shape, -1)
         self._order = np.argsort(self._edges, kind="stable")
         self._counts = np.bincount(self._edges)
+        self._losses = Losses(base, power)
+        self._lost: dict[int, Vector] = {}
+        self._outages: dict[int, int | None] = {}
+
+    def record_losses(self, numbers: Array, block: list[Plan]) -> None:
+        for number, plan in zip(numbers.tolist(), block):
+            if plan.topology is None:
+                self._outages[number] = plan.edge
+            else:
+                self._lost[number] = self._losses.of_case(plan.topology.supply)
+
+    def losses(self) -> Vector:
+        """Return the lost load and generation, with shape (cases, 2, steps)."""
+        lost = np.zeros((len(self._outages) + len(self._lost), 2, len(self.loading.T)))
+        cutting, sums = self._losses.of_edges(np.array([*self._outages.values()], int))
+        lost[np.array([*self._outages], int)[cutting]] = sums
+        for number, sums in self._lost.items():
+            lost[number] = sums
+        return lost
 
     def thresholds(self, block: list[Plan], start: Vector | float) -> Vector:
         """Return for each edge the flow that can raise a maximum if it is added to the loading `start`."""
@@ -102,7 +98,7 @@ class Envelope:
 def _blocks(base: Topology, cases: list[Any]) -> Iterator[tuple[Array, list[Plan]]]:
     """Iterate over growing blocks of cases and their numbers. In a random order, few cases set a record."""
     order, start = np.random.default_rng(0).permutation(len(cases)), 0
-    remaining = plans(base, [cases[index] for index in order.tolist()])
+    remaining = map(Planner(base).plan, [cases[index] for index in order.tolist()])
     while block := list(islice(remaining, min(max(start, 1), MAX_BLOCK_CASES))):
         yield order[start : start + len(block)], block
         start += len(block)
@@ -110,11 +106,12 @@ def _blocks(base: Topology, cases: list[Any]) -> Iterator[tuple[Array, list[Plan
 
 def of_state(base: Topology, solver: Flows, cases: list[Any]) -> tuple[Envelope, Array]:
     """Return the envelope of `cases`, and whether each one creates an island."""
-    envelope, has_island = Envelope(base, solver.all([{}])), np.zeros(len(cases), bool)
+    envelope, has_island = Envelope(base, base.power, solver.all([{}])), np.zeros(len(cases), bool)
     for numbers, block in _blocks(base, cases):
         found = solver.above([plan.document for plan in block], envelope.thresholds(block, 0.0))
         case, edge, flows, has_island[numbers] = found
         envelope.record(numbers, block, case, edge, flows[:, None].__getitem__)
+        envelope.record_losses(numbers, block)
     return envelope, has_island
 
 
@@ -125,12 +122,14 @@ class Series:
     changed network are proportional to that injection, so one solve serves all steps.
     """
 
-    def __init__(self, base: Topology, p: Vector) -> None:
+    def __init__(self, base: Topology, solver: Flows, p: Vector) -> None:
         self._base, self._p, table = base, p, base.table
-        self._flows, self._b = _step_flows(base, p), base.b(p)
+        power = base.power_for(p)
+        self._b = base.b(power)
         zero, grounded = np.zeros_like(table.weight), np.where(np.isinf(table.potential), np.inf, 0)
         self._passive = Flows(table._replace(b=0 * table.b, potential=grounded, shift=zero, offset=zero))
-        self.envelope = Envelope(base, self._flows)
+        self._flows = solver.all([{}]) + self._passive.all(list(map(addition, self._b.T - table.b)))
+        self.envelope = Envelope(base, power, self._flows)
 
     def screen(self, cases: list[Any], on_progress: Callable[[int], Any]) -> Envelope:
         edges = np.arange(len(self._flows))
@@ -139,6 +138,7 @@ class Series:
             for number, plan in zip(numbers[:, None], block):
                 if plan.topology is not None:
                     self.envelope.record(number, [plan], 0 * edges, edges, self._other(plan.topology).__getitem__)
+            self.envelope.record_losses(numbers, block)
             on_progress(len(block) * self._p.shape[1])
         return self.envelope
 
@@ -146,10 +146,7 @@ class Series:
         edges = np.array([plan.edge for plan in block], int)
         lost = np.nan_to_num(self._flows[edges])
         peaks = np.abs(lost).max(1)
-        cases = [
-            plan.document | {"delta_costs": {"indices": ends, "values": [peak, -peak]}} if peak else plan.document
-            for plan, ends, peak in zip(block, self._base.table.ends[:, edges].T.tolist(), peaks.tolist())
-        ]
+        cases = list(map(_as_injection, block, self._base.table.ends[:, edges].T.tolist(), peaks.tolist()))
         case, edge, change, _ = self._passive.above(cases, self.envelope.thresholds([], self.envelope.base_loading))
         change, shape = np.where(edge == edges[case], -peaks[case], change), lost / np.where(peaks, peaks, 1)[:, None]
         self.envelope.record(numbers, [], case, edge, lambda k: shape[case[k]] * change[k, None] + self._flows[edge[k]])
@@ -157,13 +154,14 @@ class Series:
     def _other(self, case: Topology) -> Vector:
         """Return all flows in any other case. It is solved for each step only if it connects or splits something."""
         base, old, new = self._base, self._base.table, case.table
-        p = np.where(case.state.is_set[:, None], case.state.p[:, None], self._p)
-        edited = np.flatnonzero((old.weight != new.weight) | (old.offset != new.offset))
+        b = case.b(case.power_for(np.where(case.state.is_set[:, None], case.state.p[:, None], self._p)))
+        edited = np.flatnonzero((old.weight != new.weight) | (old.shift != new.shift) | (old.offset != new.offset))
         is_same = np.array_equal(base.node, case.node) and np.array_equal(old.potential, new.potential)
         if not is_same or not old.weight[edited].all() or old.offset[edited].any() or new.offset[edited].any():
-            return _step_flows(case, p)
-        flows, change = self._flows.copy(), case.b(p) - self._b
+            return step_flows(new, b)
+        flows, change = self._flows.copy(), b - self._b
         flows[edited] *= (new.weight[edited] / old.weight[edited])[:, None]
+        flows[edited] -= (new.weight * (new.shift - old.shift))[edited, None]
         for ends, sign in zip(base.node[base.state.devices.edges.ends[:, edited]], (1, -1)):
             np.add.at(change, ends, sign * np.nan_to_num(self._flows[edited] - flows[edited]))
         edits = {"edge_updates": [{"edge": new.names[k], "weight": new.weight[k]} for k in edited]}
@@ -172,14 +170,15 @@ class Series:
         floor = 1e-13 * max(np.abs(change).max(), np.abs(self._b).max())
         while abs(change[pivot := np.unravel_index(np.abs(change).argmax(), change.shape)]) > floor:
             pattern, factors = change[:, pivot[1]].copy(), change[pivot[0]] / change[pivot]
-            flows += self._passive.all([edits | _addition(pattern)]) * factors
+            flows += self._passive.all([edits | addition(pattern)]) * factors
             change -= np.outer(pattern, factors)
         return flows
 
 
-def _step_flows(topology: Topology, p: Vector) -> Vector:
-    return Flows(topology.table._replace(b=0 * topology.table.b)).all([_addition(b) for b in topology.b(p).T])
-
-
-def _addition(b: Vector) -> Document:
-    return {"delta_costs": {"indices": np.flatnonzero(b).tolist(), "values": b[b != 0].tolist()}}
+def _as_injection(plan: Plan, ends: list[str], flow: float) -> Document:
+    """Return the outage in `plan`, with the changes of the injections that the loss of this `flow` amounts to."""
+    indices, values = (ends, [flow, -flow]) if flow else ([], [])
+    if plan.shares is not None:
+        indices = indices + plan.document["delta_costs"]["indices"]
+        values = values + (flow * plan.shares).tolist()
+    return plan.document | {"delta_costs": {"indices": indices, "values": values}}

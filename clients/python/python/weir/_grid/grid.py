@@ -8,19 +8,24 @@ from typing import Any, cast
 
 import numpy as np
 from weir._api import network
-from weir._arrays import Array, Vector, as_floats
+from weir._arrays import Array, Vector
 from weir._errors import InvalidOption, InvalidSystem, warn
-from weir._grid import contingency, envelope
-from weir._grid.contingency import Action, Contingency, DeviceMethods, as_case, as_cases, edge_name, node_label
-from weir._grid.devices import BRANCHES, POWER_SIGNS, TABLES, Devices, is_device_pair, listing
-from weir._grid.results import Branches, LoadingSeries, compare_with_ac, to_net
-from weir._grid.state import State, Topology
-from weir._grid.table import Table, difference
+from weir._grid import envelope, plans
+from weir._grid.balances import Selection
+from weir._grid.contingency import Action, Contingency, DeviceMethods, as_devices
+from weir._grid.devices import BRANCHES, SETTABLE, TABLES, Devices, is_device_pair, listing
+from weir._grid.names import ByDevice
+from weir._grid.plans import as_case, as_cases
+from weir._grid.results import Branches, CaseNames, LoadingSeries, compare_with_ac, to_net
+from weir._grid.screening import Screening
+from weir._grid.state import State
+from weir._grid.table import Flows, Table, difference
+from weir._grid.topology import Topology
 from weir._in_process import InProcessBackend
 from weir._live import Live
-from weir._names import aligned, as_list, has_index, has_labels, per_item, unknown_name
+from weir._names import aligned, as_edge_ids, as_list, has_index, has_labels, per_item, unknown_name
 from weir._network import NetworkBackend
-from weir._outputs import Document
+from weir._outputs import Document, OutputValues, title
 from weir._remote import RemoteLive
 from weir._server import Server
 from weir._what_if import Case, Report, WhatIfResults, as_count, report_document
@@ -48,8 +53,8 @@ def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -
     TypeError
         If `net` is not a pandapower grid.
     InvalidSystem
-        If it has no slack, or has DC buses, converters or series compensators (``tcsc``) in service. Other elements
-        that are not modeled get a warning.
+        If it has invalid data or no slack, or has DC buses, converters or series compensators (``tcsc``) in service.
+        Other elements that are not modeled get a warning.
     """
     topology = Topology(State(Devices(net)))
     grid = cast(Grid, topology.table.open(network if server is None else server.network, **options))
@@ -62,8 +67,8 @@ def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -
 class Grid(DeviceMethods, Live):
     """A :class:`Live` network with pandapower's devices, as returned by :func:`from_pandapower`.
 
-    A device is ``"line 3"`` or ``("line", 3)``, or else its ``name`` if that is unique. Results use the first form.
-    Flows and ``b`` are in MW, weights in MW per radian, and ``x`` has the voltage angles in radians.
+    A device is ``"line 3"`` or ``("line", 3)``, or else its ``name`` if that is unique. Results are indexed by the
+    first form, and show both. Flows and ``b`` are in MW, weights in MW per radian, and the angles ``x`` in radians.
 
     Notes
     -----
@@ -72,6 +77,9 @@ class Grid(DeviceMethods, Live):
     or the rating of one of its switches if that is lower.
 
     Buses that closed switches join are one node, to which each of them refers. A bus without supply has no node.
+
+    ``outputs`` and the report of a case can also name a bus coupler, whose flow is positive from its ``bus``, or any
+    injection, such as an external grid. It has pandapower's sign, and that of an HVDC link is ``p_from_mw``.
     """
 
     _topology: Topology
@@ -82,11 +90,11 @@ class Grid(DeviceMethods, Live):
 
     @property
     def _network(self) -> NetworkBackend:
-        return cast(NetworkBackend, _ByDevice(self._backend.network, self._topology))
+        return cast(NetworkBackend, ByDevice(self._backend.network, self._topology))
 
     def _indices(self, index: Any, name: str) -> Array:
         if is_device_pair(index) or (isinstance(index, list) and any(map(is_device_pair, index))):
-            index = [self._topology.state.devices.find(bus, ("bus",)) for bus in contingency.as_devices(index)]
+            index = [self._topology.state.devices.find(bus, ("bus",)) for bus in as_devices(index)]
         return super()._indices(index, name)
 
     def _resolve_entries(self, index: Any, value: Any) -> Any:
@@ -105,15 +113,24 @@ class Grid(DeviceMethods, Live):
     def _read_table(self) -> Table:
         return Table.parse(self._backend.network.definition(), self.b)
 
-    def _act(self, actions: list[Action]) -> Grid:
+    def _act(self, action: Action) -> Grid:
         with self._backend.lock:
             old = self._current()
-            new = Topology(contingency.changed(old.state, actions))
+            new = Topology(plans.changed(old.state, [action]))
             self._move(old.table, new)
-        injections = new.state.devices.injections
-        if len(cut := injections.device[((old.node >= 0) & (new.node < 0))[injections.bus] & new.state.injections]):
-            warn(f"these devices have lost their supply: {listing(cut)}")
+        devices = new.state.devices
+        cut = devices.injections.device[old.supply.is_running & ~new.supply.is_running & new.state.injections]
+        if titles := [title(device, devices.given_names.get(device)) for device in dict.fromkeys(cut)]:
+            warn(f"these devices have lost their supply: {listing(titles)}")
         return self
+
+    def _edit_edges(self, updates: list[Document]) -> None:
+        with self._backend.lock:
+            if self._topology.has_side_effects:
+                old = self._current()
+                self._move(old.table, Topology(plans.with_edges(old, updates)))
+            else:
+                self._network.edit({"edge_updates": updates})
 
     def _move(self, old: Table, new: Topology) -> Document:
         new.state.is_set[:] = False
@@ -132,18 +149,40 @@ class Grid(DeviceMethods, Live):
 
     def _inject(self, index: Any, value: Any, *, is_assigned: bool) -> None:
         with self._backend.lock:
-            buses, edit = contingency.as_devices(index), super().set if is_assigned else super().add
+            edit = super().set if is_assigned else super().add
+            buses = as_devices(index)
+            if not (has_labels(buses) or any(map(is_device_pair, buses))):
+                return edit(index, value)
             devices = self._topology.state.devices
-            if not (devices.switches.edge < 0).any() or not (has_labels(buses) or any(map(is_device_pair, buses))):
+            found = {item: devices.lookup(bus, ("bus",)) for item, bus in enumerate(buses)}
+            rows = {item: devices.rows[bus][1][0] for item, bus in found.items() if bus}
+            # The solver records an injection only by node, and none at a slack.
+            has_slack = np.isfinite(self._topology.table.potential[self._topology.node[[*rows.values()]]]).any()
+            if not (has_slack or (devices.switches.edge < 0).any()):
                 return edit(index, value)
             topology = self._current() if is_assigned else self._topology
-            edit(buses, values := per_item(aligned(value, buses, "value"), len(buses), "value"))
-            added, b = topology.state.added.copy(), topology.table.b.copy()
-            for bus, new in zip(buses, values):
-                if found := devices.lookup(bus, ("bus",)):
-                    node = topology.node[row := devices.rows[found][1]]
-                    added[row], b[node] = added[row] + new - is_assigned * b[node], new
+            values = per_item(aligned(value, buses, "value"), len(buses), "value")
+            edit(buses, values)
+            added = topology.state.added.copy()
+            injected = topology.injected(topology.power)[:, 0] if is_assigned else None
+            for item, row in rows.items():
+                added[row] += values[item]
+                if injected is not None:
+                    added[row] -= injected[topology.node[row]]
+                    injected[topology.node[row]] = values[item]
             self._topology = topology.with_added(added)
+
+    def read_outputs(self, names: Any = None) -> OutputValues:
+        """Return outputs as :meth:`Live.read_outputs` does. `names` can also list couplers and injections."""
+        ids = None if names is None else as_edge_ids(names, "names")
+        selection = Selection(self._topology.state.devices, ids or [])
+        if not selection.devices:
+            return self._network.outputs(ids)
+        with self._backend.lock:
+            topology = self._current()
+            balances = selection.balances(topology)
+            found = self._network.outputs(selection.ids)
+        return OutputValues(selection.outputs(found._documents, balances), found.version, found._device_names)
 
     def update(self, A: Any = None, b: Any = None) -> int:
         """Make the grid match an edited pandapower net, in one atomic update of what differs.
@@ -175,7 +214,7 @@ class Grid(DeviceMethods, Live):
         Added and redistributed injections become static generators.
         """
         base = self._current()
-        return to_net(base if case is None else contingency.after(base, as_case(base.state.devices, case)))
+        return to_net(base if case is None else plans.after(base, as_case(base.state.devices, case)))
 
     def contingencies(self, *tables: str, slack: Any = "single", all_circuits: bool = False) -> list[Contingency]:
         """Return the outage of each device in `tables` that is in service, by default of each branch.
@@ -187,7 +226,7 @@ class Grid(DeviceMethods, Live):
             raise unknown_name("the name of a table", table, TABLES)
         base = self._current()
         state, devices, supplied = base.state, base.state.devices, base.node >= 0
-        is_running = state.injections & supplied[devices.injections.bus] & np.isinf(devices.injections.angle)
+        is_running = base.supply.is_running & ~base.supply.is_slack
         masks = {
             "buses": supplied,
             "edges": base.table.weight != 0,
@@ -216,19 +255,13 @@ class Grid(DeviceMethods, Live):
         """
         selection = report_document(report)
         with self._backend.lock:
-            base = self._current()
-            is_plain = (base.state.circuits == 1).all() and not len(base.state.devices.net.trafo3w)
-            if not (is_plain and isinstance(cases, str) and cases == "each_edge"):
-                cases = contingency.documents(base, as_cases(base, cases))
-                if "entries" in selection and any(case.keys() & {"add_nodes", "remove_nodes"} for case in cases):
-                    detail = "report: angles are not available for a case that splits or joins buses"
-                    raise InvalidOption(detail, "invalid_request", "apply the case to copy.copy(grid), and read them")
-            return WhatIfResults(self._network.what_if(cases, selection), is_counted=selection == "limits")
+            screening = Screening(self._current(), self._network, cases, selection)
+        return WhatIfResults(screening.results(), is_counted=selection == "limits")
 
-    def _snapshot(self) -> tuple[Topology, envelope.Flows]:
+    def _snapshot(self) -> tuple[Topology, Flows]:
         with self._backend.lock:
             base, backend = self._current(), self._backend
-            return base, envelope.Flows(
+            return base, Flows(
                 base.table, backend.queries()[0] if isinstance(backend, InProcessBackend) else None
             )
 
@@ -248,20 +281,13 @@ class Grid(DeviceMethods, Live):
             One row for each branch and rated switch, indexed by ``element`` and ``index``, so that ``.loc["line"]``
             lines up with ``net.line``. ``loading_percent`` is that of the base case, and ``max_loading_percent`` the
             highest in any case. Both are NaN without a rating. ``cause`` is that case, or None if no case changes the
-            loading. ``causes_island`` is whether the branch's own outage was screened, and cuts off buses.
+            loading. ``causes_island`` is whether the case that is named after the branch cuts off buses.
+            ``lost_load_mw`` and ``lost_generation_mw`` are those of that case, or NaN if there is none.
         """
         base, solver = self._snapshot()
-        devices, listed = base.state.devices, as_cases(base, cases)
-        (found, has_island), branches = envelope.of_state(base, solver, listed), Branches(base)
-        (percent, cause), names = branches.worst(found), _case_names(devices, listed)
-        islanding = set(names[:-1][has_island])
-        return branches.table(
-            loading_percent=branches.percent(found.base_loading)[:, 0],
-            max_loading_percent=percent[:, 0],
-            cause=names[cause[:, 0]],
-            cause_name=list(map(devices.names.get, names[cause[:, 0]])),
-            causes_island=[device in islanding for device in branches.devices],
-        )
+        listed = as_cases(base, cases)
+        found, has_island = envelope.of_state(base, solver, listed)
+        return Branches(base).worst_loadings(found, has_island, CaseNames(base.state.devices, listed))
 
     def worst_loadings_over_time(self, p_mw: Any, cases: Any = "each_edge", *, progress: bool = True) -> LoadingSeries:
         """Compute :meth:`worst_loadings` for every step of a time series. The grid does not change.
@@ -269,7 +295,7 @@ class Grid(DeviceMethods, Live):
         Parameters
         ----------
         p_mw : pandas.DataFrame, or dict of them
-            One row per step, and one column per load, generator, static generator or storage unit. A dict has one
+            One row per step, and one column per device that :meth:`set_power` accepts. A dict has one
             frame per table, whose columns are its indices: ``{"load": frame}``, or ``{("load", "p_mw"): frame}`` as
             SimBench returns it. Other devices keep their power.
         cases : optional
@@ -282,20 +308,22 @@ class Grid(DeviceMethods, Live):
         -------
         LoadingSeries
         """
-        base, pandas = self._current(), import_module("pandas")
-        devices, listed = base.state.devices, as_cases(base, cases)
+        base, solver = self._snapshot()
+        listed = as_cases(base, cases)
         if any(isinstance(case, Case) and case._assigned for case in listed):
             raise InvalidOption("cases: a time series cannot set a bus", "invalid_request", "use add or set_power")
-        (steps, rows, values), branches, parts = _profiles(devices, p_mw), Branches(base), []
-        size, names = max(VALUES_PER_CHUNK // max(len(base.rating), len(base.state.p)), 1), _case_names(devices, listed)
+        steps, rows, values = _profiles(base.state.devices, p_mw)
+        size = max(VALUES_PER_CHUNK // max(len(base.rating), len(base.state.p)), 1)
         style = {"unit": " cases", "unit_scale": True, "delay": 1, "disable": not progress}
+
+        def screen(chunk: Vector) -> envelope.Envelope:
+            p = np.repeat(base.state.p[:, None], chunk.shape[1], 1)
+            p[rows] = chunk
+            return envelope.Series(base, solver, p).screen(listed, bar.update)
+
         with import_module("tqdm.auto").tqdm(total=len(steps) * len(listed), **style) as bar:
-            for chunk in np.split(values, range(size, len(steps), size)):
-                p = np.repeat(base.state.p[:, None], len(chunk), 1)
-                p[rows] = chunk.T
-                parts.append(branches.worst(envelope.Series(base, p).screen(listed, bar.update)))
-        percent, cause = (np.hstack(part).T for part in zip(*parts))
-        return LoadingSeries(*(pandas.DataFrame(it, steps, branches.index, it.dtype) for it in (percent, names[cause])))
+            envelopes = map(screen, np.hsplit(values, range(size, len(steps), size)))
+            return Branches(base).series(envelopes, steps, CaseNames(base.state.devices, listed))
 
     def check_ac(self, cases: Any = 5, **options: Any) -> Any:
         """Run pandapower's AC power flow for some cases, and show the DC and AC loadings side by side.
@@ -321,68 +349,22 @@ class Grid(DeviceMethods, Live):
         base, solver = self._snapshot()
         devices, listed, tables = base.state.devices, as_cases(base, cases) or [Case("base")], []
         branches = Branches(base)
-        for case in listed:
-            topology = contingency.after(base, as_case(devices, case))
+        names = CaseNames(devices, listed)
+        for case, device_name in zip(listed, names.device_names):
+            topology = plans.after(base, as_case(devices, case))
             dc = branches.percent(envelope.loadings(topology, solver.all([difference(base.table, topology.table)])))
-            is_cut = (base.is_supplied & ~topology.is_supplied)[: len(devices.net.bus)]
-            tables.append(compare_with_ac(topology, branches, dc[:, 0], options).assign(lost_buses=is_cut.sum()))
-        return import_module("pandas").concat(tables, keys=list(_case_names(devices, listed)[:-1]), names=["case"])
+            is_cut = (base.supply.is_supplied & ~topology.supply.is_supplied)[: len(devices.net.bus)]
+            table = compare_with_ac(topology, branches, dc[:, 0], options)
+            tables.append(table.assign(lost_buses=is_cut.sum(), case_device_name=device_name))
+        return import_module("pandas").concat(tables, keys=list(names.names[:-1]), names=["case"])
 
 
 class RemoteGrid(Grid, RemoteLive):
     """A grid on a server. Other clients see its nodes and edges, but not its devices, so only one may change those."""
 
 
-class _ByDevice:
-    """A :class:`NetworkBackend` that also accepts devices in place of labels and names."""
-
-    def __init__(self, network: NetworkBackend, topology: Topology) -> None:
-        self._network, self._topology = network, topology
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._network, name)
-
-    def _edges(self, ids: Any) -> Any:
-        return [edge_name(self._topology, item) for item in ids] if isinstance(ids, list) else ids
-
-    def _nodes(self, ids: list[Any]) -> list[Any]:
-        return [node_label(self._topology, item) for item in ids]
-
-    def locate(self, ids: list[Any]) -> Array:
-        return self._network.locate(self._nodes(ids))
-
-    def edit(self, document: Document) -> None:
-        if document.keys() - {"edge_updates", "limits", "outputs"}:
-            hint = "use outage, or edit the net and call update(net)"
-            raise InvalidOption("the nodes and edges of a grid follow from its devices", "invalid_request", hint)
-        for field, key in (("edge_updates", "edge"), ("limits", "output")):
-            for item in document.get(field, ()):
-                item[key] = edge_name(self._topology, item[key], item.get("weight"))
-        self._network.edit(document)
-
-    def outputs(self, ids: Any) -> Any:
-        return self._network.outputs(self._edges(ids))
-
-    def sensitivities(self, output: Any, largest: int) -> Document:
-        return self._network.sensitivities(edge_name(self._topology, output), largest)
-
-    def watch(self, names: Any, dead_band: float) -> Any:
-        return self._network.watch(self._edges(names), dead_band)
-
-    def what_if(self, cases: Any, report: Any) -> Any:
-        if isinstance(report, dict):
-            report = {kind: (self._nodes if kind == "entries" else self._edges)(ids) for kind, ids in report.items()}
-        return self._network.what_if(cases, report)
-
-
-def _case_names(devices: Devices, cases: list[Any]) -> Array:
-    """Return the name or else the position of each case, followed by None."""
-    names = (it if isinstance(it, str) and it in devices.edge_rows else as_case(devices, it).name for it in cases)
-    return np.array([*(index if name is None else name for index, name in enumerate(names)), None], object)
-
-
 def _profiles(devices: Devices, p_mw: Any) -> tuple[Any, list[int], Vector]:
-    """Return the steps, the rows of the injections, and their power with one row per step."""
+    """Return the steps, the rows of the injections, and their power with one column per step."""
     frames = []
     for key, frame in p_mw.items() if isinstance(p_mw, Mapping) else [(None, p_mw)]:
         table, column = key if isinstance(key, tuple) else (key, "p_mw")
@@ -392,7 +374,15 @@ def _profiles(devices: Devices, p_mw: Any) -> tuple[Any, list[int], Vector]:
             frames.append((frame, [it if table is None else (table, it) for it in as_list(frame.columns)]))
     if not frames or not all(frame.index.equals(frames[0][0].index) for frame, _ in frames):
         raise InvalidOption("p_mw: expected non-empty frames of active power with the same steps", "invalid_request")
-    rows = [devices.rows[devices.find(it, tuple(POWER_SIGNS))][1][0] for _, columns in frames for it in columns]
-    if len(set(rows)) < len(rows):
+    listed = [devices.find(column, SETTABLE) for _, columns in frames for column in columns]
+    if len(set(listed)) < len(listed):
         raise InvalidOption("p_mw: a device has several columns", "invalid_request")
-    return frames[0][0].index, rows, as_floats(np.hstack([frame.to_numpy(float) for frame, _ in frames]), "p_mw")
+    steps = frames[0][0].index
+    given = np.hstack([frame.to_numpy() for frame, _ in frames])
+    setpoints = import_module("pandas").to_numeric(given.ravel(), "coerce").astype(float).reshape(given.shape)
+    for step, item in np.argwhere(~np.isfinite(setpoints)):
+        detail = f"p_mw of `{listed[item]}` in step {steps[step]}: expected a finite number, found {given[step, item]}"
+        raise InvalidSystem(detail, "invalid_system")
+    rows = [row for device in listed for row in devices.rows[device][1]]
+    powers = [power for pair in zip(listed, setpoints.T) for power in devices.terminal_powers(*pair)]
+    return steps, rows, np.array(powers)

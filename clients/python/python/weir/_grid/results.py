@@ -3,31 +3,73 @@
 from __future__ import annotations
 
 import copy
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cached_property
 from importlib import import_module
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 from weir._arrays import Array, Vector
 from weir._errors import InvalidSystem
-from weir._grid.devices import POWER_SIGNS, TABLES, listing
+from weir._grid.devices import POWER_SIGNS, TABLES, Devices, listing
 from weir._grid.envelope import RESOLUTION, Envelope
-from weir._grid.state import Topology
+from weir._grid.plans import as_case
+from weir._grid.table import find
+from weir._grid.topology import Topology, shares
+from weir._grid.validation import numbers
 from weir._names import as_list
+from weir._outputs import MAX_REPR_LINES
+from weir._what_if import case_device_name
 
 
-class LoadingSeries(NamedTuple):
-    """The result of :meth:`Grid.worst_loadings_over_time`.
+@dataclass(frozen=True, repr=False, eq=False)
+class LoadingSeries:
+    """The result of :meth:`Grid.worst_loadings_over_time`. Each frame but `worst` has one row per step.
 
     Attributes
     ----------
     max_loading_percent : pandas.DataFrame
-        The worst loadings, with one row per step, and one column per ``(element, index)``.
+        The worst loadings, with one column per ``(element, index)``.
     cause : pandas.DataFrame
         The name of the case for each of them, or None if no case changes the loading.
+    lost_load_mw, lost_generation_mw : pandas.DataFrame
+        One column per case, with the values of :class:`CaseResult`.
+    worst : pandas.DataFrame
+        One row per branch with its ``name``, its worst ``step``, and its loadings and their cause in that step, as in
+        :meth:`Grid.worst_loadings`.
     """
 
     max_loading_percent: Any
     cause: Any
+    lost_load_mw: Any
+    lost_generation_mw: Any
+    worst: Any
+    _device_names: Array
+    _cases: Array
+
+    @cached_property
+    def cause_name(self) -> Any:
+        """Like `cause`, with the ``name`` of each device that fails."""
+        return _frame(self._device_names[self._cases], self.cause.index, self.cause.columns)
+
+    def __repr__(self) -> str:
+        shown = self.worst.nlargest(MAX_REPR_LINES, "max_loading_percent").dropna(axis=1, how="all")
+        table = shown.drop(columns=["loading_percent", "limit_percent"], errors="ignore")
+        title = f"weir.LoadingSeries of {len(self.cause):,} steps and {len(self.lost_load_mw.columns):,} cases"
+        return f"<{title}\n{table.to_string(float_format='{:.1f}'.format)}>"
+
+
+class CaseNames:
+    """The name or else the position of each case, and the names of its devices. Both end with None, for no case."""
+
+    def __init__(self, devices: Devices, cases: list[Any]) -> None:
+        names: list[Any] = []
+        for index, case in enumerate(cases):
+            name = case if isinstance(case, str) and case in devices.edge_rows else as_case(devices, case).name
+            names.append(index if name is None else name)
+        self.names = np.array([*names, None], object)
+        self.device_names = np.array([*(case_device_name(name, devices.given_names) for name in names), None], object)
 
 
 class Branches:
@@ -74,16 +116,59 @@ class Branches:
             {"name": self._names, **columns, "limit_percent": self.limit}, self.index
         )
 
+    def worst_loadings(self, envelope: Envelope, has_island: Array, cases: CaseNames) -> Any:
+        percent, cause = self.worst(envelope)
+        own = find(self.devices, cases.names)
+        load, generation = np.append(envelope.losses()[..., 0], [[np.nan, np.nan]], 0)[own].T
+        return self.table(
+            **_loading_columns(self.percent(envelope.base_loading)[:, 0], percent[:, 0], cause[:, 0], cases),
+            causes_island=np.append(has_island, False)[own],
+            lost_load_mw=load,
+            lost_generation_mw=generation,
+        )
+
+    def series(self, envelopes: Iterable[Envelope], steps: Any, cases: CaseNames) -> LoadingSeries:
+        """Join the `envelopes` of consecutive `steps`."""
+        chunks = [(self.percent(chunk.base_loading), *self.worst(chunk), chunk.losses()) for chunk in envelopes]
+        base, percent, cause, lost = (np.concatenate(parts, -1) for parts in zip(*chunks))
+        worst_step = np.fmax(percent, -1).argmax(1)
+        peaks = np.arange(len(percent)), worst_step
+        columns = _loading_columns(base[peaks], percent[peaks], cause[peaks], cases)
+        return LoadingSeries(
+            max_loading_percent=_frame(percent.T, steps, self.index),
+            cause=_frame(cases.names[cause.T], steps, self.index),
+            lost_load_mw=_frame(lost[:, 0].T, steps, cases.names[:-1]),
+            lost_generation_mw=_frame(lost[:, 1].T, steps, cases.names[:-1]),
+            worst=self.table(step=steps[worst_step], **columns),
+            _device_names=cases.device_names,
+            _cases=cause.T,
+        )
+
+
+def _loading_columns(base: Vector, worst: Vector, cause: Array, cases: CaseNames) -> dict[str, Array]:
+    loadings = {"loading_percent": base, "max_loading_percent": worst}
+    return loadings | {"cause": cases.names[cause], "cause_name": cases.device_names[cause]}
+
+
+def _frame(values: Array, steps: Any, columns: Any) -> Any:
+    return import_module("pandas").DataFrame(values, steps, columns, values.dtype)
+
 
 def to_net(topology: Topology) -> Any:
     """Return a copy of the net in the state of `topology`."""
     state, devices, pandapower = topology.state, topology.state.devices, import_module("pandapower")
-    is_scaled = ~np.isclose(state.weight, devices.edges.weight, 1e-12, 0, equal_nan=True)
+    weight, shift = state.nominal
+    is_trafo = devices.edges.element == "trafo"
+    is_shifted = (state.shift != shift) & ~is_trafo
+    is_scaled = ~np.isclose(state.weight, weight, 1e-12, 0, equal_nan=True)
     is_cut = (state.weight == 0) & ~np.isin(devices.edges.element, ["trafo3w", "switch"])
-    if len(edited := devices.edges.name[(is_scaled & ~is_cut) | (state.offset != 0)]):
-        detail = f"pandapower has no equivalent of the weights or offsets that were set for {listing(edited)}"
+    if len(edited := devices.edges.name[(is_scaled & ~is_cut) | is_shifted | (state.offset != 0)]):
+        detail = f"pandapower has no equivalent of the weights, shifts or offsets that were set for {listing(edited)}"
         raise InvalidSystem(detail, "invalid_system", "edit the net, and call update(net)")
-    net, on = copy.deepcopy(devices.net), vars(state) | {"edges": state.edges & ~is_cut}
+    net = copy.deepcopy(devices.net)
+    # pandapower would let an HVDC link deliver power although its other end is cut off.
+    is_stopped = devices.injections.is_link & ~topology.supply.is_running
+    on = vars(state) | {"edges": state.edges & ~is_cut, "injections": state.injections & ~is_stopped}
     for name in TABLES:
         if found := [devices.rows[f"{name} {index}"] for index in net[name].index]:
             rows = [rows[0] for _, rows in found]
@@ -92,7 +177,12 @@ def to_net(topology: Topology) -> Any:
                 net[name]["p_mw"] = state.p[rows]
             elif name in ("line", "trafo"):
                 net[name]["parallel"] = state.circuits[rows].astype(int)
-    shared = np.bincount(devices.injections.bus, topology.redispatch(state.p[:, None])[:, 0], len(state.added))
+    for (device, column), value in state.settings.items():
+        name, index = device.split()
+        net[name][column] = np.where(net[name].index == int(index), value, numbers(net[name], column))
+    net.trafo["shift_degree"] += np.rad2deg(state.shift - shift)[is_trafo]
+    taken = shares(state, state.p[:, None])[:, 0] * topology.supply.is_running
+    shared = np.bincount(devices.injections.bus, taken, len(state.added))
     if len(buses := np.flatnonzero(np.abs(added := state.added + shared) > 1e-9)):
         pandapower.create_sgens(net, net.bus.index[buses], added[buses], name="added injection")
     return net
@@ -124,8 +214,8 @@ def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
 
     Parameters
     ----------
-    loadings : pandas.DataFrame
-        A result of :meth:`Grid.worst_loadings`.
+    loadings : pandas.DataFrame or LoadingSeries
+        A result of :meth:`Grid.worst_loadings`, or of a time series, which shows each branch in its worst step.
     count : int, optional
         The number of branches. Default is 15.
     ax : matplotlib.axes.Axes, optional
@@ -135,6 +225,11 @@ def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
     -------
     matplotlib.axes.Axes
     """
+    if isinstance(loadings, LoadingSeries):
+        loadings = loadings.worst
+    if "cause_name" not in getattr(loadings, "columns", ()):
+        expected = "the result of worst_loadings or worst_loadings_over_time"
+        raise TypeError(f"loadings: expected {expected}, found {type(loadings).__name__}")
     table = loadings.nlargest(count, "max_loading_percent")[::-1]
     if ax is None:
         ax = import_module("matplotlib.pyplot").subplots(figsize=(9, 1.3 + 0.3 * len(table)), layout="constrained")[1]
@@ -147,7 +242,10 @@ def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
     ax.vlines(table.limit_percent, rows - 0.5, rows + 0.5, color="black", label="limit")
     ax.set_yticks(rows, _titles(table.name, [" ".join(map(str, as_list(key))) for key in table.index]))
     causes = ax.secondary_yaxis("right")
-    causes.set_yticks(rows, _titles(table.cause_name, table.cause))
+    titles = _titles(table.cause_name, table.cause)
+    if "step" in table:
+        titles = [f"{title} at {step}" for title, step in zip(titles, table.step)]
+    causes.set_yticks(rows, titles)
     causes.set_ylabel("cause")
     ax.set(xlabel="DC loading (%)", ymargin=0.01)
     ax.legend(loc="lower center", bbox_to_anchor=(0.5, 1), ncols=4, frameon=False)

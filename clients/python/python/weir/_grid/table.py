@@ -1,13 +1,16 @@
-"""The nodes and edges of a network as arrays, and the update that turns one network into another."""
+"""The nodes and edges of a network as arrays, their flows, and the update that turns one network into another."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, cast
 
 import numpy as np
+from weir import _native
+from weir._api import network
 from weir._arrays import Array, Vector
 from weir._definition import edge_columns, limit_documents
+from weir._in_process import InProcessBackend
 from weir._outputs import Document
 
 T = TypeVar("T")
@@ -63,10 +66,15 @@ def difference(old: Table, new: Table) -> Document:
         return np.concatenate([column, np.zeros((*column.shape[:-1], 1))], -1)[..., edge]
 
     stays = (node >= 0) & (new.potential == old.potential[node])
-    is_kept = (edge >= 0) & (new.shift == before(old.shift)) & (new.ends == before(old.ends)).all(0)
+    is_kept = (edge >= 0) & (new.ends == before(old.ends)).all(0)
     for label in new.labels[~stays & (node >= 0)]:
         is_kept &= (new.ends != label).all(0)
-    edited = np.flatnonzero(is_kept & ((new.weight != before(old.weight)) | (new.offset != before(old.offset))))
+    edited: dict[str, Document] = {}
+    for field in "weight", "shift", "offset":
+        values = getattr(new, field)
+        rows = is_kept & (values != before(getattr(old, field)))
+        for name, value in zip(new.names[rows], values[rows]):
+            edited.setdefault(name, {"edge": name})[field] = value
     limited = np.flatnonzero(is_kept & (new.limits != before(old.limits)).any(0))
     limits = limit_documents(None, new.limits[0, limited], new.limits[1, limited], len(limited))
     grounded = np.flatnonzero(~stays & np.isfinite(new.potential))
@@ -75,7 +83,7 @@ def difference(old: Table, new: Table) -> Document:
         "remove_nodes": np.delete(old.labels, node[stays]).tolist(),
         "add_nodes": new.labels[~stays].tolist(),
         "ground": [{"node": new.labels[k], "potential": new.potential[k]} for k in grounded],
-        "edge_updates": [{"edge": new.names[k], "weight": new.weight[k], "offset": new.offset[k]} for k in edited],
+        "edge_updates": list(edited.values()),
         "limits": [{"output": name, **sides} for name, sides in zip(new.names[limited], limits)],
     }
     if len(k := np.flatnonzero(~is_kept)):
@@ -84,3 +92,34 @@ def difference(old: Table, new: Table) -> Document:
     if (change := new.b - np.where(stays, old.b[node], 0)).any():
         update["delta_costs"] = {"indices": new.labels[change != 0].tolist(), "values": change[change != 0].tolist()}
     return {field: edits for field, edits in update.items() if edits}
+
+
+class Flows:
+    """Evaluates cases on a snapshot, by default of `table`. Edges have their order in `table`."""
+
+    def __init__(self, table: Table, snapshot: _native.WhatIf | None = None) -> None:
+        self._snapshot = snapshot or cast(InProcessBackend, table.open(network)._backend).queries()[0]
+        self._rows = find(np.array(self._snapshot.edge_names(), object), table.names)
+
+    def above(self, cases: list[Document], thresholds: Vector) -> tuple[Array, Array, Vector, list[int]]:
+        """Return the case, edge and value of the flows that reach `thresholds`, and each case's number of islands."""
+        case, edge, flows, islands = self._snapshot.flows_above(cases, thresholds[self._rows])
+        return case, self._rows[edge], flows, islands
+
+    def all(self, cases: list[Document]) -> Vector:
+        """Return all flows, with one column per case. Those in an island are NaN."""
+        case, edge, values, _ = self.above(cases, np.zeros(len(self._rows)))
+        flows = np.full((len(self._rows), len(cases)), np.nan)
+        flows[edge, case] = values
+        return flows
+
+
+def step_flows(table: Table, b: Vector) -> Vector:
+    """Return all flows for each column of `b`."""
+    if not len(b):  # A case can remove the last bus.
+        return np.zeros((len(table.names), len(b.T)))
+    return Flows(table._replace(b=0 * table.b)).all(list(map(addition, b.T)))
+
+
+def addition(b: Vector) -> Document:
+    return {"delta_costs": {"indices": np.flatnonzero(b).tolist(), "values": b[b != 0].tolist()}}

@@ -1,0 +1,183 @@
+"""Which buses and injections have a path to a slack. Whatever has none is out, with all of its effects."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+from scipy import sparse
+from weir._arrays import Array, Vector
+from weir._grid.state import State
+
+
+class Supply:
+    """The connectivity of a state.
+
+    Attributes
+    ----------
+    joins : ndarray
+        For each switch, whether it is a closed ideal coupler.
+    first, area : ndarray
+        For each bus, the first one to which such couplers connect it, and the first one of its synchronous area.
+    is_closed, conducts : ndarray
+        For each edge, whether it is switched on, and whether it also has a weight.
+    is_supplied : ndarray
+        For each bus, whether its area has a slack.
+    is_on, is_running, is_slack : ndarray
+        For each injection, whether it is switched on, also supplied, and also a slack. An HVDC link switches off unless
+        both of its ends are supplied.
+    """
+
+    def __init__(self, state: State) -> None:
+        self.state = state
+        edges = state.devices.edges
+        switches = state.devices.switches
+        injections = state.devices.injections
+        coupled = np.array([switches.bus, switches.other])
+        self.joins: Array = state.switches & (switches.edge < 0) & state.buses[coupled].all(0)
+        self.first = first_connected(coupled[:, self.joins], len(state.buses))
+        self.is_closed: Array = state.edges & state.buses[edges.ends].all(0) & (state.circuits > 0)
+        self.is_closed[switches.edge[~state.switches & (switches.edge >= 0)]] = False
+        self.conducts: Array = self.is_closed & (state.weight != 0)
+        self.area = self.areas(self.conducts)
+        self.is_on: Array = state.injections & state.buses[injections.bus]
+        self.is_slack: Array = self.is_on & np.isfinite(injections.angle)
+        self.is_supplied: Array = np.isin(self.area, self.area[injections.bus[self.is_slack]])
+        terminals = np.flatnonzero(injections.is_link).reshape(2, -1)
+        self.is_on[terminals] &= self.is_supplied[injections.bus[terminals]].all(0)
+        self.is_running: Array = self.is_on & self.is_supplied[injections.bus]
+
+    def areas(self, edges: Array) -> Array:
+        """Return for each bus the first one to which the selected `edges` and the couplers connect it."""
+        ends = self.first[self.state.devices.edges.ends[:, edges]]
+        return np.asarray(first_connected(ends, len(self.first))[self.first])
+
+    def power(self, p: Vector, shares: Vector) -> Vector:
+        """Return the MW of each injection, with its `shares` of outages. All have one column per step."""
+        return np.where(self.is_on[:, None], self.state.devices.injections.factor[:, None] * p + shares, 0)
+
+    def at_buses(self, power: Vector) -> Vector:
+        """Return the MW at each bus, for the `power` of each injection."""
+        devices = self.state.devices
+        fixed = self.state.added - devices.buses.shunt
+        return np.asarray(sum_by(devices.injections.bus, power, len(fixed)) + fixed[:, None])
+
+    @cached_property
+    def bridges(self) -> Bridges:
+        return Bridges(self)
+
+
+class Bridges:
+    """The edges whose outage splits a supplied area, and the buses behind each, as seen from its first slack.
+
+    Those buses are a subtree of a depth-first search, and so a range in its order. Each edge joins a bus to one of its
+    ancestors. Source: Tarjan, *A note on finding the bridges of a graph*, Information Processing Letters 2 (1974).
+    """
+
+    def __init__(self, supply: Supply) -> None:
+        devices = supply.state.devices
+        edges = np.flatnonzero(supply.conducts & supply.is_supplied[devices.edges.ends[0]])
+        ends = supply.first[devices.edges.ends[:, edges]]
+        slacks = supply.first[devices.injections.bus[supply.is_slack]]
+        roots = slacks[np.unique(supply.area[slacks], return_index=True)[1]]
+        positions, stops = _search(ends, roots, len(supply.first))
+        upper, lower = np.sort(positions[ends], axis=0)
+        leaving = np.bincount(lower, minlength=len(stops)) - np.bincount(upper, minlength=len(stops))
+        totals = np.append(0, leaving.cumsum())
+        is_bridge = (totals[stops[lower]] - totals[lower] == 1) & (upper != lower)
+        self._positions = positions[supply.first]
+        self._ranges = np.zeros((len(supply.conducts), 2), int)
+        self._ranges[edges[is_bridge]] = np.column_stack([lower, stops[lower]])[is_bridge]
+        self.is_bridge: Array = self._ranges[:, 1] > 0
+        self.has_slack = self._has_any(slacks)
+        """For each edge, whether a slack is behind it, so that its outage cuts off nothing."""
+        self.has_link = self._has_any(devices.injections.bus[supply.is_running & devices.injections.is_link])
+        """For each edge, whether an end of an HVDC link is behind it."""
+
+    def _has_any(self, buses: Array) -> Array:
+        first, last = np.searchsorted(np.sort(self._positions[buses]), self._ranges.T)
+        return np.asarray(last > first)
+
+    def is_behind(self, edge: int) -> Array:
+        """Return for each bus whether it is behind `edge`."""
+        start, stop = self._ranges[edge]
+        return np.asarray((start <= self._positions) & (self._positions < stop))
+
+    def sum_behind(self, bridges: Array, values: Vector) -> Vector:
+        """Return for each of `bridges` the sum of the rows of `values` for the buses behind it."""
+        # In this order `reduceat` spends no time on the gaps between the ranges.
+        order = np.argsort(-self._ranges[bridges, 0])
+        ordered = sum_by(self._positions, values, len(values) + 2)
+        return np.asarray(np.add.reduceat(ordered, self._ranges[bridges[order]].ravel())[::2][np.argsort(order)])
+
+
+class Redispatch(NamedTuple):
+    """An outage whose effect on the balance of each area is shared by its injections, in proportion to `weights`."""
+
+    before: Supply
+    after: Supply
+    weights: Vector
+
+    @classmethod
+    def between(cls, before: State, after: State, weights: Vector) -> Redispatch:
+        return cls(_snapshot(before), _snapshot(after), weights)
+
+    def including(self, state: State) -> Redispatch:
+        """Return what remains of the outage, given the devices that are in service in a later `state`."""
+        after = self.after.state.including(state)
+        if after is self.after.state:
+            return self
+        # A later outage may keep a device out that this one no longer would.
+        after.injections &= ~self.before.is_running | self.after.is_running | Supply(state).is_running
+        return self.between(self.before.state.including(state), after, self.weights)
+
+    def has_effect(self) -> bool:
+        before, after, _ = self
+        return not (np.array_equal(before.is_running, after.is_running) and np.array_equal(before.area, after.area))
+
+    def separates_slacks(self) -> bool:
+        """Return whether a slack fails, or loses its connection to another."""
+        before, after, _ = self
+        buses = before.state.devices.injections.bus[before.is_slack]
+        return (before.is_slack != after.is_slack).any() or len(set(after.area[buses])) > len(set(before.area[buses]))
+
+
+def _snapshot(state: State) -> Supply:
+    state = state.copy()
+    state.redispatches = []
+    return Supply(state)
+
+
+def sum_by(groups: Array, values: Vector, count: int) -> Vector:
+    """Return the sums of the rows of `values` in each of `count` groups."""
+    size = len(groups)
+    return np.asarray(sparse.csc_array((np.ones(size), groups, np.arange(size + 1)), (count, size)) @ values)
+
+
+def first_connected(ends: Array, count: int) -> Array:
+    """Return for each of `count` buses the first one to which the links `ends` connect it."""
+    from scipy.sparse.csgraph import connected_components
+
+    if not ends.size:
+        return np.arange(count)
+    _, parts = connected_components(_graph(ends, count), directed=False)
+    return np.asarray(np.unique(parts, return_index=True)[1][parts])
+
+
+def _search(ends: Array, roots: Array, count: int) -> tuple[Array, Array]:
+    """Return the position of each bus in a depth-first search or else 0, and where each position's subtree stops."""
+    from scipy.sparse.csgraph import depth_first_order
+
+    links = np.hstack([ends, np.array([roots, np.full_like(roots, count)])])
+    order, predecessors = depth_first_order(_graph(links, count + 1), count, directed=False)
+    positions = np.zeros(count + 1, int)
+    positions[order] = np.arange(len(order))
+    sizes = [1] * len(order)
+    for position, parent in zip(range(len(order) - 1, 0, -1), positions[predecessors[order[:0:-1]]].tolist()):
+        sizes[parent] += sizes[position]
+    return positions, np.arange(len(order)) + sizes
+
+
+def _graph(ends: Array, count: int) -> sparse.csr_array:
+    return sparse.csr_array((np.ones(ends.shape[1]), ends), (count, count))

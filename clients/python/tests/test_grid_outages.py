@@ -1,0 +1,270 @@
+"""Outages and remedial actions, against the power balance of each island and a dense model of small random grids."""
+
+import copy
+import pickle
+from dataclasses import dataclass
+from typing import Any
+
+import networkx as nx
+import numpy as np
+import pandas as pd
+import pytest
+import weir
+from helpers import Backend
+from numpy.testing import assert_allclose
+from test_grid_devices import assert_flows, grid_data, pp, substation  # noqa: F401
+
+pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore")]
+
+KA_FOR_100_MW = 100 / (np.sqrt(3) * 110)
+
+
+def open_grid(backend: Backend, net: Any) -> weir.Grid:
+    return weir.from_pandapower(net, server=None if backend is weir else backend)
+
+
+def random_net(pp: Any, seed: int) -> Any:
+    """Return a tree with three more lines, each rated at 100 MW, up to three slacks and up to two HVDC links."""
+    rng = np.random.default_rng(seed)
+    net = pp.create_empty_network()
+    buses = pp.create_buses(net, 12, 110)
+    tree = [rng.permutation([bus, rng.integers(bus)]) for bus in buses[1:]]
+    ends = np.array(tree + [rng.choice(buses, 2, replace=False) for _ in range(3)]).T
+    pp.create_lines_from_parameters(net, *ends, rng.uniform(1, 9, 14), 0, 0.4, 0, KA_FOR_100_MW)
+    pp.create_loads(net, buses, rng.uniform(5, 30, 12))
+    pp.create_gens(net, rng.choice(buses, 5), rng.uniform(10, 50, 5), slack_weight=rng.uniform(1, 3, 5))
+    for bus in rng.choice(buses, 1 + seed % 3, replace=False):
+        pp.create_ext_grid(net, bus, slack_weight=seed % 2)
+    for _ in range(seed // 3 % 3):
+        pp.create_dcline(net, *rng.choice(buses, 2, replace=False), rng.uniform(-40, 40), 2, 0.5, 1, 1)
+    return net
+
+
+@dataclass
+class PowerFlow:
+    flows: Any
+    slacks: pd.Series
+    lost: list[float]
+
+
+def dense_power_flow(net: Any, failed: list[str], before: PowerFlow | None = None) -> PowerFlow:
+    """Solve without the `failed` devices. Each island distributes what its slacks lack compared with `before`."""
+
+    def remaining(table: str) -> Any:
+        rows = net[table][np.array([f"{table} {index}" not in failed for index in net[table].index], bool)]
+        return rows[~rows.filter(like="bus").map(lambda bus: f"bus {bus}" in failed).any(axis=1)]
+
+    lines, slacks = map(remaining, ("line", "ext_grid"))
+    graph = nx.Graph(zip(lines.from_bus, lines.to_bus))
+    graph.add_nodes_from(net.bus.index)
+    islands = [list(buses) for buses in nx.connected_components(graph) if buses & set(slacks.bus)]
+    supplied = sum(islands, [])
+    gens, loads = (rows[rows.bus.isin(supplied)] for rows in map(remaining, ("gen", "load")))
+    b = np.zeros(len(net.bus))
+    np.add.at(b, gens.bus, gens.p_mw)
+    np.add.at(b, loads.bus, -loads.p_mw)
+    for link in remaining("dcline").itertuples():
+        if link.from_bus in supplied and link.to_bus in supplied:
+            b[[link.from_bus, link.to_bus][:: int(np.sign(link.p_mw))]] += -abs(link.p_mw), 0.98 * abs(link.p_mw) - 0.5
+    for island in islands if before else ():
+        own_gens, own_slacks = (rows[rows.bus.isin(island)] for rows in (gens, slacks))
+        missing = -b[island].sum() - before.slacks[own_slacks.index].sum()
+        total = own_gens.slack_weight.sum() + own_slacks.slack_weight.sum()
+        np.add.at(b, own_gens.bus, missing * own_gens.slack_weight / total)
+    incidence = np.eye(len(b))[net.line.from_bus] - np.eye(len(b))[net.line.to_bus]
+    weighted = (net.line.index.isin(lines.index) / net.line.length_km.to_numpy())[:, None] * incidence
+    free = np.setdiff1d(supplied, slacks.bus).astype(int)
+    flows = weighted[:, free] @ np.linalg.solve(incidence[:, free].T @ weighted[:, free], b[free])
+    powers = pd.Series((incidence.T @ flows - b)[slacks.bus], slacks.index)
+    return PowerFlow(flows, powers, [net.load.p_mw.drop(loads.index).sum(), net.gen.p_mw.drop(gens.index).sum()])
+
+
+def expected_outage(net: Any, failed: list[str], slack: str) -> PowerFlow:
+    base = dense_power_flow(net, [])
+    result = dense_power_flow(net, failed, base if slack == "distributed" else None)
+    for power in base.slacks.drop(result.slacks.index):
+        result.lost[int(power > 0)] += abs(power)
+    return result
+
+
+def outages(net: Any) -> list[list[str]]:
+    single = [[f"{table} {index}"] for table in ("line", "gen", "dcline", "ext_grid") for index in net[table].index]
+    return single + [["bus 1"], ["bus 7"], ["line 0", "line 11"], ["line 2", "line 12", "gen 0"]]
+
+
+def line_flows(outputs: weir.OutputValues) -> list[float]:
+    return [outputs[f"line {index}"].value or 0.0 for index in range(14)]
+
+
+@pytest.mark.parametrize("slack", ["single", "distributed"])
+@pytest.mark.parametrize("seed", range(9))
+def test_outages_balance_each_island_in_a_case_and_live(pp: Any, backend: Backend, seed: int, slack: str) -> None:
+    net = random_net(pp, seed)
+    grid = open_grid(backend, net)
+    base = line_flows(grid.read_outputs())
+    cases = [weir.Contingency().outage(failed, slack=slack) for failed in outages(net)]
+    slacks = [f"ext_grid {index}" for index in net.ext_grid.index]
+    results = (grid.what_if(cases, report=report) for report in ("limits", {"outputs": "all"}, {"outputs": slacks}))
+    for failed, limits, flows, powers in zip(outages(net), *results):
+        expected = expected_outage(net, failed, slack)
+        assert_allclose(line_flows(flows.outputs), expected.flows, atol=1e-7, err_msg=str(failed))
+        assert_allclose([limits.lost_load_mw, limits.lost_generation_mw], expected.lost, atol=1e-7)
+        assert (limits.worst_loading or 0) == pytest.approx(abs(expected.flows).max() / 100)
+        supplied = expected.slacks.reindex(net.ext_grid.index).fillna(0)
+        assert_allclose(powers.outputs.to_pandas().value, supplied, atol=1e-7)
+        if len(expected.slacks):
+            assert_allclose(line_flows(grid.outage(failed, slack=slack).read_outputs()), expected.flows, atol=1e-7)
+            assert_allclose(line_flows(grid.restore(failed).read_outputs()), base, atol=1e-7)
+
+
+@pytest.mark.parametrize("slack", ["single", "distributed"])
+@pytest.mark.parametrize("seed", range(9))
+def test_outages_balance_each_island_in_worst_loadings_and_in_a_series(pp: Any, seed: int, slack: str) -> None:
+    net = random_net(pp, seed)
+    rng = np.random.default_rng(seed)
+    tables = [table for table in ("load", "gen", "dcline") if len(net[table])]
+    profiles = {table: pd.DataFrame(rng.uniform(0.2, 2, (2, len(net[table])))) * net[table].p_mw for table in tables}
+    cases = [weir.Contingency(" + ".join(failed)).outage(failed, slack=slack) for failed in outages(net)]
+    grid = weir.from_pandapower(net)
+    series = grid.worst_loadings_over_time(profiles, cases)
+    alone = [grid.worst_loadings_over_time(profiles, case).max_loading_percent.fillna(0) for case in cases]
+    for step in range(2):
+        for table in tables:
+            net[table]["p_mw"] = profiles[table].iloc[step]
+        expected = [expected_outage(net, failed, slack) for failed in outages(net)]
+        loadings = np.abs([result.flows for result in expected])
+        lost = np.array([result.lost for result in expected])
+        assert_allclose([frame.iloc[step] for frame in alone], loadings, atol=1e-6)
+        assert_allclose(series.max_loading_percent.iloc[step], loadings.max(0), atol=1e-6)
+        assert_allclose([series.lost_load_mw.iloc[step], series.lost_generation_mw.iloc[step]], lost.T, atol=1e-7)
+        worst = weir.from_pandapower(net).worst_loadings(cases)
+        assert_allclose(worst.max_loading_percent, loadings.max(0), atol=1e-6)
+        assert_allclose(worst[["lost_load_mw", "lost_generation_mw"]], lost[:14], atol=1e-7)
+    assert_allclose(series.worst.max_loading_percent, series.max_loading_percent.max())
+
+
+@pytest.mark.parametrize("seed", [0, 6, 7])
+def test_default_screening_and_a_weight_of_zero_propagate_too(pp: Any, backend: Backend, seed: int) -> None:
+    net = random_net(pp, seed)
+    grid = open_grid(backend, net)
+    edges = grid.read_edges()
+    expected = [expected_outage(net, [name], "single") for name in edges]
+    for cases in "each_edge", [weir.Case().set_edge(name, weight=0) for name in edges]:
+        summary = pickle.loads(pickle.dumps(grid.what_if(cases))).summary()
+        assert_allclose(100 * summary.worst_loading, [abs(result.flows).max() for result in expected], atol=1e-7)
+        assert_allclose(summary[["lost_load_mw", "lost_generation_mw"]], [result.lost for result in expected])
+    for edge, result in zip(edges.values(), expected):
+        grid.set_edge(edge.name, weight=0)
+        assert_allclose(line_flows(grid.read_outputs()), result.flows, atol=1e-5)
+        grid.set_edge(edge.name, weight=edge.weight)
+
+
+def test_hvdc_link_stops_with_its_feeder_and_follows_its_setpoint(pp: Any) -> None:
+    net = pp.create_empty_network()
+    source, converter, city = pp.create_buses(net, 3, 110)
+    pp.create_ext_grid(net, source)
+    pp.create_load(net, city, 150)
+    pp.create_lines_from_parameters(net, [source, source], [city, converter], 10, 0, 0.4, 0, KA_FOR_100_MW)
+    pp.create_dcline(net, converter, city, 100, 5, 1, 1, 1)
+    grid = weir.from_pandapower(net)
+    setpoints = (weir.Contingency().set_power("dcline 0", p_mw) for p_mw in (120, -20))
+    for case, flows in zip(["line 1", *setpoints], [(150, 0), (37, 120), (170, -18)]):
+        outputs = grid.what_if(case, report={"outputs": ["line 0", "dcline 0"]})[0].outputs
+        assert_allclose(outputs.to_pandas().value, flows)
+        assert_flows(grid.what_if(case, report={"outputs": "all"})[0].outputs, grid.to_pandapower(case), case)
+    assert grid.what_if([weir.Case().set_edge("typo", weight=0), "line 1"]).failed == 1
+    with pytest.warns(weir.WeirWarning, match="dcline 0"):
+        grid.outage("line 1")
+    blackout = grid.outage("line 0").worst_loadings_over_time(pd.DataFrame({"load 0": [1]}), "bus 0")
+    assert not blackout.max_loading_percent.any(axis=None)
+
+
+def test_distributed_slack_ends_when_another_path_restores_the_supply(pp: Any, substation: Any) -> None:
+    pp.create_gens(substation, [1, 2], [10, 30], slack_weight=1.0)
+    grid = weir.from_pandapower(substation)
+    assert grid.open_switch("Coupler", slack="distributed").outputs["gen 0"].value == pytest.approx(25)
+    assert grid.close_switch("Breaker").outputs["gen 0"].value == 10
+    assert grid.open_switch("Breaker").outputs["ext_grid 0"].value == pytest.approx(110)
+
+
+def test_distributed_slack_lasts_while_a_later_outage_keeps_the_device_out(pp: Any, substation: Any) -> None:
+    pp.create_gens(substation, [1, 2], [10, 30], slack_weight=1.0)
+    grid = weir.from_pandapower(substation)
+    for first, second in ("Coupler", "gen 1"), ("gen 1", "Coupler"):
+        grid.outage(first, slack="distributed").outage(second).restore(first)
+        assert grid.outputs["gen 0"].value == pytest.approx(25)
+        assert grid.restore(second).outputs["gen 0"].value == 10
+
+
+@pytest.mark.parametrize(
+    ("table", "kind", "percent", "degree"),
+    [("trafo", "Ideal", 0, 2), ("trafo", "Ratio", 1.5, 60), ("trafo3w", "Ratio", 2, 30)],
+)
+def test_tap_matches_rundcpp(pp: Any, backend: Backend, table: str, kind: str, percent: float, degree: float) -> None:
+    net = grid_data("mixed")
+    pp.create_ext_grid(net, net.trafo3w.mv_bus[0])
+    changer = {"changer_type": kind, "step_percent": percent, "step_degree": degree, "side": "hv", "neutral": 0}
+    for name, value in (changer | {"pos": 0, "min": -4, "max": 4}).items():
+        net[table].loc[0, f"tap_{name}"] = value
+    grid = open_grid(backend, net)
+    case = weir.Contingency().outage("line 1").set_tap((table, 0), 3)
+    net.line.loc[1, "in_service"] = False
+    net[table].loc[0, "tap_pos"] = 3
+    (result,) = grid.what_if(case, report={"outputs": "all"})
+    assert result.method != "from_scratch"
+    assert_flows(result.outputs, net, "case")
+    assert_flows(result.outputs, grid.to_pandapower(case), "export")
+    series = grid.worst_loadings_over_time({"load": net.load[["p_mw"]].T}, case)
+    assert_allclose(series.max_loading_percent[table].iloc[0], net[f"res_{table}"].loading_percent, atol=1e-5)
+    assert_flows(grid.outage("line 1").set_tap((table, 0), 3).read_outputs(), net, "live")
+    grid.set_edge("trafo 0", shift=0.1)
+    assert_flows(grid.read_outputs(), grid.to_pandapower(), "shift")
+    with pytest.raises(weir.InvalidOption):
+        grid.set_tap((table, 0), 5)
+
+
+def test_couplers_carry_what_small_impedances_would(pp: Any, backend: Backend) -> None:
+    net = grid_data("mixed")
+    grid = open_grid(backend, net)
+    pp.rundcpp(net)
+    for table in "ext_grid", "gen", "load", "storage", "motor":
+        outputs = grid.read_outputs([(table, index) for index in net[table].index])
+        assert_allclose(outputs.to_pandas().value, net[f"res_{table}"].p_mw, atol=1e-6)
+    couplers = net.switch.query("et == 'b' and not z_ohm > 0")
+    names = [f"switch {index}" for index in couplers.index]
+    found = grid.read_outputs(names).to_pandas()
+    closed = nx.MultiGraph(couplers.query("closed")[["bus", "element"]].to_numpy().tolist())
+    bridges = set(map(frozenset, nx.bridges(closed)))
+    is_determined = [not row.closed or {row.bus, row.element} in bridges for row in couplers.itertuples()]
+    assert list(found.value.notna()) == is_determined and found.value.abs().max() > 1
+    resistive = copy.deepcopy(net)
+    resistive.switch.loc[couplers.index, "z_ohm"] = 1e-6
+    expected = weir.from_pandapower(resistive).read_outputs(names).to_pandas()
+    assert_allclose(found.value[is_determined], expected.value[is_determined], atol=1e-3)
+
+
+def test_coupler_and_slack_follow_cases_and_injections(pp: Any, backend: Backend, substation: Any) -> None:
+    pp.create_switch(substation, 2, 1, "b", closed=False, name="Second")
+    grid = open_grid(backend, substation)
+    grid.add(["West", "Source"], [-20, -1])
+    assert abs(grid.outputs["ext_grid 0"].value - 141) <= grid.outputs["ext_grid 0"].error_bound < 1e-6
+    cases = [weir.Contingency().close_switch("Breaker"), weir.Case().add("West", 5), "Coupler"]
+    results = grid.what_if([*cases, weir.Contingency().close_switch("Second")], report={"outputs": ["Coupler"]})
+    assert_allclose(results.to_pandas().value, [20 - 140 / 3, 15, 0, np.nan])
+    assert_allclose(results.to_pandas().base, 20)
+    assert grid.what_if("Double", report={"outputs": ["load 0"]})[0].outputs["load 0"].value == 120
+
+
+def test_results_show_the_names_of_devices(backend: Backend, substation: Any) -> None:
+    grid = open_grid(backend, substation)
+    results = grid.what_if()
+    day = grid.worst_loadings_over_time(pd.DataFrame({"load 0": [60.0, 80.0]}))
+    with grid.watch(["Double"]) as watch:
+        shown = [next(watch), grid.outputs, results, grid.sensitivities("Double"), day]
+    tables = [results.summary(), results.to_pandas(), grid.outputs.to_pandas(), day.cause_name]
+    for text in *map(repr, shown), *map(pd.DataFrame.to_string, tables), results._repr_html_():
+        assert "Double" in text
+    assert results["Double"].outputs["Double"].name == "line 0"
+    assert grid.sensitivities("Double").b["East"] == pytest.approx(-1)
+    assert grid.what_if("Coupler")[0].islands[0].device_names == ("West",)
+    assert weir.plot_loadings(day).get_yticklabels()[-1].get_text() == "Double"
