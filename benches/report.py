@@ -30,6 +30,7 @@ import loop
 import matrices
 import n1
 import newton
+import pagerank
 from common import RESULTS, ROOT
 from peers.in_process import library_versions
 
@@ -48,12 +49,18 @@ PYTHON_PARTS = {"applications": applications, "cold": cold, "loop": loop}
 PARTS = PYTHON_PARTS | {
     "matrices": matrices,
     "what_if": n1,
+    "pagerank": pagerank,
     "inverse": inverse,
     "c": c_library,
     "newton": newton,
     "server": load_profile,
 }
-PART_NAMES = {"newton": "bulk updates", "inverse": "Cholesky factors, inverses and gradients", "c": "C library"}
+PART_NAMES = {
+    "newton": "bulk updates",
+    "pagerank": "PageRank tables",
+    "inverse": "Cholesky factors, inverses and gradients",
+    "c": "C library",
+}
 CHANGES = {"matrices": matrices.changes, "newton": newton.changes, "server": load_profile.changes}
 """The parts that `common.changes` cannot compare."""
 
@@ -73,6 +80,7 @@ def run(server_bench: str, sequences: dict[str, list[Path]] | None) -> dict:
     results = {"matrices": run_matrices(sequences)} if sequences else {}
     results |= {name: part.run() for name, part in PYTHON_PARTS.items()}
     results |= {"what_if": n1.run(), "newton": newton.run(), "server": load_profile.run(server_bench)}
+    results["pagerank"] = pagerank.run()
     results["setup"] = {
         "date": common.today(),
         "measured_separately": {},
