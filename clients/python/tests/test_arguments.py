@@ -97,7 +97,7 @@ def test_mistaken_arguments_have_a_hint(backend: Backend) -> None:
             (lambda: system.update(b.tolist()), "update(b=...)"),
             (lambda: system.update(np.eye(4)), "update(A, b)"),
             (lambda: system.update(np.eye(2)), "replace(A, b)"),
-            (lambda: backend.solve(A, np.eye(3)), "spsolve"),
+            (lambda: backend.solve(A, np.eye(3)), ".solve(B)"),
         ]:
             with pytest.raises((weir.InvalidOption, weir.InvalidSystem)) as raised:
                 call()

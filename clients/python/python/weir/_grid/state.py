@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
 from weir._grid.devices import SETTABLE, TRANSFORMERS, Devices
 from weir._grid.parameters import parameters_at_tap
-
-if TYPE_CHECKING:
-    from weir._grid.supply import Redispatch
 
 CONNECTIONS = ("buses", "edges", "switches", "injections", "circuits")
 """The attributes of a state that an outage lowers."""
@@ -39,8 +36,8 @@ class State:
         self.added = np.zeros(len(self.buses))
         self.settings: dict[tuple[str, str], float] = {}
         """The taps and the setpoints of HVDC links that were set, by device and column."""
-        self.redispatches: list[Redispatch] = []
-        """The outages with a distributed slack that are in effect, in their order."""
+        self.redispatches: list[Any] = []
+        """A `Redispatch` for each outage with a distributed slack that is in effect, in their order."""
 
     def copy(self) -> State:
         other = copy.copy(self)
