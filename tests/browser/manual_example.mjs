@@ -9,7 +9,7 @@ import { withPage } from './chromium.mjs';
 
 const url = new URL(process.argv[2]);
 const read = path => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
-const [, example] = read('docs/how-to/stream-solutions.md').match(/## Subscribe from a browser\n[^]*?```js\n([^]*?)```/);
+const [, example] = read('docs/server/stream-solutions.md').match(/## Subscribe from a browser\n[^]*?```js\n([^]*?)```/);
 
 /** Forwards TCP connections to the server, and can cut them. */
 class CuttingProxy {

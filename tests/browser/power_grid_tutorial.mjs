@@ -1,4 +1,4 @@
-// Follows the dashboard step of docs/how-to/pandapower.md, on a server that has that page's grid. With a second
+// Follows the dashboard step of docs/networks/pandapower.md, on a server that has that page's grid. With a second
 // argument, it saves the page's picture to that file.
 import { withPage } from './chromium.mjs';
 

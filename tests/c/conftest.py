@@ -15,7 +15,7 @@ def example(tmp_path: Path):
     """Return a function that writes the manual's first block in a language, and returns it with its stated output."""
 
     def write(language: str, suffix: str) -> tuple[Path, str]:
-        page = (ROOT / "docs/getting-started/c.md").read_text(encoding="utf-8")
+        page = (ROOT / "docs/solver/c.md").read_text(encoding="utf-8")
         code, expected = re.search(rf"```{language}\n(.*?)```.*?It prints `(.*?)`", page, re.DOTALL).groups()
         source = tmp_path / f"example{suffix}"
         source.write_text(code)

@@ -23,7 +23,7 @@ test('the examples pass `tsc --strict` and print what the manual shows', () => {
   const archive = run('npm', 'pack', '--silent', '--ignore-scripts', inRepository('clients/javascript')).trim();
   run('npm', 'install', '--offline', '--silent', '--no-audit', `./${archive}`);
 
-  const manual = readFileSync(inRepository('docs/getting-started/javascript.md'), 'utf8');
+  const manual = readFileSync(inRepository('docs/solver/javascript.md'), 'utf8');
   const examples = [...manual.matchAll(/```js\n(.*?)```\n\n```console\n(.*?)```/gs)];
   assert.equal(examples.length, manual.match(/```js\n/g).length);
   const files = examples.map(([, code], index) => {

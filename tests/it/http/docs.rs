@@ -26,14 +26,14 @@ const OTHER_DOCUMENTS: [&str; 7] = [
 ];
 /// Pages that need pandapower, scikit-fem, JAX or Matplotlib, which only `.ci/run system` installs.
 const HEAVY_PAGES: [&str; 8] = [
-    "docs/how-to/gradients.md",
-    "docs/how-to/pandapower.md",
-    "docs/how-to/power-grids.md",
-    "docs/tutorials/gaussian-field.md",
-    "docs/tutorials/heat-equation.md",
-    "docs/tutorials/inverse-problem.md",
-    "docs/tutorials/pagerank.md",
-    "docs/tutorials/power-grid.md",
+    "docs/solver/gradients.md",
+    "docs/networks/pandapower.md",
+    "docs/networks/power-grids.md",
+    "docs/solver/gaussian-field.md",
+    "docs/solver/heat-equation.md",
+    "docs/solver/inverse-problem.md",
+    "docs/networks/pagerank.md",
+    "docs/networks/power-grid.md",
 ];
 
 /// Start of every script: stops at the first failing command, and replaces `cargo run --release --`

@@ -117,7 +117,7 @@ fn archive_cannot_inflate_beyond_the_body_limit() {
 
 /// Returns the edge table of the manual's example.
 pub fn example_edges() -> &'static str {
-    let (_, rest) = include_str!("../../../docs/getting-started/command-line.md")
+    let (_, rest) = include_str!("../../../docs/solver/command-line.md")
         .split_once("edges.csv <<END\n")
         .unwrap();
     rest.split_once("END").unwrap().0

@@ -7,7 +7,7 @@ use crate::http::server::TestServer;
 
 /// Returns the manual's network as the session `s`. `main` carries 5, and `spur` 1.
 fn network() -> Value {
-    let manual = include_str!("../../../../docs/how-to/mcp.md");
+    let manual = include_str!("../../../../docs/server/mcp.md");
     let section = manual.split("## Networks").nth(1).unwrap();
     let block = section.split("```").nth(1).unwrap().strip_prefix("json").unwrap();
     let mut arguments: Value = serde_json::from_str(block).unwrap();

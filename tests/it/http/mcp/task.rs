@@ -157,7 +157,7 @@ fn swarm_coordination_returns_a_certificate_that_verifies_offline() {
 /// can differ in their last digits between machines, and are not compared.
 #[test]
 fn exchange_in_the_manual_is_real() {
-    let manual = include_str!("../../../../docs/how-to/mcp.md");
+    let manual = include_str!("../../../../docs/server/mcp.md");
     let exchange = manual.split("```mcp\n").nth(1).unwrap().split("```").next().unwrap();
     let words = |text: &str| {
         text.replace(|symbol: char| symbol.is_ascii_digit() || "-.".contains(symbol), "")
