@@ -1,5 +1,5 @@
-//! An incremental sparse linear solver. It keeps `A x = b` solved while `A` and `b` change, at a
-//! cost that depends on the size of the change, and reports an error bound with every solution.
+//! An incremental sparse linear solver. It keeps `A x = b` solved by reusing its work while `A` and
+//! `b` change. A [`Solver`] is such a live system, and reports an [error bound](#error-bounds).
 //!
 //! ```
 //! use weir_solver::{Matrix, Options, Solver, Update};
@@ -56,6 +56,7 @@
 //! | count the negative eigenvalues of a symmetric matrix | [`Factorization::inertia`] |
 //! | compute a determinant | [`slogdet`], [`Factorization::slogdet`] |
 //! | supply `A` as triplets, CSR or CSC arrays, or an `sprs` matrix | [`Matrix`] |
+//! | factorize a sparse matrix of `faer` or `sprs` | [`MatrixRef`] |
 //! | choose a method, tolerance or memory limit | [`Options`] |
 //! | check the accuracy of `x` | [`ErrorBound`], [`Accuracy`] |
 //! | limit the duration of a call, or cancel it | [`Solver::step`], [`CancelToken`] |
@@ -72,12 +73,13 @@
 //!
 //! # Cost of an update
 //!
-//! | system | strategy | one edit, compared with a solve from scratch |
+//! | system | strategy | work for one edit |
 //! |---|---|---|
-//! | strongly diagonally dominant, with local structure | relaxation near the edit | up to hundreds of times faster |
-//! | sparse factors: power grids, small 2D meshes | factor update | 15 to 40 times faster |
-//! | edits affect all of `x`: PageRank, 3D meshes | warm-started iteration | 1 to 4 times faster |
+//! | strongly diagonally dominant, with local structure | relaxation near the edit | independent of the size of the system |
+//! | sparse factors: power grids, small 2D meshes | factor update | about one solve with the factor |
+//! | edits affect all of `x`: PageRank, 3D meshes | warm-started iteration | up to a solve from scratch |
 //!
+//! The manual's benchmark page, `docs/reference/benchmarks.md` in the repository, has measurements.
 //! The looser [`Options::tolerance`] and [`Options::update_tolerance`] are, the more local an
 //! update stays.
 //!
@@ -85,8 +87,9 @@
 //!
 //! A bound is [proven](BoundKind::Proven) if `A` is strictly diagonally dominant by rows or by
 //! columns. Once a [`Solver`] has been updated, it also searches for a proof for other H-matrices,
-//! such as grounded networks. Otherwise the bound is [estimated](BoundKind::Estimated). A proven
-//! bound can be much larger than the estimate for the same `x`.
+//! such as grounded networks. Otherwise the bound is [estimated](BoundKind::Estimated), or
+//! [missing](BoundKind::None) if no estimate is possible. A proven bound
+//! can be much larger than the estimate for the same `x`.
 //!
 //! # Features
 //!

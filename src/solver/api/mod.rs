@@ -104,6 +104,10 @@ pub enum Status {
 /// Methods that read results take `&mut self` because they may compute and cache a residual or a
 /// bound. [`SolverExt`](crate::advanced::SolverExt) has further methods, for example to see which
 /// strategy ran.
+///
+/// A clone continues independently from the same state. It copies the system in O(nnz), and shares
+/// the factor until either solver changes it. Both keep the same [`CancelToken`].
+#[derive(Clone)]
 pub struct Solver {
     pub(crate) driver: Driver,
     /// What block solves need besides the factor, until `A` changes.
@@ -445,8 +449,10 @@ impl Solver {
         self.driver.x().to_vec()
     }
 
-    /// Returns an entry of `x` and a bound on its error, or `None` if the index or label does not
-    /// exist. The first read after an update may take O(nnz) to compute the bound. Further reads take
+    /// Returns an entry of the current `x` and a bound on its error, or `None` if the index or label
+    /// does not exist. Unlike [`x`](Self::x), it does not solve, so call [`settle`](Self::settle) first.
+    ///
+    /// The first read after an update may take O(nnz) to compute the bound. Further reads take
     /// O(1) if the system [is settled](Self::is_settled) and the bound is proven.
     pub fn entry(&mut self, unknown: impl Into<Id>) -> Option<(f64, ErrorBound)> {
         let index = match unknown.into() {
@@ -487,7 +493,8 @@ impl Solver {
         (self.driver.is_live() || !self.driver.is_solving()).then(|| self.driver.accuracy())
     }
 
-    /// Returns the entries of `x` at `indices`, skipping those that are out of range.
+    /// Returns the entries of the current `x` at `indices`, without solving. Skips indices that are
+    /// out of range.
     pub fn x_at(&mut self, indices: &[u32]) -> Vec<f64> {
         let x = self.driver.x();
         indices.iter().filter_map(|&index| x.get(index as usize).copied()).collect()

@@ -8,7 +8,7 @@ use crate::types::options::MethodName;
 use crate::types::outcome::StopReason;
 
 /// The solve of one version. The next version starts with a new one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Attempt {
     pub version: u64,
     pub demand: Demand,
@@ -36,7 +36,7 @@ pub(super) struct Demand {
 }
 
 /// Why the rungs so far have not solved the version.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Setbacks {
     /// How the last rung has ended, until the next one has begun and a switch of methods is reported.
     pub latest: Option<Setback>,
@@ -49,7 +49,7 @@ pub(super) struct Setbacks {
 }
 
 /// Why a method was abandoned.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Setback {
     pub text: String,
     /// `None` if the method was abandoned because of its cost.

@@ -16,7 +16,7 @@ use crate::types::update::{BIndex, EntryIndex, PlannedEdit};
 
 /// The edits that were accepted after the solve of an earlier version began. It has at most one
 /// record per entry of the system.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Backlog {
     /// The current `b`, or nothing if `rows`, which lists where it may differ, is empty.
     b: Vec<f64>,
@@ -29,7 +29,7 @@ pub(super) struct Backlog {
 }
 
 /// What a reader has changed in the system, to be undone before the next step.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct View {
     undo: Option<Edits>,
     /// The iterate, while the system holds a preview of the result of the engine.

@@ -155,7 +155,7 @@ impl Rung {
 }
 
 /// The position of one version on the ladder. Only [`climb`](Self::climb) changes it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Ladder {
     rung: Rung,
 }

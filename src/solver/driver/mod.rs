@@ -75,7 +75,7 @@ pub use update::LiveStartError;
 const MAX_GUESS_RESIDUAL: f64 = 1e100;
 
 /// A system with everything that solves it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Driver {
     settings: Settings,
 

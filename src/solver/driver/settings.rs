@@ -13,7 +13,7 @@ use crate::types::outcome::StopReason;
 /// those of the pins, where they must not pass for an imbalance.
 const PINNED_AIM: f64 = 1e-5;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Settings {
     pub options: Options,
     pub mode: Mode,

@@ -20,7 +20,7 @@ const RELEASE_ERROR_FACTOR: f64 = 2.0;
 /// The error of rounding an unscaled entry of `x` to a subnormal number.
 const UNDERFLOW_ERROR: f64 = 1e-323;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Surrogate {
     pub driver: Driver,
     mapping: Mapping,
@@ -28,7 +28,7 @@ pub(super) struct Surrogate {
     pub has_old_b: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Mapping {
     Scaled(Scaling),
     Pinned(Pins),

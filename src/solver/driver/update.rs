@@ -41,7 +41,7 @@ pub enum LiveStartError {
 }
 
 /// The accounts of the current version, which includes the backlog.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Ledger {
     version: u64,
     b_norm: f64,

@@ -19,7 +19,7 @@ const MIN_SHADOW_COSINE: f64 = 1e-14;
 /// restart is fatal.
 ///
 /// Source: van der Vorst, *SIAM J. Sci. Stat. Comput.* 13 (1992) 631; Saad, Algorithm 7.7.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Bicgstab {
     shadow: Vec<f64>,
     shadow_norm: f64,
@@ -40,7 +40,7 @@ pub(crate) struct Bicgstab {
     just_restarted: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Coefficients {
     rho: f64,
     alpha: f64,

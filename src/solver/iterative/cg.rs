@@ -24,7 +24,7 @@ use crate::types::outcome::{StopReason, Work};
 /// its last value.
 ///
 /// Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., Algorithm 9.1.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Cg {
     p: Vec<f64>,
     /// `A p`, for the search direction `p`.

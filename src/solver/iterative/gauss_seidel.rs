@@ -20,7 +20,7 @@ use crate::types::outcome::Work;
 /// preceding ones.
 ///
 /// Source: Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed., §4.1.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct GaussSeidel {
     weight: f64,
     sweep: Sweep,

@@ -32,7 +32,7 @@ const MIN_CYCLE_LEN: u64 = 5;
 /// Source: Saad and Schultz 1986; Saad, *Iterative Methods for Sparse Linear Systems*, 2nd ed.,
 /// Algorithms 6.9 and 9.5. Multigrid rounds to f32 and therefore uses Algorithm 9.6 (flexible
 /// GMRES), which stores every `M⁻¹ vⱼ`.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Gmres {
     /// The number m of GMRES iterations between restarts. The setup shortens it if the Krylov basis
     /// would not fit in memory.

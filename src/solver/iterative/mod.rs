@@ -67,13 +67,13 @@ impl MethodSpec {
 }
 
 /// An iterative method with its work vectors and its preconditioner.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Method {
     kind: Kind,
     preconditioner: Preconditioner,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Kind {
     Jacobi { damping: f64 },
     GaussSeidel(GaussSeidel),

@@ -36,13 +36,13 @@ pub(crate) struct RunTarget {
 }
 
 /// A correction `d` with the norm of its residual, both in the scale of the run.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Correction {
     d: Vec<f64>,
     norm: f64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Run {
     /// `r / scale`. The scale is a power of two that keeps the method's squares within range.
     b: Vec<f64>,

@@ -31,7 +31,7 @@ pub(crate) use storage::Storage;
 ///
 /// Memory: the [`Storage`] and 24 bytes per row, plus up to 24 for proofs. Local changes add the
 /// tree of the measurement, 7 bytes per row.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct System {
     storage: Storage,
     x: Vec<f64>,
@@ -63,7 +63,7 @@ pub(crate) struct System {
 }
 
 /// Which part of the measurement is out of date.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 enum Stale {
     /// These leaves of the tree.
     Leaves(Vec<u32>),

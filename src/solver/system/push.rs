@@ -48,7 +48,7 @@ const QUEUED: u8 = 1;
 const MOVED: u8 = 2;
 
 /// The rows that wait to be relaxed. Takes 1 byte per row, or 9 after a tiny update.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Push {
     queue: Vec<u32>,
     flags: Vec<u8>,

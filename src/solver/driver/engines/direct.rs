@@ -39,7 +39,7 @@ const MAX_SOLUTION: f64 = f64::MAX / 4.0;
 /// The condition of an outdated factor is used while it implies at most a tenfold growth of `‖A⁻¹‖`.
 const MIN_MARGIN: f64 = 0.1;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(in crate::driver) struct DirectEngine {
     /// `None` before the first setup step, and while one runs in the background.
     factor: Option<Arc<Factor>>,
@@ -56,7 +56,7 @@ pub(in crate::driver) struct DirectEngine {
 }
 
 /// What the solve on the current rung has done.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct LastSolve {
     is_from_zero: bool,
     refinement: Option<Refinement>,

@@ -50,7 +50,7 @@ const MAX_SLOWDOWN: u64 = 4;
 /// It is rebuilt at once after a change of more than `1 / BULK_DIVISOR` of the entries.
 const BULK_DIVISOR: usize = 16;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(in crate::driver) struct IterativeEngine {
     /// `None` before its setup.
     method: Option<Box<Method>>,
@@ -76,7 +76,7 @@ enum Staleness {
 }
 
 /// The rounds on the current rung.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Rounds {
     finished: u32,
     /// The verdict on the last finished round.

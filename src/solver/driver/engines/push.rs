@@ -19,7 +19,7 @@ const RETRY_INTERVAL: u64 = 16;
 /// The passes over `A` that the first push takes to build its columns.
 const TRANSPOSE_PASSES: u64 = 3;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(in crate::driver) struct PushEngine {
     /// The edited rows, and then those that their push reaches.
     queue: Push,

@@ -14,7 +14,7 @@ pub(in crate::driver) enum Origin {
     Stable,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(in crate::driver) struct Knowledge {
     /// The latest version that `x` is known to solve.
     settlement: Option<Settlement>,

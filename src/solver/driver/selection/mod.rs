@@ -63,7 +63,7 @@ pub(super) enum Deviation {
     Exhausted,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Selector {
     portfolio: Portfolio,
     deviation: Deviation,

@@ -20,6 +20,13 @@ pub(in crate::driver) struct Background {
     has_lost_job: bool,
 }
 
+/// The result of a job goes to the original, so a clone repeats the setup.
+impl Clone for Background {
+    fn clone(&self) -> Self {
+        Self { job: None, ..*self }
+    }
+}
+
 impl Background {
     pub fn is_idle(&self) -> bool {
         self.job.is_none()
@@ -64,7 +71,7 @@ impl Background {
 
 /// Spaces out the searches for a proof. Each failure doubles the number of entries of `A` that must
 /// change before the next.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(in crate::driver) struct ProofSchedule {
     changed_entries: u64,
     wait: u64,

@@ -24,7 +24,7 @@ const MASKED_ENTRIES: usize = 4;
 static MASKS: [u64; 2 * MASKED_ENTRIES] = [!0, !0, !0, !0, 0, 0, 0, 0];
 
 /// A strictly triangular matrix in CSR form.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Triangle {
     pointers: Vec<u32>,
     cols: Vec<u32>,
@@ -34,7 +34,7 @@ struct Triangle {
 /// The factorization `M = (I + L) D (I + U)`, with strictly triangular `L` and `U` and diagonal
 /// `D`. Scaling `U` by the pivots keeps the division out of the dependency chain of the backward
 /// substitution.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct IncompleteFactor {
     lower: Triangle,
     upper: Triangle,

@@ -29,7 +29,7 @@ pub(crate) struct PreconditionerSpec {
 
 /// A cheap approximation `M⁻¹` of `A⁻¹` that speeds up an iterative method, built for one matrix:
 /// the identity, the inverse diagonal, an incomplete factorization or multigrid.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Preconditioner {
     Identity,
     /// The Jacobi preconditioner, stored as the reciprocal `1 / aᵢᵢ` of each diagonal entry of `A`.

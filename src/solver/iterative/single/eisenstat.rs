@@ -31,7 +31,7 @@ const RESERVED_VECTORS: usize = 8;
 /// the recurrence gave.
 const MAX_DRIFT: f64 = 2.0;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Eisenstat {
     matrix: SlicedMatrix<2>,
     /// The component of each row.
@@ -45,7 +45,7 @@ pub(super) struct Eisenstat {
     rho: f64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Vectors {
     /// The transformed residual.
     r: Vec<Lanes>,
@@ -71,7 +71,7 @@ impl Vectors {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Component {
     /// `1ᵀ A 1` for the constant vector `1` of the component.
     energy: f64,

@@ -51,7 +51,7 @@ struct Slice {
 }
 
 /// `A / scale`. Its off-diagonal entries form one part, or a lower and an upper triangle.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct SlicedMatrix<const PARTS: usize> {
     pub layout: Layout,
     /// 1 in padding rows.
@@ -64,7 +64,7 @@ pub(super) struct SlicedMatrix<const PARTS: usize> {
 }
 
 /// The map between vectors of the system and those of the copy.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Layout {
     pub positions: Vec<u32>,
     /// The row at each position, or `u32::MAX`.

@@ -69,7 +69,7 @@ pub(crate) struct EntryEdit {
     pub value: f64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct SinglePrecision {
     kernel: Kernel,
     cycle: Option<Cycle>,
@@ -78,7 +78,7 @@ pub(crate) struct SinglePrecision {
     start_norm: f64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Kernel {
     Sweeps(Sweeps),
     Eisenstat(Eisenstat),

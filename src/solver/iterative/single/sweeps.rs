@@ -35,7 +35,7 @@ const LONG_CLASS_WIDTH: u32 = 64;
 /// The number of consecutive rows of one length that are dealt to blocks in turn.
 const TILE: usize = 2048;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Sweeps {
     pub matrix: SlicedMatrix<1>,
     /// The blocks that every sweep relaxes, in ascending order, and those that no row reads.

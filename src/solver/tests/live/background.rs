@@ -273,3 +273,22 @@ fn proof_is_checked_against_current_matrix() {
         }
     }
 }
+
+#[test]
+fn clone_is_independent_even_while_a_setup_runs() {
+    for (system, options) in cases().into_iter().take(3) {
+        let method = options.method.as_str();
+        let mut original = unsolved(&system, options);
+        let job = next_job(&mut original).unwrap();
+        let early_clone = original.clone();
+        install(&mut original, *job, &mut ModeledTimer::default());
+        original.settle().unwrap();
+        let late_clone = original.clone();
+        let mut rng = TestRng::seeded(7);
+        for mut solver in [early_clone, late_clone, original] {
+            let mut model = Model::new(&system);
+            update_values(&mut solver, &mut model, &mut rng, 3);
+            check_residual(&mut solver, &model, method);
+        }
+    }
+}

@@ -8,7 +8,7 @@ const MIN_PIVOT: f64 = 1e-12;
 
 /// The dense factorization `P A = L U` in one row-major n × n array: `L` below the diagonal, `U`
 /// above it, and the reciprocals of the pivots on it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct DenseFactor {
     n: usize,
     factors: Vec<f64>,

@@ -70,7 +70,7 @@ pub struct LevelSize {
 ///
 /// Pre-smoothing is a forward Gauss-Seidel sweep and post-smoothing a backward one, so the cycle is
 /// symmetric if `A` is. The same `A` and `r` always give a bit-identical result.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Hierarchy {
     /// The factors `1 / √aᵢᵢ`, one per row, that scale `A` symmetrically to a unit diagonal.
     scale: Vec<f64>,
@@ -87,7 +87,7 @@ pub struct Hierarchy {
     memory_bytes: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Level {
     matrix: LevelMatrix,
     /// Transfer operators to and from the next coarser level; `None` if there is none.
@@ -97,7 +97,7 @@ struct Level {
 }
 
 /// The prolongation and restriction between a level and the next coarser one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Transfers {
     prolongation: Transfer,
     /// The transpose of the restriction operator. `None` for a symmetric matrix, where it equals

@@ -57,7 +57,7 @@ pub(crate) fn is_applicable(rows: Rows) -> bool {
 }
 
 /// A CSR matrix with f32 values.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct SparseRows {
     pub pointers: Vec<u32>,
     pub cols: Vec<u32>,
@@ -66,7 +66,7 @@ pub(super) struct SparseRows {
 
 /// The n × n matrix of one multigrid level, stored as `I + L + U` with strictly triangular `L` and
 /// `U`. The columns of each row are sorted.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct LevelMatrix {
     pub lower: SparseRows,
     pub upper: SparseRows,

@@ -20,7 +20,7 @@ const MIN_FILTERED_DIAGONAL: f64 = 0.3;
 
 /// A transfer operator `P` (fine rows × coarse rows) stored by columns: row `j` of `rows` is column
 /// `j` of `P`. The rows of `P` are too short and irregular to traverse quickly.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Transfer {
     pub rows: SparseRows,
     /// Number of unknowns on the finer of the two multigrid levels that this transfer operator
