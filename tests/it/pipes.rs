@@ -21,7 +21,7 @@ fn commands_ignore_broken_pipe_and_report_full_disk() {
     for arguments in [
         &["analyze", "systems/case9241pegase.mtx"][..],
         &["completions", "bash"],
-        &["demo", "--side", "50"],
+        &["demo"],
         &["generate", "poisson-2d", "--side", "9", "-o", "-"],
         &["replay", "node_isolated.yaml", "--seed", "1"],
         &["simulate", "node_isolated.yaml", "--seed", "1"],

@@ -88,11 +88,8 @@ fn piped_output_has_no_progress_bar() {
 }
 
 #[test]
-fn demo_redraws_plot_in_place_and_in_color() {
-    let (screen, code) = run_in_terminal("demo --side 150");
+fn demo_marks_its_checks_in_color() {
+    let (screen, code) = run_in_terminal("demo");
     assert_eq!(code, Some(0), "{screen}");
-    assert!(screen.contains("All 7 checks passed"), "{screen}");
-    // Each redraw moves the cursor up ten lines and erases the screen below it.
-    assert!(screen.contains("\x1b[10A\x1b[J"), "the plot must be redrawn in place: {screen}");
-    assert!(screen.contains("\x1b[36m") && screen.contains("\x1b[32m✓"), "{screen}");
+    assert!(screen.contains("\x1b[32m✓"), "{screen}");
 }

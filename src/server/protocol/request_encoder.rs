@@ -1,4 +1,4 @@
-//! Encodes solve requests for weir's own clients: the demo and the benchmarks.
+//! Encodes solve requests for the tests and the benchmarks.
 
 use serde_json::Value;
 use weir_solver::advanced::LinearSystem;

@@ -1,0 +1,152 @@
+//! The demo's own copy of the power grid, with which it checks the server's solutions.
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::cli::demo::DemoError;
+use crate::cli::demo::client::Client;
+
+/// The server's default tolerance for the relative residual.
+pub const TOLERANCE: f64 = 1e-8;
+
+/// A DC model in MW, in the form of a request that creates a session.
+#[derive(Serialize, Deserialize)]
+pub struct Grid {
+    #[serde(rename = "vector")]
+    injections: Vec<f64>,
+    edges: Lines,
+}
+
+/// The columns of a table of lines. An end that is `None` is the slack bus.
+#[derive(Serialize, Deserialize)]
+struct Lines {
+    name: Vec<String>,
+    from: Vec<Option<usize>>,
+    to: Vec<Option<usize>>,
+    weight: Vec<f64>,
+    offset: Vec<f64>,
+    limit: Vec<Option<f64>>,
+}
+
+impl Grid {
+    pub fn unknowns(&self) -> usize {
+        self.injections.len()
+    }
+
+    pub fn lines(&self) -> usize {
+        self.edges.name.len()
+    }
+
+    pub fn line_named(&self, name: &str) -> Result<usize, DemoError> {
+        let position = self.edges.name.iter().position(|other| other == name);
+        position.ok_or_else(|| DemoError::server(format!("it reported the unknown line {name}")))
+    }
+
+    /// Returns the flow on a line for the voltage angles `x`.
+    pub fn flow(&self, line: usize, x: &[f64]) -> f64 {
+        let Lines { from, to, weight, offset, .. } = &self.edges;
+        if weight[line] == 0.0 {
+            return 0.0;
+        }
+        let angle = |bus: Option<usize>| bus.map_or(0.0, |bus| x[bus]);
+        weight[line] * (angle(from[line]) - angle(to[line])) + offset[line]
+    }
+
+    /// Computes `‖b − A x‖₂ / ‖b‖₂`, sharing no code with the solver.
+    pub fn relative_residual(&self, x: &[f64]) -> f64 {
+        self.imbalance(x) / self.imbalance(&vec![0.0; x.len()])
+    }
+
+    /// Returns the 2-norm of the power that the lines do not carry away from the buses.
+    fn imbalance(&self, x: &[f64]) -> f64 {
+        let mut surplus = self.injections.clone();
+        for line in 0..self.lines() {
+            let flow = self.flow(line, x);
+            if let Some(bus) = self.edges.from[line] {
+                surplus[bus] -= flow;
+            }
+            if let Some(bus) = self.edges.to[line] {
+                surplus[bus] += flow;
+            }
+        }
+        surplus.iter().map(|power| power * power).sum::<f64>().sqrt()
+    }
+}
+
+#[derive(Deserialize)]
+pub struct Solution {
+    pub x: Vec<f64>,
+    pub error_bound: ErrorBound,
+}
+
+#[derive(Deserialize)]
+pub struct ErrorBound {
+    pub kind: String,
+    pub absolute: f64,
+}
+
+#[derive(Deserialize)]
+struct Session {
+    session_id: String,
+}
+
+/// A live session, and a copy of its grid that receives the same changes.
+pub struct LiveGrid {
+    client: Client,
+    session: Session,
+    grid: Grid,
+}
+
+impl LiveGrid {
+    /// Opens a session for the server's example of the European grid.
+    pub async fn open(client: Client) -> Result<Self, DemoError> {
+        let grid: Grid = client.get("/examples/case9241pegase.json").await?.json().await?;
+        let session = client.post("/api/v1/sessions?live=true", &grid).await?.json().await?;
+        Ok(Self { client, session, grid })
+    }
+
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    pub fn grid(&self) -> &Grid {
+        &self.grid
+    }
+
+    pub fn path(&self, endpoint: &str) -> String {
+        format!("/api/v1/sessions/{}/{endpoint}", self.session.session_id)
+    }
+
+    /// Multiplies a line's susceptance by `factor`. Zero takes the line out of service.
+    pub async fn scale_line(&mut self, line: usize, factor: f64) -> Result<(), DemoError> {
+        let weight = &mut self.grid.edges.weight[line];
+        *weight *= factor;
+        let update = json!({"edge_updates": [{"edge": line, "weight": weight}]});
+        self.client.post(&self.path("costs"), &update).await?.json::<IgnoredAny>().await?;
+        Ok(())
+    }
+
+    /// Waits until all changes are solved, and returns all of `x`.
+    pub async fn solution(&self) -> Result<Solution, DemoError> {
+        self.client.get(&self.path("solution?settled=1")).await?.json().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn residual_detects_a_wrong_solution_and_a_missed_update() {
+        let body = json!({"vector": [2, 2], "edges": {
+            "name": ["a", "b"], "from": [0, 1], "to": [1, null],
+            "weight": [1, 4], "offset": [1, 0], "limit": [null, null],
+        }});
+        let mut grid: Grid = serde_json::from_value(body).unwrap();
+        assert_eq!(grid.relative_residual(&[2.0, 1.0]), 0.0);
+        assert!(grid.relative_residual(&[2.000_001, 1.0]) > TOLERANCE);
+        grid.edges.weight[0] *= 1.01;
+        assert!(grid.relative_residual(&[2.0, 1.0]) > TOLERANCE);
+    }
+}

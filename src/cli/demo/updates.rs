@@ -1,0 +1,93 @@
+//! The demo's first step, which compares an update with a solve from scratch.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use weir_runtime::clock::Clock;
+
+use crate::cli::demo::DemoError;
+use crate::cli::demo::client::Response;
+use crate::cli::demo::grid::{LiveGrid, TOLERANCE};
+use crate::cli::demo::screen::Screen;
+use crate::cli::text::format_duration;
+
+const UPDATES: usize = 500;
+const SOLVES_FROM_SCRATCH: usize = 5;
+
+pub async fn show(
+    live: &mut LiveGrid,
+    clock: &Clock,
+    screen: &mut Screen,
+) -> Result<(), DemoError> {
+    screen.title(&format!(
+        "Change {UPDATES} lines, one at a time, and stream the voltage angle of a bus"
+    ));
+    let mut solves = vec![];
+    for _ in 0..SOLVES_FROM_SCRATCH {
+        solves.push(time_solve(live).await?);
+    }
+    let solve = median(solves);
+    let text = format!("{} per solve, not counting the upload", format_duration(solve));
+    screen.line("from scratch", &text);
+
+    let update = median(time_updates(live, clock).await?);
+    let text = format!(
+        "{} per update, including HTTP: {:.1} times as fast",
+        format_duration(update),
+        solve.div_duration_f64(update)
+    );
+    screen.line("with reuse", &text);
+
+    let solution = live.solution().await?;
+    let residual = live.grid().relative_residual(&solution.x);
+    let bound = solution.error_bound;
+    let claim = format!(
+        "recomputed ‖b − A x‖ / ‖b‖ = {residual:.0e}; {} error bound of x: {:.0e}",
+        bound.kind, bound.absolute
+    );
+    screen.check(residual <= TOLERANCE, &claim);
+    Ok(())
+}
+
+/// Solves the grid in a new session, and returns the time that the server reports for it.
+async fn time_solve(live: &LiveGrid) -> Result<Duration, DemoError> {
+    let mut stream = live.client().post("/api/v1/solve-stream?follow=0", live.grid()).await?;
+    let end = wait_for(&mut stream, |frame| frame["reason"] == "converged").await?;
+    let milliseconds = end["elapsed_ms"].as_f64().ok_or_else(|| DemoError::server(&end))?;
+    Ok(Duration::from_secs_f64(milliseconds / 1e3))
+}
+
+/// Returns the time from sending each update until the stream has its solution.
+async fn time_updates(live: &mut LiveGrid, clock: &Clock) -> Result<Vec<Duration>, DemoError> {
+    let mut stream = live.client().get(&live.path("stream?follow=0")).await?;
+    let spacing = live.grid().lines() / UPDATES;
+    let mut times = vec![];
+    for index in 0..UPDATES {
+        let sent = clock.now();
+        live.scale_line(index * spacing, 0.9).await?;
+        wait_for(&mut stream, |frame| frame["settled_version"] == index + 1).await?;
+        times.push(clock.now().since(sent));
+    }
+    Ok(times)
+}
+
+/// Returns the next frame that meets `condition`.
+async fn wait_for(
+    stream: &mut Response,
+    condition: impl Fn(&Value) -> bool,
+) -> Result<Value, DemoError> {
+    loop {
+        let frame: Value = stream.line().await?;
+        if frame["type"] == "error" {
+            return Err(DemoError::server(frame));
+        }
+        if condition(&frame) {
+            return Ok(frame);
+        }
+    }
+}
+
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort_unstable();
+    times[times.len() / 2]
+}
