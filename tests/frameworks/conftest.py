@@ -51,6 +51,6 @@ def factorizations(monkeypatch: pytest.MonkeyPatch) -> list[int]:
         counts.append(batch.factorizations)
         report(matrices, batch)
 
-    weir.clear_cache()
+    weir.config.clear_cache()
     monkeypatch.setattr(Matrices, "_report", count_and_report)
     return counts

@@ -92,13 +92,13 @@ def test_singular_matrix_raises_unless_the_call_is_compiled(system):
 
 @pytest.mark.parametrize("changes", [{"data": [[1, 1]]}, {"indices": [0, 2]}, {"indptr": [0, 1]}, {"b": [1]}], ids=str)
 def test_invalid_system_is_rejected(changes):
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         weir.jax.spsolve(**{"data": [1, 1], "indices": [0, 1], "indptr": [0, 1, 2], "b": [1, 1], **changes})
 
 
 def test_compiling_for_another_device_is_rejected(system):
     own, _ = solvers(system)
-    with pytest.raises(weir.InvalidSystem, match="on the GPU"), jax.default_device("gpu"):
+    with pytest.raises(weir.errors.InvalidSystem, match="on the GPU"), jax.default_device("gpu"):
         jax.eval_shape(own, system.data, system.b)
 
 

@@ -138,7 +138,7 @@ def test_singular_matrix_raises(system):
     ],
 )
 def test_invalid_system_is_rejected(A, b, message):
-    with pytest.raises(weir.InvalidSystem, match=message):
+    with pytest.raises(weir.errors.InvalidSystem, match=message):
         weir.torch.spsolve(A, b)
 
 

@@ -73,8 +73,7 @@ pub fn limit(py: Python<'_>, size: Size, reserve: Reserve) -> PyResult<u64> {
         ByteSize(least),
         ByteSize(free)
     );
-    let hint =
-        "free some memory, for example with weir.clear_cache(), or raise the limit of the process";
+    let hint = "free some memory, for example with weir.config.clear_cache(), or raise the limit of the process";
     Err(error::new(py, "SolveError", &message, ErrorKind::MemoryBudget.code(), Some(hint)))
 }
 

@@ -23,7 +23,7 @@ use crate::{arrays, call, entries, error, memory, options, outputs};
 
 type Vector<'py> = Bound<'py, PyArray1<f64>>;
 type Indices<'py> = Bound<'py, PyArray1<i64>>;
-/// The fields of `weir.Undetermined`.
+/// The fields of `weir.types.Undetermined`.
 type UndeterminedFields = (&'static str, Vec<u32>, usize, u32, u32, f64);
 /// `x`, its error bound and the kind of that bound, whether it is limited by rounding, its
 /// undetermined parts, and the accuracy warning.

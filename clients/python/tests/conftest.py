@@ -27,7 +27,7 @@ def server_process() -> Iterator[tuple[subprocess.Popen[bytes], str]]:
 
 
 @pytest.fixture
-def server(server_process: tuple[subprocess.Popen[bytes], str]) -> weir.Server:
+def server(server_process: tuple[subprocess.Popen[bytes], str]) -> weir.server.Server:
     """A client of a server for one test."""
     return weir.connect(server_process[1])
 

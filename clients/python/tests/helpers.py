@@ -15,7 +15,7 @@ import weir
 from scipy import sparse
 
 Backend = Any
-"""The module `weir` or a `weir.Server`. Both have `solve` and `live`."""
+"""The module `weir` or a `weir.server.Server`. Both have `solve` and `live`."""
 
 
 def find_binary() -> Path:
@@ -67,7 +67,9 @@ class ChangingGrid:
         assert np.linalg.norm(self.b - self.A @ x) <= 1.01e-8 * np.linalg.norm(self.b)
 
 
-def assert_states_reach(states: Iterator[weir.State], system: weir.Live, indices: Any = slice(None)) -> weir.State:
+def assert_states_reach(
+    states: Iterator[weir.types.State], system: weir.Live, indices: Any = slice(None)
+) -> weir.types.State:
     """Read `states` up to the solution of the current version, which must equal that of `system` bit for bit."""
     x = system.x
     version = system.server.request_json("GET", f"sessions/{system.session_id}")["system_version"]

@@ -79,12 +79,12 @@ def via_cli(A: Any, b: np.ndarray, **options: Any) -> Result:
 
 
 @cache
-def _started_server() -> tuple[Any, weir.Server]:
+def _started_server() -> tuple[Any, weir.server.Server]:
     process, url = start_server()
     return process, weir.connect(url)
 
 
-def server() -> weir.Server:
+def server() -> weir.server.Server:
     """Return the server that all remote interfaces use."""
     return _started_server()[1]
 
@@ -145,7 +145,7 @@ def via_factorized(A: Any, b: np.ndarray, refine: Any = "auto") -> Result:
 
 def read(system: weir.Live) -> Result:
     """Read the solution of a live system. Fail if a session exceeds its work budget before it settles."""
-    if not isinstance(system, weir.RemoteLive):
+    if not isinstance(system, weir.server.RemoteLive):
         return _capture(lambda: system)
     session, first = f"sessions/{system._session.name}", None
     while True:
@@ -165,7 +165,7 @@ def _capture(solve: Callable[[], Any]) -> Result:
         try:
             returned = solve()
             x = returned if isinstance(returned, np.ndarray) else returned.x
-        except weir.SolveError as error:
+        except weir.errors.SolveError as error:
             return Result(error.reason, error.x, detail=str(error))
     messages = [str(warning.message) for warning in caught]
     accuracy = [message for message in messages if "not unique" not in message]

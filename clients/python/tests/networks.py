@@ -52,7 +52,7 @@ class EdgeTable:
         return self.solve()[0]
 
 
-def values(outputs: weir.OutputValues) -> np.ndarray:
+def values(outputs: weir.types.OutputValues) -> np.ndarray:
     """Return the values of all outputs but the edges of grounded nodes, with NaN for undetermined ones."""
     # Creating an `OutputValue` for each would double the time of the tests that check millions.
     return np.array([it["value"] for it in outputs._values.values()], float)

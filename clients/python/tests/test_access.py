@@ -81,7 +81,7 @@ def auth_server(tmp_path: Path, limits: str) -> Iterator[AuthServer]:
 
 def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: AuthServer) -> None:
     for key, reason in ((None, "authentication_required"), ("weir_x", "invalid_credentials")):
-        with pytest.raises(weir.AuthenticationError) as raised:
+        with pytest.raises(weir.errors.AuthenticationError) as raised:
             weir.connect(auth_server.url, key)
         assert raised.value.reason == reason
     server = weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
@@ -90,29 +90,29 @@ def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: 
         reader = weir.connect(auth_server.url, auth_server.key("dashboard", "read"))
         dashboard = reader.open(system.session_id)
         assert dashboard.x.tolist() == [1, 2]
-        with pytest.raises(weir.PermissionDenied) as raised:
+        with pytest.raises(weir.errors.PermissionDenied) as raised:
             dashboard.add(0, 1)
         assert raised.value.required_permission == "change"
-        with pytest.raises(weir.PermissionDenied) as raised:
+        with pytest.raises(weir.errors.PermissionDenied) as raised:
             reader.solve(np.eye(2), [1, 1])
         assert raised.value.required_permission == "solve"
         meter = weir.connect(auth_server.url, auth_server.key("meter-7", "change")).open(system.session_id)
         meter.set([0, 1], [4, 8])
         meter.add(1, 2)
         assert dashboard.x == pytest.approx([2, 5], rel=1e-7)
-        with pytest.raises(weir.PermissionDenied) as raised:
+        with pytest.raises(weir.errors.PermissionDenied) as raised:
             meter.x  # noqa: B018
         assert raised.value.required_permission == "read"
         for needs_size in (slice(None), -1):
-            with pytest.raises(weir.PermissionDenied):
+            with pytest.raises(weir.errors.PermissionDenied):
                 meter.set(needs_size, 1)
         meter.replace(np.eye(3), [1, 2, 3])
         meter.add((2, 2), 1)
         assert dashboard.x == pytest.approx([1, 2, 1.5], rel=1e-7)
-        with pytest.raises(weir.PermissionDenied):
+        with pytest.raises(weir.errors.PermissionDenied):
             meter.delete()
         system.delete()
-        with pytest.raises(weir.SessionEnded):
+        with pytest.raises(weir.errors.SessionEnded):
             meter.add(0, 1)
 
 
@@ -167,7 +167,7 @@ def test_solve_survives_token_rotation(auth_server: AuthServer) -> None:
 
     rotator = threading.Thread(target=rotate)
     rotator.start()
-    with pytest.raises(weir.SolveError) as raised:
+    with pytest.raises(weir.errors.SolveError) as raised:
         server.solve(**SLOW_SOLVE, time_budget=8)
     rotator.join()
     assert raised.value.reason == "time_budget"
@@ -182,9 +182,9 @@ def test_revoked_key_is_rejected_for_updates_and_streams(auth_server: AuthServer
         states = system.states()
         next(states)
         auth_server.revoke("analyst")
-        with pytest.raises(weir.AuthenticationError):
+        with pytest.raises(weir.errors.AuthenticationError):
             system.add(0, 1)
-        with pytest.raises(weir.AuthenticationError):
+        with pytest.raises(weir.errors.AuthenticationError):
             list(states)
 
 
@@ -198,7 +198,7 @@ def test_rate_limited_client_waits_and_warns_once(auth_server: AuthServer) -> No
     assert [warning.category for warning in warnings].count(weir.WeirWarning) == 1
     assert len(auth_server.sessions()) == 4, "no system must be solved twice"
     server = weir.connect(auth_server.url, key, retry_timeout=0)
-    with pytest.raises(weir.QuotaExceeded) as raised:
+    with pytest.raises(weir.errors.QuotaExceeded) as raised:
         for _ in range(4):
             server.solve(2 * np.eye(2), [2, 4])
     assert 0 < raised.value.retry_after <= 3

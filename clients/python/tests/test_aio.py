@@ -35,7 +35,7 @@ def test_many_systems_are_updated_concurrently(async_backend: Any) -> None:
         assert (await async_backend.solve(2 * np.eye(2), [2, 4])).x.tolist() == [1, 2]
         system = await async_backend.live(np.eye(2), [2, 4])
         await system.close()
-        with pytest.raises(weir.SolveError):
+        with pytest.raises(weir.errors.SolveError):
             await async_backend.solve([[0]], [1])
 
     asyncio.run(main())
@@ -56,7 +56,17 @@ def test_states_arrive_while_the_system_is_updated(async_backend: Any) -> None:
     asyncio.run(main())
 
 
-def test_cancelling_a_task_cancels_its_solve_on_the_server(server: weir.Server) -> None:
+def test_outputs_are_read_and_watched(async_backend: Any) -> None:
+    async def main() -> None:
+        async with async_backend.network([0, 0], [1, 1], [2, 1], [0, -3], ground=0, edge_names=["L1", "L2"]) as grid:
+            assert list(await grid.outputs()) == ["L1", "L2"]
+            for values in await grid.outputs("L2"), await anext(grid.watch("L2")):
+                assert [output.value for output in values.values()] == pytest.approx([1])
+
+    asyncio.run(main())
+
+
+def test_cancelling_a_task_cancels_its_solve_on_the_server(server: weir.server.Server) -> None:
     async def main() -> None:
         task = asyncio.create_task(aio.Server(server).solve(**SLOW_SOLVE))
         loop = asyncio.get_running_loop()

@@ -68,10 +68,10 @@ def test_invalid_indices_are_rejected(backend: Backend, dtype: str) -> None:
     with backend.live(A.astype(dtype), b) as system:
         for matrix in corrupt_arrays(dtype):
             for call in (weir.spsolve, backend.solve, backend.live, system.update, system.replace):
-                with pytest.raises(weir.InvalidSystem):
+                with pytest.raises(weir.errors.InvalidSystem):
                     call(matrix, b)
             for solve in (system.solve, weir.splu(A).solve, lambda B: weir.spsolve(A, B)):
-                with pytest.raises(weir.InvalidSystem):
+                with pytest.raises(weir.errors.InvalidSystem):
                     solve(matrix)
         np.testing.assert_allclose(system.x, x)
 
@@ -99,29 +99,29 @@ def test_mistaken_arguments_have_a_hint(backend: Backend) -> None:
             (lambda: system.update(np.eye(2)), "replace(A, b)"),
             (lambda: backend.solve(A, np.eye(3)), ".solve(B)"),
         ]:
-            with pytest.raises((weir.InvalidOption, weir.InvalidSystem)) as raised:
+            with pytest.raises((weir.errors.InvalidOption, weir.errors.InvalidSystem)) as raised:
                 call()
             assert hint in raised.value.hint
 
 
 def test_a_linear_operator_is_rejected_with_a_hint(backend: Backend) -> None:
     for call in (backend.solve, backend.live, weir.spsolve, lambda A, _: weir.splu(A)):
-        with pytest.raises(weir.InvalidSystem, match="LinearOperator") as raised:
+        with pytest.raises(weir.errors.InvalidSystem, match="LinearOperator") as raised:
             call(aslinearoperator(A), b)
         assert "sparse matrix" in str(raised.value.hint)
 
 
 def test_errors_name_the_python_argument(backend: Backend) -> None:
     for name, value in [("max_memory", 0), ("max_memory", -1), ("preconditioner", aslinearoperator(A))]:
-        with pytest.raises(weir.InvalidOption, match=rf"^`?{name}\b"):
+        with pytest.raises(weir.errors.InvalidOption, match=rf"^`?{name}\b"):
             backend.solve(A, b, **{name: value})
-    with pytest.raises(weir.SolveError, match="`max_memory` is"):
+    with pytest.raises(weir.errors.SolveError, match="`max_memory` is"):
         backend.solve(A, b, method="direct", max_memory=1)
 
 
-def test_errors_of_a_server_name_the_python_argument(server: weir.Server) -> None:
-    with pytest.raises(weir.InvalidOption, match="^time_budget: expected at most 3600 seconds, found 7200$"):
+def test_errors_of_a_server_name_the_python_argument(server: weir.server.Server) -> None:
+    with pytest.raises(weir.errors.InvalidOption, match="^time_budget: expected at most 3600 seconds, found 7200$"):
         server.solve(A, b, time_budget=7200)
     for name in ("name", "aggregation"):
-        with pytest.raises(weir.InvalidOption, match=f"^{name}: "):
+        with pytest.raises(weir.errors.InvalidOption, match=f"^{name}: "):
             server.live(A, b, **{name: "a b"})

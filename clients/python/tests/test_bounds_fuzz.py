@@ -269,7 +269,7 @@ class NetworkModel:
         x = [by_label[node] for node in self.injections]
         readings = [Reading("x", self.system.error_bound_kind, x, self.system.error_bound, identity(len(x)))]
         flow_matrix = sparse.diags_array(self.weights()) @ self.incidence()
-        flows = list(self.system.read_outputs(list(self.edges)).values())
+        flows = list(self.system.outputs[list(self.edges)].values())
         for kind in sorted({flow.error_bound_kind for flow in flows} - {"none"}):
             rows = [row for row, flow in enumerate(flows) if flow.error_bound_kind == kind]
             values = [flows[row].value for row in rows]
@@ -361,7 +361,7 @@ def run_sequence(model_type: Any, seed: int) -> list[Check]:
             for _ in range(pick(rng, [1, 1, 1, 4]) if step else 0):
                 model.update()
             readings = model.read()
-        except weir.SolveError:
+        except weir.errors.SolveError:
             readings = []
         except Exception as error:
             raise AssertionError(f"{location}: {error!r}") from error

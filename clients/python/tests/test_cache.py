@@ -21,10 +21,10 @@ b = np.random.default_rng(0).random(2_500)
 
 @pytest.fixture(autouse=True)
 def empty_cache() -> Iterator[None]:
-    limit = weir.cache_info().limit
-    weir.set_cache_limit(1 << 30)
+    limit = weir.config.cache_info().limit
+    weir.config.set_cache_limit(1 << 30)
     yield
-    weir.set_cache_limit(limit)
+    weir.config.set_cache_limit(limit)
 
 
 def assert_solves(matrix: Any, rhs: np.ndarray, x: np.ndarray, tolerance: float = 1e-13) -> None:
@@ -72,9 +72,9 @@ def test_alternating_systems_keep_their_factors() -> None:
 
 def test_a_sequence_with_one_pattern_needs_one_entry() -> None:
     methods(A)
-    size = weir.cache_info().size
+    size = weir.config.cache_info().size
     methods(*(step * A for step in range(2, 20)))
-    assert weir.cache_info().size == size > 0
+    assert weir.config.cache_info().size == size > 0
 
 
 def test_an_update_leaves_no_trace_of_the_old_entries() -> None:
@@ -94,8 +94,8 @@ def test_a_returned_factorization_never_changes() -> None:
     lu = weir.splu(A)
     before = lu.solve(b)
     methods(without_edge(A, 3), 2 * A)
-    weir.clear_cache()
-    assert weir.cache_info().size == 0 and np.array_equal(lu.solve(b), before)
+    weir.config.clear_cache()
+    assert weir.config.cache_info().size == 0 and np.array_equal(lu.solve(b), before)
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -187,19 +187,19 @@ def test_an_iteration_that_falls_short_is_followed_by_a_factorization() -> None:
 
 @pytest.mark.filterwarnings("ignore::weir.WeirWarning")
 def test_the_memory_limit_holds() -> None:
-    weir.set_cache_limit(1_000_000)
+    weir.config.set_cache_limit(1_000_000)
     for side in (*range(20, 30), 90):
         for matrix in (textbook.heat_step(2, 1.0, side**2), 0.1 * textbook.laplacian(2, "neumann", side**2)):
             weir.spsolve(matrix, np.ones(side**2))
-            assert 0 < weir.cache_info().size <= 1_000_000
-    weir.set_cache_limit(0)
+            assert 0 < weir.config.cache_info().size <= 1_000_000
+    weir.config.set_cache_limit(0)
     assert methods(A, A) == ["factorized"] * 2
-    with pytest.raises(weir.InvalidOption):
-        weir.set_cache_limit(-1)
+    with pytest.raises(weir.errors.InvalidOption):
+        weir.config.set_cache_limit(-1)
 
 
 def test_the_environment_turns_the_cache_off() -> None:
-    program = "import weir; weir.splu([[1]]); assert weir.cache_info() == (0, 0)"
+    program = "import weir; weir.splu([[1]]); assert weir.config.cache_info() == (0, 0)"
     subprocess.run([sys.executable, "-c", program], env=os.environ | {"WEIR_CACHE": "0"}, check=True)
 
 

@@ -27,7 +27,7 @@ def test_textbook_matrix_is_the_product_of_its_factors(family, ordering):
     given = {"auto": None, "natural": np.arange(n), "random": rng.permutation(n)}[ordering]
     arguments = {"ordering": given if ordering == "random" else ordering}
     if is_singular(family):
-        with pytest.raises(weir.NotPositiveDefinite):
+        with pytest.raises(weir.errors.NotPositiveDefinite):
             weir.cholesky(A, **arguments)
         return
     factor = weir.cholesky(A, **arguments)
@@ -64,7 +64,7 @@ def test_right_hand_sides_can_be_blocks_complex_or_sparse(system):
     assert factor.solve(B[:, :0], system).shape == (400, 0)
     assert weir.cholesky(MESH.astype("f")).solve(B.astype("f"), system).dtype == np.float32
     for b in np.ones(399), np.full(400, np.nan):
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             factor.solve(b, system)
 
 
@@ -72,7 +72,7 @@ def test_right_hand_sides_can_be_blocks_complex_or_sparse(system):
 def test_asymmetric_matrix_is_rejected_unless_a_triangle_is_named(format):
     expected = np.linalg.cholesky(MESH.toarray())
     for triangle, A in ("lower", MESH + 3 * sparse.triu(MESH, 1)), ("upper", sparse.triu(MESH)):
-        with pytest.raises(weir.InvalidSystem, match="not symmetric"):
+        with pytest.raises(weir.errors.InvalidSystem, match="not symmetric"):
             weir.cholesky(A.asformat(format))
         factor = weir.cholesky(A.asformat(format), ordering="natural", triangle=triangle)
         assert_allclose(factor.L.toarray(), expected, atol=1e-14)
@@ -80,7 +80,7 @@ def test_asymmetric_matrix_is_rejected_unless_a_triangle_is_named(format):
 
 
 def test_indefinite_matrix_names_its_row_and_keeps_its_analysis():
-    weir.clear_cache()
+    weir.config.clear_cache()
     A = MESH.tolil()
     A[123, 123] = -1
     with pytest.raises(np.linalg.LinAlgError, match="row 123") as caught:
@@ -109,12 +109,15 @@ def test_empty_matrix_has_an_empty_factor():
 @pytest.mark.parametrize(
     ("arguments", "error"),
     [
-        *(({"ordering": ordering}, weir.InvalidOption) for ordering in ("amd", None, [0], [1, 1], [-1, 0], [0.0, 1.0])),
-        ({"ordering": [2**32, 1]}, weir.InvalidOption),
-        ({"triangle": True}, weir.InvalidOption),
-        ({"max_memory": 10}, weir.SolveError),
-        *(({"A": A}, weir.InvalidSystem) for A in ([[1j]], [[np.nan]], [[1, 2]])),
-        *(({"A": A}, weir.NotPositiveDefinite) for A in ([[0]], [[0, 1], [1, 0]], [[1, 1], [1, 1]])),
+        *(
+            ({"ordering": ordering}, weir.errors.InvalidOption)
+            for ordering in ("amd", None, [0], [1, 1], [-1, 0], [0.0, 1.0])
+        ),
+        ({"ordering": [2**32, 1]}, weir.errors.InvalidOption),
+        ({"triangle": True}, weir.errors.InvalidOption),
+        ({"max_memory": 10}, weir.errors.SolveError),
+        *(({"A": A}, weir.errors.InvalidSystem) for A in ([[1j]], [[np.nan]], [[1, 2]])),
+        *(({"A": A}, weir.errors.NotPositiveDefinite) for A in ([[0]], [[0, 1], [1, 0]], [[1, 1], [1, 1]])),
     ],
 )
 def test_invalid_argument_raises_a_typed_error(arguments, error):
@@ -138,7 +141,7 @@ def test_inertia_of_random_matrices_matches_their_eigenvalues(unit):
         if np.linalg.matrix_rank(A) == n:
             assert weir.splu(A).inertia == dense_inertia(A)
         else:
-            with pytest.raises(weir.SolveError):
+            with pytest.raises(weir.errors.SolveError):
                 weir.splu(A).inertia  # noqa: B018
 
 
@@ -159,7 +162,7 @@ def test_power_grid_has_a_cholesky_factor_exactly_if_it_has_no_negative_eigenval
     inertia = weir.splu(A).inertia
     assert inertia == dense_inertia(A.toarray())
     if inertia.negative:
-        with pytest.raises(weir.NotPositiveDefinite):
+        with pytest.raises(weir.errors.NotPositiveDefinite):
             weir.cholesky(A)
     else:
         assert weir.cholesky(A).logdet() == pytest.approx(np.linalg.slogdet(A.toarray()).logabsdet)
@@ -167,5 +170,5 @@ def test_power_grid_has_a_cholesky_factor_exactly_if_it_has_no_negative_eigenval
 
 @pytest.mark.parametrize("A", [[[1, 2], [3, 4]], [[1, 1j], [1j, 1]]])
 def test_inertia_needs_a_symmetric_or_hermitian_matrix(A):
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         weir.splu(A).inertia  # noqa: B018

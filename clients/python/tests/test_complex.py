@@ -87,31 +87,31 @@ def test_every_read_of_a_live_system_is_complex(backend: Any) -> None:
 
 
 def test_an_unsolvable_system_reports_a_complex_approximation(backend: Any) -> None:
-    with pytest.raises(weir.SolveError, match="real and imaginary parts") as raised:
+    with pytest.raises(weir.errors.SolveError, match="real and imaginary parts") as raised:
         backend.solve([[2j, 0], [0, 0]], [4, 1])
     assert raised.value.x.shape == (2,) and raised.value.x[0] == pytest.approx(-2j)
 
 
 def test_a_rejected_update_changes_nothing(backend: Any) -> None:
     with backend.live([[2j]], [4]) as system:
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             system.add(0, complex(1, np.nan))
         assert system.x == pytest.approx([-2j])
     with backend.live([[2]], [4]) as system:
-        with pytest.raises(weir.InvalidSystem, match="open it with a complex"):
+        with pytest.raises(weir.errors.InvalidSystem, match="open it with a complex"):
             system.add(0, 1j)
         assert system.x == pytest.approx([2])
 
 
-def test_a_complex_system_cannot_have_a_name(server: weir.Server) -> None:
-    with pytest.raises(weir.InvalidOption, match="complex"):
+def test_a_complex_system_cannot_have_a_name(server: weir.server.Server) -> None:
+    with pytest.raises(weir.errors.InvalidOption, match="complex"):
         server.live([[1j]], [1], name="circuit")
 
 
-def test_a_complex_system_cannot_be_shared_later(server: weir.Server) -> None:
+def test_a_complex_system_cannot_be_shared_later(server: weir.server.Server) -> None:
     with server.live([[1j]], [1]) as system:
         for share in (lambda: system.session_id, lambda: system.withdraw("agent"), system.certificate):
-            with pytest.raises(weir.InvalidSystem, match="complex"):
+            with pytest.raises(weir.errors.InvalidSystem, match="complex"):
                 share()
 
 

@@ -22,7 +22,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
     """A reverse proxy that requires a key, and records the Authorization header of each request."""
 
     protocol_version = "HTTP/1.1"
-    target: weir.Server
+    target: weir.server.Server
     seen: list[str | None]
 
     def do_GET(self) -> None:
@@ -55,7 +55,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
 
 
 @contextmanager
-def proxied(server: weir.Server, certificate: Path | None = None) -> Iterator[tuple[str, list[str | None]]]:
+def proxied(server: weir.server.Server, certificate: Path | None = None) -> Iterator[tuple[str, list[str | None]]]:
     """Run a proxy in front of `server`. Yield its URL and the list of recorded headers."""
     handler = type("Handler", (Proxy,), {"target": server, "seen": []})
     proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
@@ -73,14 +73,14 @@ def proxied(server: weir.Server, certificate: Path | None = None) -> Iterator[tu
         proxy.server_close()
 
 
-def check_solve_and_live(server: weir.Server) -> None:
+def check_solve_and_live(server: weir.server.Server) -> None:
     assert server.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
     with server.live(2 * np.eye(2), [2, 4]) as system:
         system.add(0, 2)
         assert system.x == pytest.approx([2, 2], rel=1e-7)
 
 
-def test_only_the_methods_of_a_server_send_requests_to_it(server: weir.Server) -> None:
+def test_only_the_methods_of_a_server_send_requests_to_it(server: weir.server.Server) -> None:
     with proxied(server) as (url, seen):
         remote = weir.connect(url, "valid-key")
         assert remote.url == url.rstrip("/")
@@ -91,12 +91,12 @@ def test_only_the_methods_of_a_server_send_requests_to_it(server: weir.Server) -
         # The live session was closed, so only that of the solve remains.
         wait_until(lambda: len(get_json(server.url, "status")["sessions"]) == 1)
         assert set(seen) == {"Bearer valid-key"}
-        with pytest.raises(weir.ServerError, match="rejected by the proxy"):
+        with pytest.raises(weir.errors.ServerError, match="rejected by the proxy"):
             weir.connect(url, "invalid-key")
 
 
 def test_tls_requires_a_trusted_certificate(
-    server: weir.Server, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    server: weir.server.Server, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     openssl = shutil.which("openssl")
     assert openssl, "this test needs openssl to create a certificate"
@@ -106,7 +106,7 @@ def test_tls_requires_a_trusted_certificate(
     subprocess.run([openssl, "req", "-x509", *options], cwd=tmp_path, check=True, capture_output=True)
     certificate.write_bytes((tmp_path / "key.pem").read_bytes() + (tmp_path / "certificate.pem").read_bytes())
     with proxied(server, certificate) as (url, _):
-        with pytest.raises(weir.ServerError, match="(?i)certificate"):
+        with pytest.raises(weir.errors.ServerError, match="(?i)certificate"):
             weir.connect(url, "valid-key")
         trusted = str(tmp_path / "certificate.pem")
         check_solve_and_live(weir.connect(url, "valid-key", context=ssl.create_default_context(cafile=trusted)))
@@ -115,11 +115,11 @@ def test_tls_requires_a_trusted_certificate(
 
 
 def test_connect_fails_if_the_url_is_not_a_weir_server() -> None:
-    with pytest.raises(weir.ServerError, match="cannot connect"):
+    with pytest.raises(weir.errors.ServerError, match="cannot connect"):
         weir.connect("http://127.0.0.1:1")
     with http.server.HTTPServer(("127.0.0.1", 0), http.server.SimpleHTTPRequestHandler) as other:
         threading.Thread(target=other.handle_request).start()
-        with pytest.raises(weir.ServerError, match="404"):
+        with pytest.raises(weir.errors.ServerError, match="404"):
             weir.connect(f"http://127.0.0.1:{other.server_port}")
     with pytest.raises(ValueError, match="server URL"):
         weir.connect("ftp://127.0.0.1")
@@ -130,14 +130,14 @@ def test_unreachable_server_raises_after_the_retry_timeout(server_process: tuple
     system = weir.connect(url, retry_timeout=0.2).live(np.eye(2), [1, 2])
     process.kill()
     process.wait()
-    with pytest.raises(weir.ServerError, match="0.2 s"):
+    with pytest.raises(weir.errors.ServerError, match="0.2 s"):
         system.add(0, 1)
 
 
-def test_garbage_collected_connections_close_without_a_warning(server: weir.Server) -> None:
+def test_garbage_collected_connections_close_without_a_warning(server: weir.server.Server) -> None:
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
-        other = weir.Server(server.url, server.address().key)
+        other = weir.server.Server(server.url, server.address().key)
         other.request_json("GET", "health")
         cycle: list[object] = [other.connect()]
         cycle.append(cycle)

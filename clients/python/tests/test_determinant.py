@@ -46,7 +46,7 @@ def test_singular_empty_and_invalid_matrices():
     assert weir.slogdet([[1, 2], [2, 4]]) == weir.slogdet([[0j]]) == (0, -np.inf)
     assert weir.slogdet(sparse.csr_array((0, 0))) == (1, 0)
     for A in [[np.nan]], [[1, 2]]:
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             weir.slogdet(A)
-    with pytest.raises(weir.SolveError, match="memory"):
+    with pytest.raises(weir.errors.SolveError, match="memory"):
         weir.slogdet(np.ones((200, 200)) + np.eye(200), max_memory=10_000)

@@ -220,7 +220,9 @@ def check_conservation(
     ("dimensions", "size", "step", "increment"),
     [(1, 50, 0.1, 1e-10), (2, 900, 0.25, 1e-10), pytest.param(2, 900, 1, 1e-6, marks=pytest.mark.system)],
 )
-def test_time_stepping_conserves_small_increments(backend: Backend, dimensions: int, size: int, step: float, increment: float) -> None:
+def test_time_stepping_conserves_small_increments(
+    backend: Backend, dimensions: int, size: int, step: float, increment: float
+) -> None:
     check_conservation(backend, dimensions, size, step, increment)
 
 

@@ -6,6 +6,7 @@ import pkgutil
 import subprocess
 import sys
 from pathlib import Path
+from types import ModuleType
 from typing import Literal, get_origin
 
 import pytest
@@ -33,9 +34,10 @@ def test_doctests_pass(module: str) -> None:
     assert doctest.testmod(importlib.import_module(module)).failed == 0
 
 
-def test_public_api_is_documented() -> None:
-    for name in weir.__all__:
-        documented = [getattr(weir, name)]
+@pytest.mark.parametrize("module", [weir, weir.config, weir.errors, weir.grids, weir.server, weir.types])
+def test_public_api_is_documented(module: ModuleType) -> None:
+    for name in module.__all__:
+        documented = [getattr(module, name)]
         if get_origin(documented[0]) is Literal:
             continue
         if isinstance(documented[0], type):

@@ -102,7 +102,8 @@ def test_a_singular_matrix_is_caught_like_scipys(entries: Any, scale: complex) -
             assert np.isnan(module.spsolve(singular, singular @ np.ones(2))).all()
         assert [(it.category, it.filename) for it in caught] == [(linalg.MatrixRankWarning, __file__)]
     copy = pickle.loads(pickle.dumps(raised.value))
-    assert isinstance(copy, weir.SingularMatrix) and isinstance(copy, weir.SolveError) and copy.reason == "singular"
+    assert isinstance(copy, weir.SingularMatrix) and isinstance(copy, weir.errors.SolveError)
+    assert copy.reason == "singular"
 
 
 @pytest.mark.parametrize("shift", [0, 1e-16, 1e-13])
@@ -157,19 +158,19 @@ INVALID_CALLS = {
 
 @pytest.mark.parametrize(("message", "call"), INVALID_CALLS.items(), ids=INVALID_CALLS)
 def test_an_invalid_system_names_what_is_wrong(message: str, call: Any) -> None:
-    with pytest.raises(weir.InvalidSystem, match=message):
+    with pytest.raises(weir.errors.InvalidSystem, match=message):
         call()
 
 
 def test_invalid_options_are_rejected() -> None:
-    with pytest.raises(weir.InvalidOption, match="trans"):
+    with pytest.raises(weir.errors.InvalidOption, match="trans"):
         weir.splu(A).solve(b, "X")
-    with pytest.raises(weir.InvalidOption, match="max_memory"):
+    with pytest.raises(weir.errors.InvalidOption, match="max_memory"):
         weir.splu(A, max_memory=-1)
     for call in weir.splu, weir.factorized, partial(weir.spsolve, b=b):
-        with pytest.raises(weir.InvalidOption, match="refine"):
+        with pytest.raises(weir.errors.InvalidOption, match="refine"):
             call(A, refine="full")
-    with pytest.raises(weir.InvalidOption, match="refine"):
+    with pytest.raises(weir.errors.InvalidOption, match="refine"):
         weir.splu(A).solve(b, refine=False)
 
 
@@ -193,7 +194,7 @@ def test_only_extra_refinement_makes_an_ill_conditioned_solution_exact(unit: com
 def test_the_check_is_skipped_only_on_request() -> None:
     matrix = sparse.csc_array([[1e-6, 1, 1.3], [0.7, 1.1, 0.4], [1.2, 0.3, 1.9]])
     rhs = matrix @ np.ones(3)
-    weir.clear_cache()
+    weir.config.clear_cache()
     assert textbook.backward_error(matrix, rhs, weir.factorized(matrix)(rhs)) < 1e-14
     for x in weir.factorized(matrix, refine="none")(rhs), weir.spsolve(matrix, rhs, refine="none"):
         assert 1e-13 < textbook.backward_error(matrix, rhs, x) < 1e-8
@@ -204,7 +205,7 @@ def test_the_check_is_skipped_only_on_request() -> None:
 def test_large_entries_do_not_hide_an_unstable_pivot(size: float, leak: float, pivot: float) -> None:
     block = np.array([[pivot, 1, 1.3], [0.7, 1.1, 0.4], [1.2, 0.3, 1.9]])
     matrix = sparse.block_diag([[[1, -1], [-1, 1 + leak]], block], "csc")
-    weir.clear_cache()
+    weir.config.clear_cache()
     np.testing.assert_allclose(weir.spsolve(matrix, np.r_[size * leak, 0, block.sum(1)])[2:], 1, rtol=1e-13)
 
 
@@ -217,7 +218,7 @@ def markov_generator() -> Any:
 
 @pytest.mark.parametrize("matrix", [beam(4_000), markov_generator()], ids=["beam", "Markov chain"])
 def test_new_values_are_nearly_singular_although_no_pivot_is_small(matrix: Any) -> None:
-    weir.clear_cache()
+    weir.config.clear_cache()
     weir.splu(matrix + sparse.eye_array(matrix.shape[0]))
     with pytest.warns(weir.WeirWarning, match="nearly singular"):
         weir.splu(matrix)
@@ -268,7 +269,7 @@ def test_eigsh_finds_the_same_eigenvalues_in_shift_invert_mode(sigma: float) -> 
 
 
 KNOWN_DIFFERENCES = {
-    "TestFactorized.test_call_with_cast_to_complex_without_umfpack": weir.InvalidSystem,
+    "TestFactorized.test_call_with_cast_to_complex_without_umfpack": weir.errors.InvalidSystem,
 }
 """SciPy's tests that fail, with their exceptions. The manual lists them under "Differences from SciPy"."""
 

@@ -84,7 +84,7 @@ class Cluster:
         self.nginx = Nginx(folder, list(self.servers.values()))
         cleanup.callback(self.nginx.stop)
 
-    def connect(self, retry_timeout: float = 30) -> weir.Server:
+    def connect(self, retry_timeout: float = 30) -> weir.server.Server:
         return weir.connect(self.nginx.url, context=self.nginx.context, retry_timeout=retry_timeout)
 
     def owner(self, system: weir.Live) -> str:
@@ -109,7 +109,7 @@ def cluster(redis: str, tmp_path: Path) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def behind_nginx(tmp_path: Path) -> Iterator[tuple[SharedServer, weir.Server]]:
+def behind_nginx(tmp_path: Path) -> Iterator[tuple[SharedServer, weir.server.Server]]:
     """A server that persists its updates late, and a client from which nginx hides its restarts."""
     store = tmp_path / "store"
     with SharedServer(store, "--durability-interval", "1s") as server:
@@ -119,12 +119,12 @@ def behind_nginx(tmp_path: Path) -> Iterator[tuple[SharedServer, weir.Server]]:
 
 
 @pytest.fixture
-def client(behind_nginx: tuple[SharedServer, weir.Server]) -> weir.Server:
+def client(behind_nginx: tuple[SharedServer, weir.server.Server]) -> weir.server.Server:
     return behind_nginx[1]
 
 
 @pytest.fixture
-def crash(behind_nginx: tuple[SharedServer, weir.Server]) -> Callable[[], None]:
+def crash(behind_nginx: tuple[SharedServer, weir.server.Server]) -> Callable[[], None]:
     """A function that kills and restarts the server of `client` before it persists its latest updates."""
     server, _ = behind_nginx
 
@@ -139,7 +139,7 @@ def await_durable(system: weir.Live) -> None:
     wait_until(lambda: system.server.request_json("GET", f"sessions/{system.session_id}")["durability"] == "durable")
 
 
-def test_add_does_not_overtake_a_lost_set(client: weir.Server, crash: Callable[[], None]) -> None:
+def test_add_does_not_overtake_a_lost_set(client: weir.server.Server, crash: Callable[[], None]) -> None:
     with client.live(np.eye(2), [1, 1]) as system:
         await_durable(system)
         session = system.session_id
@@ -151,7 +151,7 @@ def test_add_does_not_overtake_a_lost_set(client: weir.Server, crash: Callable[[
         assert system.update(b=[6, 1]) == 0
 
 
-def test_async_add_does_not_overtake_a_lost_set(client: weir.Server, crash: Callable[[], None]) -> None:
+def test_async_add_does_not_overtake_a_lost_set(client: weir.server.Server, crash: Callable[[], None]) -> None:
     async def run() -> None:
         async with aio.Server(client).live(np.eye(2), [1, 1]) as system:
             await_durable(system._system)
@@ -163,7 +163,9 @@ def test_async_add_does_not_overtake_a_lost_set(client: weir.Server, crash: Call
     asyncio.run(run())
 
 
-def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(client: weir.Server, crash: Callable[[], None]) -> None:
+def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(
+    client: weir.server.Server, crash: Callable[[], None]
+) -> None:
     with client.live(np.eye(3), [1, 1, 1]) as system:
         await_durable(system)
         system.set([0, 1], 2)
@@ -185,7 +187,9 @@ def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(client: weir.Ser
         assert system.update(np.eye(3), [3, 2, 4]) == 0
 
 
-def test_entries_of_an_opened_system_include_a_lost_update(client: weir.Server, crash: Callable[[], None]) -> None:
+def test_entries_of_an_opened_system_include_a_lost_update(
+    client: weir.server.Server, crash: Callable[[], None]
+) -> None:
     with client.live(np.eye(2), [1, 1]) as opened:
         await_durable(opened)
         system = opened.server.open(opened.session_id)
@@ -194,7 +198,9 @@ def test_entries_of_an_opened_system_include_a_lost_update(client: weir.Server, 
         assert system.entries(0).values == pytest.approx([5])
 
 
-def test_lost_replacement_is_replayed_before_later_updates(client: weir.Server, crash: Callable[[], None]) -> None:
+def test_lost_replacement_is_replayed_before_later_updates(
+    client: weir.server.Server, crash: Callable[[], None]
+) -> None:
     with client.live(np.eye(2), [1, 1], name="grid") as system:
         await_durable(system)
         states = system.states()
@@ -211,7 +217,7 @@ def test_lost_replacement_is_replayed_before_later_updates(client: weir.Server, 
 
 
 def test_loss_beyond_the_log_is_reported_once(
-    client: weir.Server, crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch
+    client: weir.server.Server, crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("weir._session.MAX_LOG_BYTES", 0)
     with client.live(np.eye(2), [1, 1], name="grid") as system:
@@ -220,7 +226,7 @@ def test_loss_beyond_the_log_is_reported_once(
         for _ in range(3):
             system.add(0, 1)
         crash()
-        with pytest.raises(weir.UpdateLost):
+        with pytest.raises(weir.errors.UpdateLost):
             system.add(1, 1)
         assert system.x[0] < 4 and system.x[1] == pytest.approx(1)
 
@@ -244,7 +250,7 @@ def test_reads_skip_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> Non
     with client.live(np.eye(2), [1, 1]) as system:
         owner, session = cluster.owner(system), system.session_id
         other = cluster.depose(owner, session)
-        weir.Server(other).open(session).set(0, 5)
+        weir.server.Server(other).open(session).set(0, 5)
         # Round robin sends one of two consecutive requests to the deposed owner.
         reader = system.server.open(session)
         assert [reader.x[0], reader.x[0]] == pytest.approx([5, 5])
@@ -256,14 +262,13 @@ def test_states_disconnect_from_an_owner_that_is_cut_off_from_redis(cluster: Clu
     url = next(iter(cluster.servers))
     client = weir.connect(url, retry_timeout=0.1)
     with client.live(np.eye(2), [1, 1]) as system:
-        subscription = system.follow()
-        states = subscription.states()
+        states = system.states()
         next(states)
         cluster.depose(url, system.session_id)
-        timeout = threading.Timer(20, subscription.stop)
+        timeout = threading.Timer(20, states.stop)
         timeout.start()
         try:
-            with pytest.raises(weir.ServerError) as raised:
+            with pytest.raises(weir.errors.ServerError) as raised:
                 list(states)
         finally:
             timeout.cancel()
@@ -274,7 +279,7 @@ def test_client_stays_with_its_https_url_while_the_load_balancer_is_down(cluster
     server = cluster.connect(retry_timeout=0.3)
     with server.live(np.eye(2), [1, 1]) as system:
         cluster.nginx.stop()
-        with pytest.raises(weir.ServerError) as raised:
+        with pytest.raises(weir.errors.ServerError) as raised:
             system.add(0, 1)
         assert (raised.value.reason, server.url) == ("unreachable", cluster.nginx.url)
         cluster.nginx.start()
@@ -285,7 +290,7 @@ def test_client_stays_with_its_https_url_while_the_load_balancer_is_down(cluster
 
 
 def test_redirects_are_not_followed(cluster: Cluster) -> None:
-    with pytest.raises(weir.ServerError) as raised:
+    with pytest.raises(weir.errors.ServerError) as raised:
         weir.connect(f"{cluster.nginx.url}/moved", "secret", context=cluster.nginx.context)
     assert raised.value.reason == "redirect"
 

@@ -48,16 +48,16 @@ def test_rejected_structural_update_changes_nothing(backend: Backend) -> None:
     server = None if backend is weir else backend
     grid = weir.from_networkx(nx.path_graph("abc"), server=server, ground="a", outputs=[weir.Output("y", {"c": 1})])
     for error, call in [
-        (weir.InvalidSystem, lambda: grid.add_node(["z", "b"])),
-        (weir.InvalidSystem, lambda: grid.remove_node(["b", "b"])),
-        (weir.InvalidSystem, lambda: grid.remove_node(["b", "c"])),
-        (weir.InvalidSystem, lambda: grid.add_edge("b", "c")),
-        (weir.UnknownName, lambda: grid.add_edge("a", ["c", "z"])),
-        (weir.UnknownName, lambda: grid.remove_edge([("a", "b"), ("a", "c")])),
+        (weir.errors.InvalidSystem, lambda: grid.add_node(["z", "b"])),
+        (weir.errors.InvalidSystem, lambda: grid.remove_node(["b", "b"])),
+        (weir.errors.InvalidSystem, lambda: grid.remove_node(["b", "c"])),
+        (weir.errors.InvalidSystem, lambda: grid.add_edge("b", "c")),
+        (weir.errors.UnknownName, lambda: grid.add_edge("a", ["c", "z"])),
+        (weir.errors.UnknownName, lambda: grid.remove_edge([("a", "b"), ("a", "c")])),
     ]:
         with pytest.raises(error):
             call()
-    assert (grid.labels, list(grid.read_edges()), grid.read_outputs().version) == (tuple("abc"), ["a-b", "b-c"], 0)
+    assert (grid.labels, list(grid.read_edges()), grid.outputs[:].version) == (tuple("abc"), ["a-b", "b-c"], 0)
 
 
 def test_networkx_conventions_hold(backend: Backend) -> None:
@@ -83,14 +83,14 @@ def test_series_is_aligned_by_its_index(backend: Backend) -> None:
         system.update(b=2 * b)
         system.add(slice(None), b)
         assert_allclose(system.x, [3, 6])
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             system.update(b=b.rename({"x": "z"}))
 
 
 def test_suggestion_never_has_another_number() -> None:
     system = weir.live([[1]], [1], labels=["bus 190"])
     for label, closest in (("bus 120", None), ("Bus190", "bus 190")):
-        with pytest.raises(weir.UnknownName) as caught:
+        with pytest.raises(weir.errors.UnknownName) as caught:
             system.add(label, 1)
         assert caught.value.closest == closest
 
@@ -103,14 +103,14 @@ def test_ambiguous_pandas_index_is_rejected() -> None:
         lambda: system.update(b=pd.Series({"0": 1, "1": 1, "z": 1})),
         lambda: weir.Case().set([0, 1], values),
     ):
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             call()
 
 
 def test_pair_of_tuple_nodes_names_an_edge_everywhere() -> None:
     grid, pair = weir.from_networkx(nx.grid_2d_graph(2, 2), ground=(0, 0)), ((0, 1), (1, 0))
     grid.add_edge(*pair, pd.Series({pair: 3}))
-    found = grid.read_outputs()[pair], grid.what_if("each_edge")[pair], next(grid.watch(pair))[pair]
+    found = grid.outputs[:][pair], grid.what_if("each_edge")[pair], next(grid.watch(pair))[pair]
     assert [grid.read_edges()[item.name].weight for item in found] == [3] * 3
 
 
@@ -119,11 +119,11 @@ def test_pair_names_an_edge_whatever_its_name(backend: Backend) -> None:
     grid.set_edge(("b", "a"), weight=3)
     assert grid.outputs["a", "b"].value == pytest.approx(-1.5) and grid.x == pytest.approx([1, 1.5, 1])
     assert (grid.version, list(grid.b)) == (1, [0, 2, 0]) and grid.method != "hybrid"
-    with pytest.raises(weir.UnknownName):
+    with pytest.raises(weir.errors.UnknownName):
         grid.outputs["b", "a"]
 
 
-def test_label_keeps_its_meaning_when_another_client_moves_it(server: weir.Server) -> None:
+def test_label_keeps_its_meaning_when_another_client_moves_it(server: weir.server.Server) -> None:
     system = server.live(np.eye(2), [1, 2], labels=["7", "a,b"])
     other, states = server.open(system.session_id), system.states(["7"])
     assert system.entries("7")[0] == pytest.approx(1) == next(state for state in states if state.converged).x[0]
@@ -134,7 +134,7 @@ def test_label_keeps_its_meaning_when_another_client_moves_it(server: weir.Serve
     system.add("7", 1)
     assert next(state for state in states if state.converged and state.version == 4).x[0] == pytest.approx(5)
     system.report("meter", "a,b", 6)
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         other.remove_node("a,b")
     archive = io.BytesIO()
     np.savez(archive, delta_indices=["new"], delta_values=[0.5])
@@ -142,14 +142,14 @@ def test_label_keeps_its_meaning_when_another_client_moves_it(server: weir.Serve
     assert_allclose(system.entries(["7", "new", 1]), [5, 3.5, 6])
 
 
-def test_downloaded_system_with_vacancies_can_be_uploaded(server: weir.Server) -> None:
+def test_downloaded_system_with_vacancies_can_be_uploaded(server: weir.server.Server) -> None:
     grid = weir.from_networkx(nx.cycle_graph("abcd"), ground="a", server=server, shift=0.5)
     grid.remove_node("c")
     target, expected = f"sessions/{grid.session_id}/system", grid.x
     server.request_json("PUT", target, server.request_json("GET", target))
     assert grid.labels == ("a", "b", "", "d") and grid.x == pytest.approx(expected) and expected.any()
     for method, resource in (("PUT", target), ("POST", "sessions")):
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             server.request_json(method, resource, {"matrix": [[2]], "vector": [1], "labels": [""]})
 
 
@@ -159,7 +159,7 @@ def test_growth_beyond_the_memory_limit_is_rejected(
 ) -> None:
     monkeypatch.setenv("WEIR_MAX_MEMORY", "30MiB")
     system = request.getfixturevalue("server").live([[1]], [1], labels=["a"])
-    with pytest.raises(weir.InvalidSystem, match="memory limit"):
+    with pytest.raises(weir.errors.InvalidSystem, match="memory limit"):
         for step in range(30):
             system.add_node(labels := [f"{step}.{index}" for index in range(10_000)])
             system.set((labels, labels), 1)
@@ -171,5 +171,5 @@ def test_isolated_node_is_diagnosed_by_its_label(backend: Backend) -> None:
     grid.add_node((2, 2))
     with pytest.warns(weir.WeirWarning, match=r"x\[\(2, 2\)\]"):
         assert [part.labels for part in grid.undetermined] == [("(2, 2)",)]
-    with pytest.raises(weir.InvalidSystem, match="expected strings"):
+    with pytest.raises(weir.errors.InvalidSystem, match="expected strings"):
         grid.add_edge(1, 0)

@@ -43,7 +43,7 @@ def test_invalid_value_in_any_column_is_named_or_has_no_effect(mixed: Any, table
                     if model(net) == original:
                         continue
                     message = " ".join(str(warning.message) for warning in caught)
-                except weir.InvalidSystem as error:
+                except weir.errors.InvalidSystem as error:
                     message = str(error)
             if f"{table} 0: {column}" not in message:
                 unnamed.append((column, value, message))
@@ -68,7 +68,7 @@ def test_invalid_value_in_any_column_is_named_or_has_no_effect(mixed: Any, table
 def test_impossible_value_is_named(mixed: Any, table: str, values: dict[str, Any]) -> None:
     net = copy.deepcopy(mixed)
     net[table].loc[0, list(values)] = pd.Series(values, dtype=object)
-    with pytest.raises(weir.InvalidSystem, match=f"{table} 0: {next(iter(values))}"):
+    with pytest.raises(weir.errors.InvalidSystem, match=f"{table} 0: {next(iter(values))}"):
         weir.from_pandapower(net)
 
 
@@ -80,9 +80,9 @@ def test_invalid_device_out_of_service_gets_a_warning(mixed: Any, table: str, co
     net[table].loc[0, column] = np.nan
     with pytest.warns(weir.WeirWarning, match=f"{table} 0: {column}"):
         grid = weir.from_pandapower(net)
-    with pytest.raises(weir.InvalidSystem, match=column):
+    with pytest.raises(weir.errors.InvalidSystem, match=column):
         grid.restore((table, 0))
-    assert_flows(grid.read_outputs(), valid, column)
+    assert_flows(grid.outputs[:], valid, column)
     assert grid.update(grid.to_pandapower()) == 0
     assert grid.what_if().summary().worst_loading.notna().all()
 
@@ -94,5 +94,5 @@ def test_tap_out_of_range_and_gap_in_a_profile_are_named(mixed: Any) -> None:
     with pytest.warns(weir.WeirWarning, match="trafo3w 0: tap_pos"):
         grid = weir.from_pandapower(net)
     for value in np.nan, "n/a":
-        with pytest.raises(weir.InvalidSystem, match="`load 2` in step noon"):
+        with pytest.raises(weir.errors.InvalidSystem, match="`load 2` in step noon"):
             grid.worst_loadings_over_time(pd.DataFrame({"load 2": [1, value]}, ["dawn", "noon"]))

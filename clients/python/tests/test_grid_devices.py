@@ -46,7 +46,7 @@ def grid_data(name: str) -> Any:
     return net
 
 
-def assert_flows(outputs: weir.OutputValues, net: Any, context: Any) -> None:
+def assert_flows(outputs: weir.types.OutputValues, net: Any, context: Any) -> None:
     expected = pandapower_flows(net)
     found = [outputs[name].value or 0.0 for name in expected]
     assert_allclose(found, np.nan_to_num([*expected.values()]), rtol=0, atol=1e-5, err_msg=str(context))
@@ -80,7 +80,7 @@ def test_random_changes_match_rundcpp_in_a_case_live_and_by_update(backend: Back
     net, rng = grid_data(name), random.Random(1)
     grid, mirror = (weir.from_pandapower(net, server=None if backend is weir else backend) for _ in range(2))
     for _ in range(60 if name == "mixed" else 12):
-        case, changes = weir.Contingency(), [random_change(net, rng) for _ in range(rng.randint(1, 2))]
+        case, changes = weir.Case(), [random_change(net, rng) for _ in range(rng.randint(1, 2))]
         for method, *arguments in changes:
             getattr(case, method)(*arguments)
         assert_flows(grid.what_if(case, report={"outputs": "all"})[0].outputs, net, changes)
@@ -94,8 +94,8 @@ def test_random_changes_match_rundcpp_in_a_case_live_and_by_update(backend: Back
                 net.trafo.loc[index, ["pfe_kw", "i0_percent"]] /= 1.25
             grid.set_edge((table, index), weight=weight / 1.25)
         mirror.update(net)
-        assert_flows(grid.read_outputs(), net, changes)
-        assert_flows(mirror.read_outputs(), net, changes)
+        assert_flows(grid.outputs[:], net, changes)
+        assert_flows(mirror.outputs[:], net, changes)
     angles = net.res_bus.va_degree.dropna()
     assert_allclose(np.rad2deg(grid.entries([("bus", bus) for bus in angles.index], accuracy=1e-9)), angles, atol=1e-5)
     assert mirror.update(net) == 0
@@ -110,13 +110,13 @@ def test_worst_loadings_match_run_contingency(pp: Any, name: str) -> None:
         net[table]["max_loading_percent"] = 80.0
     grid = weir.from_pandapower(net)
     devices = [f"{table} {index}" for table in tables for index in outages[table]["index"]]
-    found = grid.worst_loadings([weir.Contingency(it).outage(it, all_circuits=True) for it in devices])
+    found = grid.worst_loadings([weir.Case(it).outage(it, all_circuits=True) for it in devices])
     import_module("pandapower.contingency").run_contingency(net, outages, contingency_evaluation_function=pp.rundcpp)
     for table in tables:
         for column in ("loading_percent", "max_loading_percent"):
             assert_allclose(found.loc[table][column].fillna(0), net[f"res_{table}"][column].fillna(0), atol=1e-5)
     for (table, index), row in found.dropna(subset=["cause"]).groupby("element").head(4).iterrows():
-        pp.rundcpp(changed := grid.to_pandapower(weir.Contingency().outage(row.cause, all_circuits=True)))
+        pp.rundcpp(changed := grid.to_pandapower(weir.Case().outage(row.cause, all_circuits=True)))
         assert changed[f"res_{table}"].loading_percent[index] == pytest.approx(row.max_loading_percent, abs=1e-5)
 
 
@@ -129,7 +129,7 @@ def test_each_step_of_a_series_matches_its_own_screening(name: str) -> None:
         it: pd.DataFrame([net[it].p_mw * rng.uniform(-1, 2, len(net[it])) for _ in range(3)]) for it in ("load", "gen")
     }
     others = grid.contingencies("gen", slack="distributed") + grid.contingencies("switch")[::9]
-    others += [["line 1", "line 2"], weir.Contingency().restore("line 3").set_power("load 0", 40)]
+    others += [["line 1", "line 2"], weir.Case().restore("line 3").set_power("load 0", 40)]
     for cases in ("each_edge", others):
         series = grid.worst_loadings_over_time(profiles, cases)
         for step in range(3):
@@ -141,16 +141,16 @@ def test_each_step_of_a_series_matches_its_own_screening(name: str) -> None:
 
 def test_distributed_slack_shares_the_lost_generation(pp: Any) -> None:
     net = load("case39")
-    with pytest.raises(weir.InvalidOption):
+    with pytest.raises(weir.errors.InvalidOption):
         weir.from_pandapower(net).outage("gen 2", slack="distributed")
     net.gen["slack_weight"], net.ext_grid["slack_weight"] = net.gen.max_p_mw, 500.0
     grid = weir.from_pandapower(net).outage("gen 2", slack="distributed")
     edited = copy.deepcopy(net)
     edited.gen["p_mw"] += net.gen.p_mw[2] * net.gen.max_p_mw / (net.gen.max_p_mw.drop(2).sum() + 500)
     edited.gen.loc[2, "in_service"] = False
-    assert_flows(grid.read_outputs(), edited, "outage")
-    assert_flows(grid.read_outputs(), grid.to_pandapower(), "export")
-    assert_flows(pickle.loads(pickle.dumps(grid)).restore("gen 2").read_outputs(), net, "restored")
+    assert_flows(grid.outputs[:], edited, "outage")
+    assert_flows(grid.outputs[:], grid.to_pandapower(), "export")
+    assert_flows(pickle.loads(pickle.dumps(grid)).restore("gen 2").outputs[:], net, "restored")
 
 
 @pytest.fixture
@@ -169,7 +169,7 @@ def test_report_separates_new_worse_remaining_and_relieved(backend: Backend, sub
     grid = weir.from_pandapower(substation, server=None if backend is weir else backend)
     (case,) = grid.what_if()
     assert case.violation_counts == (1, 0, 0, 0) and case.outputs["line 0"].loading == pytest.approx(1.340, abs=1e-3)
-    actions = [weir.Case().add("West", -9), weir.Case().add("West", 0.01), weir.Contingency().close_switch("Breaker")]
+    actions = [weir.Case().add("West", -9), weir.Case().add("West", 0.01), weir.Case().close_switch("Breaker")]
     results = grid.outage("Double").what_if(actions)
     assert [case.violation_counts for case in results] == [(0, 1, 0, 0), (0, 0, 1, 0), (0, 0, 0, 1)]
     assert "new: 0, remaining: 1" in repr(results) and "relieved" in results._repr_html_()
@@ -179,11 +179,11 @@ def test_injection_stays_at_its_bus_and_switch_ratings_count(backend: Backend, s
     substation.switch.loc[1, "in_ka"] = 0.02
     grid = weir.from_pandapower(substation, server=None if backend is weir else backend)
     for error, call in [
-        (weir.InvalidSystem, lambda: grid.set_edge("Spare", weight=1)),
-        (weir.InvalidSystem, lambda: grid.add("load 0", 1)),
-        (weir.UnknownName, lambda: grid.outage(["Double", "East"])),
-        (weir.InvalidSystem, lambda: grid.outage("ext_grid 0")),
-        (weir.InvalidOption, lambda: grid.remove_node("bus 1")),
+        (weir.errors.InvalidSystem, lambda: grid.set_edge("Spare", weight=1)),
+        (weir.errors.InvalidSystem, lambda: grid.add("load 0", 1)),
+        (weir.errors.UnknownName, lambda: grid.outage(["Double", "East"])),
+        (weir.errors.InvalidSystem, lambda: grid.outage("ext_grid 0")),
+        (weir.errors.InvalidOption, lambda: grid.remove_node("bus 1")),
     ]:
         with pytest.raises(error):
             call()
@@ -201,7 +201,7 @@ def test_update_moves_the_slack_and_adds_devices(pp: Any, backend: Backend, subs
     for column, value in (("va_degree", 0.0), ("va_degree", 3.0), ("in_service", False)):
         net.ext_grid.loc[0, column] = value
         assert grid.update(net) > 0
-        assert_flows(grid.read_outputs(), net, column)
+        assert_flows(grid.outputs[:], net, column)
 
 
 def test_elements_that_are_not_modeled_are_named(pp: Any, substation: Any) -> None:
@@ -209,7 +209,7 @@ def test_elements_that_are_not_modeled_are_named(pp: Any, substation: Any) -> No
     with pytest.warns(UserWarning, match="asymmetric_load 0"):
         weir.from_pandapower(substation)
     pp.create_bus_dc(substation, 320)
-    with pytest.raises(weir.InvalidSystem, match="bus_dc 0"):
+    with pytest.raises(weir.errors.InvalidSystem, match="bus_dc 0"):
         weir.from_pandapower(substation)
     with pytest.raises(TypeError):
         weir.from_pandapower("case39.json")
@@ -223,7 +223,7 @@ def test_ac_check_matches_runpp_and_reports_a_collapse(pp: Any) -> None:
     net[case.split()[0]].loc[int(case.split()[1]), "in_service"] = False
     pp.runpp(net)
     assert table.ac_loading_percent.iloc[0] == pytest.approx(net[f"res_{element}"].loading_percent[index])
-    collapse = grid.check_ac(weir.Contingency().set_power("load 0", 1e5))
+    collapse = grid.check_ac(weir.Case().set_power("load 0", 1e5))
     assert len(collapse) and not collapse.converged.any() and collapse.ac_loading_percent.isna().all()
 
 
@@ -255,7 +255,7 @@ def test_reopened_grid_does_not_repeat_a_change(shared_server: SharedServer, sub
     server = weir.connect(shared_server.url)
     weir.from_pandapower(substation, server=server, name="grid").set_power("load 0", 150)
     grid = weir.from_pandapower(substation, server=server, name="grid")
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         grid.set_power("load 0", 150)
     grid.update(substation)
     assert grid.set_power("load 0", 150).outputs["Double"].value == pytest.approx(150)
@@ -266,17 +266,17 @@ def test_numeric_name_is_not_an_index_and_redispatch_is_passed_on() -> None:
     assert list(grid.entries([("bus", "5"), ("bus", 5)]).indices) == [4, 5]
     grid.outage("gen 0", slack={"gen 1": 1}).outage("gen 1", slack={"gen 2": 1})
     net.gen.loc[:2, "p_mw"] = [0, 0, net.gen.p_mw[:3].sum()]
-    assert_flows(grid.read_outputs(), net, "chain")
+    assert_flows(grid.outputs[:], net, "chain")
 
 
 def test_assignment_stays_at_its_bus_and_ambiguous_cases_are_rejected(substation: Any) -> None:
-    grid, split = weir.from_pandapower(substation), weir.Contingency().open_switch("Coupler")
+    grid, split = weir.from_pandapower(substation), weir.Case().open_switch("Coupler")
     for call in (
         lambda: grid.what_if(split, report={"entries": ["West"]}),
         lambda: grid.what_if(weir.Case().set("West", 1).add("East", 1)),
         lambda: grid.worst_loadings_over_time(pd.DataFrame({"load 0": [1]}), weir.Case().set("West", 1)),
     ):
-        with pytest.raises(weir.InvalidOption):
+        with pytest.raises(weir.errors.InvalidOption):
             call()
     grid.set("West", -130)
     assert grid.close_switch("Breaker").open_switch("Coupler").outputs["Spare"].value == pytest.approx(10)
@@ -285,8 +285,8 @@ def test_assignment_stays_at_its_bus_and_ambiguous_cases_are_rejected(substation
 def test_blackout_is_reported_and_one_table_can_be_plotted() -> None:
     grid = weir.from_pandapower(load("case39"))
     assert list(grid.check_ac(["trafo 1"]).lost_buses) == [38]
-    assert len(weir.plot_loadings(grid.worst_loadings().loc["line"], 3).get_yticks()) == 3
-    with pytest.raises(weir.UnknownName, match="no load has the name `0`"):
+    assert len(weir.grids.plot_loadings(grid.worst_loadings().loc["line"], 3).get_yticks()) == 3
+    with pytest.raises(weir.errors.UnknownName, match="no load has the name `0`"):
         grid.set_power(("load", "0"), 1)
 
 

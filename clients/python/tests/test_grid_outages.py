@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore")]
 KA_FOR_100_MW = 100 / (np.sqrt(3) * 110)
 
 
-def open_grid(backend: Backend, net: Any) -> weir.Grid:
+def open_grid(backend: Backend, net: Any) -> weir.grids.Grid:
     return weir.from_pandapower(net, server=None if backend is weir else backend)
 
 
@@ -92,7 +92,7 @@ def outages(net: Any) -> list[list[str]]:
     return single + [["bus 1"], ["bus 7"], ["line 0", "line 11"], ["line 2", "line 12", "gen 0"]]
 
 
-def line_flows(outputs: weir.OutputValues) -> list[float]:
+def line_flows(outputs: weir.types.OutputValues) -> list[float]:
     return [outputs[f"line {index}"].value or 0.0 for index in range(14)]
 
 
@@ -101,8 +101,8 @@ def line_flows(outputs: weir.OutputValues) -> list[float]:
 def test_outages_balance_each_island_in_a_case_and_live(pp: Any, backend: Backend, seed: int, slack: str) -> None:
     net = random_net(pp, seed)
     grid = open_grid(backend, net)
-    base = line_flows(grid.read_outputs())
-    cases = [weir.Contingency().outage(failed, slack=slack) for failed in outages(net)]
+    base = line_flows(grid.outputs[:])
+    cases = [weir.Case().outage(failed, slack=slack) for failed in outages(net)]
     slacks = [f"ext_grid {index}" for index in net.ext_grid.index]
     results = (grid.what_if(cases, report=report) for report in ("limits", {"outputs": "all"}, {"outputs": slacks}))
     for failed, limits, flows, powers in zip(outages(net), *results):
@@ -113,8 +113,8 @@ def test_outages_balance_each_island_in_a_case_and_live(pp: Any, backend: Backen
         supplied = expected.slacks.reindex(net.ext_grid.index).fillna(0)
         assert_allclose(powers.outputs.to_pandas().value, supplied, atol=1e-7)
         if len(expected.slacks):
-            assert_allclose(line_flows(grid.outage(failed, slack=slack).read_outputs()), expected.flows, atol=1e-7)
-            assert_allclose(line_flows(grid.restore(failed).read_outputs()), base, atol=1e-7)
+            assert_allclose(line_flows(grid.outage(failed, slack=slack).outputs[:]), expected.flows, atol=1e-7)
+            assert_allclose(line_flows(grid.restore(failed).outputs[:]), base, atol=1e-7)
 
 
 @pytest.mark.parametrize("slack", ["single", "distributed"])
@@ -124,7 +124,7 @@ def test_outages_balance_each_island_in_worst_loadings_and_in_a_series(pp: Any, 
     rng = np.random.default_rng(seed)
     tables = [table for table in ("load", "gen", "dcline") if len(net[table])]
     profiles = {table: pd.DataFrame(rng.uniform(0.2, 2, (2, len(net[table])))) * net[table].p_mw for table in tables}
-    cases = [weir.Contingency(" + ".join(failed)).outage(failed, slack=slack) for failed in outages(net)]
+    cases = [weir.Case(" + ".join(failed)).outage(failed, slack=slack) for failed in outages(net)]
     grid = weir.from_pandapower(net)
     series = grid.worst_loadings_over_time(profiles, cases)
     alone = [grid.worst_loadings_over_time(profiles, case).max_loading_percent.fillna(0) for case in cases]
@@ -155,7 +155,7 @@ def test_default_screening_and_a_weight_of_zero_propagate_too(pp: Any, backend: 
         assert_allclose(summary[["lost_load_mw", "lost_generation_mw"]], [result.lost for result in expected])
     for edge, result in zip(edges.values(), expected):
         grid.set_edge(edge.name, weight=0)
-        assert_allclose(line_flows(grid.read_outputs()), result.flows, atol=1e-5)
+        assert_allclose(line_flows(grid.outputs[:]), result.flows, atol=1e-5)
         grid.set_edge(edge.name, weight=edge.weight)
 
 
@@ -167,7 +167,7 @@ def test_hvdc_link_stops_with_its_feeder_and_follows_its_setpoint(pp: Any) -> No
     pp.create_lines_from_parameters(net, [source, source], [city, converter], 10, 0, 0.4, 0, KA_FOR_100_MW)
     pp.create_dcline(net, converter, city, 100, 5, 1, 1, 1)
     grid = weir.from_pandapower(net)
-    setpoints = (weir.Contingency().set_power("dcline 0", p_mw) for p_mw in (120, -20))
+    setpoints = (weir.Case().set_power("dcline 0", p_mw) for p_mw in (120, -20))
     for case, flows in zip(["line 1", *setpoints], [(150, 0), (37, 120), (170, -18)]):
         outputs = grid.what_if(case, report={"outputs": ["line 0", "dcline 0"]})[0].outputs
         assert_allclose(outputs.to_pandas().value, flows)
@@ -207,7 +207,7 @@ def test_tap_matches_rundcpp(pp: Any, backend: Backend, table: str, kind: str, p
     for name, value in (changer | {"pos": 0, "min": -4, "max": 4}).items():
         net[table].loc[0, f"tap_{name}"] = value
     grid = open_grid(backend, net)
-    case = weir.Contingency().outage("line 1").set_tap((table, 0), 3)
+    case = weir.Case().outage("line 1").set_tap((table, 0), 3)
     net.line.loc[1, "in_service"] = False
     net[table].loc[0, "tap_pos"] = 3
     (result,) = grid.what_if(case, report={"outputs": "all"})
@@ -216,10 +216,10 @@ def test_tap_matches_rundcpp(pp: Any, backend: Backend, table: str, kind: str, p
     assert_flows(result.outputs, grid.to_pandapower(case), "export")
     series = grid.worst_loadings_over_time({"load": net.load[["p_mw"]].T}, case)
     assert_allclose(series.max_loading_percent[table].iloc[0], net[f"res_{table}"].loading_percent, atol=1e-5)
-    assert_flows(grid.outage("line 1").set_tap((table, 0), 3).read_outputs(), net, "live")
+    assert_flows(grid.outage("line 1").set_tap((table, 0), 3).outputs[:], net, "live")
     grid.set_edge("trafo 0", shift=0.1)
-    assert_flows(grid.read_outputs(), grid.to_pandapower(), "shift")
-    with pytest.raises(weir.InvalidOption):
+    assert_flows(grid.outputs[:], grid.to_pandapower(), "shift")
+    with pytest.raises(weir.errors.InvalidOption):
         grid.set_tap((table, 0), 5)
 
 
@@ -228,18 +228,18 @@ def test_couplers_carry_what_small_impedances_would(pp: Any, backend: Backend) -
     grid = open_grid(backend, net)
     pp.rundcpp(net)
     for table in "ext_grid", "gen", "load", "storage", "motor":
-        outputs = grid.read_outputs([(table, index) for index in net[table].index])
+        outputs = grid.outputs[[(table, index) for index in net[table].index]]
         assert_allclose(outputs.to_pandas().value, net[f"res_{table}"].p_mw, atol=1e-6)
     couplers = net.switch.query("et == 'b' and not z_ohm > 0")
     names = [f"switch {index}" for index in couplers.index]
-    found = grid.read_outputs(names).to_pandas()
+    found = grid.outputs[names].to_pandas()
     closed = nx.MultiGraph(couplers.query("closed")[["bus", "element"]].to_numpy().tolist())
     bridges = set(map(frozenset, nx.bridges(closed)))
     is_determined = [not row.closed or {row.bus, row.element} in bridges for row in couplers.itertuples()]
     assert list(found.value.notna()) == is_determined and found.value.abs().max() > 1
     resistive = copy.deepcopy(net)
     resistive.switch.loc[couplers.index, "z_ohm"] = 1e-6
-    expected = weir.from_pandapower(resistive).read_outputs(names).to_pandas()
+    expected = weir.from_pandapower(resistive).outputs[names].to_pandas()
     assert_allclose(found.value[is_determined], expected.value[is_determined], atol=1e-3)
 
 
@@ -248,8 +248,8 @@ def test_coupler_and_slack_follow_cases_and_injections(pp: Any, backend: Backend
     grid = open_grid(backend, substation)
     grid.add(["West", "Source"], [-20, -1])
     assert abs(grid.outputs["ext_grid 0"].value - 141) <= grid.outputs["ext_grid 0"].error_bound < 1e-6
-    cases = [weir.Contingency().close_switch("Breaker"), weir.Case().add("West", 5), "Coupler"]
-    results = grid.what_if([*cases, weir.Contingency().close_switch("Second")], report={"outputs": ["Coupler"]})
+    cases = [weir.Case().close_switch("Breaker"), weir.Case().add("West", 5), "Coupler"]
+    results = grid.what_if([*cases, weir.Case().close_switch("Second")], report={"outputs": ["Coupler"]})
     assert_allclose(results.to_pandas().value, [20 - 140 / 3, 15, 0, np.nan])
     assert_allclose(results.to_pandas().base, 20)
     assert grid.what_if("Double", report={"outputs": ["load 0"]})[0].outputs["load 0"].value == 120
@@ -267,4 +267,4 @@ def test_results_show_the_names_of_devices(backend: Backend, substation: Any) ->
     assert results["Double"].outputs["Double"].name == "line 0"
     assert grid.sensitivities("Double").b["East"] == pytest.approx(-1)
     assert grid.what_if("Coupler")[0].islands[0].device_names == ("West",)
-    assert weir.plot_loadings(day).get_yticklabels()[-1].get_text() == "Double"
+    assert weir.grids.plot_loadings(day).get_yticklabels()[-1].get_text() == "Double"

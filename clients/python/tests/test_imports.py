@@ -1,8 +1,9 @@
-"""The modules of the package import each other without cycles."""
+"""The public names of the package, and the imports between its modules."""
 
 import ast
 import subprocess
 import sys
+import traceback
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
@@ -42,6 +43,27 @@ def test_the_package_has_no_import_cycle() -> None:
 def test_a_cycle_is_detected(source: str) -> None:
     with pytest.raises(CycleError):
         check_acyclic({"weir.a": "from weir.b import B", "weir.b": source})
+
+
+def test_the_top_level_has_only_the_entry_points() -> None:
+    expected = """
+        patch_scipy spsolve splu factorized cholesky slogdet solve_batch solve live network pagerank from_networkx
+        from_pandapower connect Live Solution Factorization Cholesky Case Edge Output Watch WeirError SingularMatrix
+        WeirWarning
+    """.split()
+    assert weir.__all__ == expected
+    modules = {"config", "errors", "grids", "server", "types"}
+    hooks = {"load_ipython_extension", "unload_ipython_extension"}
+    visible = {name for name in vars(weir) if not name.startswith("_")}
+    assert visible - {"aio", "jax", "torch"} == {*expected, *modules, *hooks}
+
+
+def test_a_traceback_has_the_public_name_of_the_exception() -> None:
+    with pytest.raises(weir.WeirError) as raised:
+        weir.solve([[0]], [1])
+    assert traceback.format_exception_only(raised.value)[0].startswith("weir.errors.SolveError: ")
+    classes = weir.WeirError.__subclasses__() + weir.errors.ServerError.__subclasses__()
+    assert {cls.__module__ for cls in classes} == {"weir.errors"}
 
 
 def test_aio_is_imported_on_first_use() -> None:

@@ -92,7 +92,7 @@ def test_own_signal_handler_runs_and_does_not_end_the_solve() -> None:
     received = []
     previous = signal.signal(signal.SIGINT, lambda *_: received.append(True))
     try:
-        with pytest.raises(weir.SolveError, match="time budget"), when_busy(press_ctrl_c, 0.02):
+        with pytest.raises(weir.errors.SolveError, match="time budget"), when_busy(press_ctrl_c, 0.02):
             weir.solve(**SLOW_SOLVE, time_budget=1)
     finally:
         signal.signal(signal.SIGINT, previous)
@@ -120,7 +120,7 @@ def test_system_that_is_in_use_during_a_fork_is_closed_in_the_child() -> None:
     system = weir.live(**SLOW_SOLVE)
 
     def use() -> None:
-        with pytest.raises(weir.Closed, match="forked"):
+        with pytest.raises(weir.errors.Closed, match="forked"):
             system.add(0, 1.0)
 
     def fork_and_interrupt() -> None:
@@ -153,7 +153,7 @@ def test_corrupt_sparse_arrays_are_rejected() -> None:
     for name, position, value in (("indices", 1, 7), ("indices", 1, -1), ("indptr", 1, 9)):
         A = sparse.eye_array(3, format="csr")
         getattr(A, name)[position] = value
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             weir.solve(A, np.ones(3))
 
 

@@ -60,7 +60,7 @@ def check_in_units(B, rows, cols):
     A = sparse.csc_array(rows[:, None] * B * cols)
     inverse = np.linalg.inv(B)
     units = np.outer(cols, rows)
-    weir.clear_cache()
+    weir.config.clear_cache()
     check_selections(weir.splu(A), A, inverse / units, 1e-8 * abs(inverse).max() / units)
 
 
@@ -133,9 +133,9 @@ def test_unit_vectors_are_solved_although_no_pivots_give_a_small_componentwise_e
 @pytest.mark.filterwarnings("error")
 def test_slow_solves_are_announced_before_they_start():
     A = laplacian(2, "dirichlet", 22_500)
-    weir.clear_cache()
+    weir.config.clear_cache()
     weir.cholesky(A)
-    factor = weir.cholesky(A, max_memory=1.2 * weir.cache_info().size)
+    factor = weir.cholesky(A, max_memory=1.2 * weir.config.cache_info().size)
     with pytest.raises(weir.WeirWarning, match="one solve for each row.*memory limit"):
         factor.inverse_diagonal()
 
@@ -187,5 +187,5 @@ def test_one_bad_system_does_not_affect_the_rest_of_its_batch(position):
     ids=str,
 )
 def test_invalid_batch_is_rejected(changes):
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         weir.solve_batch(**{"data": [1, 1], "indices": [0, 1], "indptr": [0, 1, 2], "b": [1, 1], **changes})

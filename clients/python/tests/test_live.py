@@ -95,26 +95,26 @@ def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
                 system.add(invalid, 1)
         with pytest.raises(TypeError, match="integer index.*0.5"):
             system.set(0.5, 1)
-        with pytest.raises(weir.UnknownName):
+        with pytest.raises(weir.errors.UnknownName):
             system.set("bus7", 1)
         with pytest.raises(IndexError, match="mask"):
             system.set([True, False], 1)
         for index, value in [(0, np.nan), (0, 1j), ([0, 1], [1, 2, 3]), ((0, 0), np.inf), (0, "a")]:
-            with pytest.raises(weir.InvalidSystem):
+            with pytest.raises(weir.errors.InvalidSystem):
                 system.set(index, value)
-        with pytest.raises(weir.InvalidSystem, match="shape"):
+        with pytest.raises(weir.errors.InvalidSystem, match="shape"):
             system.update(np.eye(2))
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             system.update(2 * A, [1, 2, np.nan])
         for invalid in (A * [np.nan, 1, 1], np.full((3, 3), np.inf)):
-            with pytest.raises(weir.InvalidSystem, match=r"A\[0, 0\]"):
+            with pytest.raises(weir.errors.InvalidSystem, match=r"A\[0, 0\]"):
                 system.update(invalid, 2 * b)
         for larger_b in (None, b, [1, 2, 3, np.nan], [1, 2, 3, 1e101]):
-            with pytest.raises(weir.InvalidSystem):
+            with pytest.raises(weir.errors.InvalidSystem):
                 system.update(np.eye(4), larger_b)
-        with pytest.raises(weir.InvalidSystem, match="shape"):
+        with pytest.raises(weir.errors.InvalidSystem, match="shape"):
             system.update(np.eye(2), [1, 2])
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             system.add(([0, 1], [0, 1]), [1, 1e101])
         found_A, found_b = system.read_system()
         assert found_A.toarray().tolist() == A.tolist() and found_b.tolist() == b.tolist()
@@ -124,9 +124,9 @@ def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
 
 def test_rejected_update_is_rolled_back(backend: Backend) -> None:
     with backend.live(A, b) as system:
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             system.set(0, 1e101)
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             system.update(A + 1, b + [0, 0, 1e101])
         assert system.update(A, b) == 0
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
@@ -138,7 +138,7 @@ def test_oversized_update_is_atomic(backend: Backend, monkeypatch: pytest.Monkey
     with backend.live(steps.A, steps.b) as system:
         invalid = np.r_[steps.b[:-1], 1e110]
         for change in (lambda: system.update(2 * steps.A, invalid), lambda: system.add(slice(None), invalid)):
-            with pytest.raises(weir.InvalidSystem):
+            with pytest.raises(weir.errors.InvalidSystem):
                 change()
         found_A, found_b = system.read_system()
         assert (found_A.toarray() == steps.A).all() and (found_b == steps.b).all()
@@ -153,12 +153,12 @@ def test_oversized_update_is_atomic(backend: Backend, monkeypatch: pytest.Monkey
         assert next(system.states()).version == 3
 
 
-def test_shared_system_accepts_an_oversized_update_but_no_oversized_edit(server: weir.Server) -> None:
+def test_shared_system_accepts_an_oversized_update_but_no_oversized_edit(server: weir.server.Server) -> None:
     n = 1_025
     dense = np.ones((n, n)) + 1e5 * np.eye(n)
     with server.live(dense, np.ones(n)) as owner:
         system = server.open(owner.session_id)
-        with pytest.raises(weir.InvalidSystem, match="several calls"):
+        with pytest.raises(weir.errors.InvalidSystem, match="several calls"):
             system.add((slice(None), slice(None)), 1.0)
         assert system.update(2 * dense) == n * n > 2**20
         assert (owner.read_system()[0].toarray() == 2 * dense).all()
@@ -183,12 +183,12 @@ def test_entries_wait_for_the_solution(backend: Backend) -> None:
 
 
 def test_entries_of_an_unsolvable_system_raise(backend: Backend) -> None:
-    with backend.live([[1, 1], [1, 1]], [1, 2]) as system, pytest.raises(weir.SolveError) as raised:
+    with backend.live([[1, 1], [1, 1]], [1, 2]) as system, pytest.raises(weir.errors.SolveError) as raised:
         system.entries(0)
     assert raised.value.reason == "singular" and raised.value.x.shape == (2,)
 
 
-def test_entries_include_acknowledged_feed_updates(server: weir.Server) -> None:
+def test_entries_include_acknowledged_feed_updates(server: weir.server.Server) -> None:
     with server.live(np.eye(2), [1, 1], feeds="loads") as system:
         for value in range(2, 22):
             server.feed("loads").set(1, value)
@@ -196,7 +196,7 @@ def test_entries_include_acknowledged_feed_updates(server: weir.Server) -> None:
 
 
 def test_entries_use_the_last_solution_if_updates_keep_overtaking_it(
-    server: weir.Server, monkeypatch: pytest.MonkeyPatch
+    server: weir.server.Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("weir._remote.RemoteBackend._final_entries", lambda *_: None)
     with server.live(A, b) as system:
@@ -205,19 +205,19 @@ def test_entries_use_the_last_solution_if_updates_keep_overtaking_it(
     assert found.error_bounds.max() < 1e-6
 
 
-def test_closing_a_server_closes_its_systems_and_connections(server: weir.Server) -> None:
+def test_closing_a_server_closes_its_systems_and_connections(server: weir.server.Server) -> None:
     with weir.connect(server.url) as client:
         system, session = client.live(A, b), only_session(server.url)
     assert get_json(server.url, f"status/{session}")["status"] == 404
     assert not any(connection.is_usable() for connection in client._connections.values())
     for use in (lambda: system.x, lambda: client.solve(A, b)):
-        with pytest.raises(weir.Closed):
+        with pytest.raises(weir.errors.Closed):
             use()
 
 
 def test_verifying_no_rows_succeeds(backend: Backend) -> None:
     with backend.live(A, b) as system:
-        assert system.verify([]) == weir.Verification(True, 1.0, 0, 0, None)
+        assert system.verify([]) == weir.types.Verification(True, 1.0, 0, 0, None)
 
 
 def test_x_is_read_only_and_cached_until_the_next_update(backend: Backend) -> None:
@@ -230,7 +230,7 @@ def test_x_is_read_only_and_cached_until_the_next_update(backend: Backend) -> No
         assert system.x is not x
         last = system.x
     assert system.x is last
-    with pytest.raises(weir.Closed):
+    with pytest.raises(weir.errors.Closed):
         system.add(0, 1)
     assert system.x is last
 
@@ -242,7 +242,7 @@ def test_unsolvable_system_raises_until_an_update_fixes_it(backend: Backend) -> 
         (part,) = system.undetermined
         assert part.unknowns == (0, 1)
         system.add(0, 1)
-        with pytest.raises(weir.SolveError) as raised:
+        with pytest.raises(weir.errors.SolveError) as raised:
             system.x  # noqa: B018
         assert raised.value.x.shape == (2,) and raised.value.reason == "singular" and raised.value.hint
         system.add((0, 0), 1)
@@ -258,7 +258,7 @@ def test_states_report_each_update_and_end_on_close(backend: Backend) -> None:
             system.add(0, 1.0)
             state = next(state for state in states if state.converged)
             assert state.residual_norm <= 1e-7 and state.error_bound < 1e-6
-    assert all(isinstance(state, weir.State) for state in states)
+    assert all(isinstance(state, weir.types.State) for state in states)
 
 
 def test_entries_and_verify_reflect_the_latest_update(backend: Backend) -> None:
@@ -279,9 +279,9 @@ def test_entries_and_verify_reflect_the_latest_update(backend: Backend) -> None:
 def test_invalid_query_options_are_rejected_by_name(backend: Backend) -> None:
     with backend.live(A, b) as system:
         for options in ({"accuracy": 1}, {"accuracy": np.nan}, {"absolute_accuracy": 0}, {"confidence": 1}):
-            with pytest.raises(weir.InvalidOption, match=next(iter(options))):
+            with pytest.raises(weir.errors.InvalidOption, match=next(iter(options))):
                 system.entries(0, **options)
-        with pytest.raises(weir.InvalidOption, match="probes"):
+        with pytest.raises(weir.errors.InvalidOption, match="probes"):
             system.verify(probes=0)
 
 
@@ -317,10 +317,10 @@ def test_block_solves_use_the_current_matrix_and_change_nothing(backend: Backend
             np.testing.assert_allclose(X, np.linalg.solve(matrix.T, B), atol=1e-14)
             np.testing.assert_allclose(system.x, np.linalg.solve(matrix, b), atol=1e-7)
         for invalid in (B.T, 1.0, B * np.nan, np.ones((3, 1, 1))):
-            with pytest.raises(weir.InvalidSystem):
+            with pytest.raises(weir.errors.InvalidSystem):
                 system.solve(invalid)
         system.set((2, [1, 2]), 0)
-        with pytest.raises(weir.SolveError):
+        with pytest.raises(weir.errors.SolveError):
             system.solve(B)
 
 
@@ -345,7 +345,7 @@ def test_a_notebook_shows_size_method_and_residual(backend: Backend) -> None:
         page = ElementTree.fromstring(system._repr_html_())
         texts = " ".join(page.itertext())
         assert "30 unknowns, 900 nonzeros, 5 updates" in texts and "solved" in texts and "direct" in texts
-        assert repr(system) == f"<weir.{type(system).__name__} of 30 unknowns, 5 updates>"
+        assert repr(system).endswith(f".{type(system).__name__} of 30 unknowns, 5 updates>")
         if backend is not weir:
             points = page.find(".//polyline").get("points").split()
             assert len(points) >= 2 and all(0 <= float(y) <= 80 for _, y in (point.split(",") for point in points))
@@ -370,7 +370,7 @@ def test_threads_can_update_one_system_concurrently(backend: Backend) -> None:
         np.testing.assert_allclose(system.x[49], 100)
 
 
-def test_unnamed_system_can_be_opened_until_its_creator_closes_it(server: weir.Server) -> None:
+def test_unnamed_system_can_be_opened_until_its_creator_closes_it(server: weir.server.Server) -> None:
     with server.live(A, b) as creator:
         session = creator.session_id
         with server.open(session) as opened:
@@ -380,20 +380,20 @@ def test_unnamed_system_can_be_opened_until_its_creator_closes_it(server: weir.S
         opened = server.open(session)
         states = opened.states()
         next(states)
-    with pytest.raises(weir.SessionEnded) as raised:
+    with pytest.raises(weir.errors.SessionEnded) as raised:
         list(states)
     assert raised.value.reason == "deleted"
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
     server.solve(A, b)
     for name in (session, "nonsense", only_session(server.url)):
-        with pytest.raises(weir.SessionNotFound):
+        with pytest.raises(weir.errors.SessionNotFound):
             server.open(name)
 
 
-def test_replaced_private_system_is_reopened_after_a_loss(server: weir.Server) -> None:
+def test_replaced_private_system_is_reopened_after_a_loss(server: weir.server.Server) -> None:
     with server.live(np.eye(2), [1, 1]) as system:
         system.replace(sparse.csc_array(A), b)
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             system.replace(np.eye(4), np.full(4, 1e101))
         server.request("DELETE", f"sessions/{only_session(server.url)}").read()
         system.add(-1, 1)
@@ -420,7 +420,7 @@ def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x(backend
             # Remove the lines in a random number of batches.
             for part in np.array_split(np.arange(len(neighbors)), rng.integers(1, len(neighbors) + 1)):
                 switch(neighbors[part], -lines[part])
-            with pytest.raises(weir.SolveError, match=rf"\b{bus}\b") as raised:
+            with pytest.raises(weir.errors.SolveError, match=rf"\b{bus}\b") as raised:
                 system.x  # noqa: B018
             assert raised.value.reason == "singular"
             switch(neighbors, lines)
@@ -447,7 +447,9 @@ def test_rounding_threshold_depends_only_on_additions_to_the_same_entry(backend:
 
 
 @pytest.mark.parametrize("changed", [0, 1])
-def test_private_system_notices_another_client_and_is_no_longer_reopened(server: weir.Server, changed: int) -> None:
+def test_private_system_notices_another_client_and_is_no_longer_reopened(
+    server: weir.server.Server, changed: int
+) -> None:
     with server.live(A, b) as creator:
         opened = server.open(only_session(server.url))
         opened.set((0, 2), 50.0)
@@ -456,7 +458,7 @@ def test_private_system_notices_another_client_and_is_no_longer_reopened(server:
         opened.set(2, 9.0)
         np.testing.assert_allclose(creator.x, np.linalg.solve(A, [1, 2, 9]), atol=1e-7)
         opened.delete()
-        with pytest.raises(weir.SessionEnded):
+        with pytest.raises(weir.errors.SessionEnded):
             creator.add(0, 1.0)
 
 
@@ -488,5 +490,5 @@ def test_guesses_of_a_block_solve_are_validated_and_may_be_poor(backend: Backend
     system = backend.live([[2, 1], [0, 4]], [3, 4])
     assert np.allclose(system.solve([3, 4], x0=[1e9, 0]), [1, 1])
     for x0 in [1], [[1, 1], [1, 1]], [np.nan, 1]:
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             system.solve([3, 4], x0=x0)

@@ -58,7 +58,7 @@ def outcome(solve, megabytes):
         resource.setrlimit(limit, (used + (megabytes << 20),) * 2)
         try:
             os._exit(int(abs(A @ solve() - b).max() > 1e-6))
-        except (MemoryError, weir.SolveError) as error:
+        except (MemoryError, weir.errors.SolveError) as error:
             os._exit(2 if getattr(error, "reason", "memory_budget") == "memory_budget" else 3)
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
@@ -98,7 +98,7 @@ assert patch.sites[0].methods == {"factorized": 1}
 for size in range(80, 90):
     A = sparse.kronsum(line(size), line(size), format="csc")
     weir.spsolve(A, np.ones(size**2)), weir.spsolve(2 * A, np.ones(size**2))
-assert 0 < weir.cache_info().size <= 16 << 20
+assert 0 < weir.config.cache_info().size <= 16 << 20
 
 # SciPy needs more memory than weir, so only weir gets the lower limit.
 weir._patch.direct.NO_MEMORY_LIMIT = 1 << 20
@@ -106,7 +106,7 @@ with weir.patch_scipy() as patch:
     assert (linalg.spsolve(cube, np.ones(16**3)) == expected).all()
     linalg.splu(cube)
 assert [site.reasons for site in patch.sites] == [{weir._reasons.MEMORY: 1}] * 2
-assert weir.cache_info().size == 0
+assert weir.config.cache_info().size == 0
 """
 
 
@@ -159,5 +159,5 @@ def test_a_result_that_exceeds_the_cgroup_limit_raises_memory_error(file: str) -
 def test_a_dia_matrix_with_too_few_offsets_is_rejected() -> None:
     A = sparse.diags_array([1.0, 4, 1], offsets=[-1, 0, 1], shape=(3, 3))
     A.offsets = A.offsets[:1]
-    with pytest.raises(weir.InvalidSystem, match="offset"):
+    with pytest.raises(weir.errors.InvalidSystem, match="offset"):
         weir.solve(A, [1, 2, 3])

@@ -42,7 +42,7 @@ def grid(backend: Backend) -> weir.Live:
 
 
 def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
-    assert_allclose(values(grid.read_outputs()), GRID.flows(), atol=1e-9)
+    assert_allclose(values(grid.outputs[:]), GRID.flows(), atol=1e-9)
     assert grid.labels == tuple(LABELS) and grid.x[0] == 0
     grid.set_edge(["L1", 3], weight=[0, 7])
     grid.set_edge(NAMES[2], offset=0.3)
@@ -58,7 +58,7 @@ def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
 
     injection = table.changed("injection", [0, 3], [0, -3]).injection
     assert grid.update(b=injection) == 1
-    assert_allclose(values(grid.read_outputs()), table.changed("injection", 3, -3).flows(), atol=1e-7)
+    assert_allclose(values(grid.outputs[:]), table.changed("injection", 3, -3).flows(), atol=1e-7)
     assert grid.outputs["L2"].state == "violated"
     grid.set_limits("L2", max=100)
     assert (grid.outputs["L2"].state, grid.outputs["L2"].min) == ("within", None)
@@ -66,15 +66,15 @@ def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
 
 def test_outputs_are_readable_beside_an_unbalanced_island(grid: weir.Live) -> None:
     grid.set_edge("spur", weight=0)
-    with pytest.raises(weir.SolveError, match="east|far") as caught:
+    with pytest.raises(weir.errors.SolveError, match="east|far") as caught:
         grid.x
     assert caught.value.hint.startswith("reconnect the island")
-    assert_allclose(values(grid.read_outputs()), GRID.changed("weight", 4, 0).flows(), atol=1e-9)
+    assert_allclose(values(grid.outputs[:]), GRID.changed("weight", 4, 0).flows(), atol=1e-9)
     assert (grid.outputs["tail"].value, grid.outputs["tail"].state) == (None, "undetermined")
 
 
 def test_each_outage_matches_a_solve_from_scratch_and_changes_nothing(grid: weir.Live) -> None:
-    before = grid.read_outputs()
+    before = grid.outputs[:]
     results, screening = grid.what_if("each_edge", report={"outputs": "all"}), grid.what_if("each_edge")
     assert [case.name for case in results] == NAMES
     for edge, case in enumerate(results):
@@ -87,7 +87,7 @@ def test_each_outage_matches_a_solve_from_scratch_and_changes_nothing(grid: weir
         assert set(screening[case.name].outputs) == violated
     assert (screening.with_violations, screening.with_islands, screening.failed) == (1, 3, 0)
     assert [case.name for case in screening.worst()] == ["L2"] and "L2: violations new: 1" in repr(screening)
-    assert grid.read_outputs().version == before.version == results.version
+    assert grid.outputs[:].version == before.version == results.version
 
 
 def test_invalid_case_is_reported_in_its_place(grid: weir.Live) -> None:
@@ -142,7 +142,7 @@ def test_sensitivities_match_finite_differences(grid: weir.Live) -> None:
 
 def test_watch_reports_crossings_with_a_dead_band(backend: Backend) -> None:
     line = backend.network([0, 1], [None, None], 1, [0.5, 0], limit=1, edge_names=["limits", "other"])
-    with pytest.raises(weir.InvalidOption):
+    with pytest.raises(weir.errors.InvalidOption):
         line.watch("other", dead_band=0.25)
     with line.watch(dead_band=0.25) as alerts, line.watch("limits") as readings, ThreadPoolExecutor(1) as thread:
         assert not next(alerts) and next(readings)["limits"].value == pytest.approx(0.5)
@@ -159,7 +159,7 @@ def test_watch_reports_crossings_with_a_dead_band(backend: Backend) -> None:
         assert waiting.result(20) == []
 
 
-def test_watch_reports_what_changed_while_it_was_disconnected(server: weir.Server) -> None:
+def test_watch_reports_what_changed_while_it_was_disconnected(server: weir.server.Server) -> None:
     line = server.network([0, 1, 2], [None] * 3, 1, [2, 2, 0], limit=1)
     with line.watch() as alerts:
         assert list(next(alerts)) == ["0", "1"]
@@ -187,7 +187,7 @@ def test_watch_warns_while_the_server_lacks_memory(
 def test_unknown_names_have_the_closest_match_and_change_nothing(grid: weir.Live) -> None:
     for closest, call in [
         ("spur", lambda: grid.outputs["spurr"]),
-        ("spur", lambda: grid.read_outputs([0, "spurr"])),
+        ("spur", lambda: grid.outputs[[0, "spurr"]]),
         ("spur", lambda: grid.set_edge(["L1", "spurr"], weight=0)),
         ("spur", lambda: grid.set_limits("spurr", limit=1)),
         ("spur", lambda: grid.sensitivities("spurr")),
@@ -196,14 +196,14 @@ def test_unknown_names_have_the_closest_match_and_change_nothing(grid: weir.Live
         ("north", lambda: grid.add(["south", "nort"], 1)),
         ("north", lambda: grid.set_outputs([weir.Output("y", {"nort": 1})])),
     ]:
-        with pytest.raises(weir.UnknownName) as caught:
+        with pytest.raises(weir.errors.UnknownName) as caught:
             call()
         assert caught.value.closest == closest
         assert str(caught.value).count("did you mean") == 1
     for call in (lambda: grid.add((1, 1), 1), lambda: grid.update(np.eye(6)), lambda: grid.replace([[1]], [1])):
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             call()
-    assert grid.read_outputs().version == 0
+    assert grid.outputs[:].version == 0
 
 
 def test_invalid_definitions_are_rejected(backend: Backend) -> None:
@@ -221,14 +221,14 @@ def test_invalid_definitions_are_rejected(backend: Backend) -> None:
         {"labels": ["a", "a"]},
         {"labels": [1, 2]},
     ]:
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             backend.network(**valid | invalid)
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         backend.live([[1j]], [1], labels=["a"])
     for cases, report in (("all", "limits"), ("each_edge", "all"), ("each_edge", {"largest_moves": 0})):
-        with pytest.raises(weir.InvalidOption):
+        with pytest.raises(weir.errors.InvalidOption):
             backend.network(**valid).what_if(cases, report=report)
-    with pytest.raises(weir.InvalidOption):
+    with pytest.raises(weir.errors.InvalidOption):
         backend.live([[2]], [1]).what_if("each_edge")
 
 
@@ -239,7 +239,7 @@ def test_named_network_is_opened_with_its_labels(tmp_path: Path) -> None:
         GRID.open(weir.connect(url), name="grid", labels=LABELS, edge_names=NAMES).close()
         grid = weir.connect(url).open("grid")
         grid.set("far", -1)
-        assert_allclose(values(grid.read_outputs()), GRID.changed("injection", 4, -1).flows(), atol=1e-7)
+        assert_allclose(values(grid.outputs[:]), GRID.changed("injection", 4, -1).flows(), atol=1e-7)
     finally:
         process.kill()
         process.wait()
@@ -298,25 +298,45 @@ def test_networkx_attributes_must_exist_and_integer_nodes_are_labels() -> None:
     import networkx
 
     for argument in ("weight", "b", "offset", "limit", "edge_name"):
-        with pytest.raises(weir.UnknownName):
+        with pytest.raises(weir.errors.UnknownName):
             weir.from_networkx(networkx.path_graph(3), ground=0, **{argument: "susceptance"})
     with pytest.warns(weir.WeirWarning):
         path = weir.from_networkx(networkx.path_graph([1, 2, 3]), ground=1)
     path.add("2", -1)
-    assert_allclose(values(path.read_outputs()), [1, 0], atol=1e-9)
+    assert_allclose(values(path.outputs[:]), [1, 0], atol=1e-9)
+
+
+def test_outputs_are_selected_by_a_name_a_list_or_a_full_slice(grid: weir.Live) -> None:
+    assert list(grid.outputs[:]) == list(NAMES)
+    assert list(grid.outputs[["L2", 0]]) == ["L2", "L1"]
+    assert grid.outputs[["L2"]]["L2"].value == grid.outputs["L2"].value
+    with pytest.raises(weir.errors.InvalidSystem):
+        grid.outputs[1:]
+
+
+def test_a_case_that_changes_devices_needs_a_grid(grid: weir.Live) -> None:
+    with pytest.raises(weir.errors.InvalidOption):
+        grid.what_if(weir.Case().outage("L1"))
+
+
+def test_another_thread_stops_the_states(grid: weir.Live) -> None:
+    states = grid.states()
+    next(states)
+    threading.Thread(target=states.stop).start()
+    assert all(state.version == 0 for state in states)
 
 
 def test_mapping_is_not_read_as_its_keys(grid: weir.Live) -> None:
     for call in (
         grid.set_limits,
-        grid.read_outputs,
+        lambda given: grid.outputs[given],
         grid.watch,
         lambda given: grid.set_edge(given, weight=0),
         lambda given: grid.add(given, 1),
         lambda given: weir.Case().set_edge(given, weight=0),
         lambda given: weir.Case().add(given, 1),
     ):
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             call({"L1": 100})
     assert grid.outputs["L1"].max == LIMITS[0]
 
@@ -333,7 +353,7 @@ def test_violations_that_were_not_counted_are_none(grid: weir.Live) -> None:
     results = grid.what_if("each_edge", report={"outputs": "all"})
     assert results.with_violations is None and results["L2"].violations is None
     assert results.summary().violations.isna().all() and "violations 0" not in str(results["L2"])
-    with pytest.raises(weir.InvalidOption):
+    with pytest.raises(weir.errors.InvalidOption):
         results.worst()
     failed, harmless = grid.what_if([weir.Case().set_edge("spurr", weight=0), weir.Case()])
     assert (failed.violations, harmless.violations) == (None, 0)
@@ -376,5 +396,5 @@ def test_shift_changes_in_a_case_and_live(backend: Backend) -> None:
     grid.set_edge("shifter", shift=0.3)
     assert grid.outputs["line"].value == pytest.approx(30 + 30 / 3)
     assert grid.read_edges()["shifter"].shift == 0.3
-    with pytest.raises(weir.UnknownName, match="add_edge"):
+    with pytest.raises(weir.errors.UnknownName, match="add_edge"):
         grid.set_edge("new", weight=1)

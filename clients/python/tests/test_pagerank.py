@@ -12,7 +12,7 @@ import pytest
 import weir
 
 
-def assert_matches(ranks: weir.PageRank, graph: Any, **arguments: Any) -> None:
+def assert_matches(ranks: weir.types.PageRank, graph: Any, **arguments: Any) -> None:
     expected = nx.pagerank(graph, tol=1e-15, max_iter=2_000, **arguments)
     assert set(ranks) == set(graph) and len(ranks) == len(graph)
     assert list(ranks.values()) == ranks.to_numpy().tolist()
@@ -79,12 +79,12 @@ def test_rejected_change_is_not_applied() -> None:
     graph = nx.path_graph(3)
     ranks = weir.pagerank(graph, personalization={0: 1})
     for error, change, items in [
-        (weir.UnknownName, ranks.remove_nodes_from, [1, 9]),
-        (weir.UnknownName, ranks.remove_edges_from, [(0, 1), (0, 2)]),
-        (weir.InvalidSystem, ranks.remove_nodes_from, [1, 0]),
-        (weir.InvalidSystem, ranks.add_nodes_from, [9, 1]),
-        (weir.InvalidSystem, ranks.add_edges_from, [(0, 9), (0, 2, -1)]),
-        (weir.InvalidSystem, ranks.add_edges_from, [(0, 9), 2]),
+        (weir.errors.UnknownName, ranks.remove_nodes_from, [1, 9]),
+        (weir.errors.UnknownName, ranks.remove_edges_from, [(0, 1), (0, 2)]),
+        (weir.errors.InvalidSystem, ranks.remove_nodes_from, [1, 0]),
+        (weir.errors.InvalidSystem, ranks.add_nodes_from, [9, 1]),
+        (weir.errors.InvalidSystem, ranks.add_edges_from, [(0, 9), (0, 2, -1)]),
+        (weir.errors.InvalidSystem, ranks.add_edges_from, [(0, 9), 2]),
     ]:
         with pytest.raises(error):
             change(items)
@@ -94,7 +94,7 @@ def test_rejected_change_is_not_applied() -> None:
 def test_copy_is_independent_and_can_become_dense() -> None:
     ranks, dense = weir.pagerank(nx.MultiGraph([(0, 1)])), nx.complete_graph(80, nx.MultiGraph)
     other = copy.copy(ranks)
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         other.add_edges_from(dense.edges(keys=True))
     other.add_edges_from(list(dense.edges())[1:])
     assert_matches(other, dense)
@@ -163,12 +163,12 @@ def test_rejected_weight_key_or_personalization_is_not_applied() -> None:
     graph = nx.path_graph(3)
     ranks = weir.pagerank(graph)
     for error, change in [
-        (weir.UnknownName, lambda: ranks.set_weight(0, 2, 1)),
-        (weir.UnknownName, lambda: ranks.remove_edge(0, 1, "key")),
-        (weir.InvalidOption, lambda: ranks.add_edge(0, 9, key="key")),
-        (weir.InvalidSystem, lambda: ranks.set_weight(0, 1, -1)),
-        (weir.InvalidSystem, lambda: ranks.add_edges_from(([0, 0], [9, 2], [1, -1]))),
-        (weir.InvalidSystem, lambda: ranks.set_personalization({9: 1})),
+        (weir.errors.UnknownName, lambda: ranks.set_weight(0, 2, 1)),
+        (weir.errors.UnknownName, lambda: ranks.remove_edge(0, 1, "key")),
+        (weir.errors.InvalidOption, lambda: ranks.add_edge(0, 9, key="key")),
+        (weir.errors.InvalidSystem, lambda: ranks.set_weight(0, 1, -1)),
+        (weir.errors.InvalidSystem, lambda: ranks.add_edges_from(([0, 0], [9, 2], [1, -1]))),
+        (weir.errors.InvalidSystem, lambda: ranks.set_personalization({9: 1})),
     ]:
         with pytest.raises(error):
             change()

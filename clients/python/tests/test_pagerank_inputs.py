@@ -20,7 +20,7 @@ FRAME = pd.DataFrame({"payer": SOURCES, "payee": TARGETS, "amount": WEIGHTS})
 ENDS = {"source": "payer", "target": "payee"}
 
 
-def assert_solves(ranks: weir.PageRank, weights: Any, nodes: Any = range(5)) -> None:
+def assert_solves(ranks: weir.types.PageRank, weights: Any, nodes: Any = range(5)) -> None:
     links = np.zeros((5, 5))
     np.add.at(links, (SOURCES, TARGETS), weights)
     links[links.sum(axis=1) == 0] = 1
@@ -123,7 +123,7 @@ def test_tables_can_be_removed() -> None:
     ],
 )
 def test_invalid_or_ambiguous_graph_is_rejected(graph: Any) -> None:
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         weir.pagerank(graph)
 
 
@@ -131,7 +131,7 @@ def test_invalid_or_ambiguous_graph_is_rejected(graph: Any) -> None:
     "options", [{}, {"source": "payer"}, ENDS | {"target": "to"}, {"weight": "sum"}, ENDS | {"repeated": "sum"}]
 )
 def test_invalid_or_missing_option_is_rejected(options: dict[str, Any]) -> None:
-    with pytest.raises(weir.InvalidOption):
+    with pytest.raises(weir.errors.InvalidOption):
         weir.pagerank(FRAME.assign(fee=1.0), **options)
 
 
@@ -166,7 +166,7 @@ def test_table_that_may_be_misread_gets_a_warning_or_an_error() -> None:
         with pytest.warns(weir.WeirWarning, match="year"):
             ranks = weir.pagerank(frame, **names)
         assert ranks["b"] == pytest.approx(ranks["c"])
-    with pytest.raises(weir.InvalidOption):
+    with pytest.raises(weir.errors.InvalidOption):
         weir.pagerank(pd.DataFrame({"Target": ["b"], "src": ["a"]}))
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         weir.pagerank([[0, 1, 1], [1, 0, 0], [0, 1, 0]])

@@ -139,7 +139,7 @@ def test_after_an_internal_failure_scipy_solves_and_the_report_says_so(cache: An
         return linalg.spsolve(line, ones), linalg.splu(line).solve(ones), linalg.cg(line, ones)[0]
 
     expected = program()
-    weir.clear_cache()
+    weir.config.clear_cache()
     monkeypatch.setattr(CACHE, "native", cache)
     with weir.patch_scipy(iterative=True) as patch:
         np.testing.assert_array_equal(program(), expected)

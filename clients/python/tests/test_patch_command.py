@@ -80,7 +80,7 @@ def test_nothing_is_imported_before_the_program_imports_scipy(tmp_path: Path) ->
     program = (
         f"{check}; import os, subprocess; subprocess.run([sys.executable, '-c', {check!r}], check=True)\n"
         "os.environ.pop('RAYON_NUM_THREADS', None); os.environ['OMP_NUM_THREADS'] = '7'\n"
-        "import weir; assert weir.get_num_threads() == 7"
+        "import weir; assert weir.config.get_num_threads() == 7"
     )
     result = run("--report", "-c", program, TMPDIR=str(tmp_path))
     assert result.returncode == 0, result.stderr

@@ -23,7 +23,7 @@ def rhs(A: Any) -> np.ndarray:
 
 def patched(program: Callable[[], Any], **options: bool) -> tuple[Any, Counter[str]]:
     """Return the result of `program` under the patch, and how its calls were solved or why they were not."""
-    weir.clear_cache()
+    weir.config.clear_cache()
     with weir.patch_scipy(**{"iterative": True} | options) as patch:
         result = program()
     counts = sum((site.methods + site.reasons for site in patch.sites), Counter[str]())
@@ -117,14 +117,14 @@ def test_scipy_continues_if_the_factor_is_too_large(monkeypatch: pytest.MonkeyPa
 def test_a_switch_never_pays_for_a_second_factor() -> None:
     skew = sparse.diags_array([-1.0, 1.0], offsets=[-1, 1], shape=(20, 20))
     A = sparse.csr_array(sparse.kronsum(sparse.kronsum(skew, skew), skew) + 1e-9 * sparse.eye_array(8_000))
-    weir.clear_cache()
+    weir.config.clear_cache()
     with weir.patch_scipy(iterative=True):
         for _ in range(8):
             linalg.gmres(A, rhs(A), maxiter=1)
-    one_factor = weir.cache_info().size
+    one_factor = weir.config.cache_info().size
     # The checked solve adds a second factor, with partial pivoting.
     weir.spsolve(A, rhs(A))
-    assert weir.cache_info().size > 2 * one_factor
+    assert weir.config.cache_info().size > 2 * one_factor
 
 
 def test_some_calls_are_only_timed() -> None:

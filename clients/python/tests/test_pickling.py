@@ -34,12 +34,12 @@ def test_a_network_keeps_its_edits_names_and_results(clone: Any) -> None:
     grid.set_edge("L1", weight=5)
     grid.set("b", 6)
     other = clone(grid)
-    assert (other.read_edges(), other.labels, other.read_outputs().version) == (grid.read_edges(), ("a", "b"), 2)
+    assert (other.read_edges(), other.labels, other.outputs[:].version) == (grid.read_edges(), ("a", "b"), 2)
     results = clone(other.what_if("each_edge"))
     assert other.x[1] == pytest.approx(1) and len(results) == 2
     assert results["L1"].outputs["L2"].loading == clone(results["L1"]).outputs["L2"].loading == pytest.approx(3)
 
 
-def test_a_remote_system_says_what_to_do_instead(clone: Any, server: weir.Server) -> None:
+def test_a_remote_system_says_what_to_do_instead(clone: Any, server: weir.server.Server) -> None:
     with pytest.raises(TypeError, match="session_id"):
         clone(server.live([[1]], [1]))

@@ -86,6 +86,6 @@ def test_sample_of_outages_matches_pandapower(backend: Backend, name: str) -> No
 def test_a_grid_in_place_of_a_matrix_is_rejected_with_a_hint(backend: Backend) -> None:
     net = load("case9")
     for call in (backend.solve, backend.live, weir.spsolve):
-        with pytest.raises(weir.InvalidSystem) as raised:
+        with pytest.raises(weir.errors.InvalidSystem) as raised:
             call(net, np.ones(9))
         assert "weir.from_pandapower" in str(raised.value.hint)

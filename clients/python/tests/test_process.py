@@ -32,7 +32,7 @@ SLOW_SOLVE: dict[str, Any] = {
 """Arguments for which :func:`weir.solve` takes minutes."""
 
 
-def when_running(server: weir.Server, action: Callable[[], Any]) -> threading.Thread:
+def when_running(server: weir.server.Server, action: Callable[[], Any]) -> threading.Thread:
     """Call `action` in a background thread as soon as the server has a running session."""
 
     def wait() -> None:
@@ -44,7 +44,7 @@ def when_running(server: weir.Server, action: Callable[[], Any]) -> threading.Th
     return thread
 
 
-def test_ctrl_c_cancels_a_solve_on_the_server(server: weir.Server) -> None:
+def test_ctrl_c_cancels_a_solve_on_the_server(server: weir.server.Server) -> None:
     interrupter = when_running(server, lambda: os.kill(os.getpid(), signal.SIGINT))
     with pytest.raises(KeyboardInterrupt):
         server.solve(**SLOW_SOLVE)
@@ -53,7 +53,7 @@ def test_ctrl_c_cancels_a_solve_on_the_server(server: weir.Server) -> None:
     assert len(server.solve(np.eye(2), [1, 2])) == 2
 
 
-def test_ctrl_c_interrupts_a_read_and_closes_the_live_system(server: weir.Server) -> None:
+def test_ctrl_c_interrupts_a_read_and_closes_the_live_system(server: weir.server.Server) -> None:
     interrupter = when_running(server, lambda: os.kill(os.getpid(), signal.SIGINT))
     with pytest.raises(KeyboardInterrupt), server.live(**SLOW_SOLVE) as system:
         system.x  # noqa: B018
@@ -102,7 +102,7 @@ def interrupted(event_number: int, action: Callable[[], Any]) -> bool:
     return remaining <= 0
 
 
-def test_solve_after_ctrl_c_does_not_read_a_stale_response(server: weir.Server) -> None:
+def test_solve_after_ctrl_c_does_not_read_a_stale_response(server: weir.server.Server) -> None:
     # The bytes of this x contain spaces, so a stale body could be misread as a status line.
     x, event_number = np.frombuffer(b"a b c d " * 3, "<f8"), 1
     while interrupted(event_number, lambda: server.solve(np.eye(3), x)):
@@ -122,7 +122,7 @@ def test_update_is_atomic_under_ctrl_c(backend: Backend) -> None:
     assert seen == {(1, 1), (0.5, 0.5)}
 
 
-def test_ctrl_c_while_opening_leaks_no_session(server: weir.Server) -> None:
+def test_ctrl_c_while_opening_leaks_no_session(server: weir.server.Server) -> None:
     server.live(np.eye(2), [1, 1]).close()
     for number in range(100):
         timer = threading.Timer(2e-5 * number, lambda: os.kill(os.getpid(), signal.SIGINT))
@@ -179,6 +179,8 @@ server = weir.connect(sys.argv[1])
 
 
 @pytest.mark.parametrize("program", [USE_IN_FINALIZER, USE_IN_ATEXIT])
-def test_use_of_a_server_during_interpreter_shutdown_fails_immediately(server: weir.Server, program: str) -> None:
+def test_use_of_a_server_during_interpreter_shutdown_fails_immediately(
+    server: weir.server.Server, program: str
+) -> None:
     result = subprocess.run([sys.executable, "-c", program, server.url], capture_output=True, text=True, timeout=20)
     assert "Python is shutting down" in result.stderr

@@ -75,7 +75,7 @@ def test_an_unreachable_tolerance_gives_the_best_attainable_accuracy(solve: Any,
 
 @pytest.mark.parametrize("value", [None, "off", float("nan"), -1, 1])
 def test_an_invalid_update_tolerance_is_rejected_by_name(backend: Backend, value: Any) -> None:
-    with pytest.raises(weir.InvalidOption, match="update_tolerance"):
+    with pytest.raises(weir.errors.InvalidOption, match="update_tolerance"):
         backend.live([[1]], [1], update_tolerance=value)
 
 

@@ -134,7 +134,7 @@ def check_sequence(family: str, seed: int) -> int:
     rng = np.random.default_rng(seed)
     history = [sparse.csr_array(FAMILIES[family](rng), dtype=float)]
     held = None
-    weir.clear_cache()
+    weir.config.clear_cache()
     for step in range(STEPS):
         A = changed(rng, history[-1 if rng.random() < 0.7 else rng.integers(len(history))])
         b = right_hand_sides(rng, A)

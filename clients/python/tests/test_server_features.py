@@ -26,7 +26,7 @@ def signer(key: Any) -> Callable[[bytes], bytes]:
     return lambda message: key.sign(message).signature
 
 
-def test_feed_updates_reach_every_follower_once(server: weir.Server) -> None:
+def test_feed_updates_reach_every_follower_once(server: weir.server.Server) -> None:
     followers = {scale: server.live(scale * A, b, feeds="prices") for scale in (1, 2)}
     other = server.live(A, b, feeds=["weather"])
     before = [system.x for system in (*followers.values(), other)]
@@ -41,18 +41,18 @@ def test_feed_updates_reach_every_follower_once(server: weir.Server) -> None:
     np.testing.assert_array_equal(other.x, before[-1])
 
 
-def test_feeds_are_listed_and_deleted(server: weir.Server) -> None:
+def test_feeds_are_listed_and_deleted(server: weir.server.Server) -> None:
     system, feed = server.live(np.eye(2), b, feeds=["weather", "prices"]), server.feed("prices")
     feed.add(0, 1)
     np.testing.assert_allclose(system.x, [2, 2])
     prices, weather = server.feeds()
     assert (prices.name, weather.name, weather.bytes) == ("prices", "weather", 0) and prices.bytes > 0
-    assert system.feeds()[1] == weir.FeedCursor("prices", prices.position, rejected=0, gaps=0)
+    assert system.feeds()[1] == weir.server.FeedCursor("prices", prices.position, rejected=0, gaps=0)
     feed.delete()
     assert server.feeds() == [weather]
 
 
-def test_rejected_feed_update_is_counted_and_is_not_a_solver_error(server: weir.Server) -> None:
+def test_rejected_feed_update_is_counted_and_is_not_a_solver_error(server: weir.server.Server) -> None:
     system, feed = server.live(np.eye(2), b, feeds="prices"), server.feed("prices")
     states = system.states()
     assert any(state.converged for state in states)
@@ -89,27 +89,27 @@ def test_missed_feed_updates_warn_until_the_system_is_replaced(redis: str) -> No
         process.wait()
 
 
-def test_invalid_feed_updates_are_rejected(server: weir.Server) -> None:
+def test_invalid_feed_updates_are_rejected(server: weir.server.Server) -> None:
     feed = server.feed("prices")
     for index in (-1, slice(None), 0.5, (0, 0, 0)):
         with pytest.raises(IndexError):
             feed.add(index, 1)
     for value in (np.nan, [1, 2, 3]):
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             feed.set([0, 1], value)
     with pytest.raises(weir.WeirError, match="feed"):
         server.feed("not a name").add(0, 1)
-    with pytest.raises(weir.InvalidOption):
+    with pytest.raises(weir.errors.InvalidOption):
         server.live(1j * A, b, feeds="prices")
 
 
-def test_reports_are_aggregated_until_they_are_withdrawn(server: weir.Server) -> None:
+def test_reports_are_aggregated_until_they_are_withdrawn(server: weir.server.Server) -> None:
     system = server.live(np.eye(2), b, aggregation="median")
     assert system.x.tolist() == [1, 2]
     for agent, value in {"north": 4.25, "south": 4.5, "faulty": 1e6}.items():
         system.report(agent, 0, value)
     np.testing.assert_allclose(system.x, [4.5, 2])
-    with pytest.raises(weir.ServerError) as error:
+    with pytest.raises(weir.errors.ServerError) as error:
         system.set(0, 1)
     assert error.value.reason == "reported_costs"
     system.withdraw("faulty")
@@ -120,7 +120,7 @@ def test_reports_are_aggregated_until_they_are_withdrawn(server: weir.Server) ->
     np.testing.assert_allclose(system.x, [7, 2])
 
 
-def test_signed_reports_are_verified_and_weighted(server: weir.Server) -> None:
+def test_signed_reports_are_verified_and_weighted(server: weir.server.Server) -> None:
     from nacl.signing import SigningKey  # Not installed where only the in-process tests run.
 
     key, system = SigningKey.generate(), server.live(np.eye(2), b, labels=["a", "é"])
@@ -161,12 +161,12 @@ def test_a_certificate_covers_the_latest_update_and_passes_an_independent_check(
     validators = json.loads((tmp_path / "validators.json").read_text())
     assert find_problem(json.loads(certificate.json), validators, certificate.x.tolist()) is None
     assert system.certificate().nonce != system.certificate().nonce
-    with pytest.raises(weir.ServerError) as error:
+    with pytest.raises(weir.errors.ServerError) as error:
         server.live(A, b).certificate()
     assert error.value.reason == "not_certified"
 
 
-def test_feeds_and_reports_work_with_asyncio(server: weir.Server) -> None:
+def test_feeds_and_reports_work_with_asyncio(server: weir.server.Server) -> None:
     async def main() -> np.ndarray:
         client = await aio.connect(server.url)
         async with client.live(np.eye(2), b, feeds="prices", aggregation="sum") as system:

@@ -43,17 +43,17 @@ OPERATIONS: dict[str, Callable[[weir.Live], Any]] = {
 
 
 @pytest.fixture
-def remote(shared_server: SharedServer) -> weir.Server:  # noqa: F811
+def remote(shared_server: SharedServer) -> weir.server.Server:  # noqa: F811
     return weir.connect(shared_server.url)
 
 
-def start(server: weir.Server, program: str) -> subprocess.Popen[bytes]:
+def start(server: weir.server.Server, program: str) -> subprocess.Popen[bytes]:
     """Start another process that runs `program` with the variables `server`, `A` and `b`."""
     setup = f"import gc, weir\nserver, A, b = weir.connect({server.url!r}), {A.tolist()}, {b.tolist()}\n"
     return subprocess.Popen([sys.executable, "-c", setup + program])
 
 
-def run(server: weir.Server, program: str) -> None:
+def run(server: weir.server.Server, program: str) -> None:
     assert start(server, program).wait() == 0
 
 
@@ -87,33 +87,33 @@ def test_named_system_outlives_its_clients_and_a_restart(shared_server: SharedSe
         assert_holds(server.open(name), A, b + [1, 0, 0])
 
 
-def test_creating_again_returns_the_session_unless_the_request_differs(remote: weir.Server) -> None:
+def test_creating_again_returns_the_session_unless_the_request_differs(remote: weir.server.Server) -> None:
     run(remote, "server.live(A, b, name='grid').set(0, 9)")
     again = remote.live(sparse.csc_array(A), b, name="grid")
     assert_holds(again, A, [9, 2, 3])
     assert again.update(A, b) == 1 and again.session_id == "grid"
     for matrix, vector, options in ((2 * A, b, {}), (A, 2 * b, {}), (A, b, {"tolerance": 1e-6})):
-        with pytest.raises(weir.SessionExists):
+        with pytest.raises(weir.errors.SessionExists):
             remote.live(matrix, vector, name="grid", **options)
     assert_holds(again, A, b)
 
 
 @pytest.mark.parametrize("name", ["two words", "a/b?c", "é", 65 * "a"])
-def test_invalid_name_is_rejected(remote: weir.Server, name: str) -> None:
-    with pytest.raises(weir.InvalidOption):
+def test_invalid_name_is_rejected(remote: weir.server.Server, name: str) -> None:
+    with pytest.raises(weir.errors.InvalidOption):
         remote.live(A, b, name=name)
-    with pytest.raises(weir.SessionNotFound):
+    with pytest.raises(weir.errors.SessionNotFound):
         remote.open(name)
     assert remote.sessions() == []
 
 
-def test_name_requires_a_store(server: weir.Server) -> None:
-    with pytest.raises(weir.InvalidOption, match="store"):
+def test_name_requires_a_store(server: weir.server.Server) -> None:
+    with pytest.raises(weir.errors.InvalidOption, match="store"):
         server.live(A, b, name="grid")
 
 
 @pytest.mark.parametrize("name", ["grid", None])
-def test_creator_sees_the_updates_of_another_process(remote: weir.Server, name: str | None) -> None:
+def test_creator_sees_the_updates_of_another_process(remote: weir.server.Server, name: str | None) -> None:
     with remote.live(A, b, name=name) as creator:
         opening = f"grid = server.open({creator.session_id!r})\n"
         assert creator.update(A, b) == 0 and creator.x is creator.x
@@ -127,13 +127,13 @@ def test_creator_sees_the_updates_of_another_process(remote: weir.Server, name: 
         assert len(creator) == 4
         assert_holds(creator, 2 * np.eye(4), [2, 4, 6, 10])
         assert creator.update(b=[2, 4, 6, 8]) == 1
-        with pytest.raises(weir.InvalidSystem):
+        with pytest.raises(weir.errors.InvalidSystem):
             creator.update(A, b)
         with pytest.raises(IndexError):
             creator.add(4, 1)
 
 
-def test_bounds_describe_the_update_of_another_client(remote: weir.Server) -> None:
+def test_bounds_describe_the_update_of_another_client(remote: weir.server.Server) -> None:
     reader = remote.live(np.eye(2), [1, 1], name="grid")
     assert reader.undetermined == ()
     remote.open("grid").update([[1, 1], [1, 1]])
@@ -141,7 +141,7 @@ def test_bounds_describe_the_update_of_another_client(remote: weir.Server) -> No
         assert len(reader.undetermined) == 1
 
 
-def test_concurrent_increments_of_several_processes_all_take_effect(remote: weir.Server) -> None:
+def test_concurrent_increments_of_several_processes_all_take_effect(remote: weir.server.Server) -> None:
     system = remote.live(A, b, name="grid")
     program = "grid = server.open('grid')\nfor _ in range(100): grid.add((0, 0), 0.5); grid.add(1, 1)"
     others = [start(remote, program) for _ in range(2)]
@@ -153,7 +153,7 @@ def test_concurrent_increments_of_several_processes_all_take_effect(remote: weir
     assert_holds(system, A + np.diag([0.5 * (own + 200), 0, 0]), b + [0, 200, 0])
 
 
-def test_forked_process_shares_a_named_system(remote: weir.Server) -> None:
+def test_forked_process_shares_a_named_system(remote: weir.server.Server) -> None:
     with remote.live(A, b, name="grid") as system:
         system.add(0, 1)
         child = multiprocessing.get_context("fork").Process(target=lambda: (system.add(0, 2), system.close()))
@@ -164,9 +164,9 @@ def test_forked_process_shares_a_named_system(remote: weir.Server) -> None:
 
 
 def test_replacement_is_applied_once_if_its_acknowledgement_is_lost(
-    remote: weir.Server, monkeypatch: pytest.MonkeyPatch
+    remote: weir.server.Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    system, other = remote.live(np.eye(2), [1, 1], name="grid"), weir.Server(remote.url).open("grid")
+    system, other = remote.live(np.eye(2), [1, 1], name="grid"), weir.server.Server(remote.url).open("grid")
     request = _http.Connection.request
 
     def lose_acknowledgement(*args: Any) -> None:
@@ -184,9 +184,9 @@ def test_rejected_replacement_leaves_the_system_usable(tmp_path: Path) -> None:
     with SharedServer(tmp_path, "--max-memory", "4MiB") as server:
         system = server.client.live(np.eye(2), [1, 2], name="grid", method="cg")
         for error, matrix, vector in (
-            (weir.InvalidSystem, A, [1, 2]),
-            (weir.SolveError, A, b),
-            (weir.ServerError, sparse.eye_array(100_000), np.ones(100_000)),
+            (weir.errors.InvalidSystem, A, [1, 2]),
+            (weir.errors.SolveError, A, b),
+            (weir.errors.ServerError, sparse.eye_array(100_000), np.ones(100_000)),
         ):
             with pytest.raises(error):
                 system.replace(matrix, vector)
@@ -194,20 +194,20 @@ def test_rejected_replacement_leaves_the_system_usable(tmp_path: Path) -> None:
             assert_holds(system, np.eye(2), [1, 2])
 
 
-def test_deleted_session_has_ended_even_if_its_name_is_used_again(remote: weir.Server) -> None:
+def test_deleted_session_has_ended_even_if_its_name_is_used_again(remote: weir.server.Server) -> None:
     creator = remote.live(A, b, name="grid")
     clients = {name: remote.open("grid") for name in OPERATIONS}
     assert all(len(client.x) == 3 for client in clients.values())
     run(remote, "server.open('grid').delete(); server.live(A, [7, 7, 7], name='grid')")
     for name, operation in OPERATIONS.items():
         for system in (clients[name], creator):
-            with pytest.raises(weir.SessionEnded):
+            with pytest.raises(weir.errors.SessionEnded):
                 operation(system)
     creator.delete()
     with remote.open("grid") as recreated:
         assert_holds(recreated, A, [7, 7, 7])
     recreated.delete()
-    with pytest.raises(weir.SessionNotFound):
+    with pytest.raises(weir.errors.SessionNotFound):
         remote.open("grid")
 
 
@@ -220,10 +220,10 @@ def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -
         wait_until(lambda: all("end_reason" in status for status in get_json(server.url, "status")["sessions"]))
         for name, operation in OPERATIONS.items():
             for system in (clients[name], creator):
-                with pytest.raises(weir.SessionEnded) as raised:
+                with pytest.raises(weir.errors.SessionEnded) as raised:
                     operation(system)
                 assert raised.value.reason == reason, name
-        with pytest.raises(weir.SessionEnded):
+        with pytest.raises(weir.errors.SessionEnded):
             creator.server.open(creator.session_id)
         private.add(0, 1)
         assert_holds(private, A, b + [1, 0, 0])
@@ -233,11 +233,11 @@ def test_private_system_is_not_reopened_without_the_updates_of_another_client() 
     with SharedServer("none", "--max-idle", "1s") as server, server.client.live(A, b) as creator:
         creator.server.open(only_session(server.url)).add(0, 1)
         wait_until(lambda: "end_reason" in get_json(server.url, "status")["sessions"][0])
-        with pytest.raises(weir.SessionEnded):
+        with pytest.raises(weir.errors.SessionEnded):
             creator.add(0, 1)
 
 
-def test_any_end_reason_hides_the_last_solution(remote: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_any_end_reason_hides_the_last_solution(remote: weir.server.Server, monkeypatch: pytest.MonkeyPatch) -> None:
     # No request makes a server fail, so the end reason is added to its responses.
     system = remote.live(A, b, name="grid")
     request, request_json = remote.request, remote.request_json
@@ -249,7 +249,7 @@ def test_any_end_reason_hides_the_last_solution(remote: weir.Server, monkeypatch
 
     monkeypatch.setattr(remote, "request", with_end_reason)
     monkeypatch.setattr(remote, "request_json", lambda *args: request_json(*args) | {"end_reason": "corrupted"})
-    with pytest.raises(weir.SessionEnded) as raised:
+    with pytest.raises(weir.errors.SessionEnded) as raised:
         system.x  # noqa: B018
     assert raised.value.reason == "corrupted"
 
@@ -265,7 +265,7 @@ def test_evicted_system_is_restored_by_every_operation(tmp_path: Path) -> None:
         assert_holds(system, A, b)
 
 
-def test_sessions_are_listed_across_pages(remote: weir.Server, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sessions_are_listed_across_pages(remote: weir.server.Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("weir._directory.PAGE_SIZE", 2)
     names = [f"grid-{number}" for number in range(5)]
     assert all(len(remote.live(A, b, name=name).x) == 3 for name in reversed(names))
@@ -300,8 +300,8 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
     server = SharedServer(tmp_path, "--history-size", history)
     with server, server.client.live(steps.A, steps.b, name="grid") as system:
         selection = slice(None) if indices is None else indices
-        slow, dropped = system.states(indices), system.follow(indices)
-        reconnecting = dropped.states()
+        slow = system.states(indices)
+        reconnecting = system.states(indices)
         first = assert_states_reach(slow, system, selection)
         initial = first.x.copy()
         assert_states_reach(reconnecting, system, selection)
@@ -321,7 +321,7 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
                 if state.version == len(systems) - 1:
                     break
             if number % 5 == 0:
-                dropped._connection.close()
+                reconnecting._source._connection.close()
         assert writer.wait() == 0
         np.testing.assert_array_equal(state.x, system.x[selection])
         for states in (slow, system.states(indices)):
@@ -329,7 +329,7 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
         assert first.x.tolist() == initial.tolist() and not first.x.flags.writeable
 
 
-def test_late_reader_starts_at_the_solution_and_learns_of_a_singular_system(remote: weir.Server) -> None:
+def test_late_reader_starts_at_the_solution_and_learns_of_a_singular_system(remote: weir.server.Server) -> None:
     system = remote.live(A, b, name="late")
     expected = system.x
     states = remote.open("late").states([2, 0])
@@ -341,18 +341,18 @@ def test_late_reader_starts_at_the_solution_and_learns_of_a_singular_system(remo
     assert "late" not in [session.session_id for session in remote.sessions()]
 
 
-def test_deleting_a_missing_session_is_not_retried(remote: weir.Server) -> None:
+def test_deleting_a_missing_session_is_not_retried(remote: weir.server.Server) -> None:
     with mock.patch.object(remote, "request", wraps=remote.request) as request:
         remote.delete("missing")
     assert request.call_count == 1
 
 
-def test_states_follow_more_indices_than_fit_in_a_url(remote: weir.Server) -> None:
+def test_states_follow_more_indices_than_fit_in_a_url(remote: weir.server.Server) -> None:
     system = remote.live(sparse.eye_array(30_000), np.arange(30_000), name="grid")
     assert_states_reach(system.states(slice(0, None, 2)), system, slice(0, None, 2))
 
 
-def test_closing_a_named_system_ends_its_states(remote: weir.Server) -> None:
+def test_closing_a_named_system_ends_its_states(remote: weir.server.Server) -> None:
     system = remote.live(A, b, name="grid")
     states = system.states()
     assert_states_reach(states, system)
@@ -360,11 +360,11 @@ def test_closing_a_named_system_ends_its_states(remote: weir.Server) -> None:
     closer.start()
     assert all(state.converged for state in states)
     closer.join()
-    with pytest.raises(weir.Closed):
+    with pytest.raises(weir.errors.Closed):
         system.x  # noqa: B018
 
 
-def test_async_clients_share_a_named_system(remote: weir.Server) -> None:
+def test_async_clients_share_a_named_system(remote: weir.server.Server) -> None:
     async def main() -> None:
         server = await aio.connect(remote.url)
         async with server.live(np.eye(2), [1, 1], name="grid") as creator:
@@ -375,7 +375,7 @@ def test_async_clients_share_a_named_system(remote: weir.Server) -> None:
             await asyncio.to_thread(run, remote, "server.open('grid').add((2, 2), 2)")
             matrix, vector = await grid.read_system()
             assert matrix[2, 2] == 4 and await grid.size() == 3
-            with pytest.raises(weir.SessionEnded):
+            with pytest.raises(weir.errors.SessionEnded):
                 async for state in grid.states([2]):
                     if state.converged:
                         assert state.x == pytest.approx(spsolve(matrix, vector)[2:])

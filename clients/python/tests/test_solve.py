@@ -135,13 +135,13 @@ INVALID_SYSTEMS = {
 @pytest.mark.parametrize("function", ["solve", "live"])
 def test_invalid_system_raises_a_value_error_that_names_the_problem(backend: Backend, case: str, function: str) -> None:
     A, b, pattern = INVALID_SYSTEMS[case]
-    with pytest.raises(weir.InvalidSystem, match=pattern) as raised:
+    with pytest.raises(weir.errors.InvalidSystem, match=pattern) as raised:
         getattr(backend, function)(A, b)
     assert isinstance(raised.value, ValueError)
 
 
 def test_empty_system_is_rejected(backend: Backend) -> None:
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         backend.solve(np.empty((0, 0)), [])
 
 
@@ -163,11 +163,11 @@ def test_solution_reports_its_accuracy_and_behaves_like_an_array(backend: Backen
 
 def test_failed_solve_reports_the_reason_and_its_best_iterate(backend: Backend) -> None:
     A = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(500, 500))
-    with pytest.raises(weir.SolveError) as raised:
+    with pytest.raises(weir.errors.SolveError) as raised:
         backend.solve(A, np.ones(500), method="cg", preconditioner="none", max_iterations=7)
     assert raised.value.reason == "max_iterations" and "max_iterations" in str(raised.value.hint)
     assert raised.value.x is not None and 0 < np.linalg.norm(1 - A @ raised.value.x)
-    with pytest.raises(weir.SolveError, match="symmetric") as raised:
+    with pytest.raises(weir.errors.SolveError, match="symmetric") as raised:
         backend.solve([[1, 2], [0, 1]], [1, 1], method="cg")
     assert raised.value.reason == "unsuitable_method" and isinstance(raised.value, np.linalg.LinAlgError)
 
@@ -184,7 +184,7 @@ def test_failed_solve_reports_the_reason_and_its_best_iterate(backend: Backend) 
     ],
 )
 def test_invalid_option_value_is_rejected_by_name(backend: Backend, options: dict[str, Any]) -> None:
-    with pytest.raises(weir.InvalidOption, match=next(iter(options))):
+    with pytest.raises(weir.errors.InvalidOption, match=next(iter(options))):
         backend.solve(I, [1, 2], **options)
 
 
@@ -216,12 +216,12 @@ def test_factorized_copies_the_matrix_and_solves_for_any_b() -> None:
     A.data[:] = 0
     for b in ([1, 2], [0, 0], np.array([[1, 2, 3], [4, 5, 6]])):
         np.testing.assert_allclose(np.array([[4, 1], [1, 3]]) @ solve(b), b, atol=1e-12)
-    with pytest.raises(weir.InvalidSystem):
+    with pytest.raises(weir.errors.InvalidSystem):
         solve([1, 2, 3])
 
 
 def test_time_budget_ends_a_solve_with_its_best_iterate(backend: Backend) -> None:
-    with pytest.raises(weir.SolveError) as raised:
+    with pytest.raises(weir.errors.SolveError) as raised:
         backend.solve(**SLOW_SOLVE, time_budget=0.05)
     assert raised.value.reason == "time_budget" and raised.value.x.any()
     assert backend.solve(I, [1, 2], time_budget=60).x.tolist() == [1, 2]
@@ -231,19 +231,19 @@ def test_initial_guess_saves_iterations(backend: Backend) -> None:
     A = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(500, 500), format="csc")
     b, options = np.ones(500), {"method": "cg", "preconditioner": "none", "max_iterations": 20}
     exact = linalg.spsolve(A, b)
-    with pytest.raises(weir.SolveError):
+    with pytest.raises(weir.errors.SolveError):
         backend.solve(A, b, **options)
     np.testing.assert_allclose(backend.solve(A, b, x0=exact, **options).x, exact)
     np.testing.assert_allclose(backend.live(A, b, x0=exact, **options).x, exact)
     for invalid in (exact[1:], exact * np.nan):
-        with pytest.raises(weir.InvalidSystem, match="x0"):
+        with pytest.raises(weir.errors.InvalidSystem, match="x0"):
             backend.solve(A, b, x0=invalid)
 
 
 def test_exceptions_survive_pickling(backend: Backend) -> None:
     import pickle
 
-    with pytest.raises(weir.SolveError) as raised:
+    with pytest.raises(weir.errors.SolveError) as raised:
         backend.solve([[0]], [1])
     copy = pickle.loads(pickle.dumps(raised.value))
     assert (str(copy), copy.reason, copy.x) == (str(raised.value), raised.value.reason, raised.value.x)

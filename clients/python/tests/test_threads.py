@@ -17,7 +17,7 @@ from scipy import sparse
 line = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(18, 18))
 A = sparse.kronsum(sparse.kronsum(line, line), line, format="csc")
 b = np.ones(A.shape[0])
-weir.set_cache_limit(0)
+weir.config.set_cache_limit(0)
 started = lambda: len(os.listdir("/proc/self/task")) - 1
 """
 
@@ -44,9 +44,9 @@ def test_the_environment_sets_the_number_of_threads(variables: dict[str, str], s
 
 def test_the_number_can_change_between_calls_without_changing_a_bit() -> None:
     run(
-        "weir.set_num_threads(1); x = weir.spsolve(A, b); assert started() == 0\n"
-        "weir.set_num_threads(3); assert (weir.spsolve(A, b) == x).all() and started() == 3\n"
-        "weir.set_num_threads(None); assert weir.get_num_threads() == 2",
+        "weir.config.set_num_threads(1); x = weir.spsolve(A, b); assert started() == 0\n"
+        "weir.config.set_num_threads(3); assert (weir.spsolve(A, b) == x).all() and started() == 3\n"
+        "weir.config.set_num_threads(None); assert weir.config.get_num_threads() == 2",
         OMP_NUM_THREADS="2",
     )
 
@@ -61,5 +61,5 @@ def test_without_permission_to_start_threads_the_caller_solves() -> None:
 
 @pytest.mark.parametrize("count", [0, -1, 1_025, 1.5, True, "2"])
 def test_an_invalid_number_is_rejected(count: Any) -> None:
-    with pytest.raises(weir.InvalidOption):
-        weir.set_num_threads(count)
+    with pytest.raises(weir.errors.InvalidOption):
+        weir.config.set_num_threads(count)

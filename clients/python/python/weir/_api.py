@@ -66,11 +66,6 @@ def solve(
     max_memory : int, optional
         Memory limit of the method, in bytes. Default is 4 GiB.
 
-    Returns
-    -------
-    Solution
-        The solution vector with its residual, its error bound and the method used.
-
     Raises
     ------
     SolveError

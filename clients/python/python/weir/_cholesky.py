@@ -47,11 +47,6 @@ def cholesky(
     max_memory : int, optional
         Memory limit of the factorization and of a selected inversion, in bytes. Default is 4 GiB.
 
-    Returns
-    -------
-    Cholesky
-        The factorization.
-
     Raises
     ------
     NotPositiveDefinite

@@ -23,8 +23,9 @@ from scipy import sparse
 from weir._arrays import Array, Vector, as_compressed, as_vector, is_complex
 from weir._definition import complex_network_error
 from weir._errors import SolveError
-from weir._live import Backend, Entries, LiveT, Snapshot, Subscription, Verification
+from weir._live import Backend, Entries, LiveT, Snapshot, Verification
 from weir._network import NetworkBackend
+from weir._outputs import WatchSource
 from weir._solve import Solution, as_initial_guess
 from weir._states import State
 from weir._updates import Coords
@@ -237,7 +238,7 @@ class ComplexBackend:
     def verify(self, rows: Array | None, probes: int | None) -> Verification:
         return self._real.verify(None if rows is None else _both_parts(rows), probes)
 
-    def follow(self, indices: Array | None) -> Subscription:
+    def follow(self, indices: Array | None) -> WatchSource[State]:
         return _ComplexSubscription(self._real.follow(None if indices is None else _both_parts(indices)))
 
     def close(self) -> None:
@@ -251,7 +252,7 @@ class ComplexBackend:
 
 
 class _ComplexSubscription:
-    def __init__(self, real: Subscription) -> None:
+    def __init__(self, real: WatchSource[State]) -> None:
         self._real = real
 
     def states(self) -> Generator[State]:

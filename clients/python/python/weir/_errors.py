@@ -174,11 +174,11 @@ class PermissionDenied(ServerError):
 
 
 class SessionGone(ServerError):
-    """The session has ended, or is unknown to the server."""
+    """The session is not running on the server. The client tries to recover until its retry timeout."""
 
 
 class VersionLost(ServerError):
-    """The version in `at_least` was lost in a restart or failover."""
+    """A version was lost in a restart or failover. The client tries to recover until its retry timeout."""
 
 
 class WeirWarning(UserWarning):

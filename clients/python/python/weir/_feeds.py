@@ -76,7 +76,7 @@ class Feed:
         self._lock, self._source, self._sequence = threading.Lock(), uuid.uuid4().hex, 0
 
     def __repr__(self) -> str:
-        return f"<weir.Feed {self.name!r}>"
+        return f"<weir.server.Feed {self.name!r}>"
 
     def add(self, index: Any, value: Any) -> None:
         """Publish an update that adds values to entries of ``b`` or ``A``.

@@ -388,7 +388,7 @@ class InProcessBackend:
 
 
 class InProcessSubscription(Generic[T]):
-    """The :class:`Subscription` or :class:`WatchSource` of a system in this process."""
+    """The :class:`WatchSource` of a system in this process."""
 
     def __init__(self, backend: InProcessBackend, observe: Callable[[_native.Solver], T | None]) -> None:
         self._backend, self._observe = backend, observe

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import math
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from html import escape
@@ -16,6 +16,7 @@ from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, as_i
 from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
 from weir._names import aligned, as_list, has_index, has_labels, reject_mapping
 from weir._network import NetworkBackend, NetworkMethods
+from weir._outputs import Watch, WatchSource
 from weir._solve import Undetermined, as_finite_float
 from weir._states import State
 from weir._updates import Coords
@@ -101,16 +102,6 @@ class Snapshot(NamedTuple):
     undetermined: tuple[Undetermined, ...]
 
 
-class Subscription(Protocol):
-    """A source of states that another thread can stop, as returned by :meth:`Live.follow`."""
-
-    def states(self) -> Generator[State]:
-        """Iterate like :meth:`Live.states`."""
-
-    def stop(self) -> None:
-        """End the iteration."""
-
-
 class Backend(Protocol):
     """Where a :class:`Live` is solved: in this process or on a server.
 
@@ -176,7 +167,7 @@ class Backend(Protocol):
 
     def verify(self, rows: Array | None, probes: int | None) -> Verification: ...
 
-    def follow(self, indices: Array | None) -> Subscription: ...
+    def follow(self, indices: Array | None) -> WatchSource[State]: ...
 
     def close(self) -> None: ...
 
@@ -199,6 +190,8 @@ class Live(NetworkMethods):
     Instances are thread-safe. A forked process gets an independent copy. A system on a server is a
     :class:`RemoteLive`, which has the same methods.
     """
+
+    _PUBLIC_NAME = "weir.Live"
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -226,7 +219,7 @@ class Live(NetworkMethods):
         return True  # The default would call `__len__`, which can query a server.
 
     def __repr__(self) -> str:
-        return f"<weir.{type(self).__name__} {self._backend.describe()}>"
+        return f"<{self._PUBLIC_NAME} {self._backend.describe()}>"
 
     def add(self, index: Any, value: Any) -> None:
         """Add values to entries of ``b`` or ``A``.
@@ -521,7 +514,7 @@ class Live(NetworkMethods):
         guesses = None if x0 is None else x0.reshape(size, -1)
         return self._backend.solve(block.reshape(size, -1), guesses, bool(transposed)).reshape(block.shape)
 
-    def states(self, indices: Any = None) -> Generator[State]:
+    def states(self, indices: Any = None) -> Watch[State]:
         """Iterate over the solution and the solver's progress until the system is closed.
 
         Parameters
@@ -529,10 +522,10 @@ class Live(NetworkMethods):
         indices : int, array_like of int, slice or boolean mask, optional
             Entries of ``x`` to follow, or ``[]`` for only the progress. By default all of ``x`` is followed.
 
-        Yields
-        ------
-        State
-            The current state, then each new state as it is published.
+        Returns
+        -------
+        Watch
+            An iterator of :class:`State`: the current state, then each new one.
 
         Raises
         ------
@@ -545,27 +538,12 @@ class Live(NetworkMethods):
         skipped if the consumer falls behind. In this process, the iteration solves each version, and yields its final
         state. A server also yields intermediate states, and can yield the final state of the initial solve twice.
         """
-        yield from self.follow(indices).states()
-
-    def follow(self, indices: Any = None) -> Subscription:
-        """Create a subscription to the system's states that another thread can stop.
-
-        Parameters
-        ----------
-        indices : int, array_like of int, slice or boolean mask, optional
-            See :meth:`states`.
-
-        Returns
-        -------
-        Subscription
-            Its ``states()`` method behaves like :meth:`states`, and its ``stop()`` method ends the iteration.
-        """
         with self._fixed_positions(indices):
             selected = None if indices is None else self._select(indices, "entry of x")
             if selected is not None and selected.dtype != object and has_labels(indices):
                 labels, items = self.labels or (), zip(as_list(indices), selected.tolist())
                 selected = np.array([labels[row] if isinstance(item, str) else row for item, row in items], object)
-            return self._backend.follow(selected)
+            return Watch(self._backend.follow(selected))
 
     def _fixed_positions(self, indices: Any) -> AbstractContextManager[Any]:
         """Keep other threads from giving the positions of labels to other nodes."""
@@ -638,11 +616,6 @@ class Live(NetworkMethods):
             Rows to check; on a server at most 10,000. If neither `rows` nor `probes` is given, all rows are checked.
         probes : int, optional
             Number of random probes, from 1 to 100, each of which checks up to 100 rows.
-
-        Returns
-        -------
-        Verification
-            The result, which is truthy if the solution passed.
         """
         if probes is not None and probes not in range(1, MAX_PROBES + 1):
             raise InvalidOption(f"probes: expected 1 to {MAX_PROBES}, found {probes!r}", "invalid_request")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager
-from typing import Any, Literal, Protocol
+from typing import Any, Literal, Protocol, overload
 
 from weir._arrays import Array
 from weir._definition import edge_columns, edge_updates, limit_documents, output_documents
@@ -60,32 +60,37 @@ class NetworkBackend(Protocol):
 
     def sensitivities(self, output: EdgeId, largest: int) -> Document: ...
 
-    def watch(self, names: list[str] | None, dead_band: float) -> WatchSource:
+    def watch(self, names: list[str] | None, dead_band: float) -> WatchSource[OutputValues]:
         """Watch the values of the listed outputs, or the states of all limits."""
 
 
 class Outputs:
-    """The current outputs of a live system, as returned by :attr:`Live.outputs`.
-
-    ``outputs[name]`` is an :class:`OutputValue`, and iteration yields the names. Each access is a separate read.
-    """
+    """The current outputs of a live system, as returned by :attr:`Live.outputs`. Iteration yields their names."""
 
     def __init__(self, system: NetworkMethods) -> None:
         self._system = system
 
-    def __getitem__(self, name: Id | tuple[Any, ...]) -> OutputValue:
-        (value,) = self._system.read_outputs([name]).values()
-        return value
+    @overload
+    def __getitem__(self, names: Id | tuple[Any, ...]) -> OutputValue: ...
+
+    @overload
+    def __getitem__(self, names: list[Any] | Array | slice) -> OutputValues: ...
+
+    def __getitem__(self, names: Any) -> OutputValue | OutputValues:
+        if isinstance(names, slice) and names == slice(None):
+            return self._system._outputs(None)
+        values = self._system._outputs(as_edge_ids(names, "names"))
+        return next(iter(values.values())) if is_single(names) or isinstance(names, tuple) else values
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._system.read_outputs())
+        return iter(self[:])
 
     def __repr__(self) -> str:
-        return repr(self._system.read_outputs())
+        return repr(self[:])
 
     def to_pandas(self) -> Any:
         """Read all outputs, and return them as :meth:`OutputValues.to_pandas` does."""
-        return self._system.read_outputs().to_pandas()
+        return self[:].to_pandas()
 
 
 class NetworkMethods:
@@ -265,26 +270,23 @@ class NetworkMethods:
 
     @property
     def outputs(self) -> Outputs:
-        """The flows in the edges and the other outputs, by name. See :meth:`read_outputs`."""
-        return Outputs(self)
+        """The flows in the edges and the other outputs, by name.
 
-    def read_outputs(self, names: Any = None) -> OutputValues:
-        """Solve the system, and return outputs of one version with their error bounds.
+        ``outputs[name]`` solves the system, and returns an :class:`OutputValue`. ``outputs[[name, ...]]`` and
+        ``outputs[:]`` return :class:`OutputValues` of one version. Indices count the edges first.
 
         Unlike :attr:`x`, this works while the system has an island whose injections do not balance. Only the outputs
         that depend on that island are undetermined.
-
-        Parameters
-        ----------
-        names : str, int, or array_like of these, optional
-            The edges and outputs to read. Indices count the edges first. By default all are read.
 
         Raises
         ------
         UnknownName
             If an output does not exist.
         """
-        return self._network.outputs(None if names is None else as_edge_ids(names, "names"))
+        return Outputs(self)
+
+    def _outputs(self, ids: list[EdgeId] | None) -> OutputValues:
+        return self._network.outputs(ids)
 
     def what_if(
         self, cases: Literal["each_edge"] | Case | Iterable[Case], *, report: Report = "limits"
@@ -341,7 +343,7 @@ class NetworkMethods:
         (selected,) = as_edge_ids([output], "output")
         return parse_sensitivities(self._network.sensitivities(selected, as_count("largest", largest)))
 
-    def watch(self, names: Any = None, *, dead_band: float = 0.0) -> Watch:
+    def watch(self, names: Any = None, *, dead_band: float = 0.0) -> Watch[OutputValues]:
         """Iterate over crossings of limits, or over the values of some outputs, until the system is closed.
 
         Parameters
@@ -357,7 +359,7 @@ class NetworkMethods:
         Returns
         -------
         Watch
-            An iterator of :class:`OutputValues`. It starts to watch when its first item is requested.
+            An iterator of :class:`OutputValues`.
 
         Notes
         -----
@@ -368,7 +370,7 @@ class NetworkMethods:
             raise InvalidOption(f"dead_band: expected 0 or more, found {dead_band}", "invalid_request")
         ids = None if names is None else as_edge_ids(names, "names")
         has_pairs = any(isinstance(item, tuple) for item in ids or ())
-        listed = None if ids is None else as_names(list(self.read_outputs(ids)) if has_pairs else ids, "names")
+        listed = None if ids is None else as_names(list(self._outputs(ids)) if has_pairs else ids, "names")
         if listed == []:
             raise InvalidOption("names: expected at least one", "invalid_request", "omit names to watch all limits")
         if listed and dead_band:

@@ -6,9 +6,8 @@ import importlib
 import math
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, fields
-from itertools import islice
-from itertools import repeat
-from typing import Any, Literal, NamedTuple, Protocol, TypeVar
+from itertools import islice, repeat
+from typing import Any, Generic, Literal, NamedTuple, Protocol, TypeVar
 
 from weir._errors import UnknownName
 from weir._names import Id, by_name, unknown_name
@@ -20,6 +19,7 @@ Document = dict[str, Any]
 
 MAX_REPR_LINES = 10
 K = TypeVar("K")
+T_co = TypeVar("T_co", covariant=True)
 
 
 @dataclass(frozen=True)
@@ -111,7 +111,7 @@ class OutputValue:
     device_name: str | None = None
 
     def __repr__(self) -> str:
-        return f"<weir.OutputValue {self}>"
+        return f"<weir.types.OutputValue {self}>"
 
     def __str__(self) -> str:
         name = title(self.name, self.device_name)
@@ -192,7 +192,7 @@ class OutputValues(Mapping[str, OutputValue]):
         return len(self._values)
 
     def __repr__(self) -> str:
-        return listing(f"weir.OutputValues of version {self.version}", self.values(), len(self))
+        return listing(f"weir.types.OutputValues of version {self.version}", self.values(), len(self))
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame`` with the attributes of the values as columns, indexed by name."""
@@ -209,19 +209,23 @@ class ReportedValues(OutputValues):
         return super().__getitem__(name)
 
 
-class Watch:
-    """An iterator over changes of outputs, as returned by :meth:`Live.watch`. As a context manager, it calls `stop`."""
+class Watch(Generic[T_co]):
+    """The iterator that :meth:`Live.states` and :meth:`Live.watch` return.
 
-    def __init__(self, source: WatchSource) -> None:
-        self._source, self._changes = source, source.states()
+    It starts when its first item is requested. As a context manager, it calls `stop` on exit.
+    """
 
-    def __iter__(self) -> Watch:
+    def __init__(self, source: WatchSource[T_co]) -> None:
+        self._source = source
+        self._changes = source.states()
+
+    def __iter__(self) -> Watch[T_co]:
         return self
 
-    def __next__(self) -> OutputValues:
+    def __next__(self) -> T_co:
         return next(self._changes)
 
-    def __enter__(self) -> Watch:
+    def __enter__(self) -> Watch[T_co]:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
@@ -232,8 +236,8 @@ class Watch:
         self._source.stop()
 
 
-class WatchSource(Protocol):
-    def states(self) -> Generator[OutputValues]: ...
+class WatchSource(Protocol[T_co]):
+    def states(self) -> Generator[T_co]: ...
 
     def stop(self) -> None: ...
 
@@ -285,7 +289,7 @@ class Sensitivities:
         lines = ""
         for kind, name, derivative in self._rows():
             lines += f"\n  {title(f'{kind}[{name!r}]', self.device_names.get(name))}: {derivative:+.4g}"
-        return f"<weir.Sensitivities of {self.output}{lines}>"
+        return f"<weir.types.Sensitivities of {self.output}{lines}>"
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.Series`` of the derivatives, indexed by their kind, such as ``"b"``, and by name.

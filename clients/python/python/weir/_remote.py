@@ -32,7 +32,7 @@ STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", 
 
 
 class ServerInterface(Protocol):
-    """The public interface of :class:`weir.Server`, which is defined in a module that imports this one."""
+    """The public interface of :class:`weir.server.Server`, which is defined in a module that imports this one."""
 
     @property
     def url(self) -> str: ...
@@ -56,6 +56,8 @@ class RemoteLive(Live):
 
     A forked process becomes another client of a shared system, and gets an independent copy of a private one.
     """
+
+    _PUBLIC_NAME = "weir.server.RemoteLive"
 
     def __init__(self, session: Session) -> None:
         super().__init__(RemoteBackend(session))
@@ -122,10 +124,6 @@ class RemoteLive(Live):
         ----------
         nonce : str, optional
             A value for the validators to sign with the solution. By default it is random.
-
-        Returns
-        -------
-        Certificate
 
         Raises
         ------

@@ -228,11 +228,6 @@ def splu(
     max_memory : int, optional
         Memory limit of the factorization, in bytes. Default is 4 GiB.
 
-    Returns
-    -------
-    Factorization
-        An object with a ``solve`` method.
-
     Raises
     ------
     SingularMatrix

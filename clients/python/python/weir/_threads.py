@@ -37,10 +37,10 @@ def set_num_threads(count: int | None) -> None:
     Examples
     --------
     >>> import weir
-    >>> weir.set_num_threads(1)
-    >>> weir.get_num_threads()
+    >>> weir.config.set_num_threads(1)
+    >>> weir.config.get_num_threads()
     1
-    >>> weir.set_num_threads(None)
+    >>> weir.config.set_num_threads(None)
     """
     is_integer = isinstance(count, Integral) and not isinstance(count, bool)
     if count is not None and not (is_integer and 1 <= count <= MAX_THREADS):

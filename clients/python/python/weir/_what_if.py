@@ -6,10 +6,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from html import escape
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from weir._definition import edge_updates
 from weir._errors import InvalidOption, WeirError, error_from_problem, warn
+from weir._grid.actions import Action, DeviceMethods
 from weir._names import Id, aligned, as_edge_ids, as_ids, by_name, is_single, per_item, unknown_name
 from weir._outputs import (
     Document,
@@ -26,11 +27,12 @@ from weir._outputs import (
 Report = Literal["limits"] | Mapping[str, Any]
 TIE = 1e-9
 """The relative difference within which two loadings count as equal."""
-CaseT = TypeVar("CaseT", bound="Case")
 
 
-class Case:
+class Case(DeviceMethods):
     """Changes that :meth:`Live.what_if` evaluates together. Its methods return the case, so calls can be chained.
+
+    Only a :class:`Grid` accepts a case that changes devices, as :meth:`outage` does.
 
     Parameters
     ----------
@@ -51,28 +53,34 @@ class Case:
         self._edges: dict[Id, Document] = {}
         self._added: dict[tuple[Id, ...], float] = {}
         self._assigned: dict[tuple[Id, ...], float] = {}
+        self._actions: list[Action] = []
 
     def __repr__(self) -> str:
         name = "" if self.name is None else f"{self.name!r} "
-        return f"<weir.{type(self).__name__} {name}with {self._count():,} changes>"
+        return f"<weir.Case {name}with {self._count():,} changes>"
 
     def _count(self) -> int:
-        return len(self._edges) + len(self._added) + len(self._assigned)
+        device_changes = sum(len(action.calls) for action in self._actions)
+        return device_changes + len(self._edges) + len(self._added) + len(self._assigned)
 
-    def set_edge(self: CaseT, edge: Any, *, weight: Any = None, shift: Any = None, offset: Any = None) -> CaseT:
+    def _act(self, action: Action) -> Case:
+        self._actions.append(action)
+        return self
+
+    def set_edge(self, edge: Any, *, weight: Any = None, shift: Any = None, offset: Any = None) -> Case:
         """Change edges, as :meth:`Live.set_edge` does."""
         for update in edge_updates(edge, weight=weight, shift=shift, offset=offset):
             self._edges.setdefault(update["edge"], {}).update(update)
         return self
 
-    def add(self: CaseT, index: Any, value: Any) -> CaseT:
+    def add(self, index: Any, value: Any) -> Case:
         """Add to entries of ``b`` or ``A``, as :meth:`Live.add` does, but only by label or non-negative index."""
         for position, term in _entries(index, value):
             values = self._assigned if position in self._assigned else self._added
             values[position] = values.get(position, 0.0) + term
         return self
 
-    def set(self: CaseT, index: Any, value: Any) -> CaseT:
+    def set(self, index: Any, value: Any) -> Case:
         """Set entries of ``b`` or ``A``, which are selected as in :meth:`add`."""
         for position, new_value in _entries(index, value):
             self._added.pop(position, None)
@@ -80,6 +88,9 @@ class Case:
         return self
 
     def _document(self) -> Document:
+        if self._actions:
+            hint = "use set_edge(edge, weight=0) for an outage, or open a grid with weir.from_pandapower"
+            raise InvalidOption("a case changes devices, but the system has none", "invalid_request", hint)
         document: Document = {} if self.name is None else {"name": self.name}
         if self._edges:
             document["edge_updates"] = list(self._edges.values())
@@ -237,7 +248,7 @@ class CaseResult:
     lost_generation_mw: float | None
 
     def __repr__(self) -> str:
-        return listing(f"weir.CaseResult {self}", self.outputs.values(), len(self.outputs))
+        return listing(f"weir.types.CaseResult {self}", self.outputs.values(), len(self.outputs))
 
     def __str__(self) -> str:
         name = title(self.name, self.device_name)
@@ -375,7 +386,9 @@ class WhatIfResults:
         if self.with_violations is None:
             raise InvalidOption("violations were not counted", "invalid_request", 'use report="limits"')
         ranked = sorted(
-            (-_most_loaded(case).get("loading", 0), index) for index, case in self._documents() if case.get("violations")
+            (-_most_loaded(case).get("loading", 0), index)
+            for index, case in self._documents()
+            if case.get("violations")
         )
         return [self[index] for _, index in ranked[:count]]
 
@@ -394,7 +407,7 @@ class WhatIfResults:
         return list(self) if len(self) <= 5 else self.worst() if self.with_violations else []
 
     def __repr__(self) -> str:
-        heading = f"weir.WhatIfResults of {self._totals()}"
+        heading = f"weir.types.WhatIfResults of {self._totals()}"
         shown = self._shown()
         return listing(heading, shown, max(self.with_violations or 0, len(shown))) if shown else f"<{heading}>"
 

@@ -1,8 +1,7 @@
 """``solve``, ``live``, ``network`` and ``connect`` for ``asyncio``, which run in a thread pool.
 
 Cancelling a task also cancels its solve, in this process or on a server. The properties of a live system, such as
-``x``, are coroutine methods here. Use ``size()`` for ``len``, ``read_outputs()`` for ``outputs``, and ``states()`` for
-``follow``.
+``x``, are coroutine methods here. Use ``size()`` for ``len``, and ``outputs(names)`` for ``outputs[names]``.
 
 Examples
 --------
@@ -30,6 +29,7 @@ import weir
 from weir import _native
 from weir._arrays import Array
 from weir._client import Client, reset_after_fork
+from weir._names import as_edge_ids
 from weir._reports import Signer
 from weir._states import State
 
@@ -116,7 +116,6 @@ class Live:
     set_outputs = _async_method(weir.Live.set_outputs)
     set_limits = _async_method(weir.Live.set_limits)
     read_edges = _async_method(weir.Live.read_edges)
-    read_outputs = _async_method(weir.Live.read_outputs)
     what_if = _async_method(weir.Live.what_if)
     sensitivities = _async_method(weir.Live.sensitivities)
     close = _async_method(weir.Live.close)
@@ -161,29 +160,33 @@ class Live:
         """See :attr:`weir.Live.rounding_limited`."""
         return await _threads.run(self._server, lambda: self._system.rounding_limited)
 
-    async def undetermined(self) -> tuple[weir.Undetermined, ...]:
+    async def undetermined(self) -> tuple[weir.types.Undetermined, ...]:
         """See :attr:`weir.Live.undetermined`."""
         return await _threads.run(self._server, lambda: self._system.undetermined)
 
+    async def outputs(self, names: Any = None) -> weir.types.OutputValues:
+        """Return the listed :attr:`weir.Live.outputs`, or all of them."""
+        ids = None if names is None else as_edge_ids(names, "names")
+        return await _threads.run(self._server, partial(self._system._outputs, ids))
+
     def states(self, indices: Any = None) -> AsyncIterator[State]:
         """See :meth:`weir.Live.states`."""
-        return self._iterate(partial(self._system.follow, indices))
+        return self._iterate(partial(self._system.states, indices))
 
-    def watch(self, names: Any = None, *, dead_band: float = 0.0) -> AsyncIterator[weir.OutputValues]:
+    def watch(self, names: Any = None, *, dead_band: float = 0.0) -> AsyncIterator[weir.types.OutputValues]:
         """See :meth:`weir.Live.watch`."""
-        return self._iterate(lambda: self._system.watch(names, dead_band=dead_band)._source)
+        return self._iterate(partial(self._system.watch, names, dead_band=dead_band))
 
-    async def _iterate(self, subscribe: Callable[[], Any]) -> AsyncIterator[Any]:
-        subscription = await _threads.run(self._server, subscribe)
-        states = subscription.states()
+    async def _iterate(self, subscribe: Callable[[], weir.Watch[Any]]) -> AsyncIterator[Any]:
+        watch = await _threads.run(self._server, subscribe)
         # Use a dedicated thread: it can block indefinitely, waiting for updates that need the shared pool.
         thread = ThreadPoolExecutor(1, "weir-states")
         try:
-            while (state := await asyncio.get_running_loop().run_in_executor(thread, next, states, None)) is not None:
+            while (state := await asyncio.get_running_loop().run_in_executor(thread, next, watch, None)) is not None:
                 yield state
         finally:
-            subscription.stop()
-            thread.submit(states.close)
+            watch.stop()
+            thread.submit(watch._changes.close)
             thread.shutdown(wait=False)
 
     async def __aenter__(self: LiveT) -> LiveT:
@@ -196,38 +199,38 @@ class Live:
 
 
 class RemoteLive(Live):
-    """Asynchronous version of :class:`weir.RemoteLive`."""
+    """Asynchronous version of :class:`weir.server.RemoteLive`."""
 
-    _system: weir.RemoteLive
+    _system: weir.server.RemoteLive
 
-    def __init__(self, system: weir.RemoteLive) -> None:
+    def __init__(self, system: weir.server.RemoteLive) -> None:
         super().__init__(system, system._session.server)
 
     async def session_id(self) -> str:
-        """See :attr:`weir.RemoteLive.session_id`."""
+        """See :attr:`weir.server.RemoteLive.session_id`."""
         return await _threads.run(self._server, lambda: self._system.session_id)
 
     async def report(
         self, agent: str, index: Any, value: Any, *, confidence: float = 1.0, sign: Signer | None = None
     ) -> None:
-        """See :meth:`weir.RemoteLive.report`."""
+        """See :meth:`weir.server.RemoteLive.report`."""
         report = partial(self._system.report, agent, index, value, confidence=confidence, sign=sign)
         await _threads.run(self._server, report)
 
     async def withdraw(self, agent: str, *, sign: Signer | None = None) -> None:
-        """See :meth:`weir.RemoteLive.withdraw`."""
+        """See :meth:`weir.server.RemoteLive.withdraw`."""
         await _threads.run(self._server, partial(self._system.withdraw, agent, sign=sign))
 
-    async def certificate(self, nonce: str | None = None) -> weir.Certificate:
-        """See :meth:`weir.RemoteLive.certificate`."""
+    async def certificate(self, nonce: str | None = None) -> weir.server.Certificate:
+        """See :meth:`weir.server.RemoteLive.certificate`."""
         return await _threads.run(self._server, partial(self._system.certificate, nonce))
 
-    async def feeds(self) -> list[weir.FeedCursor]:
-        """See :meth:`weir.RemoteLive.feeds`."""
+    async def feeds(self) -> list[weir.server.FeedCursor]:
+        """See :meth:`weir.server.RemoteLive.feeds`."""
         return await _threads.run(self._server, self._system.feeds)
 
     async def delete(self) -> None:
-        """See :meth:`weir.RemoteLive.delete`."""
+        """See :meth:`weir.server.RemoteLive.delete`."""
         await _threads.run(self._server, self._system.delete)
 
 
@@ -271,20 +274,20 @@ def _async_function(function: Callable[P, T], server: Client | None) -> Callable
 
 
 class Feed:
-    """Asynchronous version of :class:`weir.Feed`."""
+    """Asynchronous version of :class:`weir.server.Feed`."""
 
-    def __init__(self, feed: weir.Feed, server: Client) -> None:
+    def __init__(self, feed: weir.server.Feed, server: Client) -> None:
         self.add, self.set = _async_function(feed.add, server), _async_function(feed.set, server)
         self.delete = _async_function(feed.delete, server)
 
 
 class Server:
-    """Asynchronous version of :class:`weir.Server`, as returned by :func:`connect`.
+    """Asynchronous version of :class:`weir.server.Server`, as returned by :func:`connect`.
 
     The results of `live` and `open` can be awaited or used with ``async with``.
     """
 
-    def __init__(self, server: weir.Server) -> None:
+    def __init__(self, server: weir.server.Server) -> None:
         self._server = server
         self.solve = _async_function(server.solve, server)
         self.live = _async_opener(server.live, RemoteLive)
@@ -293,23 +296,23 @@ class Server:
         self.register_agent = _async_function(server.register_agent, server)
 
     def feed(self, name: str) -> Feed:
-        """See :meth:`weir.Server.feed`."""
+        """See :meth:`weir.server.Server.feed`."""
         return Feed(self._server.feed(name), self._server)
 
-    async def feeds(self) -> list[weir.FeedInfo]:
-        """See :meth:`weir.Server.feeds`."""
+    async def feeds(self) -> list[weir.server.FeedInfo]:
+        """See :meth:`weir.server.Server.feeds`."""
         return await _threads.run(self._server, self._server.feeds)
 
-    async def sessions(self) -> list[weir.SessionInfo]:
-        """See :meth:`weir.Server.sessions`."""
+    async def sessions(self) -> list[weir.server.SessionInfo]:
+        """See :meth:`weir.server.Server.sessions`."""
         return await _threads.run(self._server, self._server.sessions)
 
     async def delete(self, name: str) -> None:
-        """See :meth:`weir.Server.delete`."""
+        """See :meth:`weir.server.Server.delete`."""
         await _threads.run(self._server, partial(self._server.delete, name))
 
     async def close(self) -> None:
-        """See :meth:`weir.Server.close`."""
+        """See :meth:`weir.server.Server.close`."""
         await _threads.run(None, self._server.close)
 
     async def __aenter__(self) -> Server:
@@ -319,7 +322,7 @@ class Server:
         await self.close()
 
 
-def _async_connector(connect: Callable[P, weir.Server]) -> Callable[P, Coroutine[Any, Any, Server]]:
+def _async_connector(connect: Callable[P, weir.server.Server]) -> Callable[P, Coroutine[Any, Any, Server]]:
     @wraps(connect)
     async def wrapper(*args: P.args, **kwargs: P.kwargs) -> Server:
         return Server(await _threads.run(None, partial(connect, *args, **kwargs)))

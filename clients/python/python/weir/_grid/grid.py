@@ -11,8 +11,8 @@ from weir._api import network
 from weir._arrays import Array, Vector
 from weir._errors import InvalidOption, InvalidSystem, warn
 from weir._grid import envelope, plans
+from weir._grid.actions import Action, DeviceMethods, as_devices
 from weir._grid.balances import Selection
-from weir._grid.contingency import Action, Contingency, DeviceMethods, as_devices
 from weir._grid.devices import BRANCHES, SETTABLE, TABLES, Devices, is_device_pair, listing
 from weir._grid.names import ByDevice
 from weir._grid.plans import as_case, as_cases
@@ -23,7 +23,7 @@ from weir._grid.table import Flows, Table, difference
 from weir._grid.topology import Topology
 from weir._in_process import InProcessBackend
 from weir._live import Live
-from weir._names import aligned, as_edge_ids, as_list, has_index, has_labels, per_item, unknown_name
+from weir._names import EdgeId, aligned, as_list, has_index, has_labels, per_item, unknown_name
 from weir._network import NetworkBackend
 from weir._outputs import Document, OutputValues, title
 from weir._remote import RemoteLive
@@ -81,6 +81,8 @@ class Grid(DeviceMethods, Live):
     ``outputs`` and the report of a case can also name a bus coupler, whose flow is positive from its ``bus``, or any
     injection, such as an external grid. It has pandapower's sign, and that of an HVDC link is ``p_from_mw``.
     """
+
+    _PUBLIC_NAME = "weir.grids.Grid"
 
     _topology: Topology
     _known_version: int
@@ -172,9 +174,7 @@ class Grid(DeviceMethods, Live):
                     injected[topology.node[row]] = values[item]
             self._topology = topology.with_added(added)
 
-    def read_outputs(self, names: Any = None) -> OutputValues:
-        """Return outputs as :meth:`Live.read_outputs` does. `names` can also list couplers and injections."""
-        ids = None if names is None else as_edge_ids(names, "names")
+    def _outputs(self, ids: list[EdgeId] | None) -> OutputValues:
         selection = Selection(self._topology.state.devices, ids or [])
         if not selection.devices:
             return self._network.outputs(ids)
@@ -216,7 +216,7 @@ class Grid(DeviceMethods, Live):
         base = self._current()
         return to_net(base if case is None else plans.after(base, as_case(base.state.devices, case)))
 
-    def contingencies(self, *tables: str, slack: Any = "single", all_circuits: bool = False) -> list[Contingency]:
+    def contingencies(self, *tables: str, slack: Any = "single", all_circuits: bool = False) -> list[Case]:
         """Return the outage of each device in `tables` that is in service, by default of each branch.
 
         External grids and slack generators are omitted.
@@ -235,7 +235,7 @@ class Grid(DeviceMethods, Live):
         }
         listed = dict.fromkeys(it for kind, mask in masks.items() for it in getattr(devices, kind).device[mask])
         selected = (it for it in listed if it.rpartition(" ")[0] in (tables or BRANCHES))
-        return [Contingency(it).outage(it, slack=slack, all_circuits=all_circuits) for it in selected]
+        return [Case(it).outage(it, slack=slack, all_circuits=all_circuits) for it in selected]
 
     def what_if(self, cases: Any = "each_edge", *, report: Report = "limits") -> WhatIfResults:
         """Evaluate cases without applying them, as :meth:`Live.what_if` does.
@@ -243,7 +243,7 @@ class Grid(DeviceMethods, Live):
         Parameters
         ----------
         cases : "each_edge", or one or a list of cases, optional
-            A case is a :class:`Contingency`, a :class:`Case`, a device that fails, or a list of devices that fail
+            A case is a :class:`Case`, a device that fails, or a list of devices that fail
             together. The default is the outage of each branch: one circuit, or a whole three-winding transformer.
         report : "limits" or dict, optional
             See :meth:`Live.what_if`.
@@ -303,10 +303,6 @@ class Grid(DeviceMethods, Live):
             removes a bus, is solved for each step.
         progress : bool, optional
             Whether to show a progress bar once the call has taken a second. Default is True.
-
-        Returns
-        -------
-        LoadingSeries
         """
         base, solver = self._snapshot()
         listed = as_cases(base, cases)

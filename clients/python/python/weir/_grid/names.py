@@ -118,7 +118,7 @@ class ByDevice:
 
 
 class _NamedWatch:
-    def __init__(self, source: WatchSource, devices: Devices) -> None:
+    def __init__(self, source: WatchSource[OutputValues], devices: Devices) -> None:
         self._source = source
         self._devices = devices
 

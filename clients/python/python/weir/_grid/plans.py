@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from weir._arrays import Vector
 from weir._errors import InvalidOption
-from weir._grid.contingency import Action, Contingency, as_devices
+from weir._grid.actions import Action, as_devices
 from weir._grid.devices import Devices
 from weir._grid.names import edge_name, edge_row, supplied_bus
 from weir._grid.state import State
@@ -42,7 +42,7 @@ def as_case(devices: Devices, case: Any) -> Case:
     if isinstance(case, str) and case in devices.edge_rows and case not in devices.rows:
         return Case(case).set_edge(case, weight=0)  # One winding.
     listed = [devices.find(device) for device in as_devices(case)]
-    return Contingency(" + ".join(listed)).outage(listed)
+    return Case(" + ".join(listed)).outage(listed)
 
 
 class Planner:
@@ -62,7 +62,7 @@ class Planner:
         if edge is not None and self.is_simple[edge]:
             return self._outage(case, edge)
         case = as_case(self._devices, case)
-        if isinstance(case, Contingency) and case._count() == 1 and (plan := self._single_outage(case)):
+        if case._count() == 1 and (plan := self._single_outage(case)):
             return plan
         topology = after(self._base, case)
         return Plan({"name": case.name} | difference(self._base.table, topology.table), topology=topology)
@@ -70,7 +70,7 @@ class Planner:
     def _outage(self, name: str | None, edge: int) -> Plan:
         return Plan({"name": name, "edge_updates": [{"edge": self._devices.edges.name[edge], "weight": 0.0}]}, edge)
 
-    def _single_outage(self, case: Contingency) -> Plan | None:
+    def _single_outage(self, case: Case) -> Plan | None:
         match case._actions:
             case [Action(State.outage, [(device, _)], slack)]:
                 edge = self._devices.edge_rows.get(self._devices.find(device))
@@ -143,7 +143,7 @@ def _revise_redispatches(state: State) -> None:
 def after(base: Topology, case: Case) -> Topology:
     """Return the topology in a case. Devices change first, then edges, and then the injections at buses."""
     topology = base
-    if isinstance(case, Contingency):
+    if case._actions:
         topology = Topology(changed(base.state, case._actions), base)
     if case._edges:
         topology = Topology(with_edges(topology, list(case._edges.values())), base)

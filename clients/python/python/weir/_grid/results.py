@@ -56,7 +56,7 @@ class LoadingSeries:
     def __repr__(self) -> str:
         shown = self.worst.nlargest(MAX_REPR_LINES, "max_loading_percent").dropna(axis=1, how="all")
         table = shown.drop(columns=["loading_percent", "limit_percent"], errors="ignore")
-        title = f"weir.LoadingSeries of {len(self.cause):,} steps and {len(self.lost_load_mw.columns):,} cases"
+        title = f"weir.grids.LoadingSeries of {len(self.cause):,} steps and {len(self.lost_load_mw.columns):,} cases"
         return f"<{title}\n{table.to_string(float_format='{:.1f}'.format)}>"
 
 

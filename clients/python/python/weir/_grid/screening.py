@@ -62,12 +62,13 @@ class Screening:
 
     def _record(self, case: Any) -> _Record:
         base = self._base
-        if type(case) is Case and not (self._balances or (case._edges and base.has_side_effects)):
+        is_plain = isinstance(case, Case) and not case._actions
+        if is_plain and not (self._balances or (case._edges and base.has_side_effects)):
             return _Record(translated(base, case))
         try:
             document, edge, topology, _ = self._planner.plan(case)
         except UnknownName:
-            if type(case) is not Case:
+            if not is_plain:
                 raise
             return _Record(translated(base, case))  # The solver reports the unknown edge in the place of the case.
         if topology is None and self._balances and base.supply.bridges.is_bridge[edge]:

@@ -82,7 +82,7 @@ class PageRank(Mapping[Any, float]):
             return copy.deepcopy(self)
 
     def __repr__(self) -> str:
-        return f"<weir.PageRank of {len(self):,} nodes>"
+        return f"<weir.types.PageRank of {len(self):,} nodes>"
 
     def to_numpy(self) -> Vector:
         """Return all ranks, in the order of ``list(ranks)``. A new node can take the place of a removed one."""

@@ -46,7 +46,7 @@ class Patch:
         self.undo()
 
     def __repr__(self) -> str:
-        return f"<weir.Patch, {'active' if self._recorder in calls.ACTIVE else 'undone'}>"
+        return f"<weir.types.Patch, {'active' if self._recorder in calls.ACTIVE else 'undone'}>"
 
     @property
     def sites(self) -> list[CallSite]:
@@ -106,7 +106,8 @@ def patch_scipy(*, report: bool = False, check: bool = False, iterative: bool = 
     ``solve_bvp``, ``eigsh`` and ``eigs``. A patched function warns and raises only as SciPy's does, and leaves a call
     to SciPy if weir does not support it or fails. Patching scans all modules, which takes some milliseconds.
 
-    To patch worker processes too, run the program with ``python -m weir``.
+    To patch worker processes too, run the program with ``python -m weir``. In a notebook, use ``%load_ext weir`` and
+    ``%%weir``: patches nest, so a cell that calls this function outside a ``with`` block adds one each time it runs.
 
     Parameters
     ----------

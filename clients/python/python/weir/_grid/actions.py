@@ -9,8 +9,6 @@ from weir._errors import InvalidOption
 from weir._grid.devices import is_device_pair
 from weir._grid.state import State
 from weir._names import aligned, as_list, per_item, reject_mapping
-from weir._outputs import Document
-from weir._what_if import Case
 
 Self = TypeVar("Self", bound="DeviceMethods")
 
@@ -29,7 +27,7 @@ def as_devices(items: Any) -> list[Any]:
 
 
 class DeviceMethods:
-    """A base class of :class:`Grid`, which applies each call atomically, and of :class:`Contingency`."""
+    """A base class of :class:`Grid`, which applies each call atomically, and of :class:`Case`."""
 
     def _act(self: Self, action: Action) -> Self:
         raise NotImplementedError
@@ -95,33 +93,3 @@ def _as_slack(slack: Any) -> Any:
         detail = f'slack: expected "single", "distributed" or a dict of positive weights, found {slack!r}'
         raise InvalidOption(detail, "invalid_request")
     return slack
-
-
-class Contingency(DeviceMethods, Case):
-    """A :class:`Case` for a :class:`Grid` that can also change devices. Calls can be chained.
-
-    Parameters
-    ----------
-    name : str, optional
-        The name of the case in the results.
-
-    Examples
-    --------
-    >>> import weir
-    >>> weir.Contingency("tower").outage(["line 3", "line 4"]).close_switch("switch 0")
-    <weir.Contingency 'tower' with 3 changes>
-    """
-
-    def __init__(self, name: str | None = None) -> None:
-        super().__init__(name)
-        self._actions: list[Action] = []
-
-    def _act(self, action: Action) -> Contingency:
-        self._actions.append(action)
-        return self
-
-    def _count(self) -> int:
-        return super()._count() + sum(len(action.calls) for action in self._actions)
-
-    def _document(self) -> Document:
-        raise InvalidOption("a Contingency needs a grid", "invalid_request", "open it with weir.from_pandapower")

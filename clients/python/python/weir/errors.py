@@ -1,0 +1,53 @@
+"""The exceptions and the warning."""
+
+from weir._errors import (
+    AuthenticationError,
+    Closed,
+    InvalidOption,
+    InvalidSystem,
+    NotPositiveDefinite,
+    PermissionDenied,
+    QuotaExceeded,
+    RequestRejected,
+    ServerBusy,
+    ServerError,
+    SessionEnded,
+    SessionExists,
+    SessionGone,
+    SessionNotFound,
+    SingularMatrix,
+    SolveError,
+    UnknownName,
+    UpdateLost,
+    VersionLost,
+    WeirError,
+    WeirWarning,
+)
+
+__all__ = [
+    "WeirError",
+    "InvalidSystem",
+    "InvalidOption",
+    "UnknownName",
+    "SolveError",
+    "SingularMatrix",
+    "NotPositiveDefinite",
+    "Closed",
+    "ServerError",
+    "AuthenticationError",
+    "PermissionDenied",
+    "QuotaExceeded",
+    "RequestRejected",
+    "ServerBusy",
+    "SessionGone",
+    "VersionLost",
+    "UpdateLost",
+    "SessionExists",
+    "SessionNotFound",
+    "SessionEnded",
+    "WeirWarning",
+]
+
+# A traceback shows the name under which a program can catch the exception.
+for _name in __all__:
+    globals()[_name].__module__ = __name__
