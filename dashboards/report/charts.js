@@ -14,7 +14,7 @@ function percentileChart({ title, target, maximum, sla_percent: sla, measured },
       svgLine('gridline', left, toY(10 ** exponent), right, toY(10 ** exponent)),
       svgText(left - 6, toY(10 ** exponent) + 4, (exponent === low && measured.curve[0][1] === 0 ? '≤' : '') + formatTime(10 ** exponent), 'text-anchor="end"'),
     ]),
-    ...[50, 90, 99, 99.9, 99.99].map(at => svgText(toX(at), height - 5, `${at} %`, `text-anchor="${at > 99.9 ? 'end' : 'middle'}"`)),
+    ...[50, 90, 99, 99.9].map(at => svgText(toX(at), height - 5, `${at} %`, 'text-anchor="middle"')),
     svgLine('objective', left, toY(target), right, toY(target)), svgText(left + 2, toY(target) + 12, 'target'),
     svgLine('objective', left, toY(maximum), right, toY(maximum)), svgText(left + 2, toY(maximum) - 4, 'maximum'),
     `<circle cx="${toX(sla)}" cy="${toY(maximum)}" r="3" fill="var(--muted)"/>`, svgText(toX(sla) + 5, toY(maximum) - 4, 'SLA'),
@@ -58,7 +58,7 @@ function renderResiduals() {
   const toX = time => left + (width - left - 4) * (time - report.from) / (report.to - report.from || 1);
   const toY = exponent => bottom - (bottom - top) * (exponent - low) / (high - low);
   const parts = [
-    ...timeAxis(report.from, report.to, toX, width, top, bottom),
+    ...timeAxis(report.from, report.to, toX, width, top, bottom, bottom + 15),
     ...ticks(low, high, 5).filter(Number.isInteger).flatMap(exponent => [
       svgLine('gridline', left, toY(exponent), width, toY(exponent)),
       svgText(left - 6, toY(exponent) + 4, `1e${exponent}`.replace('-', '−'), 'text-anchor="end"'),

@@ -39,10 +39,10 @@ function ticks(from, to, count) {
   return Array.from({ length: Math.floor(to / step) - first + 1 }, (_, index) => (first + index) * step);
 }
 
-/** Returns gridlines and labels for a horizontal axis of time. */
-function timeAxis(from, to, toX, width, top, bottom) {
+/** Returns gridlines and labels for a horizontal axis of time. `labelY` is the baseline of the labels. */
+function timeAxis(from, to, toX, width, top, bottom, labelY) {
   return ticks(from, to, Math.max(2, width / 90)).flatMap(time => {
     const x = toX(time), anchor = x < 25 ? 'start' : x > width - 25 ? 'end' : 'middle';
-    return [svgLine('gridline', x, top, x, bottom), svgText(x, bottom + 15, formatTime(time, 7), `text-anchor="${anchor}"`)];
+    return [svgLine('gridline', x, top, x, bottom), svgText(x, labelY, formatTime(time, 7), `text-anchor="${anchor}"`)];
   });
 }

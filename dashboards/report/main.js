@@ -17,7 +17,7 @@ function renderOverview() {
   $('title').textContent = report.title;
   Object.assign($('verdict'), { textContent: verdict, className: hasFailed ? 'error' : 'ok' });
   $('warnings').append(...report.warnings.map(text => element('li', {}, `Incomplete. ${text}.`)));
-  const reduction = failure && `${failure.reduction} The rest of this report shows the minimized run.`;
+  const reduction = failure && `${failure.reduction} This report shows the minimized run.`;
   $('summary').append(...[reduction, ...report.summary.map(nameFaults), simulation && `${latencyVerdict}.`].filter(Boolean).map(text => element('li', {}, text)));
   $('reproduce').hidden = !simulation;
   $('reproduce').append('To reproduce: ', element('code', {}, simulation?.command));

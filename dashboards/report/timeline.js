@@ -11,6 +11,7 @@ const MARKS = {
 /** The kinds of mark that share a row. */
 const MARK_ROWS = [['notice', 'restore', 'takeover'], ['vote', 'certificate'], ['lie']];
 const ROW_HEIGHT = 19, MAX_SESSION_ROWS = 5, MAX_LISTED_EVENTS = 200;
+const AXIS_HEIGHT = 20;
 
 const { lanes } = report.timeline;
 const sessionNames = [...new Set(lanes.flatMap(lane => lane.spans).sort((a, b) => a.from - b.from).map(span => span.session))];
@@ -99,7 +100,7 @@ function laneRows(lane, toX, width) {
 function renderTimeline() {
   const width = $('timeline').clientWidth, parts = [];
   const toX = time => 5 + (width - 10) * Math.min(1, Math.max(0, (time - view.from) / (view.to - view.from || 1)));
-  let y = 0;
+  let y = AXIS_HEIGHT;
   for (const lane of lanes) {
     const role = lane.faults.some(fault => fault.is_byzantine) ? ' (Byzantine)' : '';
     parts.push(svgLine('gridline', 0, y + .5, width, y + .5), svgText(0, y + 17, lane.name + role, 'class="name"'));
@@ -111,10 +112,11 @@ function renderTimeline() {
     y += 6;
   }
   for (const [className, at] of [['violated', failure?.at], ['cursor', view.cursor]]) {
-    if (at != null && at >= view.from && at <= view.to) parts.push(svgLine(className, toX(at), 0, toX(at), y));
+    if (at != null && at >= view.from && at <= view.to) parts.push(svgLine(className, toX(at), AXIS_HEIGHT, toX(at), y));
   }
   const label = 'Timeline of each node. The list of events below has the same information.';
-  $('timeline').innerHTML = svgImage(label, width, y + 20, [...timeAxis(view.from, view.to, toX, width, 0, y), ...parts]);
+  const axis = timeAxis(view.from, view.to, toX, width, AXIS_HEIGHT, y, AXIS_HEIGHT - 6);
+  $('timeline').innerHTML = svgImage(label, width, y, [...axis, ...parts]);
   $('zoom-out').disabled = view.from === report.from && view.to === report.to;
 }
 

@@ -79,6 +79,7 @@ class Editor {
       /** Largest magnitude seen of the diagonal entry, by node. */
       maxDiagonal: new Map(),
       target: null,
+      isRestorePending: false,
       gesture: null,
     });
   }
@@ -172,10 +173,27 @@ class Editor {
   async moveNode(node, value) {
     if (!this.session || node === null) return;
     this.target = { node, value, retries: 0 };
+    await this.runMoves();
+  }
+
+  /** Cancels the move in progress, and restores b before any later move starts. */
+  async cancelMoves() {
+    this.target = null;
+    this.isRestorePending = true;
+    await this.runMoves();
+  }
+
+  /** Sends the updates that `moveNode` and `cancelMoves` have requested, one at a time. */
+  async runMoves() {
     if (this.isMoving) return;
     this.isMoving = true;
     const { session, picture, bDeltas, stiffness } = this;
-    while (this.target && this.session === session) {
+    while ((this.target || this.isRestorePending) && this.session === session) {
+      if (this.isRestorePending) {
+        this.isRestorePending = false;
+        await this.restoreB();
+        continue;
+      }
       const { target } = this, index = picture.indexOf(target.node);
       const before = session.x[index], previousTotal = bDeltas.get(index) ?? 0;
       this.target = null;
@@ -189,7 +207,8 @@ class Editor {
       const moved = session.x[index] - before, remaining = target.value - session.x[index];
       if (moved) stiffness.set(index, step / moved);
       const missedTarget = Math.abs(remaining) > 0.005 * (picture.range[1] - picture.range[0]);
-      if (!this.target && missedTarget && target.retries < 4) this.target = { ...target, retries: target.retries + 1 };
+      const isSuperseded = this.target || this.isRestorePending;
+      if (!isSuperseded && missedTarget && target.retries < 4) this.target = { ...target, retries: target.retries + 1 };
       this.updateLabels();
       this.onEdit({ index, delta: total });
     }
@@ -256,8 +275,13 @@ class Editor {
 
   async undo() {
     await this.finishMove();
-    const deltas = [...this.bDeltas];
     for (const edge of [...this.disconnected.keys()]) await this.toggleEdge(edge);
+    await this.restoreB();
+  }
+
+  /** Subtracts everything that this page has added to b. */
+  async restoreB() {
+    const deltas = [...this.bDeltas];
     const indices = deltas.map(([index]) => this.picture.idOf(index)), values = deltas.map(([, delta]) => -delta);
     if (deltas.length && !await this.sendUpdate('add', indices, values)) return;
     this.bDeltas.clear();

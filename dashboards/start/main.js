@@ -252,6 +252,7 @@ function showLayout(layout, network) {
   const selected = picture.unknowns === layout.unknowns ? picture.selected : null;
   layoutVersions.shown = layout.system_version;
   picture.setStructure(layout, network);
+  $('loading').hidden = true;
   screening.reset(network && session);
   session.select(layout.unknowns, picture.indices);
   const node = picture.positions[selected] ? selected : picture.positions.length + (picture.columns ?? 0) >> 1;
@@ -278,7 +279,7 @@ let isDemoEnabled = false;
 
 function stopDemo() { isDemoEnabled = false; }
 
-/** Swings the selected node of an example with real updates, and then undoes them. If stopped, it leaves an ordinary edit. */
+/** Swings the selected node of an example with real updates, and then undoes them. */
 async function runDemo() {
   const count = showCount, swing = examples[owned?.example]?.swing;
   const isActive = () => isDemoEnabled && count === showCount && editor.session && swing && !owned.isUsed && !prefersReducedMotion();
@@ -287,7 +288,7 @@ async function runDemo() {
     if (document.hidden || !session.isConnected || !picture.values) continue;
     const elapsed = performance.now() - (start ??= performance.now());
     if (elapsed > DEMO_DURATION_MS) {
-      await editor.undo();
+      await editor.cancelMoves();
       break;
     }
     center ??= picture.values[picture.selected];
@@ -296,12 +297,13 @@ async function runDemo() {
   if (count === showCount) stopDemo();
 }
 
-/** Stops the demo. `isUsed` prevents it from changing this session after a reload. */
+/** Stops the demo and undoes its updates. `isUsed` prevents it from changing this session after a reload. */
 function handleUserAction() {
   stopDemo();
   if (!editor.session || !owned?.example || owned.isUsed) return;
   owned.isUsed = true;
   saveOwnedSession();
+  if (editor.isMoving || editor.bDeltas.size) editor.cancelMoves();
 }
 
 // ---- Sessions and routing ----
@@ -318,6 +320,8 @@ function clearSession(name) {
   session = sessionInfo = sessionStatus = null;
   layoutVersions = { shown: -1, required: -1 };
   recentUpdates.length = 0;
+  $('stats').replaceChildren();
+  chart.reset();
   editor.reset();
   screening.reset();
   picture.clear();
@@ -327,8 +331,29 @@ function clearSession(name) {
   showName(name);
 }
 
+/** Labels the page for the named example, or for a session that is not an example. */
+function describeExample(name) {
+  const example = examples[name];
+  for (const link of document.querySelectorAll('nav a')) {
+    if (example && link.hash === `#${name}`) link.setAttribute('aria-current', 'true');
+    else link.removeAttribute('aria-current');
+  }
+  $('intro').textContent = example?.intro ?? '';
+  $('caption').textContent = example?.caption ?? '';
+  $('quantity').textContent = example?.quantity ?? 'Solution';
+  editor.unit = example?.xUnit;
+}
+
+/** Replaces the displayed session with a message, which stays until the example has a layout. */
+function showLoading(example) {
+  clearSession('');
+  describeExample(example);
+  $('share').hidden = $('snippets').hidden = true;
+  $('loading').hidden = false;
+}
+
 function showName(name) {
-  $('intro').textContent = examples[owned?.example]?.intro ?? '';
+  describeExample(owned?.example);
   $('session-name').textContent = owned?.example ? '' : formatName(name);
   snippets.show(name, { index: 0, delta: 0.5 });
 }
@@ -343,18 +368,9 @@ async function showSession(name) {
   if (!access.link) owned ??= findOwned(({ id }) => id === status.internal_id);
   showName(status.session_id);
   $('snippets').hidden = !status.live;
-  const example = examples[owned?.example];
-  for (const link of document.querySelectorAll('nav a')) {
-    if (example && link.hash === `#${owned.example}`) link.setAttribute('aria-current', 'true');
-    else link.removeAttribute('aria-current');
-  }
-  $('caption').textContent = example?.caption ?? '';
-  $('quantity').textContent = example?.quantity ?? 'Solution';
-  editor.unit = example?.xUnit;
   if (isFinal(status.end_reason) && status.end_reason !== 'converged') return frameHandlers.end(describeEnd(status.end_reason));
   sessionInfo = {};
   setSessionStatus('Solving…');
-  chart.reset();
   session = new Session(status, {
     onState: showState,
     onFrame: frame => reportErrors(async () => frameHandlers[frame.type]?.(frame)),
@@ -436,7 +452,10 @@ async function route() {
   const example = id ? undefined : fragment || 'ieee118';
   owned = link ? undefined : findOwned(it => id ? it.id === id : it.example === example);
   if (id || owned) return showSession(id ?? owned.id);
+  showLoading(example);
   await startSession(example).catch(error => {
+    $('loading').hidden = true;
+    describeExample(owned?.example);
     if (error.requiredPermission !== 'solve') throw error;
     return showActiveSession();
   });

@@ -48,9 +48,9 @@ class Screening {
     this.version = undefined;
     this.showLive();
     $('screening-summary').textContent = 'Screening…';
-    // The demo's last update would make the results stale.
+    // The demo's updates must be undone first, or the results would be stale.
     await editor.finishMove();
-    const system = await this.session.open(), start = performance.now(), overloading = [], islanding = [];
+    const system = await this.session.open(), overloading = [], islanding = [];
     let count = 0, failed = 0, unchecked = 0, version;
     for await (const result of system.whatIf('each_edge', { signal })) {
       [count, version, unchecked] = [count + 1, result.version, result.baseUndetermined];
@@ -60,7 +60,7 @@ class Screening {
     }
     const { network } = this.picture;
     $('screening-summary').replaceChildren(
-      createElement('strong', {}, `${countOf(count, 'outage')} in ${formatDuration(performance.now() - start)}.`),
+      createElement('strong', {}, `${countOf(count, 'outage')} screened.`),
       network.hasLimits ? ` With new or worse overloads: ${formatCount(overloading.length)}.` : '',
       ` With\u00a0islands:\u00a0${formatCount(islanding.length)}.`,
       unchecked ? ` Limits not checked because of an existing island: ${formatCount(unchecked)}.` : '',
@@ -100,7 +100,8 @@ class Screening {
         'The live system is unchanged, and the heights still show it.',
       ].filter(Boolean).join(' '));
       this.display({ name, edge, worst, flows });
-      $('figure').scrollIntoView({ block: 'nearest' });
+      // Scrolls no further than necessary, so that the list stays in view if there is room.
+      for (const id of ['picture', 'outage']) $(id).scrollIntoView({ block: 'nearest' });
     }
   }
 

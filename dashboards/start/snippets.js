@@ -17,7 +17,7 @@ const snippetTemplates = {
       usesKey ? 'import os, weir' : 'import weir',
       `system = weir.${origin ? `connect("${origin}"${usesKey ? ', os.environ["WEIR_KEY"]' : ''}).open("${name}")` : create}`,
       isPermitted('change') && `system.${edge ? `set_edge(${edge}, weight=${weight})` : change}`,
-      `print(system.x[${label ? `system.labels.index("${label}")` : index}], system.error_bound)`,
+      label ? `print(system.entries("${label}"))` : `print(system.x[${index}], system.error_bound)`,
     ];
   },
   curl: ({ url, index, label, body }) => {

@@ -13,13 +13,13 @@ const EXPECTED = {
   'failover': 'operations/clustering.html#failover',
   'high availability': 'operations/clustering.html#high-availability',
   'durability': 'operations/durability.html#durability',
-  'idempotency': 'server/retry-safely.html#idempotency-keys',
+  'idempotency': 'server/update-a-system.html#idempotency-keys',
   'backpressure': 'server/stream-solutions.html#backpressure',
   'timeout': 'operations/limits-and-timeouts.html#timeouts',
   'preconditioner': 'solver/methods.html#preconditioners',
   'condition number': 'solver/error-bounds.html#condition-number',
   'error bound': 'solver/error-bounds.html#error-bounds',
-  'Byzantine fault tolerance': 'server/byzantine-fault-tolerance.html#byzantine-fault-tolerance',
+  'Byzantine fault tolerance': 'server/certificates.html#byzantine-fault-tolerance',
 };
 
 const root = `${pathToFileURL(resolve(process.argv[2]))}/`;

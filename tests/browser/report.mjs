@@ -19,6 +19,10 @@ await withPage(async page => {
       const { violations } = await page.evaluate(() => axe.run());
       problems.push(...violations.map(({ id, nodes }) => `${path} ${width} ${colorScheme} ${id}: ${nodes[0].html}`));
       if (await page.evaluate(() => document.documentElement.scrollWidth) > width) problems.push(`${path} overflows at ${width}`);
+      const axisBottoms = await page.$$eval('#timeline text:first-of-type', labels => labels.map(label => label.getBoundingClientRect().bottom));
+      if (await page.isVisible('#timeline') && !axisBottoms.some(bottom => bottom <= 800)) {
+        problems.push(`${path} ${width}: the time axis is not on the first screen`);
+      }
       const badLabels = await page.$$eval('.fault-label, .inside:not(:empty)', labels => labels.filter(label => {
         const text = label.getBoundingClientRect(), bar = label.previousElementSibling.getBoundingClientRect();
         const crossesEnd = [bar.left, bar.right].some(end => text.left < end && end < text.right);
@@ -28,7 +32,8 @@ await withPage(async page => {
       if (process.env.SCREENSHOTS) await page.screenshot({ path: `${path}.${width}.${colorScheme}.png`, fullPage: true });
     }
     const report = {
-      overview: await page.innerText('#overview'), lanes: await texts('#timeline .name'), legend: await texts('#timeline-legend li'),
+      overview: await page.locator('#overview, #summary').allInnerTexts(),
+      lanes: await texts('#timeline .name'), legend: await texts('#timeline-legend li'),
       relevant: await texts('#messages .relevant'), scenario: await page.textContent('#scenario'),
       invariants: await texts('#invariants code'), curves: await page.locator('.curve').count(),
     };

@@ -1,4 +1,4 @@
-// Checks that the released site has no broken links or images, and that its demo solves a power grid.
+// Checks that the released site has no broken links or images, and that its demo solves a power grid and links to the manual.
 //
 // Usage: node tests/browser/site.mjs DIRECTORY
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
@@ -22,6 +22,8 @@ await withPage(async page => {
   await page.goto(root);
   await page.click('main a[href^="demo/"]');
   const status = await page.locator('#status', { hasText: /^Solved/ }).textContent();
+  await page.click('#manual a');
+  await page.waitForSelector('main a[href^="demo/"]');
   if (errors.length > 0) process.exitCode = 1;
   return { status, errors };
 });

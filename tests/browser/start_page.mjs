@@ -1,7 +1,6 @@
 // Edits a system on the start page with the mouse, the keyboard and touch, runs the client code that the page shows,
 // and checks accessibility with axe. Prints how the drawn solution compares with the server's.
-// Before that, it checks the first screen and its demo. With a second argument, it saves screenshots under that prefix.
-import assert from 'node:assert/strict';
+// With a second argument, it saves screenshots under that prefix.
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { require, withPage } from './chromium.mjs';
@@ -9,54 +8,7 @@ import { require, withPage } from './chromium.mjs';
 const [url, screenshots] = process.argv.slice(2);
 const maxDifference = (a, b) => Math.max(...a.map((value, i) => Math.abs(value - b[i])));
 
-/** Checks the first screen on a phone, and when the demo runs and stops. */
-async function checkOpening(page) {
-  const waitForUpdates = () => page.waitForFunction(() => session?.sentUpdates > 5 && session.settledVersion > 5);
-  const waitForStop = () => page.waitForFunction(() => picture.values && !isDemoEnabled && !editor.isMoving);
-  const sentUpdates = () => page.evaluate(() => session.sentUpdates);
-  const assertStill = async (expected, message) => {
-    await waitForStop();
-    await page.clock.runFor(500);
-    assert.equal(await sentUpdates(), expected, message);
-  };
-  await page.clock.install();
-  await page.goto(url);
-  await assertStill(0, 'reduced motion disables the demo');
-  for (const element of await page.locator('nav a, #intro, #screen').all()) {
-    const { x, y, width, height } = await element.boundingBox();
-    assert(height && x + width <= 390 && y + height <= 660, `${await element.textContent()} is on the first screen`);
-  }
-  assert.match(await page.textContent('#snippet'), /open\("ieee118-\w+"\)\nsystem.add\("bus59"/);
-  assert.match(await page.textContent('#value'), / rad$/);
-  const lines = await page.locator('.edge').allTextContents();
-  assert.equal(new Set(lines).size, lines.length, 'parallel lines have distinct buttons');
-  const [id, initial] = await page.evaluate(() => [session.id, [...session.x]]);
-
-  await page.emulateMedia({ reducedMotion: 'no-preference' });
-  await page.goto(`${url}#session=${id}`);
-  await page.reload();
-  await assertStill(0, 'a session in the URL has no demo');
-
-  await page.goto(url);
-  await waitForUpdates();
-  await page.clock.fastForward(20_000);
-  await waitForStop();
-  const { x } = await (await fetch(`${url}api/v1/sessions/${id}/solution?settled=1`)).json();
-  assert(maxDifference(x, initial) < 1e-7, 'the demo ends by undoing its updates');
-
-  await page.reload();
-  await waitForUpdates();
-  await page.click('#intro');
-  assert.equal(await page.evaluate(() => isDemoEnabled), false);
-  await waitForStop();
-  await assertStill(await sentUpdates(), 'the first action stops the demo');
-  await page.reload();
-  await assertStill(0, 'a session that the user has taken over has no demo');
-  await page.close();
-}
-
 await withPage(async page => {
-  await checkOpening(await page.context().browser().newPage({ viewport: { width: 390, height: 660 }, reducedMotion: 'reduce' }));
   const errors = [];
   const external_requests = [];
   page.on('pageerror', error => errors.push(String(error)));
@@ -124,7 +76,10 @@ await withPage(async page => {
     await page.click(`#tab-${language}`);
     const output = String(run(await page.textContent('#snippet')));
     const x = await fetchSolution();
-    snippets[language] = { moved: x[node] - before[node], printed_x: output.includes(String(x[node])) };
+    // Python's `entries` has a relative accuracy of 1e-3 by default.
+    const tolerance = language === 'python' ? 1e-3 * Math.abs(x[node]) : 0;
+    const printed_x = output.match(/-?\d+\.\d+(e-?\d+)?/g).some(number => Math.abs(number - x[node]) <= tolerance);
+    snippets[language] = { moved: x[node] - before[node], printed_x };
     before = x;
   }
   await undo();

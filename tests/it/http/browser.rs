@@ -165,6 +165,33 @@ fn start_page_gets_every_module_of_the_package_but_no_webassembly() {
     assert_eq!(get(server.address, "/client/weir.wasm").status, 404);
 }
 
+/// Runs one of the checks in `start_page_opening.mjs`.
+fn check_opening(check: &str) {
+    let server = TestServer::start();
+    let observed = run_script("start_page_opening.mjs", &[&server.url("/"), check]);
+    assert_eq!(observed["errors"], json!([]));
+}
+
+#[test]
+fn start_page_shows_the_three_ways_and_the_grid_on_its_first_screen() {
+    check_opening("firstScreen");
+}
+
+#[test]
+fn start_page_shows_the_selected_outage_with_its_picture_on_a_phone() {
+    check_opening("selectedOutage");
+}
+
+#[test]
+fn start_page_shows_a_message_while_an_example_loads() {
+    check_opening("loading");
+}
+
+#[test]
+fn start_page_undoes_its_demo_at_the_end_or_at_the_first_action() {
+    check_opening("demo");
+}
+
 #[test]
 fn start_page_interactions_update_the_system_and_its_picture() {
     let observed = run_in_browser(&TestServer::start(), "start_page.mjs");
@@ -216,7 +243,7 @@ fn start_page_screens_outages_and_shows_the_worst_without_changing_the_system() 
     let observed = run_in_browser(&TestServer::start(), "start_page_screening.mjs");
     assert_eq!((&observed["errors"], &observed["violations"]), (&json!([]), &json!([])));
     let summary = observed["summary"].as_str().unwrap();
-    assert!(summary.starts_with("186 outages in "), "{summary}");
+    assert!(summary.starts_with("186 outages screened."), "{summary}");
     assert!(summary.ends_with(&format!("islands:\u{a0}{}.", observed["bridges"])), "{observed}");
     assert!(number(&observed["missed_loading"]) < 1e-9, "the worst is first: {observed}");
     assert!(number(&observed["flow_error"]) < 1e-6, "{observed}");
