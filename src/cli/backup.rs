@@ -17,7 +17,7 @@ use weir_protocol::record::SessionRecord;
 use crate::cli::api_client::ApiError;
 use crate::cli::{OutputFormat, fail};
 
-/// Write the live sessions of a running server or cluster to a file
+/// Write the live sessions of a server or cluster to a file
 ///
 /// The API key or token is read from the environment variable WEIR_KEY. It needs the permission
 /// `admin`. The backup is written to FILE.partial, and replaces FILE only if it is complete. On
@@ -34,7 +34,7 @@ pub struct BackupArguments {
     url: String,
 }
 
-/// Load the sessions of a backup into a running server or cluster, or list them
+/// Load the sessions of a backup into a server, or list them
 ///
 /// The API key or token is read from the environment variable WEIR_KEY. It needs the permission
 /// `admin`. The whole backup is checked first, for which a pipe is copied to $TMPDIR. Existing

@@ -24,11 +24,11 @@ Examples:
 /// Writes the matrix to NAME.mtx and the right-hand side to NAME_b.mtx. The same kind, size and
 /// seed produce identical files on every machine.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_long_help = EXAMPLES)]
 pub struct GenerateArguments {
     #[command(subcommand)]
     kind: Kind,
-    /// Seed for the random values in the generated system; the same seed gives the same files
+    /// Seed for the random values
     #[arg(long, global = true, value_name = "NUMBER", default_value_t = 1)]
     seed: u64,
     /// Output file for the matrix; - writes only the matrix, to standard output [default: KIND.mtx]
@@ -42,14 +42,14 @@ pub struct GenerateArguments {
 /// A family of test systems and its parameters.
 #[derive(Debug, Clone, Copy, Subcommand)]
 pub enum Kind {
-    /// Poisson equation on a square grid: symmetric positive definite, n = side²
+    /// 2D Poisson equation: positive definite, n = side²
     #[command(name = "poisson-2d")]
     Poisson2d {
         /// Grid points per side
         #[arg(long, default_value_t = 100)]
         side: usize,
     },
-    /// Poisson equation on a cubic grid: symmetric positive definite, n = side³
+    /// 3D Poisson equation: positive definite, n = side³
     #[command(name = "poisson-3d")]
     Poisson3d {
         /// Grid points per side

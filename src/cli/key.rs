@@ -33,7 +33,7 @@ Examples:
 /// The key is shown only once. The server stores only its hash, from which the key cannot be
 /// recovered.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_long_help = EXAMPLES)]
 pub struct KeyArguments {
     /// Name of the key's user. Keys with the same name share their rate limits
     #[arg(long, value_parser = parse_name)]

@@ -22,7 +22,7 @@ const EXAMPLES: &str = "\
 In the configuration of an MCP client:
   { \"mcpServers\": { \"weir\": { \"command\": \"weir\", \"args\": [\"mcp\"] } } }";
 
-/// Serve the Model Context Protocol on standard input and output, for AI assistants
+/// Serve tools for AI assistants (MCP) on standard I/O
 ///
 /// Runs its own solver, and opens no port. Its tools can read the files below the current
 /// directory. Sessions last until the input is closed. To share sessions, connect the client to

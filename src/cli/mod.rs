@@ -29,6 +29,7 @@ mod demo;
 mod duration;
 mod generate;
 mod health;
+mod help;
 mod key;
 mod keygen;
 mod man;
@@ -50,11 +51,13 @@ mod workflow;
 use std::fmt::Display;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+pub use help::{COMMAND_GROUPS, CommandGroup};
 
-/// An incremental sparse linear solver that keeps A x = b solved as A and b change
+/// A sparse solver that keeps A x = b solved by reusing its work
 #[derive(Debug, Parser)]
 #[command(name = "weir", version, propagate_version = true, arg_required_else_help = true)]
+#[command(long_about = help::INTRODUCTION)]
 pub struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -62,27 +65,27 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Demo(demo::DemoArguments),
+    Solve(Box<solve::SolveArguments>),
+    WhatIf(what_if::WhatIfArguments),
+    Analyze(analyze::AnalyzeArguments),
+    Generate(generate::GenerateArguments),
     Serve(Box<serve::ServeArguments>),
     Cluster(cluster::ClusterArguments),
+    Mcp(mcp::McpArguments),
     Workflow(workflow::WorkflowArguments),
     Status(status::StatusArguments),
     Health(health::HealthArguments),
+    Report(report::ReportArguments),
     Backup(backup::BackupArguments),
     Restore(backup::RestoreArguments),
-    Mcp(mcp::McpArguments),
     Key(key::KeyArguments),
     Keygen(keygen::KeygenArguments),
     VerifyCertificate(verify_certificate::VerifyArguments),
-    Solve(Box<solve::SolveArguments>),
-    WhatIf(what_if::WhatIfArguments),
     Simulate(simulate::SimulateArguments),
     Replay(replay::ReplayArguments),
-    Report(report::ReportArguments),
-    Analyze(analyze::AnalyzeArguments),
-    Generate(generate::GenerateArguments),
-    Demo(demo::DemoArguments),
-    Completions(completions::CompletionsArguments),
     Man(man::ManArguments),
+    Completions(completions::CompletionsArguments),
 }
 
 /// Parses the command line and runs the command.
@@ -96,7 +99,8 @@ pub fn main() -> ExitCode {
 }
 
 fn run_command() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let matches = help::with_layout(Cli::command()).try_get_matches();
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return handle_parse_error(&error),
     };

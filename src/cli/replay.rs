@@ -22,12 +22,12 @@ Examples:
   weir replay scenarios/protocols/certificate.yaml --format mermaid
   weir replay scenarios/crash.yaml --source store --kind persist --from '5 ms' --to '25 ms'";
 
-/// Run a scenario in the simulator and show the messages between its clients, nodes and actors
+/// Show the messages that a simulated scenario exchanges
 ///
 /// A line with `!` instead of an arrow is a note, such as an injected fault. The scenario's `replay`
 /// section sets the defaults of --show, --from and --to.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_long_help = EXAMPLES)]
 pub struct ReplayArguments {
     /// Scenario to simulate (YAML file)
     #[arg(value_name = "FILE")]

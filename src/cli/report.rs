@@ -25,7 +25,7 @@ Examples:
   weir report today.ndjson --from '10 min' --to '11 min' -o storm.html
   weir report node-1.ndjson node-2.ndjson -o cluster.html --histograms cluster.hlog";
 
-/// Create an HTML report from server recordings or histogram logs
+/// Create an HTML report from recordings or histogram logs
 ///
 /// Merges the latencies of all files, prints them beside their targets, and writes a self-contained
 /// HTML page. Its timeline has one lane per recording, named after the file.

@@ -51,21 +51,22 @@ Signals:
 
 Examples:
   weir serve
-    weir serve --workflow workflow.yaml
+  weir serve --workflow workflow.yaml
   weir serve --record today.ndjson
   curl -N http://127.0.0.1:3000/api/v1/solve-stream -H 'content-type: application/json' \\
        -d '{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}'
   curl -N http://127.0.0.1:3000/api/v1/solve-stream -F matrix=@A.mtx -F vector=@b.mtx";
 
-/// Run the HTTP server
+/// Run the streaming server
 ///
-/// Accepts systems at POST /api/v1/solve-stream and streams each solution as it converges. To try
-/// it in a browser, open the start page at /.
+/// Keeps systems solved for many clients, which update them and follow their solutions over HTTP.
+/// The start page is at /, and the API reference at /api/v1/docs.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_long_help = EXAMPLES)]
 pub struct ServeArguments {
-    /// Address to listen on; port 0 picks a free port. A non-loopback address requires --access,
-    /// WEIR_KEY or --no-auth
+    /// Address to listen on
+    ///
+    /// Port 0 picks a free port. A non-loopback address requires --access, WEIR_KEY or --no-auth
     #[arg(
         short,
         long,
@@ -75,7 +76,7 @@ pub struct ServeArguments {
         value_parser = parse_address
     )]
     bind: SocketAddr,
-    /// Port to listen on, on localhost only; short for --bind 127.0.0.1:PORT
+    /// Short for --bind 127.0.0.1:PORT
     #[arg(short, long, value_name = "PORT", conflicts_with = "bind")]
     port: Option<u16>,
     /// Parent process ID; the server exits when that process does. For programs that start their
@@ -104,7 +105,7 @@ pub struct ServeArguments {
     #[arg(long, value_name = "FILE", env = "WEIR_TLS_KEY", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
     /// Agent roster. Only the listed agents may report costs (entries of b), and they must sign
-    /// their reports. Format: {"agents": [{"node_id": NAME, "public_key": HEX}]}
+    /// their reports. Format: `{"agents": [{"node_id": NAME, "public_key": HEX}]}`
     #[arg(long, value_name = "FILE", env = "WEIR_AGENTS")]
     agents: Option<PathBuf>,
     /// File to record server activity to (up to 1 GB), for `weir report`. An existing file is

@@ -43,7 +43,7 @@ Examples:
 /// Runs the server's real actors on one thread, with a virtual clock that advances only when all of
 /// them are waiting. The same scenario and seed produce a byte-identical trace.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_long_help = EXAMPLES)]
 pub struct SimulateArguments {
     /// Scenario to simulate (YAML file)
     #[arg(value_name = "FILE", required_unless_present = "schema")]

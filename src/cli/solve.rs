@@ -56,7 +56,7 @@ Examples:
 /// a terminal. Ctrl-C stops the solve and keeps the current iterate; a second Ctrl-C exits
 /// immediately.
 #[derive(Debug, Args)]
-#[command(after_help = EXIT_CODES)]
+#[command(after_long_help = EXIT_CODES)]
 pub struct SolveArguments {
     /// Square matrix A in Matrix Market, Harwell-Boeing, .npz or .npy format, or the edge table of
     /// a network (.csv); - reads standard input

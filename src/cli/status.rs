@@ -16,7 +16,7 @@ use crate::cli::{OutputFormat, fail};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Show the nodes, validators, recent latencies and sessions of a running server or cluster
+/// Show a server's nodes, validators, latencies and sessions
 ///
 /// The API key or token is read from the environment variable WEIR_KEY. It needs the permission
 /// `metrics`, and `read` for the list of sessions. The server shows the same at /status.

@@ -35,7 +35,7 @@ Examples:
 /// Checks that a quorum of validators signed a solution. A certificate identifies A, b and x by
 /// their digests; pass your own files to check that it refers to them.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_long_help = EXAMPLES)]
 pub struct VerifyArguments {
     /// Certificate file: the response of GET /api/v1/sessions/ID/certificate or POST /api/v1/verify
     #[arg(value_name = "FILE")]

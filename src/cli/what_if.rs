@@ -31,13 +31,13 @@ Examples:
   weir what-if edges.csv --ground 0 --inject battery=1
   weir what-if A.mtx --cases cases.json --json";
 
-/// Evaluate outages or other changes of a system, and list the worst cases
+/// Screen outages or other changes, and list the worst cases
 ///
 /// By default, takes each edge out of service in turn (N-1 screening), and reports the limits that
 /// are newly violated and the parts that are cut off. Shows a progress bar on a terminal. Screening
 /// a DC power flow tells nothing about voltages.
 #[derive(Debug, Args)]
-#[command(after_help = EXIT_CODES)]
+#[command(after_long_help = EXIT_CODES)]
 pub struct WhatIfArguments {
     /// The body of a request that creates a session (.json), an edge table (.csv), or a matrix file
     /// as for `weir solve`

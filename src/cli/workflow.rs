@@ -23,7 +23,7 @@ Examples:
   weir workflow workflow.yaml --secrets secrets | kubectl apply --server-side -f -
   weir workflow workflow.yaml --kubernetes | kubectl apply -f -";
 
-/// Explain a SolverWorkflow configuration file, or generate Kubernetes manifests from it
+/// Explain a configuration file, or convert it for Kubernetes
 ///
 /// Exits with code 2, and reports the line, if a field is invalid or cannot be honored.
 #[derive(Debug, Args)]

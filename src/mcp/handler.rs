@@ -29,7 +29,7 @@ use crate::tools::{TOOLS, list_page};
 const INSTRUCTIONS: &str = "weir solves sparse linear systems A x = b, and the flows in networks. \
     Use it instead of doing linear algebra yourself. `sublinear_solver_stream` solves a system \
     and keeps it in a session. `update_session` changes entries of A or b and returns the new \
-    solution, which is much faster than solving again. `solver_verification` checks a solution. \
+    solution, which is often faster than solving again. `solver_verification` checks a solution. \
     `what_if` evaluates changes without applying them. Indices start at 0. An error bound is \
     `proven` or `estimated`, or has the kind `none` if it is unknown. Report it, or that it is \
     unknown, with any number that you quote. Text is rounded to seven significant digits; the \

@@ -4,6 +4,7 @@ mod cli_analyze;
 mod cli_cluster;
 mod cli_demo;
 mod cli_entries;
+mod cli_help;
 mod cli_solve;
 mod deploy;
 mod eviction;

@@ -26,11 +26,12 @@ const prose = (comment = '') => comment.replace(/^ *\* ?/gm, '').trim()
 const member = ({ groups: { code, comment } }) =>
   `- \`${code}\`${comment ? `: ${prose(comment)}` : ''}`.replace(/\s+/g, ' ');
 
-function describe({ comment, head, body }) {
+function describe({ comment, kind, name, head, body }) {
   const hasMembers = head.endsWith('{');
   const code = hasMembers ? head.slice(0, -2) : head + body;
   const members = hasMembers && [...body.matchAll(MEMBER)].map(member).join('\n');
-  return [`\`\`\`ts\n${code}\n\`\`\``, prose(comment), members].filter(Boolean);
+  const repeatsHeading = code === `${kind} ${name}`;
+  return [!repeatsHeading && `\`\`\`ts\n${code}\n\`\`\``, prose(comment), members].filter(Boolean);
 }
 
 function reference() {

@@ -18,8 +18,10 @@ use weir_runtime::storage::Storage;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Authentication")]
 pub struct AccessArguments {
-    /// Access file with the accepted API keys and tokens; reloaded when it changes. `weir key` adds
-    /// keys to it. A key in the environment variable WEIR_KEY has all permissions
+    /// Access file with the accepted API keys and tokens
+    ///
+    /// It is reloaded when it changes. `weir key` adds keys to it. A key in the environment
+    /// variable WEIR_KEY has all permissions
     #[arg(long, value_name = "FILE.yaml", env = "WEIR_ACCESS")]
     pub access: Option<PathBuf>,
     /// Disable authentication, even on a non-loopback address: every client has all permissions

@@ -22,8 +22,9 @@ use crate::cli::duration::{parse_lease, parse_limit};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Persistence and clustering")]
 pub struct PersistenceArguments {
-    /// Store for live sessions: a directory, a Redis URL (redis://HOSTS, rediss://HOSTS or
-    /// redis+sentinel://HOSTS/NAME), or none
+    /// Store for live sessions: a directory, a Redis URL, or none
+    ///
+    /// The URL is redis://HOSTS, rediss://HOSTS or redis+sentinel://HOSTS/NAME
     /// [default: weir/PORT in $XDG_STATE_HOME or ~/.local/state; none with port 0]
     #[arg(long, value_name = "LOCATION", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<OsString>,

@@ -10,7 +10,9 @@ use crate::cli::workflow::{Agent, Requirement, Workflow};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Configuration file")]
 pub struct WorkflowArguments {
-    /// SolverWorkflow file. Flags and environment variables override it; `weir workflow` explains it
+    /// SolverWorkflow file
+    ///
+    /// Flags and environment variables override it; `weir workflow` explains it
     #[arg(long, value_name = "FILE.yaml", env = "WEIR_WORKFLOW")]
     workflow: Option<PathBuf>,
     /// The node group of the workflow that this node is a replica of [default: the first solver]

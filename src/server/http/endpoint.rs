@@ -18,6 +18,6 @@ pub struct Endpoint {
     /// Attaches the handler: `|route| route.to(handler)`.
     pub handler: fn(Route) -> Route,
     /// Builds the OpenAPI operation. Path parameters, security and the problems common to all
-    /// requests are already set.
+    /// requests are already set. An unlisted endpoint needs no name or description.
     pub operation: fn(Operation<'_>) -> Operation<'_>,
 }

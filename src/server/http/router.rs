@@ -18,8 +18,9 @@ use crate::openapi::{self, Operation, Tag};
 use crate::transport::text_body::static_text_body;
 use crate::websocket;
 
-/// All endpoints. Paths are matched in this order, so the most frequently used come first.
-static ENDPOINTS: &[Endpoint] = &[
+/// The endpoints that the API reference lists. Paths are matched in this order, so the most
+/// frequently used come first.
+static LISTED: &[Endpoint] = &[
     costs::UPDATE_COSTS,
     solution::GET_SOLUTION,
     subscribe::SUBSCRIBE,
@@ -28,9 +29,7 @@ static ENDPOINTS: &[Endpoint] = &[
     solve_stream::SOLVE,
     sessions::CREATE_SESSION,
     websocket::OPEN_SOCKET,
-    websocket::UPGRADE_TO_SOCKET,
     certificate::GET_CERTIFICATE,
-    sessions::GET_STATUS,
     sessions::GET_RESIDUALS,
     system::GET_SYSTEM,
     system::REPLACE_SYSTEM,
@@ -60,10 +59,17 @@ static ENDPOINTS: &[Endpoint] = &[
     monitoring::GET_CLUSTER,
     health::GET_LIVENESS,
     health::GET_HEALTH,
+    GET_OPENAPI,
+];
+
+/// The endpoints that the API reference omits: aliases of listed ones, pages with their files, and
+/// OAuth metadata.
+static UNLISTED: &[Endpoint] = &[
+    websocket::UPGRADE_TO_SOCKET,
+    sessions::GET_STATUS,
     health::HEAD_HEALTH,
     health::GET_ROOT_HEALTH,
     health::HEAD_ROOT_HEALTH,
-    GET_OPENAPI,
     pages::GET_DOCS,
     pages::GET_DOCS_SCRIPT,
     pages::GET_START_PAGE,
@@ -75,6 +81,10 @@ static ENDPOINTS: &[Endpoint] = &[
     resource_metadata::GET_METADATA,
     resource_metadata::GET_MCP_METADATA,
 ];
+
+fn all_endpoints() -> impl Iterator<Item = &'static Endpoint> {
+    LISTED.iter().chain(UNLISTED)
+}
 
 /// Another path for an endpoint, for monitoring systems that expect it there.
 #[derive(Debug, Clone)]
@@ -97,7 +107,7 @@ impl PathAlias {
             return Err(format!("expected a path of letters, digits, `_` and `-`, such as {path}"));
         }
         let root = |path: &str| path.split('/').nth(1).unwrap_or_default().to_owned();
-        let mut taken = ENDPOINTS.iter().map(|endpoint| endpoint.path).chain(["/mcp"]);
+        let mut taken = all_endpoints().map(|endpoint| endpoint.path).chain(["/mcp"]);
         match alias != path && taken.any(|it| it != path && root(it) == root(alias)) {
             true => Err(format!("expected a path outside /{}, which weir uses", root(alias))),
             false => Ok(Self { alias: alias.to_owned(), path }),
@@ -110,7 +120,7 @@ impl PathAlias {
 pub(crate) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
     let mut paths = vec![];
     // Routes are tried in order, and one with parameters costs a search with a regular expression.
-    let mut endpoints = Vec::from_iter(ENDPOINTS);
+    let mut endpoints = Vec::from_iter(all_endpoints());
     endpoints.sort_by_key(|endpoint| endpoint.path.contains('{'));
     for Endpoint { path, .. } in endpoints {
         if !paths.contains(path) {
@@ -131,7 +141,7 @@ pub(crate) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
 
 /// Returns the resource that serves the endpoints of `path` at `route`.
 fn resource(route: &str, path: &'static str) -> actix_web::Resource {
-    let endpoints = || ENDPOINTS.iter().filter(|endpoint| endpoint.path == path);
+    let endpoints = || all_endpoints().filter(|endpoint| endpoint.path == path);
     let allowed = Vec::from_iter(endpoints().map(|it| it.method.as_str())).join(", ");
     let reject_method = move || std::future::ready(method_not_allowed(&allowed));
     let by_method = endpoints().map(|it| (it.method.clone(), it.access)).collect();
@@ -150,14 +160,21 @@ async fn not_found(request: HttpRequest) -> HttpResponse {
 }
 
 /// The OpenAPI document of a server that requires authentication.
-pub static OPENAPI_DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
-    let (mut paths, mut components) = (json!({}), Components::default());
-    for Endpoint { method, path, access, operation, .. } in ENDPOINTS {
+pub static OPENAPI_DOCUMENT: LazyLock<Value> = LazyLock::new(|| describe(LISTED.iter()));
+
+/// Like [`OPENAPI_DOCUMENT`], but with the unlisted endpoints too. It is not served: the tests check
+/// every route against it.
+pub static ALL_ROUTES_DOCUMENT: LazyLock<Value> = LazyLock::new(|| describe(all_endpoints()));
+
+fn describe(endpoints: impl Iterator<Item = &'static Endpoint>) -> Value {
+    let mut paths = json!({});
+    let mut components = Components::default();
+    for Endpoint { method, path, access, operation, .. } in endpoints {
         let operation = operation(Operation::new(method, path, *access, &mut components));
         paths[path][method.as_str().to_ascii_lowercase()] = operation.into_json();
     }
     openapi::document(paths, components)
-});
+}
 
 const GET_OPENAPI: Endpoint = Endpoint {
     method: Method::GET,

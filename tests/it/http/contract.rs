@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use jsonschema::Validator;
 use serde_json::{Value, json};
-use weir_http::router::OPENAPI_DOCUMENT;
+use weir_http::router::ALL_ROUTES_DOCUMENT;
 
 /// Incremental schema validator for one response body.
 pub struct BodyChecker {
@@ -153,7 +153,7 @@ fn find_operation(request: &str) -> Option<&'static Value> {
         let (found, expected) = (path.split('/').count(), template.split('/').count());
         segments_match && (found == expected || found > expected && template.ends_with("{path}"))
     };
-    let paths = OPENAPI_DOCUMENT["paths"].as_object().unwrap();
+    let paths = ALL_ROUTES_DOCUMENT["paths"].as_object().unwrap();
     let (_, methods) = paths.iter().find(|(template, _)| matches_template(template))?;
     methods.get(method.to_ascii_lowercase())
 }
@@ -169,7 +169,7 @@ fn compile_schema(schema: &Value) -> Arc<Validator> {
     let mut compiled = COMPILED.lock().unwrap();
     let compile = || {
         let root_schema =
-            json!({ "allOf": [schema], "components": OPENAPI_DOCUMENT["components"] });
+            json!({ "allOf": [schema], "components": ALL_ROUTES_DOCUMENT["components"] });
         Arc::new(jsonschema::options().should_validate_formats(true).build(&root_schema).unwrap())
     };
     Arc::clone(compiled.entry(schema.to_string()).or_insert_with(compile))

@@ -3,12 +3,16 @@
 use std::fs;
 use std::process::Command;
 
+use serde_json::Value;
+use weir_http::router::ALL_ROUTES_DOCUMENT;
+
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
+use crate::http::openapi::without_security;
 use crate::http::process::Process;
 
 #[test]
 fn fuzzing_without_authentication_finds_nothing() {
-    fuzz(&[], "none");
+    fuzz(&without_security(&ALL_ROUTES_DOCUMENT), &[], "none");
 }
 
 #[test]
@@ -18,17 +22,21 @@ fn fuzzing_with_an_api_key_finds_nothing() {
     let key = ApiKey::new("fuzzer", "grid", "solve, change, metrics");
     fs::write(&access, access_yaml(&[&key], UNLIMITED)).unwrap();
     // Schemathesis also tries each operation with a missing or invalid API key.
-    fuzz(&["--access", access.to_str().unwrap()], &key.secret);
+    fuzz(&ALL_ROUTES_DOCUMENT, &["--access", access.to_str().unwrap()], &key.secret);
 }
 
-fn fuzz(server_args: &[&str], key: &str) {
+fn fuzz(document: &Value, server_args: &[&str], key: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let document_path = dir.path().join("openapi.json");
+    fs::write(&document_path, document.to_string()).unwrap();
     let default_args = ["--store", "none", "--max-session-duration", "2s"];
     let server = Process::start(&[&default_args, server_args].concat());
     let root = env!("CARGO_MANIFEST_DIR");
     let output = Command::new(format!("{root}/.tools/schemathesis/bin/schemathesis"))
         .current_dir(root)
         .args(["--config-file", "tests/schemathesis.toml", "run"])
-        .arg(format!("http://{}/api/v1/openapi.json", server.address))
+        .arg(document_path)
+        .args(["--url", &format!("http://{}", server.address)])
         .env("WEIR_FUZZER_KEY", key)
         .output()
         .expect("cannot run schemathesis; install it with `.ci/run setup`");

@@ -12,15 +12,42 @@ fn openapi_document_is_served_with_valid_schemas() {
     let server = TestServer::start();
     let served = get(server.address, "/api/v1/openapi.json").json();
     // Authentication is disabled on this server, so its document has no security requirements.
-    let mut expected = OPENAPI_DOCUMENT.clone();
-    for methods in expected["paths"].as_object_mut().unwrap().values_mut() {
+    let expected = without_security(&OPENAPI_DOCUMENT);
+    assert!(served == expected, "the served document differs from `OPENAPI_DOCUMENT`");
+    for (name, schema) in served["components"]["schemas"].as_object().unwrap() {
+        assert!(jsonschema::meta::is_valid(schema), "{name}: {schema}");
+    }
+}
+
+/// Returns `document` as it applies to a server without authentication.
+pub fn without_security(document: &Value) -> Value {
+    let mut document = document.clone();
+    for methods in document["paths"].as_object_mut().unwrap().values_mut() {
         for operation in methods.as_object_mut().unwrap().values_mut() {
             operation.as_object_mut().unwrap().remove("security");
         }
     }
-    assert!(served == expected, "the served document differs from `OPENAPI_DOCUMENT`");
-    for (name, schema) in served["components"]["schemas"].as_object().unwrap() {
-        assert!(jsonschema::meta::is_valid(schema), "{name}: {schema}");
+    document
+}
+
+#[test]
+fn reference_lists_each_operation_once_and_no_pages() {
+    let paths = &OPENAPI_DOCUMENT["paths"];
+    for (path, methods) in paths.as_object().unwrap() {
+        let is_api = path.starts_with("/api/v1/") && !path.starts_with("/api/v1/docs");
+        assert!(is_api || ["/ws/solver", "/metrics", "/livez"].contains(&path.as_str()), "{path}");
+        for (method, operation) in methods.as_object().unwrap() {
+            assert!(method != "head" && operation["summary"].is_string(), "{method} {path}");
+        }
+    }
+    for (path, alias) in [
+        ("/ws/solver", "/api/v1/solve-stream"),
+        ("/api/v1/health", "/health"),
+        ("/api/v1/sessions/{id}", "/api/v1/status/{id}"),
+    ] {
+        assert!(paths[alias]["get"].is_null(), "{alias} is listed");
+        let description = paths[path]["get"]["description"].as_str().unwrap();
+        assert!(description.contains(&format!("`GET {alias}`")), "{description}");
     }
 }
 

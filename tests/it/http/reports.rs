@@ -264,7 +264,8 @@ fn agents_are_isolated_by_tenant() {
 /// Signs a report with PyNaCl, using the code example in the manual.
 pub fn signed(session: &Session, report: Value, secret: u8) -> Value {
     let manual = include_str!("../../../docs/server/agent-reports.md");
-    let sign = manual.split("```").find_map(|block| block.strip_prefix("python")).unwrap();
+    let (_, section) = manual.split_once("## Signed reports").unwrap();
+    let sign = section.split("```").find_map(|block| block.strip_prefix("python")).unwrap();
     let script = format!(
         "{sign}import json, sys\nprint(json.dumps(sign(json.loads(sys.argv[1]), 32 * '{secret:02x}')))"
     );

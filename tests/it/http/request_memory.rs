@@ -12,7 +12,7 @@ use std::time::Duration;
 use cases::{Case, chains, cut_all_chains};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use weir_http::router::OPENAPI_DOCUMENT;
+use weir_http::router::ALL_ROUTES_DOCUMENT;
 
 use crate::http::access::{ApiKey, access_yaml, problem_code};
 use crate::http::client::{Response, get, request};
@@ -127,7 +127,7 @@ impl Server {
 
     /// Returns the router's endpoints and the MCP tools.
     fn operations(&self) -> BTreeSet<String> {
-        let paths = OPENAPI_DOCUMENT["paths"].as_object().unwrap();
+        let paths = ALL_ROUTES_DOCUMENT["paths"].as_object().unwrap();
         let endpoints = paths.iter().flat_map(|(path, methods)| {
             methods
                 .as_object()

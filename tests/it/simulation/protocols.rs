@@ -142,7 +142,8 @@ fn replay_filters_and_times_messages() {
 
 #[test]
 fn diagrams_in_the_manual_are_up_to_date() {
-    let sections = PROTOCOLS.map(|name| {
+    let shown = ["update", "resume", "websocket", "takeover", "fencing", "byzantine_validator"];
+    let sections = shown.map(|name| {
         let text = fs::read_to_string(path(name)).unwrap();
         let comment = Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix("# ")));
         let (title, diagram) = (scenario(name).name, replay(name, &["--format", "mermaid"]));

@@ -1,6 +1,7 @@
 //! Tests of the wire format: request parsing, frame and response encoding, and the OpenAPI
 //! document.
 
+mod command_line;
 mod frames;
 mod openapi;
 pub mod reference;

@@ -1,12 +1,12 @@
 //! Snapshots of the OpenAPI document as outlines, with one line per parameter, response and field.
 
 use serde_json::Value;
-use weir_http::router::OPENAPI_DOCUMENT;
+use weir_http::router::ALL_ROUTES_DOCUMENT;
 
 #[test]
 fn operations() {
     let mut lines = vec![];
-    for (path, methods) in fields(&OPENAPI_DOCUMENT["paths"]) {
+    for (path, methods) in fields(&ALL_ROUTES_DOCUMENT["paths"]) {
         for (method, operation) in fields(methods) {
             let head = without(operation, &["parameters", "requestBody", "responses"]);
             lines.push(format!("\n{} {path} {}", method.to_uppercase(), compact(&head)));
@@ -29,7 +29,7 @@ fn operations() {
 #[test]
 fn schemas() {
     let mut lines = vec![];
-    for (name, schema) in fields(&OPENAPI_DOCUMENT["components"]["schemas"]) {
+    for (name, schema) in fields(&ALL_ROUTES_DOCUMENT["components"]["schemas"]) {
         let head = without(schema, &["properties", "required", "discriminator"]);
         lines.push(format!("\n{name} {}", compact(&head)));
         for (field, property) in fields(&schema["properties"]) {

@@ -10,7 +10,6 @@ use weir_protocol::solve::SolveBody;
 use crate::access::AccessRule;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
-use crate::openapi::Tag;
 
 /// The name and text of each file, which is the body of a request that creates a session.
 const FILES: [(&str, &str); 2] = [
@@ -26,8 +25,6 @@ pub const GET_EXAMPLE: Endpoint = Endpoint {
     operation: |operation| {
         let schema = operation.components.request::<SolveBody>();
         operation
-            .named("getExample", Tag::Server, "Download an example system")
-            .description(&format!("Available files: {}.", file_names().join(", ")))
             .response(200, "A request that creates the grid as a network, in MW")
             .content(200, "application/json", schema)
             .problems(&[ProblemKind::NotFound])

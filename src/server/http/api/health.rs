@@ -40,45 +40,29 @@ pub const GET_HEALTH: Endpoint = Endpoint {
     path: "/api/v1/health",
     access: AccessRule::requires(Permission::Metrics).or_anonymous(),
     handler: |route| route.to(health),
-    operation: |operation| describe_get(operation, "getHealth"),
+    operation: |operation| {
+        describe_get(operation).named("getHealth", Tag::Server, "Get server health").description(
+            "A readiness probe for load balancers. Without a credential, the response has only \
+             `status`, and no rate limit applies. `GET /health` is an alias, and both paths also \
+             accept `HEAD`.",
+        )
+    },
 };
 
 pub const HEAD_HEALTH: Endpoint = Endpoint {
     method: Method::HEAD,
-    operation: |operation| describe_head(operation, "headHealth"),
+    operation: |operation| operation.response(200, READY).response(503, NOT_READY),
     ..GET_HEALTH
 };
 
 /// The path at which load balancers conventionally look for a health check.
-pub const GET_ROOT_HEALTH: Endpoint = Endpoint {
-    path: "/health",
-    operation: |operation| describe_get(operation, "getRootHealth"),
-    ..GET_HEALTH
-};
+pub const GET_ROOT_HEALTH: Endpoint =
+    Endpoint { path: "/health", operation: describe_get, ..GET_HEALTH };
 
-pub const HEAD_ROOT_HEALTH: Endpoint = Endpoint {
-    path: "/health",
-    operation: |operation| describe_head(operation, "headRootHealth"),
-    ..HEAD_HEALTH
-};
+pub const HEAD_ROOT_HEALTH: Endpoint = Endpoint { path: "/health", ..HEAD_HEALTH };
 
-fn describe_get<'c>(operation: Operation<'c>, id: &str) -> Operation<'c> {
-    operation
-        .named(id, Tag::Server, "Get server health")
-        .description(
-            "A readiness probe for load balancers. Without a credential, the response has only \
-             `status`, and no rate limit applies.",
-        )
-        .json::<Health>(200, READY)
-        .json::<Health>(503, NOT_READY)
-}
-
-fn describe_head<'c>(operation: Operation<'c>, id: &str) -> Operation<'c> {
-    operation
-        .named(id, Tag::Server, "Check server health")
-        .description("Like `GET`, but without a response body.")
-        .response(200, READY)
-        .response(503, NOT_READY)
+fn describe_get(operation: Operation<'_>) -> Operation<'_> {
+    operation.json::<Health>(200, READY).json::<Health>(503, NOT_READY)
 }
 
 async fn health(

@@ -12,7 +12,6 @@ use weir_protocol::problem::{Problem, ProblemKind};
 use crate::access::AccessRule;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
-use crate::openapi::Tag;
 use crate::transport::text_body::static_text_body;
 
 static START_PAGE: LazyLock<String> =
@@ -106,14 +105,7 @@ pub const GET_START_PAGE: Endpoint = Endpoint {
     path: "/",
     access: AccessRule::PUBLIC,
     handler: |route| route.to(start_page),
-    operation: |operation| {
-        operation
-            .named("getStartPage", Tag::Server, "Open the start page")
-            .description(
-                "An interactive dashboard that visualizes live sessions and lets you update them.",
-            )
-            .text(200, "text/html", "The start page")
-    },
+    operation: |operation| operation.text(200, "text/html", "The start page"),
 };
 
 pub const HEAD_START_PAGE: Endpoint = Endpoint {
@@ -121,12 +113,7 @@ pub const HEAD_START_PAGE: Endpoint = Endpoint {
     path: "/",
     access: AccessRule::PUBLIC,
     handler: |route| route.to(start_page),
-    operation: |operation| {
-        operation
-            .named("headStartPage", Tag::Server, "Get the start page headers")
-            .description("Like `GET /`, but without a response body.")
-            .response(200, "The page exists")
-    },
+    operation: |operation| operation.response(200, "The page exists"),
 };
 
 async fn start_page() -> HttpResponse {
@@ -138,15 +125,7 @@ pub const GET_STATUS_PAGE: Endpoint = Endpoint {
     path: "/status",
     access: AccessRule::PUBLIC,
     handler: |route| route.to(status_page),
-    operation: |operation| {
-        operation
-            .named("getStatusPage", Tag::Server, "Open the status page")
-            .description(
-                "Shows the alerts, nodes, validators, recent latencies and sessions of the server \
-                 or its cluster. The page asks for an API key if the server requires one.",
-            )
-            .text(200, "text/html", "The status page")
-    },
+    operation: |operation| operation.text(200, "text/html", "The status page"),
 };
 
 async fn status_page() -> HttpResponse {
@@ -158,14 +137,7 @@ pub const GET_DOCS: Endpoint = Endpoint {
     path: "/api/v1/docs",
     access: AccessRule::PUBLIC,
     handler: |route| route.to(docs),
-    operation: |operation| {
-        operation
-            .named("getDocs", Tag::Server, "Open the API reference")
-            .description(
-                "Serves this reference. It works offline and can send requests to the server.",
-            )
-            .text(200, "text/html", "The API reference")
-    },
+    operation: |operation| operation.text(200, "text/html", "The API reference"),
 };
 
 async fn docs() -> HttpResponse {
@@ -177,12 +149,7 @@ pub const GET_DOCS_SCRIPT: Endpoint = Endpoint {
     path: "/api/v1/docs/scalar.js",
     access: AccessRule::PUBLIC,
     handler: |route| route.to(docs_script),
-    operation: |operation| {
-        operation
-            .named("getDocsScript", Tag::Server, "Get the API reference script")
-            .description("The Scalar OpenAPI viewer, which is embedded in the server.")
-            .text(200, "text/javascript", "The script")
-    },
+    operation: |operation| operation.text(200, "text/javascript", "The script"),
 };
 
 async fn docs_script() -> HttpResponse {
@@ -202,14 +169,7 @@ pub const GET_CLIENT_MODULE: Endpoint = Endpoint {
     access: AccessRule::PUBLIC,
     handler: |route| route.to(client_module),
     operation: |operation| {
-        operation
-            .named("getClientModule", Tag::Server, "Get a module of the JavaScript client")
-            .description(
-                "The ES modules of the `weir-solver` package, whose entry point is `index.js`. The \
-                 WebAssembly solver is not included, so only `connect` works.",
-            )
-            .text(200, "text/javascript", "The module")
-            .problems(&[ProblemKind::NotFound])
+        operation.text(200, "text/javascript", "The module").problems(&[ProblemKind::NotFound])
     },
 };
 
@@ -238,14 +198,7 @@ pub const GET_PROBLEM: Endpoint = Endpoint {
     access: AccessRule::PUBLIC,
     handler: |route| route.to(problem),
     operation: |operation| {
-        operation
-            .named("getProblem", Tag::Server, "Explain a problem type")
-            .description(
-                "Describes an error and how to fix it. The `type` of every problem document links \
-                 here.",
-            )
-            .text(200, "text/plain", "The explanation")
-            .problems(&[ProblemKind::NotFound])
+        operation.text(200, "text/plain", "The explanation").problems(&[ProblemKind::NotFound])
     },
 };
 

@@ -13,7 +13,6 @@ use weir_protocol::problem::{Problem, ProblemKind};
 use crate::access::{AccessControl, AccessRule};
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
-use crate::openapi::{Operation, Tag};
 use crate::request::params::base_url;
 
 pub const MCP_PATH: &str = "/mcp";
@@ -23,14 +22,13 @@ pub const GET_METADATA: Endpoint = Endpoint {
     path: "/.well-known/oauth-protected-resource",
     access: AccessRule::PUBLIC,
     handler: |route| route.to(metadata),
-    operation: |operation| describe(operation, "getResourceMetadata", "the server"),
+    operation: |operation| {
+        operation.json::<ResourceMetadata>(200, "The metadata").problems(&[ProblemKind::NotFound])
+    },
 };
 
-pub const GET_MCP_METADATA: Endpoint = Endpoint {
-    path: "/.well-known/oauth-protected-resource/mcp",
-    operation: |operation| describe(operation, "getMcpResourceMetadata", "`/mcp`"),
-    ..GET_METADATA
-};
+pub const GET_MCP_METADATA: Endpoint =
+    Endpoint { path: "/.well-known/oauth-protected-resource/mcp", ..GET_METADATA };
 
 /// Where to get an OAuth token for a resource (RFC 9728).
 #[derive(Serialize, JsonSchema)]
@@ -40,14 +38,6 @@ struct ResourceMetadata {
     authorization_servers: Vec<String>,
     scopes_supported: Vec<String>,
     bearer_methods_supported: Vec<&'static str>,
-}
-
-fn describe<'c>(operation: Operation<'c>, id: &str, resource: &str) -> Operation<'c> {
-    operation
-        .named(id, Tag::Server, &format!("Get the OAuth metadata of {resource}"))
-        .description("Names the token issuers (RFC 9728). The status is 404 if none is configured.")
-        .json::<ResourceMetadata>(200, "The metadata")
-        .problems(&[ProblemKind::NotFound])
 }
 
 async fn metadata(

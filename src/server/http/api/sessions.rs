@@ -27,7 +27,7 @@ use crate::api::feeds::authorize_tenant;
 use crate::api::solve_stream::{describe_system, open_session};
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
-use crate::openapi::Tag;
+use crate::openapi::{Operation, Tag};
 use crate::request::negotiation::negotiate;
 use crate::request::params::{
     TenantParams, VersionParams, WaitMs, at_least_param, base_url, params, parse_session_name,
@@ -124,27 +124,23 @@ pub const GET_SESSION: Endpoint = Endpoint {
     access: AccessRule::requires(Permission::Read),
     handler: |route| route.to(status),
     operation: |operation| {
-        operation
-            .named("getSession", Tag::Sessions, "Get a session")
-            .description("Returns the session's state, method and latest residual.")
-            .query::<TenantParams>()
-            .query::<VersionParams>()
-            .json::<SessionStatus>(200, "The session status")
-            .problems(&[ProblemKind::UnknownSession, ProblemKind::NotAcceptable])
+        describe_status(operation).named("getSession", Tag::Sessions, "Get a session").description(
+            "Returns the session's state, method and latest residual. `GET /api/v1/status/{id}` \
+             is an alias.",
+        )
     },
 };
 
-pub const GET_STATUS: Endpoint = Endpoint {
-    method: Method::GET,
-    path: "/api/v1/status/{id}",
-    access: AccessRule::requires(Permission::Read),
-    handler: |route| route.to(status),
-    operation: |operation| {
-        (GET_SESSION.operation)(operation)
-            .named("getStatus", Tag::Sessions, "Get a session's status")
-            .description("An alias of `GET /api/v1/sessions/{id}`.")
-    },
-};
+pub const GET_STATUS: Endpoint =
+    Endpoint { path: "/api/v1/status/{id}", operation: describe_status, ..GET_SESSION };
+
+fn describe_status(operation: Operation<'_>) -> Operation<'_> {
+    operation
+        .query::<TenantParams>()
+        .query::<VersionParams>()
+        .json::<SessionStatus>(200, "The session status")
+        .problems(&[ProblemKind::UnknownSession, ProblemKind::NotAcceptable])
+}
 
 async fn status(
     request: HttpRequest,
@@ -327,7 +323,7 @@ pub const GET_OVERVIEW: Endpoint = Endpoint {
     handler: |route| route.to(overview),
     operation: |operation| {
         operation
-            .named("getOverview", Tag::Sessions, "Get an overview")
+            .named("getOverview", Tag::Server, "Get the server's status and sessions")
             .description("Returns the server's status and up to 1,000 sessions, ordered by name.")
             .json::<NodeOverview>(200, "The server's status and its sessions")
             .problems(&[ProblemKind::NotAcceptable, ProblemKind::InsufficientMemory])

@@ -22,7 +22,7 @@ pub const GET_SWARM: Endpoint = Endpoint {
     handler: |route| route.to(swarm),
     operation: |operation| {
         operation
-            .named("getSwarm", Tag::Sessions, "List cluster nodes")
+            .named("getSwarm", Tag::Server, "List cluster nodes")
             .description(
                 "Returns the nodes that share this server's store, with their leases and session \
                  counts. Not available with a signed link.",

@@ -19,8 +19,7 @@ pub fn document(paths: Value, components: Components) -> Value {
         "info": {
             "title": "weir",
             "version": env!("CARGO_PKG_VERSION"),
-            "summary": "Solves large sparse linear systems and updates the solution incrementally as \
-                 they change.",
+            "summary": "Keeps a sparse linear system A x = b solved by reusing its work.",
             "description": include_str!("overview.md"),
             "license": { "name": "MIT OR Apache-2.0", "identifier": "MIT OR Apache-2.0" },
         },

@@ -48,7 +48,7 @@ impl Tag {
                 "Update `b` and `A` of a live session. The solution is updated incrementally."
             }
             Self::Entries => "Compute selected entries of a solution, and verify a solution.",
-            Self::Server => "Health checks, documentation and examples.",
+            Self::Server => "Health checks, metrics and the status of the cluster.",
         }
     }
 }

@@ -53,19 +53,16 @@ pub const OPEN_SOCKET: Endpoint = Endpoint {
     access: AccessRule::AUTHENTICATED,
     handler: |route| route.to(open),
     operation: |operation| {
-        describe(operation.named("openSocket", Tag::Solving, "Open a WebSocket"))
+        describe(operation).named("openSocket", Tag::Solving, "Open a WebSocket").description(
+            "One socket can subscribe to many sessions and send requests, each as a JSON text \
+             message (`SocketRequest`). The server sends frames (`Frame`) and responses \
+             (`SocketResponse`). `GET /api/v1/solve-stream` is an alias.",
+        )
     },
 };
 
-pub const UPGRADE_TO_SOCKET: Endpoint = Endpoint {
-    method: Method::GET,
-    path: "/api/v1/solve-stream",
-    access: AccessRule::AUTHENTICATED,
-    handler: |route| route.to(open),
-    operation: |operation| {
-        describe(operation.named("upgradeToSocket", Tag::Solving, "Upgrade to a WebSocket"))
-    },
-};
+pub const UPGRADE_TO_SOCKET: Endpoint =
+    Endpoint { path: "/api/v1/solve-stream", operation: describe, ..OPEN_SOCKET };
 
 fn describe(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
@@ -75,11 +72,6 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
         "sent": [components.response::<Frame>(), components.response::<SocketResponse>()],
     });
     operation
-        .description(
-            "One socket can subscribe to many sessions and send requests, each as a JSON text \
-             message (`SocketRequest`). The server sends frames (`Frame`) and responses \
-             (`SocketResponse`).",
-        )
         .query::<SocketParams>()
         .response(101, "The WebSocket is open")
         .problems(&[InvalidQuery, OriginNotAllowed, UpgradeRequired])

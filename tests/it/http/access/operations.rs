@@ -1,5 +1,4 @@
-//! Tests every operation in the OpenAPI document, and every WebSocket message, with every kind of
-//! credential.
+//! Tests every route and every WebSocket message with every kind of credential.
 //!
 //! | credential | response |
 //! |---|---|
@@ -13,7 +12,7 @@
 //! succeed with none.
 
 use serde_json::{Value, json};
-use weir_http::router::OPENAPI_DOCUMENT;
+use weir_http::router::ALL_ROUTES_DOCUMENT;
 
 use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::http::openid_provider::{Algorithm, OpenIdProvider, Signature, TokenRequest};
@@ -28,7 +27,7 @@ struct Operation {
 }
 
 fn operations() -> Vec<Operation> {
-    let paths = OPENAPI_DOCUMENT["paths"].as_object().unwrap();
+    let paths = ALL_ROUTES_DOCUMENT["paths"].as_object().unwrap();
     let operations = paths.iter().flat_map(|(path, methods)| {
         let methods = methods.as_object().unwrap();
         methods.iter().map(move |(method, operation)| {
@@ -62,7 +61,8 @@ impl Operation {
                 json!({ "session_id": session, "entries": [1] }).to_string()
             }
             ("POST", "/api/v1/swarm/join") => {
-                OPENAPI_DOCUMENT["components"]["schemas"]["JoinRequest"]["examples"][0].to_string()
+                ALL_ROUTES_DOCUMENT["components"]["schemas"]["JoinRequest"]["examples"][0]
+                    .to_string()
             }
             ("POST", "/api/v1/sessions/{id}/stream") => "[0]".to_owned(),
             ("POST", "/api/v1/verify") => session_body.to_string(),
