@@ -1,6 +1,7 @@
 """Labels, edges, outputs, what-if queries, watches and sensitivities, in this process and on a server."""
 
 import asyncio
+import gc
 import json
 import os
 import signal
@@ -8,6 +9,7 @@ import subprocess
 import sys
 import threading
 import warnings
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -324,6 +326,31 @@ def test_another_thread_stops_the_states(grid: weir.Live) -> None:
     next(states)
     threading.Thread(target=states.stop).start()
     assert all(state.version == 0 for state in states)
+
+
+@pytest.mark.parametrize("method", ["states", "watch"])
+def test_a_watch_keeps_its_system_open(backend: Backend, method: str) -> None:
+    watch = getattr(backend.network([0, 1], [1, 2], [1, 1], [1, 0, 0], ground=2, limit=0.5), method)()
+    gc.collect()
+    assert next(watch).version == 0
+
+
+def test_a_stopped_watch_is_released_and_yields_nothing(grid: weir.Live) -> None:
+    with grid.states() as states:
+        generator = weakref.ref(states._changes)
+        next(states)
+        for _ in range(5):
+            grid.add(1, 1.0)
+            assert grid.x.size
+        next(states)
+    assert generator() is None
+    assert list(states) == []
+
+
+@pytest.mark.parametrize("name", ["", ()])
+def test_an_empty_name_is_not_an_output(grid: weir.Live, name: Any) -> None:
+    with pytest.raises(weir.errors.UnknownName):
+        grid.outputs[name]
 
 
 def test_mapping_is_not_read_as_its_keys(grid: weir.Live) -> None:

@@ -543,7 +543,7 @@ class Live(NetworkMethods):
             if selected is not None and selected.dtype != object and has_labels(indices):
                 labels, items = self.labels or (), zip(as_list(indices), selected.tolist())
                 selected = np.array([labels[row] if isinstance(item, str) else row for item, row in items], object)
-            return Watch(self._backend.follow(selected))
+            return Watch(self, self._backend.follow(selected))
 
     def _fixed_positions(self, indices: Any) -> AbstractContextManager[Any]:
         """Keep other threads from giving the positions of labels to other nodes."""

@@ -376,7 +376,7 @@ class NetworkMethods:
         if listed and dead_band:
             hint = "a dead band applies to crossings of limits; omit names to watch those"
             raise InvalidOption("expected either names or dead_band, found both", "invalid_request", hint)
-        return Watch(self._network.watch(listed, float(dead_band)))
+        return Watch(self, self._network.watch(listed, float(dead_band)))
 
 
 def _node(label: Any) -> Any:

@@ -215,9 +215,10 @@ class Watch(Generic[T_co]):
     It starts when its first item is requested. As a context manager, it calls `stop` on exit.
     """
 
-    def __init__(self, source: WatchSource[T_co]) -> None:
+    def __init__(self, system: object, source: WatchSource[T_co]) -> None:
+        self._system = system  # Garbage collection would close it.
         self._source = source
-        self._changes = source.states()
+        self._changes: Iterator[T_co] = source.states()
 
     def __iter__(self) -> Watch[T_co]:
         return self
@@ -234,6 +235,8 @@ class Watch(Generic[T_co]):
     def stop(self) -> None:
         """End the iteration. Any thread can call this."""
         self._source.stop()
+        # Another thread may be running the generator, so `close` could fail. It closes with its last reference.
+        self._changes = iter(())
 
 
 class WatchSource(Protocol[T_co]):

@@ -45,7 +45,7 @@ class RemoteNetwork:
         if ids and any(isinstance(item, tuple) for item in ids):
             # A URL cannot hold a pair, but the report of an empty case can.
             ids = [value["name"] for value in self.what_if([{}], {"outputs": ids}).case(0)["values"]]
-        names = [item for item in ids or () if isinstance(item, str)]
+        names = [item for item in ids or () if isinstance(item, str) and item]
         if names and names == ids and len(listed := name_list(names)) <= MAX_INDEX_LIST_LENGTH:
             result = self._solved_outputs(f"&names={listed}")
             return OutputValues(result["outputs"], result["system_version"])

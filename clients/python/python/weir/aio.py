@@ -165,7 +165,7 @@ class Live:
         return await _threads.run(self._server, lambda: self._system.undetermined)
 
     async def outputs(self, names: Any = None) -> weir.types.OutputValues:
-        """Return the listed :attr:`weir.Live.outputs`, or all of them."""
+        """Return a mapping of the listed :attr:`weir.Live.outputs`, or of all of them."""
         ids = None if names is None else as_edge_ids(names, "names")
         return await _threads.run(self._server, partial(self._system._outputs, ids))
 
@@ -186,7 +186,6 @@ class Live:
                 yield state
         finally:
             watch.stop()
-            thread.submit(watch._changes.close)
             thread.shutdown(wait=False)
 
     async def __aenter__(self: LiveT) -> LiveT:
