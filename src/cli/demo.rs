@@ -10,6 +10,7 @@ mod updates;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 use weir_http::server::{HttpConfig, RunningServer, serve};
@@ -22,6 +23,8 @@ use crate::cli::demo::client::Client;
 use crate::cli::demo::grid::LiveGrid;
 use crate::cli::demo::screen::Screen;
 use crate::cli::text::{format_count, format_duration};
+
+const TIME_LIMIT: Duration = Duration::from_secs(300);
 
 const NEXT_STEPS: &str = "  in your unchanged program       python -m weir --report simulation.py
   as a live system in your code   system = weir.live(A, b)
@@ -55,7 +58,11 @@ pub fn run(_: &DemoArguments) -> ExitCode {
     let clock = Clock::system();
     let started = clock.now();
     let mut screen = Screen::default();
-    if let Err(error) = actix::System::new().block_on(show_server(&clock, &mut screen)) {
+    let steps = clock.timeout(TIME_LIMIT, show_server(&clock, &mut screen));
+    let result = actix::System::new().block_on(steps);
+    if let Err(error) =
+        result.unwrap_or_else(|| Err(DemoError::server("it did not respond in time")))
+    {
         errln!("error: {error}");
         return ExitCode::FAILURE;
     }

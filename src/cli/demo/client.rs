@@ -2,7 +2,6 @@
 //! the wire.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use awc::SendClientRequest;
 use awc::error::PayloadError;
@@ -14,8 +13,6 @@ use serde::de::DeserializeOwned;
 
 use crate::cli::demo::DemoError;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-
 pub struct Client {
     http: awc::Client,
     address: SocketAddr,
@@ -23,7 +20,7 @@ pub struct Client {
 
 impl Client {
     pub fn new(address: SocketAddr) -> Self {
-        Self { http: awc::Client::builder().timeout(TIMEOUT).finish(), address }
+        Self { http: awc::Client::builder().disable_timeout().finish(), address }
     }
 
     pub async fn get(&self, path: &str) -> Result<Response, DemoError> {

@@ -68,7 +68,9 @@ pub async fn show(
     let grid = live.grid();
     let flow = grid.flow(grid.line_named(&overload.name)?, &x);
     screen.check(
-        grid.relative_residual(&x) <= TOLERANCE && (flow - overload.value).abs() <= FLOW_TOLERANCE,
+        outages.len() == grid.lines()
+            && grid.relative_residual(&x) <= TOLERANCE
+            && (flow - overload.value).abs() <= FLOW_TOLERANCE,
         &format!(
             "after switching {} off, {} carries {:.1} MW",
             outage.name,

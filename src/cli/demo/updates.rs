@@ -30,7 +30,8 @@ pub async fn show(
     let text = format!("{} per solve, not counting the upload", format_duration(solve));
     screen.line("from scratch", &text);
 
-    let update = median(time_updates(live, clock).await?);
+    let streamed = stream_updates(live, clock).await?;
+    let update = median(streamed.times);
     let text = format!(
         "{} per update, including HTTP: {:.1} times as fast",
         format_duration(update),
@@ -45,7 +46,7 @@ pub async fn show(
         "recomputed ‖b − A x‖ / ‖b‖ = {residual:.0e}; {} error bound of x: {:.0e}",
         bound.kind, bound.absolute
     );
-    screen.check(residual <= TOLERANCE, &claim);
+    screen.check(residual <= TOLERANCE && streamed.angle == Some(solution.x[0]), &claim);
     Ok(())
 }
 
@@ -57,24 +58,35 @@ async fn time_solve(live: &LiveGrid) -> Result<Duration, DemoError> {
     Ok(Duration::from_secs_f64(milliseconds / 1e3))
 }
 
-/// Returns the time from sending each update until the stream has its solution.
-async fn time_updates(live: &mut LiveGrid, clock: &Clock) -> Result<Vec<Duration>, DemoError> {
+struct Streamed {
+    /// The time from sending each update until the stream had its solution.
+    times: Vec<Duration>,
+    /// The latest value of `x[0]` in the stream.
+    angle: Option<f64>,
+}
+
+async fn stream_updates(live: &mut LiveGrid, clock: &Clock) -> Result<Streamed, DemoError> {
     let mut stream = live.client().get(&live.path("stream?follow=0")).await?;
     let spacing = live.grid().lines() / UPDATES;
     let mut times = vec![];
+    let mut angle = None;
     for index in 0..UPDATES {
         let sent = clock.now();
         live.scale_line(index * spacing, 0.9).await?;
-        wait_for(&mut stream, |frame| frame["settled_version"] == index + 1).await?;
+        wait_for(&mut stream, |frame| {
+            angle = frame["x_partial"]["values"][0].as_f64().or(angle);
+            frame["settled_version"] == index + 1
+        })
+        .await?;
         times.push(clock.now().since(sent));
     }
-    Ok(times)
+    Ok(Streamed { times, angle })
 }
 
 /// Returns the next frame that meets `condition`.
 async fn wait_for(
     stream: &mut Response,
-    condition: impl Fn(&Value) -> bool,
+    mut condition: impl FnMut(&Value) -> bool,
 ) -> Result<Value, DemoError> {
     loop {
         let frame: Value = stream.line().await?;
