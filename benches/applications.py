@@ -3,8 +3,7 @@
 `record` installs the packages into an environment of their own, runs each workload with SciPy, and
 stores its calls of the solvers of `scipy.sparse.linalg`. `replay` repeats those calls with each solver,
 and reports the solver's CPU time, without the rest of the program. Every replay runs in a new
-process, so it starts with empty caches. Every answer is checked. `programs` times the whole
-workloads, with and without `python -m weir`.
+process, so it starts with empty caches. Every answer is checked. programs.py times the whole workloads.
 """
 
 from __future__ import annotations
@@ -19,7 +18,6 @@ import multiprocessing
 import os
 import subprocess
 import sys
-import tempfile
 import venv
 import warnings
 from collections.abc import Callable, Collection
@@ -43,7 +41,7 @@ from peers.sequences import DropIn, Live, PlainPardiso, Reuse
 from scipy import sparse
 from scipy.sparse import linalg
 from workloads import recording
-from workloads.programs import ILL_CONDITIONED, SENSITIVE_TO_ROUNDING, WORKLOADS
+from workloads.programs import ILL_CONDITIONED, WORKLOADS
 
 import weir
 
@@ -66,8 +64,8 @@ SOLVERS = {
 }
 PATCHED = "spsolve", "splu", "spsolve_triangular"
 """The recorded functions that weir replaces without `--iterative`."""
-PATCHES = {"patch": False, "patch with --iterative": True}
-"""Further solvers, which only `programs` replays."""
+ITERATIVE_PATCH = "patch with --iterative"
+"""A further solver, which only programs.py replays."""
 CHOLESKY = "CHOLMOD", "PARDISO Cholesky"
 WITH_REUSE = *CHOLESKY, "PARDISO", "KLU"
 VARIANTS = "drop-in", "live"
@@ -152,9 +150,9 @@ def replay(
 def replay_in_child(name: str, solver: str, limit_ms: float) -> float | None:
     warnings.simplefilter("ignore")
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # CHOLMOD prints that a matrix is not positive definite.
-    if solver in ("drop-in", *PATCHES):  # `spsolve_triangular` has no drop-in by name.
-        weir.patch_scipy(iterative=PATCHES.get(solver, False))
-    create = SOLVERS["SciPy" if solver in PATCHES else solver]
+    if solver in ("drop-in", ITERATIVE_PATCH):  # `spsolve_triangular` has no drop-in by name.
+        weir.patch_scipy(iterative=solver == ITERATIVE_PATCH)
+    create = SOLVERS["SciPy" if solver == ITERATIVE_PATCH else solver]
     A, b = systems.poisson(10)
     replay([recording.Call("spsolve", A, b=b)], create())  # Loads the library.
     is_correct = is_backward_stable if name in ILL_CONDITIONED else meets_tolerance
@@ -238,37 +236,6 @@ def markdown(results: dict) -> str:
     return "\n\n".join([summary, table, *common.wrong_answers(results)])
 
 
-def run_program(name: str, *prefix: str) -> tuple[float, np.ndarray]:
-    """Returns the CPU time of a whole workload in milliseconds, and its result."""
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "weir").symlink_to(Path(weir.__file__).parent)
-        command = [ENVIRONMENT / "bin/python", *prefix, "-m", "workloads.timing", name, f"{folder}/run.npz"]
-        environment = os.environ | {"PYTHONPATH": folder}
-        subprocess.run(command, cwd=ROOT / "benches", env=environment, stdout=sys.stderr, check=True)
-        with np.load(command[-1]) as stored:
-            return float(stored["ms"]), stored["result"]
-
-
-def compare_programs(names: Collection[str], iterative: bool) -> str:
-    require_recordings(names)
-    command = ("-m", "weir", "--iterative") if iterative else ("-m", "weir")
-    patch = "patch with --iterative" if iterative else "patch"
-    rows, speedups = [], []
-    for name in names:
-        rounds = [(run_program(name), run_program(name, *command)) for _ in range(2)]
-        (plain_ms, expected), (patched_ms, found) = (min(runs, key=lambda run: run[0]) for runs in zip(*rounds))
-        # A factor is more accurate than the program's tolerance. The replay checks its residuals.
-        if name not in SENSITIVE_TO_ROUNDING and not iterative:
-            np.testing.assert_allclose(found, expected, rtol=0, atol=1e-6 * np.nanmax(abs(expected)), err_msg=name)
-        replays = [[measure(name, solver, math.inf) for solver in ("SciPy", patch)] for _ in range(2)]
-        speedups.append([np.divide(*np.min(replays, axis=0)), plain_ms / patched_ms])
-        common.print_progress(name, {"SciPy": plain_ms, "weir": patched_ms})
-        rows.append([f"`{name}`", digits(plain_ms), digits(patched_ms), *(f"{it:.1f}" for it in speedups[-1])])
-    rows.append(["geometric mean", "", "", *(f"{geometric_mean(column):.1f}" for column in zip(*speedups))])
-    columns = "program (ms)", "under weir (ms)", "speedup of the solver", "speedup of the program"
-    return common.table(["workload", *columns], rows)
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(dest="command", required=True)
@@ -279,15 +246,9 @@ def main() -> None:
     common.add_row_options(replaying)
     common.add_run_options(replaying)
     common.add_store_option(replaying)
-    text = "time the whole programs, with and without `python -m weir`"
-    programs = commands.add_parser("programs", help=text, description=text)
-    common.add_row_options(programs)
-    programs.add_argument("--iterative", action="store_true", help="pass this option to `python -m weir`")
     arguments = parser.parse_args()
     if arguments.command == "record":
         record(common.select(arguments, WORKLOADS))
-    elif arguments.command == "programs":
-        print(compare_programs(common.select(arguments, WORKLOADS), arguments.iterative))
     else:
         names = common.select(arguments, WORKLOADS, QUICK if arguments.quick else ())
         results = run(names)

@@ -1,4 +1,4 @@
-"""Draws the README's chart: the speedup over SciPy in every recorded application, on a log axis."""
+"""Draws the chart of the benchmark page: the speedup over SciPy in every recorded application, on a log axis."""
 
 import math
 

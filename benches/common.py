@@ -8,6 +8,7 @@ import argparse
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -72,6 +73,14 @@ def digits(value: float) -> str:
 
 def table(columns: list[str], rows: list[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(row)} |" for row in [columns, ["---"] * len(columns), *rows])
+
+
+def fill(page: str, sections: dict[str, str]) -> str:
+    """Replaces the text between each `<!-- NAME -->` and the next `<!-- end -->`."""
+    for name, text in sections.items():
+        before, rest = page.split(f"<!-- {name} -->")
+        page = f"{before}<!-- {name} -->\n{text}\n\n{rest[rest.index('<!-- end -->') :]}"
+    return page
 
 
 def fastest(times: dict[str, float | None]) -> tuple[str, float]:
@@ -150,7 +159,7 @@ def changes(stored: dict, results: dict) -> str:
 def read_results(path: str | Path) -> dict:
     try:
         results = json.loads(Path(path).read_text())
-        parts = results.keys() & {"applications", "cold", "loop", "what_if"}
+        parts = results.keys() & {"programs", "applications", "cold", "loop", "what_if"}
         if [changes(results[part], {}) for part in parts] or "matrices" in results:
             return results
     except OSError as error:
@@ -165,20 +174,25 @@ def write_results(path: Path, results: dict) -> None:
     path.write_text(json.dumps(rounded, indent=1, ensure_ascii=False) + "\n")
 
 
-def today() -> str:
-    return datetime.now(timezone.utc).date().isoformat()
+def describe_run() -> dict:
+    return {
+        "command": shlex.join(["python", f"benches/{Path(sys.argv[0]).name}", *sys.argv[1:]]),
+        "date": datetime.now(timezone.utc).date().isoformat(),
+        "cpu": re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())[1],
+        "cores": os.cpu_count(),
+    }
 
 
 def replace_part(part: str, results: dict) -> None:
-    """Replaces one part of the stored results."""
+    """Replaces one part of the stored results, and records how and when this process has measured it."""
     stored = read_results(RESULTS)
     stored[part] = results
-    stored["setup"]["measured_separately"][part] = today()
+    stored["setup"]["runs"][part] = describe_run()
     write_results(RESULTS, stored)
 
 
 def store(part: str, results: dict) -> None:
-    """Replaces one part of the stored results, and redraws the benchmark page and the chart."""
+    """Replaces one part of the stored results, and redraws the benchmark page, the chart and the README's figures."""
     replace_part(part, results)
     subprocess.run([sys.executable, ROOT / "benches/report.py", "--redraw"], check=True)
 

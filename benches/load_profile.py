@@ -39,7 +39,7 @@ def parse(output: str) -> dict:
     }
 
 
-def run(command: str) -> dict:
+def run(command: str = COMMAND) -> dict:
     def output(arguments: str) -> str:
         return subprocess.check_output(shlex.split(f"{command} {arguments}"), env=ORIGINAL_ENVIRONMENT, text=True)
 

@@ -250,7 +250,7 @@ def tiny_solves() -> Task:
     def drop_in(step: Step) -> np.ndarray:
         return weir.spsolve(step.A, step.b)
 
-    weir.set_cache_limit(0)  # The matrix repeats, which it would not in a program.
+    weir.config.set_cache_limit(0)  # The matrix repeats, which it would not in a program.
     return Task(systems.dominant(30), steps, 800, 800, lambda A, b: drop_in, {"spsolve": lambda A, b: scipy_spsolve})
 
 

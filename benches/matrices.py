@@ -198,7 +198,7 @@ def forward_errors(case: Case, weir_times: dict[str, float | None]) -> dict[str,
     for task, options in REFINE_OPTIONS.items():
         if weir_times[task]:
             solutions[task] = weir.splu(A, **options).solve(b)
-            weir.clear_cache()
+            weir.config.clear_cache()
     return {name: matrix_files.forward_error(A, b, x, reference) for name, x in solutions.items()}
 
 

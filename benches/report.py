@@ -1,22 +1,17 @@
-"""Runs the benchmarks of docs/reference/benchmarks.md, and regenerates its tables and the README's chart.
+"""Runs the benchmarks of docs/reference/benchmarks.md, and regenerates its tables and the README's figures.
 
-A full run stores its raw results in benches/results.json. With --quick, --compare or --save, the
-repository is left unchanged. The benchmark page lists the requirements. The real matrices are not in
-the repository, so their stored results are retained unless --matrices names a folder. So are
-those of inverse.py and c_library.py, which need other tools.
+Each part stores its raw results in benches/results.json as soon as it ends. With --quick, --compare or
+--save, the repository is left unchanged. The benchmark page lists the requirements. matrices.py,
+inverse.py and c_library.py need other inputs or tools, and store their own parts.
 """
 
 import argparse
 import multiprocessing
 import os
 import platform
-import re
-import shlex
 import shutil
-import time
 from concurrent.futures import ProcessPoolExecutor
 from importlib.metadata import version
-from pathlib import Path
 
 # Each of these imports `common` first, which limits the threads of NumPy.
 import applications
@@ -24,6 +19,7 @@ import c_library
 import chart
 import cold
 import common
+import example
 import inverse
 import load_profile
 import loop
@@ -31,6 +27,8 @@ import matrices
 import n1
 import newton
 import pagerank
+import programs
+import readme
 from common import RESULTS, ROOT
 from peers.in_process import library_versions
 
@@ -44,121 +42,99 @@ PACKAGES = {
     "PARDISO from MKL": "mkl",
     "lightsim2grid": "lightsim2grid",
 }
-# Applications and cold solves fork, so they run before this process has used any solver.
-PYTHON_PARTS = {"applications": applications, "cold": cold, "loop": loop}
-PARTS = PYTHON_PARTS | {
-    "matrices": matrices,
-    "what_if": n1,
-    "pagerank": pagerank,
-    "inverse": inverse,
-    "c": c_library,
-    "newton": newton,
-    "server": load_profile,
+QUICK_PARTS = {"applications": applications, "cold": cold, "loop": loop}
+SERVER_PARTS = {"what_if": n1, "newton": newton, "server": load_profile}
+DEFAULT_PARTS = {"example": example, "programs": programs} | QUICK_PARTS | {"pagerank": pagerank} | SERVER_PARTS
+PARTS = DEFAULT_PARTS | {"matrices": matrices, "inverse": inverse, "c": c_library}
+PAGE_PARTS = {name: part for name, part in PARTS.items() if part is not example}
+CHANGES = dict.fromkeys(["programs", *QUICK_PARTS, "what_if"], common.changes) | {
+    "matrices": matrices.changes,
+    "newton": newton.changes,
+    "server": load_profile.changes,
 }
-PART_NAMES = {
-    "newton": "bulk updates",
-    "pagerank": "PageRank tables",
-    "inverse": "Cholesky factors, inverses and gradients",
-    "c": "C library",
-}
-CHANGES = {"matrices": matrices.changes, "newton": newton.changes, "server": load_profile.changes}
-"""The parts that `common.changes` cannot compare."""
+"""The parts that --compare compares. The others are printed as they are."""
 
 
-def run_matrices(sequences: dict[str, list[Path]]) -> dict:
-    """Measures the real matrices in a child process, because that both forks and uses the solvers."""
+def measure(part: str, *arguments: object) -> dict:
+    """Runs a part in a child process, because some parts fork, which is unsafe after a solver has been used."""
     with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as process:
-        return process.submit(matrices.run, sequences).result()
+        return process.submit(PARTS[part].run, *arguments).result()
 
 
-def run(server_bench: str, sequences: dict[str, list[Path]] | None) -> dict:
-    hints = {common.SERVER: "run `cargo build --profile dist`", "redis-server": "install it"}
-    for program, hint in (hints | dict.fromkeys(shlex.split(server_bench)[:1], "see --server-bench")).items():
+def require_server() -> None:
+    for program, hint in {common.SERVER: "run `cargo build --profile dist`", "redis-server": "install it"}.items():
         if not shutil.which(program):
             raise SystemExit(f"{program} is missing; {hint}")
-    started = time.monotonic()
-    results = {"matrices": run_matrices(sequences)} if sequences else {}
-    results |= {name: part.run() for name, part in PYTHON_PARTS.items()}
-    results |= {"what_if": n1.run(), "newton": newton.run(), "server": load_profile.run(server_bench)}
-    results["pagerank"] = pagerank.run()
-    results["setup"] = {
-        "date": common.today(),
-        "measured_separately": {},
-        "minutes": round((time.monotonic() - started) / 60),
-        "cpu": re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())[1],
-        "cores": os.cpu_count(),
-        "versions": {name: version(package) for name, package in PACKAGES.items()}
-        | library_versions()
-        | {"Python": platform.python_version()},
-    }
-    return results
 
 
-def retain_separate_parts(results: dict, stored: dict) -> None:
-    """Adds the stored results of the parts that a run has not measured, and their dates."""
-    for part in ("matrices", "inverse", "c"):
-        if part not in results:
-            results[part] = stored[part]
-            date = stored["setup"]["measured_separately"].get(part, stored["setup"]["date"])
-            results["setup"]["measured_separately"][part] = date
+def store_versions() -> None:
+    versions = {name: version(package) for name, package in PACKAGES.items()}
+    versions |= library_versions() | {"Python": platform.python_version()}
+    results = common.read_results(RESULTS)
+    results["setup"]["versions"] = versions
+    common.write_results(RESULTS, results)
 
 
 def describe(setup: dict) -> str:
+    runs: dict[tuple[str, ...], list[str]] = {}
+    for part, run in setup["runs"].items():
+        cells = f"`{run['command']}`", run["date"], f"{run['cores']} cores, {run['cpu']}"
+        runs.setdefault(cells, []).append(part)
+    rows = [[", ".join(parts), *cells] for cells, parts in runs.items()]
     versions = ", ".join(f"{name} {number}" for name, number in setup["versions"].items())
-    machine = f"{setup['cores']} cores ({setup['cpu']})"
-    text = f"The run took {setup['minutes']} minutes on {setup['date']}, on {machine}. Versions: {versions}."
-    separate = ", ".join(f"the {PART_NAMES.get(part, part)} on {date}" for part, date in setup["measured_separately"].items())
-    return f"{text} Measured separately: {separate}." if separate else text
+    return f"{common.table(['parts', 'command', 'date', 'machine'], rows)}\n\nVersions: {versions}."
 
 
-def write_page(results: dict) -> None:
-    """Replaces the text between each `<!-- PART -->` and the next `<!-- end -->`."""
-    page = PAGE.read_text()
-    for part, markdown in ({name: part.markdown for name, part in PARTS.items()} | {"setup": describe}).items():
-        before, rest = page.split(f"<!-- {part} -->")
-        page = f"{before}<!-- {part} -->\n\n{markdown(results[part])}\n\n{rest[rest.index('<!-- end -->') :]}"
-    PAGE.write_text(page)
+def redraw() -> None:
+    results = common.read_results(RESULTS)
+    sections = {name: part.markdown(results[name]) for name, part in PAGE_PARTS.items()}
+    PAGE.write_text(common.fill(PAGE.read_text(), sections | {"setup": describe(results["setup"])}))
+    readme.PATH.write_text(common.fill(readme.PATH.read_text(), readme.sections(results)))
+    CHART.write_text(chart.svg(results))
 
 
 def print_results(results: dict, stored: dict | None) -> None:
-    for name in filter(results.get, ["server", "newton", "what_if", "matrices", *PYTHON_PARTS]):
-        changes = CHANGES.get(name, common.changes)
-        table = changes(stored.get(name, {}), results[name]) if stored else PARTS[name].markdown(results[name])
+    for name in filter(results.get, PARTS):
+        if stored and name in CHANGES:
+            table = CHANGES[name](stored.get(name, {}), results[name])
+        else:
+            table = PARTS[name].markdown(results[name])
         print(f"## {name}\n\n{table}\n")
 
 
-def main() -> None:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     common.add_run_options(parser)
-    parser.add_argument("--redraw", action="store_true", help="rewrite the page from benches/results.json")
-    parser.add_argument(
-        "--server-bench", default=load_profile.COMMAND, metavar="COMMAND", help="runs the server benchmark: %(default)s"
-    )
-    parser.add_argument(
-        "--matrices", type=matrices.sequences_in, metavar="FOLDER", help="also measure the real matrices in this folder"
-    )
+    parser.add_argument("--only", nargs="+", choices=DEFAULT_PARTS, metavar="PART", help="some of: %(choices)s")
+    parser.add_argument("--redraw", action="store_true", help="use benches/results.json instead of measuring")
     arguments = parser.parse_args()
-    if arguments.matrices and (arguments.redraw or arguments.quick):
-        parser.error("--matrices needs a full run; use benches/matrices.py to measure only them")
-    if arguments.redraw and arguments.quick:
-        parser.error("--redraw measures nothing, so it cannot be combined with --quick")
+    if sum(map(bool, [arguments.only, arguments.quick, arguments.redraw])) > 1:
+        parser.error("--only, --quick and --redraw exclude each other")
+    return arguments
+
+
+def main() -> None:
+    arguments = parse_arguments()
     os.chdir(ROOT)
+    parts = [] if arguments.redraw or arguments.quick else arguments.only or [*DEFAULT_PARTS]
+    if SERVER_PARTS.keys() & parts:
+        require_server()
+    if not (arguments.quick or arguments.compare or arguments.save):
+        for part in parts:
+            common.replace_part(part, measure(part))
+        if parts:
+            store_versions()
+        redraw()
+        return
     if arguments.redraw:
         results = common.read_results(RESULTS)
     elif arguments.quick:
-        results = {name: part.run(part.QUICK) for name, part in PYTHON_PARTS.items()}
+        results = {name: measure(name, part.QUICK) for name, part in QUICK_PARTS.items()}
     else:
-        results = run(arguments.server_bench, arguments.matrices)
+        results = {part: measure(part) for part in parts}
     if arguments.save:
         common.write_results(arguments.save, results)
-    if arguments.quick or arguments.compare or arguments.save:
-        print_results(results, arguments.compare)
-    else:
-        retain_separate_parts(results, common.read_results(RESULTS))
-        common.write_results(RESULTS, results)
-        results = common.read_results(RESULTS)  # Rounded, so that --redraw gives the same page.
-        write_page(results)
-        CHART.write_text(chart.svg(results))
+    print_results(results, arguments.compare)
 
 
 if __name__ == "__main__":

@@ -48,7 +48,7 @@ def rescaled(A: sparse.csc_array, seed: int) -> sparse.csc_matrix:
 
 
 def cold(factorize: Callable, A: sparse.csc_matrix) -> tuple[object, float]:
-    weir.clear_cache()
+    weir.config.clear_cache()
     return timed(factorize, A)
 
 

@@ -63,10 +63,10 @@ def scipy_splu(case: Case) -> Iterator[Measurement]:
 
 def weir_drop_ins(case: Case) -> Iterator[Measurement]:
     system = case.matrices[0], case.rhs[0]
-    weir.set_cache_limit(0)
+    weir.config.set_cache_limit(0)
     x, ms = timed(weir.spsolve, *system)
     yield Measurement("cold", ms, case.errors(0, x))
-    weir.set_cache_limit(CACHE_BYTES)
+    weir.config.set_cache_limit(CACHE_BYTES)
     weir.spsolve(*system)
     yield _successors(case, lambda step: weir.spsolve(case.matrices[step], case.rhs[step]))
     yield from weir_splu("solve", case)
@@ -76,7 +76,7 @@ def weir_splu(task: str, case: Case, **options: str) -> Iterator[Measurement]:
     step = 0 if case.is_real_sequence else -1  # The cache may still hold the factor of the last matrix.
     factor = weir.splu(case.matrices[step], **options)
     yield _repeated_solve(task, case, step, factor.solve)
-    weir.clear_cache()
+    weir.config.clear_cache()
 
 
 def weir_solve(case: Case) -> Iterator[Measurement]:

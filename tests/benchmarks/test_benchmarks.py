@@ -217,4 +217,4 @@ def test_the_page_shows_the_stored_results_of_every_row() -> None:
     results, page = common.read_results(report.RESULTS), report.PAGE.read_text()
     rows = {"applications": applications.WORKLOADS, "cold": cold.SYSTEMS, "loop": loop.TASKS}
     assert {part: list(results[part]) for part in rows} == {part: list(names) for part, names in rows.items()}
-    assert all(module.markdown(results[part]) in page for part, module in report.PARTS.items())
+    assert all(module.markdown(results[part]) in page for part, module in report.PAGE_PARTS.items())

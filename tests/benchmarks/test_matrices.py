@@ -13,7 +13,6 @@ import common
 import matrices
 import numpy as np
 import pytest
-import report
 import scipy.io
 from peers import matrix_files, systems, tasks
 from peers.matrix_files import Case, Errors
@@ -125,17 +124,13 @@ def test_store_replaces_only_the_matrices(folder: Path, tmp_path: Path) -> None:
     root = tmp_path / "repository"
     for part in ("benches", "docs/reference", "docs/images"):
         shutil.copytree(common.ROOT / part, root / part)
+    shutil.copy(common.ROOT / "README.md", root)
     script(root, folder, "--store")
     before = common.read_results(common.RESULTS)
     after = common.read_results(root / "benches/results.json")
     assert list(after["matrices"]) == ["poisson"]
     assert all(after[part] == before[part] for part in before.keys() - {"matrices", "setup"})
     assert matrices.markdown(after["matrices"]) in (root / "docs/reference/benchmarks.md").read_text()
-
-
-def test_a_full_run_without_a_folder_retains_the_stored_matrices_and_their_date() -> None:
-    stored = {"matrices": {"row": {}}, "inverse": {}, "c": {}, "setup": {"date": "2026-01-01", "measured_separately": {}}}
-    results = {"setup": {"date": "2026-02-02", "measured_separately": {}}}
-    report.retain_separate_parts(results, stored)
-    assert results["matrices"] == stored["matrices"]
-    assert results["setup"]["measured_separately"] == dict.fromkeys(["matrices", "inverse", "c"], "2026-01-01")
+    runs = after["setup"]["runs"]
+    assert runs["matrices"]["command"] == f"python benches/matrices.py {folder} --store"
+    assert runs["cold"] == before["setup"]["runs"]["cold"]

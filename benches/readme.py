@@ -1,0 +1,73 @@
+"""Writes the passages of the README that have speed figures. It needs no package, so every test run checks them."""
+
+from statistics import geometric_mean
+
+import example
+from common import ROOT, digits, fastest, speedup, table
+
+PATH = ROOT / "README.md"
+LATENCIES = {
+    "Initial connection": "connecting to a stream",
+    "Iteration update": "one iteration",
+    "Cost propagation": "solving an update",
+    "Verification probe": "verifying a solution",
+    "Swarm consensus": "reaching a quorum",
+}
+
+
+def ratio(value: float) -> str:
+    return f"{value:.0f}×" if value >= 10 else f"{value:#.2g}×".replace(".×", "×")
+
+
+def mean_and_range(ratios: list[float]) -> str:
+    return f"**{ratio(geometric_mean(ratios))}** ({ratio(min(ratios))} to {ratio(max(ratios))})"
+
+
+def over_scipy(results: list[dict]) -> str:
+    timed = [result for result in results if result["alternatives"]["SciPy"]]
+    return mean_and_range([result["alternatives"]["SciPy"] / result["weir"] for result in timed])
+
+
+def speedups(results: dict) -> str:
+    programs = [results["programs"][name] for name in results["applications"]]
+    comparisons = {"their time in the solver": list(results["applications"].values())}
+    matrices = results["matrices"].values()
+    for task, label in {"cold": f"{len(matrices)} real matrices, first solve", "values": "the same, new values"}.items():
+        comparisons[label] = [{key: matrix[key][task] for key in ("weir", "alternatives")} for matrix in matrices]
+    rows = [[f"{len(programs)} whole programs, such as pandapower and FiPy", over_scipy(programs), "not measured"]]
+    for label, compared in comparisons.items():
+        rows.append([label, over_scipy(compared), mean_and_range([*map(speedup, compared)])])
+    columns = "over SciPy", "over the best of KLU, CHOLMOD, PARDISO and others, with handwritten reuse"
+    return table(["speedup: geometric mean (range)", *columns], rows)
+
+
+def grid(results: dict) -> str:
+    outage = results["loop"]["grid/outage"]
+    screening = results["what_if"]["case9241pegase"]
+    return (
+        f"On a model of the European power grid, switching a line and reading all of `x` takes {digits(outage['weir'])} ms, "
+        f"against {digits(fastest(outage['from_scratch'])[1])} ms from scratch. "
+        f"A [what-if query](docs/networks/what-if.md) screens all {screening['outages']:,} line outages "
+        f"in {screening['weir'] / 1e3:.1f} s."
+    )
+
+
+def latencies(results: dict) -> str:
+    loads = [results["server"]["loads"][name] for name in ("a tenth", "full load")]
+    rows = []
+    for name, label in LATENCIES.items():
+        measured = [load["servers"][name] for load in loads]
+        target = measured[0]["target"].rpartition(" ")[0]
+        cells = [row["median"] + ("" if row["target"].endswith(" met") else ", **missed**") for row in measured]
+        rows.append([label, target, *cells])
+    rates = [int(load["throughput"]["matrix updates per second"]["offered"]) for load in loads]
+    return table(["median latency in the server", "target", *(f"at {rate:,} changed entries/s" for rate in rates)], rows)
+
+
+def sections(results: dict) -> dict[str, str]:
+    return {
+        "example": example.markdown(results["example"]),
+        "speedups": speedups(results),
+        "grid": grid(results),
+        "latencies": latencies(results),
+    }
