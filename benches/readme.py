@@ -3,7 +3,7 @@
 from statistics import geometric_mean
 
 import example
-from common import ROOT, digits, fastest, speedup, table
+from common import ROOT, fastest, speedup, table
 
 PATH = ROOT / "README.md"
 LATENCIES = {
@@ -32,7 +32,8 @@ def speedups(results: dict) -> str:
     programs = [results["programs"][name] for name in results["applications"]]
     comparisons = {"their time in the solver": list(results["applications"].values())}
     matrices = results["matrices"].values()
-    for task, label in {"cold": f"{len(matrices)} real matrices, first solve", "values": "the same, new values"}.items():
+    labels = {"cold": f"{len(matrices)} real matrices, first solve", "values": "those matrices again, with new values"}
+    for task, label in labels.items():
         comparisons[label] = [{key: matrix[key][task] for key in ("weir", "alternatives")} for matrix in matrices]
     rows = [[f"{len(programs)} whole programs, such as pandapower and FiPy", over_scipy(programs), "not measured"]]
     for label, compared in comparisons.items():
@@ -44,11 +45,14 @@ def speedups(results: dict) -> str:
 def grid(results: dict) -> str:
     outage = results["loop"]["grid/outage"]
     screening = results["what_if"]["case9241pegase"]
+    peer, peer_ms = fastest(outage["alternatives"])
     return (
-        f"On a model of the European power grid, switching a line and reading all of `x` takes {digits(outage['weir'])} ms, "
-        f"against {digits(fastest(outage['from_scratch'])[1])} ms from scratch. "
+        f"On a model of the European power grid, switching a line and reading all of `x` takes {outage['weir']:.2g} ms, "
+        f"against {fastest(outage['from_scratch'])[1]:.0f} ms from scratch, "
+        f"and {peer_ms:.2g} ms with a handwritten {peer.split()[0]} update. "
         f"A [what-if query](docs/networks/what-if.md) screens all {screening['outages']:,} line outages "
-        f"in {screening['weir'] / 1e3:.1f} s."
+        f"in {screening['weir'] / 1e3:.1f} s, "
+        f"against {screening['alternatives']['SciPy rank-one'] / 1e3:.1f} s with rank-one updates in SciPy."
     )
 
 
