@@ -17,7 +17,7 @@ def test_figures_equal_the_stored_results() -> None:
 
 def test_no_speed_figure_is_written_by_hand() -> None:
     handwritten = common.fill(TEXT, dict.fromkeys(readme.sections(RESULTS), ""))
-    assert re.findall(r"[\d.]+ ?(?:×|(?:[µm]?s|x|seconds)\b)|\w+ times\b|twice", handwritten) == []
+    assert re.findall(r"\d ?(?:×|(?:[µm]?s|x|seconds)\b)|\w+ times\b|twice", handwritten) == []
 
 
 def test_example_prints_a_report_like_the_stored_one() -> None:
