@@ -34,7 +34,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: .ci/release sdist
       - uses: actions/upload-artifact@v4
-        with: { name: python-sdist, path: target/dist/*.tar.gz, if-no-files-found: error }
+        with: { name: python-sdist, path: target/artifacts/*.tar.gz, if-no-files-found: error }
       - uses: actions/upload-artifact@v4
         with: { name: notices, path: clients/python/LICENSE-THIRD-PARTY, if-no-files-found: error }
 

@@ -35,7 +35,7 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: weir
-          path: target/dist
+          path: target/artifacts
           if-no-files-found: error
 
   c:
@@ -55,7 +55,7 @@ jobs:
         run: brew install coreutils && echo "$(brew --prefix coreutils)/libexec/gnubin" >>"$GITHUB_PATH"
       - run: .ci/release c
       - uses: actions/upload-artifact@v4
-        with: { name: "c-${{ matrix.os }}", path: target/dist/*.tar.gz, if-no-files-found: error }
+        with: { name: "c-${{ matrix.os }}", path: target/artifacts/*.tar.gz, if-no-files-found: error }
 
   pypi:
     if: github.ref_type == 'tag'
