@@ -38,8 +38,7 @@ def speedups(results: dict) -> str:
     rows = [[f"{len(programs)} whole programs, such as pandapower and FiPy", over_scipy(programs), "not measured"]]
     for label, compared in comparisons.items():
         rows.append([label, over_scipy(compared), mean_and_range([*map(speedup, compared)])])
-    columns = "over SciPy", "over the best of KLU, CHOLMOD, PARDISO and others, with handwritten reuse"
-    return table(["speedup: geometric mean (range)", *columns], rows)
+    return table(["speedup: geometric mean (range)", "over SciPy", "over the best alternative"], rows)
 
 
 def grid(results: dict) -> str:
