@@ -128,6 +128,17 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirUpdatesRejected", job="weir", severity="critical"}'}
 
+  - name: WeirUpdatesRejected fires when the store is full
+    interval: 1m
+    input_series:
+      - {series: 'weir_updates_accepted_total{job="weir", instance="a"}', values: 0x30}
+      - {series: 'weir_updates_rejected_total{job="weir", instance="a", reason="store-full"}', values: 0+60x30}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", alertname="WeirUpdatesRejected"}
+        eval_time: 15m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirUpdatesRejected", job="weir", severity="critical"}'}
+
   - name: WeirUpdatesRejected does not fire for invalid updates or occasional backpressure
     interval: 1m
     input_series:
