@@ -40,13 +40,13 @@ async function selectedOutage(page) {
 async function loading(page) {
   /** Returns the next request that matches `pattern`, which waits until it is continued or aborted. */
   const holdRequest = pattern => new Promise(resolve => page.route(pattern, resolve, { times: 1 }));
-  await page.goto(url);
+  await page.goto(`${url}#plate`);
   await page.waitForFunction(() => picture.values);
   const requests = [holdRequest('**/examples/*'), holdRequest('**/picture')];
-  await page.click('[href="#europe"]');
+  await page.click('[href="#ieee118"]');
   for await (const request of requests) {
-    assert.equal(await page.evaluate(() => picture.unknowns), null, 'the previous grid is gone');
-    assert.match(await page.textContent('#intro'), /^Europe/);
+    assert.equal(await page.evaluate(() => picture.unknowns), null, 'the previous example is gone');
+    assert.match(await page.textContent('#intro'), /^A live power grid/);
     await assertOnScreen(page, '#loading');
     await request.continue();
   }
@@ -54,7 +54,7 @@ async function loading(page) {
   assert(await page.isHidden('#loading'), 'the picture replaces the message');
 
   await page.route('**/examples/*', request => request.abort());
-  await page.click('[href="#ieee118"]');
+  await page.click('[href="#europe"]');
   await page.waitForSelector('#status.error');
   assert(await page.isHidden('#loading'), 'an error replaces the message');
 }
