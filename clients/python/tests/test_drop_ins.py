@@ -314,3 +314,17 @@ def test_structurally_singular_matrix_is_exactly_singular() -> None:
         dense[: n // 2 + 1, n // 2 :] = 0
         with pytest.raises(weir.SingularMatrix, match="exactly singular"):
             weir.splu(sparse.csc_array(dense[rng.permutation(n)]))
+
+
+@pytest.mark.parametrize("copies", [2, 64, 4_096])
+@pytest.mark.parametrize("storage", [sparse.csr_array, sparse.csc_array])
+def test_singular_matrix_with_duplicates_does_not_corrupt_memory(storage: Any, copies: int) -> None:
+    """The search for a matching visits a row once for each duplicate, but has room for each row only once."""
+    A = storage([[1.0, 1, 1], [1, 0, 0], [1, 0, 0]])
+    values = np.repeat(A.data / copies, copies)
+    repeated = storage((values.copy(), np.repeat(A.indices, copies), copies * A.indptr), A.shape)
+    with pytest.warns(linalg.MatrixRankWarning):
+        assert np.isnan(weir.spsolve(repeated, np.ones(3))).all()
+    with pytest.raises(weir.SingularMatrix, match="exactly singular"):
+        weir.splu(repeated)
+    np.testing.assert_array_equal(repeated.data, values)

@@ -153,7 +153,10 @@ def check_sequence(family: str, seed: int) -> int:
         x = lu.solve(b, trans) if lu else weir.spsolve(given, b).reshape(b.shape)
         # For CSR input, SciPy's `spsolve` factorizes the transpose, and so does the fallback to it.
         if lu is None and given.format == "csr":
-            their_error = max(their_error, backward_error(A, b, linalg.spsolve(A, b).reshape(b.shape)))
+            expected = linalg.spsolve(A, b).reshape(b.shape)
+            if np.isnan(expected).all() and np.isnan(x).all():  # Both have found a zero pivot in the transpose.
+                continue
+            their_error = max(their_error, backward_error(A, b, expected))
         error = backward_error(oriented, b, x)
         assert error <= max(MAX_ERROR, 2 * their_error), f"seed {seed}, step {step}: {error:.1e}, {their_error:.1e}"
         if held:

@@ -85,7 +85,8 @@ def _splu(A: Any, arguments: tuple[Any, ...]) -> Any:
     from scipy.sparse.csgraph import structural_rank
 
     if not A.diagonal().all():
-        rows = csr_array((A.data, A.indices.astype(np.int32), A.indptr.astype(np.int32)), A.shape)
+        rows = csr_array((A.data.copy(), A.indices.astype(np.int32), A.indptr.astype(np.int32)), A.shape)
+        rows.sum_duplicates()  # Duplicates overflow a buffer of `structural_rank`.
         if structural_rank(rows) < A.shape[0]:
             raise RuntimeError(EXACTLY_SINGULAR)
     return SCIPY["splu"](_copy(A), *arguments)
