@@ -5,6 +5,7 @@ import http.server
 import shutil
 import ssl
 import subprocess
+import sys
 import threading
 import warnings
 from collections.abc import Iterator
@@ -132,6 +133,19 @@ def test_unreachable_server_raises_after_the_retry_timeout(server_process: tuple
     process.wait()
     with pytest.raises(weir.errors.ServerError, match="0.2 s"):
         system.add(0, 1)
+
+
+def test_unreferenced_clients_delete_their_sessions_and_end_their_threads(server: weir.server.Server) -> None:
+    earlier_threads = set(sys._current_frames())
+    for _ in range(20):
+        assert weir.connect(server.url).live([[2]], [1]).x == [0.5]
+
+    def have_threads_ended() -> bool:
+        gc.collect()
+        return set(sys._current_frames()) <= earlier_threads
+
+    wait_until(have_threads_ended)
+    wait_until(lambda: server.request_json("GET", "status")["sessions"] == [])
 
 
 def test_garbage_collected_connections_close_without_a_warning(server: weir.server.Server) -> None:

@@ -12,6 +12,7 @@ import weakref
 # Ctrl-C can corrupt the internal locks of `threading.Thread` and of futures. `start_new_thread` uses none.
 from _thread import start_new_thread
 from collections.abc import Callable, Sequence
+from functools import partial
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
@@ -71,7 +72,7 @@ class Client:
         self._connections: dict[int, Connection] = {}
         self._interrupted: set[int] = set()
         # `SimpleQueue` is the only queue that is safe to use during garbage collection.
-        self._abandoned: SimpleQueue[str | None] = SimpleQueue()
+        self._abandoned: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self._has_cleaner = False
         self._cleaner_done: SimpleQueue[None] = SimpleQueue()
 
@@ -186,7 +187,8 @@ class Client:
     def open_session(self, body: Sequence[Buffer], content_type: str) -> str:
         """Open a session and return its ID. If the call is interrupted, the session is deleted."""
         if not self._has_cleaner:
-            start_new_thread(self._run_cleaner, ())
+            weakref.finalize(self, self._abandoned.put, None).atexit = False
+            start_new_thread(_run_cleaner, (self._abandoned, self._cleaner_done))
             self._has_cleaner = True
         results: list[str | BaseException] = []
         done: SimpleQueue[None] = SimpleQueue()
@@ -274,7 +276,7 @@ class Client:
 
     def abandon(self, session: str) -> None:
         """Queue a session for deletion. This never blocks, so it is safe to call during garbage collection."""
-        self._abandoned.put(session)
+        self._abandoned.put(partial(self._delete_session, session))
 
     def _abandon_opened(self, results: list[str | BaseException]) -> None:
         """Queue the session of a cancelled `open_session` for deletion, if one was created."""
@@ -285,8 +287,9 @@ class Client:
     def delete_abandoned(self) -> None:
         """Delete all abandoned sessions now, to free their memory on the server."""
         try:
-            while True:
-                self._delete_session(self._abandoned.get_nowait())
+            while delete := self._abandoned.get_nowait():
+                delete()
+            self._abandoned.put(None)  # The signal to stop is for the cleaner.
         except Empty:
             pass
 
@@ -311,16 +314,19 @@ class Client:
                 pass  # The server expires idle sessions.
         self._is_disconnected = True
 
-    def _run_cleaner(self) -> None:
-        while (session := self._abandoned.get()) is not None:
-            self._delete_session(session)
-        self._cleaner_done.put(None)
-
-    def _delete_session(self, session: str | None) -> None:
+    def _delete_session(self, session: str) -> None:
         try:
             self.request("DELETE", f"sessions/{session}").read()
         except (ConnectionLost, WeirError):
             pass  # The session has already ended, or will expire when it is idle.
+
+
+def _run_cleaner(deletions: SimpleQueue[Callable[[], None] | None], done: SimpleQueue[None]) -> None:
+    """Run deletions until None arrives. Only a pending deletion keeps its client from being garbage collected."""
+    while delete := deletions.get():
+        delete()
+        del delete
+    done.put(None)
 
 
 class _Closable(Protocol):
