@@ -102,7 +102,7 @@ pub(crate) struct Factor {
 }
 
 /// The buffers of a numeric factorization and its test. If they are reused, a refactorization on
-/// one thread allocates nothing.
+/// one thread allocates nothing outside the dense products of faer.
 #[derive(Debug, Default)]
 pub(crate) struct FactorWorkspace {
     fronts: FrontWorkspace,

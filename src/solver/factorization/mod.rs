@@ -78,7 +78,7 @@ static NEVER_CANCELLED: LazyLock<CancelToken> = LazyLock::new(CancelToken::new);
 ///
 /// On one thread, a loop of `refactorize` and solves allocates nothing once its buffers have grown,
 /// unless `A` needs new pivots or has a condition number above about 1e13. On a processor without
-/// AVX2, the dense products of a large factor still allocate a buffer each.
+/// AVX2, the dense products of a large factor still allocate temporary buffers.
 ///
 /// # Examples
 /// ```

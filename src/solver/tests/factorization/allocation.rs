@@ -9,6 +9,15 @@ pub(super) fn on_one_thread(work: impl FnOnce() + Send) {
     rayon::ThreadPoolBuilder::new().num_threads(1).build().unwrap().install(work);
 }
 
+/// Returns whether faer allocates a packing buffer for each dense product on this processor.
+fn dense_products_allocate() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("avx2") && is_x86_feature_detected!("fma") {
+        return false;
+    }
+    true
+}
+
 fn check_warm_loops<T: Number>() {
     let rng = &mut TestRng::seeded(1);
     let mut shifted = Problem::<T>::grid(rng, 12, 2, 30.0);
@@ -43,7 +52,14 @@ fn check_warm_loops<T: Number>() {
             }
         };
         run();
-        assert_eq!(allocation_counter::measure(run).count_total, 0, "{name}");
+        let allocations = allocation_counter::measure(run);
+        if name == "large fronts" && dense_products_allocate() {
+            // A product holds its packing buffer, and flags for the parts that it has packed.
+            assert!(allocations.count_max <= 2, "{name}: {allocations:?}");
+            assert_eq!(allocations.bytes_current, 0, "{name}");
+        } else {
+            assert_eq!(allocations.count_total, 0, "{name}");
+        }
         assert_eq!(super::pivoting::is_pivoted(&lu), name == "partial pivoting");
     }
 }
