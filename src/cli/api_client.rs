@@ -7,6 +7,7 @@ use awc::{Client, ClientRequest, SendClientRequest};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use weir_telemetry::http_client::{self, Redirects, describe_error};
 
 const MAX_JSON_BYTES: usize = 64 << 20;
 
@@ -32,11 +33,7 @@ impl ApiClient {
     pub fn new(url: &str, timeout: Duration) -> Self {
         let base = url.trim_end_matches('/').trim_end_matches("/status");
         let base = if base.contains("://") { base.to_owned() } else { format!("http://{base}") };
-        Self {
-            client: Client::builder().timeout(timeout).disable_redirects().finish(),
-            base,
-            timeout,
-        }
+        Self { client: http_client::build(timeout, Redirects::Ignore), base, timeout }
     }
 
     fn request(&self, method: Method, path: &str) -> ClientRequest {
@@ -68,7 +65,7 @@ impl ApiClient {
 
     async fn read(&self, request: SendClientRequest, max_bytes: usize) -> Result<Bytes, ApiError> {
         let unreachable = |error| ApiError::Unreachable { base: self.base.clone(), error };
-        let response = request.await.map_err(|error| unreachable(error.to_string()))?;
+        let response = request.await.map_err(|error| unreachable(describe_error(&error)))?;
         let (status, can_retry) =
             (response.status(), response.headers().contains_key("retry-after"));
         let body = response.timeout(self.timeout).body().limit(max_bytes).await;

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use prometheus::IntCounter;
 
+use crate::http_client::{self, Redirects, describe_error};
+
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An `http` or `https` URL. Its user and password, if any, are sent as basic authentication.
@@ -65,7 +67,7 @@ impl Destination {
         body: Bytes,
     ) -> Result<(), String> {
         thread_local! {
-            static CLIENT: Client = Client::builder().timeout(TIMEOUT).disable_redirects().finish();
+            static CLIENT: Client = http_client::build(TIMEOUT, Redirects::Ignore);
         }
         let mut request = CLIENT.with(|client| client.post(&self.url));
         for header in headers {
@@ -74,7 +76,7 @@ impl Destination {
         if let Some((user, password)) = &self.credentials {
             request = request.basic_auth(user, password);
         }
-        let response = request.send_body(body).await.map_err(|error| error.to_string())?;
+        let response = request.send_body(body).await.map_err(|error| describe_error(&error))?;
         let status = response.status();
         // Reading the body lets the connection be reused.
         let _ = response.timeout(TIMEOUT).body().await;

@@ -8,6 +8,7 @@ mod alertmanager;
 mod alerts;
 mod destination;
 mod histograms;
+pub mod http_client;
 mod latency;
 mod lock;
 mod log_line;

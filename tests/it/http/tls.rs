@@ -434,6 +434,32 @@ fn https_nodes_relay_on_the_same_port_and_advertise_https() {
 }
 
 #[test]
+fn unreadable_certificate_authorities_fail_only_https_requests() {
+    let certificate = Certificate::generate();
+    let secure = Process::start(&[&["--store", "none"], &certificate.args()[..]].concat());
+    let plain = Process::start(&["--store", "none"]);
+    let https = format!("https://{}", secure.address);
+    let http = format!("http://{}", plain.address);
+    let trusted = Path::new(&certificate.path);
+    let missing = trusted.with_file_name("missing.pem");
+    let status = |url: &str, authorities: &Path| {
+        Command::new(env!("CARGO_BIN_EXE_weir"))
+            .args(["status", url])
+            .env("SSL_CERT_FILE", authorities)
+            .output()
+            .unwrap()
+    };
+
+    for output in [status(&https, trusted), status(&http, &missing)] {
+        assert!(output.status.success(), "{output:?}");
+    }
+    let refused = status(&https, &missing);
+    let message = String::from_utf8(refused.stderr).unwrap();
+    assert_eq!(refused.status.code(), Some(2), "{message}");
+    assert!(message.contains("missing.pem") && message.contains("SSL_CERT_FILE"), "{message}");
+}
+
+#[test]
 fn websocat_streams_a_solve() {
     let certificate = Certificate::generate();
     let server = start(&certificate, |_, _| {});

@@ -22,6 +22,7 @@ use weir_policy::access::Caller;
 use weir_protocol::access_file::{Grant, Introspection, Issuer};
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
+use weir_telemetry::http_client::{self, Redirects, describe_error};
 
 /// Timeout for an HTTP request to a token issuer (identity provider), for its metadata, its signing
 /// keys or a token introspection.
@@ -423,7 +424,7 @@ async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, Payloa
         let mut response = match send().await {
             Ok(response) => response,
             // The issuer may have closed a connection of the pool.
-            Err(_) => send().await.map_err(|error| error.to_string())?,
+            Err(_) => send().await.map_err(|error| describe_error(&error))?,
         };
         if !response.status().is_success() {
             return Err(format!("HTTP status {}", response.status()));
@@ -440,10 +441,9 @@ async fn receive_json<T: DeserializeOwned, S: Stream<Item = Result<Bytes, Payloa
     }
 }
 
-/// Returns this thread's HTTP client. It is reused because building one loads the system's root
-/// certificates.
+/// Returns this thread's HTTP client, which keeps its connections for reuse.
 fn client() -> Client {
-    thread_local!(static CLIENT: Client = Client::builder().timeout(ISSUER_TIMEOUT).finish());
+    thread_local!(static CLIENT: Client = http_client::build(ISSUER_TIMEOUT, Redirects::Follow));
     CLIENT.with(Clone::clone)
 }
 

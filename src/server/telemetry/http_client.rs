@@ -1,0 +1,56 @@
+//! Outgoing HTTP and HTTPS requests, which trust the system's certificate authorities.
+//!
+//! awc can load those itself, but panics if a file is unreadable, even for plain HTTP.
+
+use std::io::ErrorKind;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use awc::error::{ConnectError, SendRequestError};
+use awc::{Client, Connector};
+use rustls::crypto::ring::default_provider;
+use rustls::{ClientConfig, RootCertStore};
+use rustls_native_certs::{CertificateResult, load_native_certs};
+
+static AUTHORITIES: LazyLock<CertificateResult> = LazyLock::new(load_native_certs);
+
+/// Whether a client follows redirects.
+#[derive(Debug, Clone, Copy)]
+pub enum Redirects {
+    Follow,
+    Ignore,
+}
+
+/// Builds a client that waits at most `timeout` for the headers of a response. It trusts the
+/// certificate authorities that could be read; [`describe_error`] reports the others.
+pub fn build(timeout: Duration, redirects: Redirects) -> Client {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(AUTHORITIES.certs.iter().cloned());
+    let mut tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("the default provider supports the default versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    let connector = Connector::new().rustls_0_23(Arc::new(tls));
+    let builder = Client::builder().connector(connector).timeout(timeout);
+    match redirects {
+        Redirects::Follow => builder.finish(),
+        Redirects::Ignore => builder.disable_redirects().finish(),
+    }
+}
+
+/// Describes a failed request. For a failed TLS handshake, it also says why certificate
+/// authorities could not be read, if so.
+pub fn describe_error(error: &SendRequestError) -> String {
+    let is_handshake = matches!(
+        error,
+        SendRequestError::Connect(ConnectError::Io(cause)) if cause.kind() == ErrorKind::InvalidData
+    );
+    match AUTHORITIES.errors.first() {
+        Some(unreadable) if is_handshake => {
+            format!("{error}; {unreadable}; check SSL_CERT_FILE and SSL_CERT_DIR")
+        }
+        _ => error.to_string(),
+    }
+}
