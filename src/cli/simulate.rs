@@ -65,8 +65,7 @@ pub struct SimulateArguments {
     /// Output file for the latencies of all runs, in the HdrHistogram log format
     #[arg(long, value_name = "OUT.hlog")]
     histograms: Option<PathBuf>,
-    /// Deliberate bug to enable, such as acknowledges_too_early. Requires a build with the feature
-    /// `seeded-bugs`
+    /// Deliberate bug to enable, such as acknowledges_too_early. Requires a debug build
     #[arg(long, value_name = "NAME", value_parser = parse_bug)]
     bug: Option<SeededBug>,
     /// Print the JSON Schema of scenario files, for editors

@@ -99,7 +99,7 @@ pub fn run(scenario: &Scenario, seed: u64) -> Result<RunOutcome, RunError> {
 }
 
 /// Runs a scenario with a seeded bug enabled, to test the invariant checkers. The bug takes effect
-/// only with the `seeded-bugs` feature.
+/// only in debug builds.
 ///
 /// # Errors
 /// Same as [`run`].

@@ -228,7 +228,7 @@ impl Store {
             processes: BTreeMap::new(),
             commits: vec![],
             plan,
-            bug: bug.filter(|_| cfg!(feature = "seeded-bugs")),
+            bug: bug.filter(|_| cfg!(debug_assertions)),
             full_until: Moment::default(),
             outages: BTreeMap::new(),
             loss_count: 0,

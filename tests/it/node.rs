@@ -61,7 +61,7 @@ fn assert_gapless(frames: &[Frame]) {
     }
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn thousand_concurrent_sessions_all_converge() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let clients = (0..1_000).map(|_| {
@@ -77,7 +77,7 @@ async fn thousand_concurrent_sessions_all_converge() {
     }
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn lossless_subscriber_rebuilds_x_from_updates() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let stream = StreamOptions {
@@ -106,7 +106,7 @@ async fn lossless_subscriber_rebuilds_x_from_updates() {
     assert_eq!(client_x, *solution.unwrap());
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn session_ends_on_subscriber_disconnect_and_stays_readable() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let opened =
@@ -125,7 +125,7 @@ async fn session_ends_on_subscriber_disconnect_and_stays_readable() {
     assert_eq!(node.solution(session).await.unwrap().x.len(), 90_000);
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn full_node_rejects_sessions_until_one_is_deleted() {
     let config = NodeConfig { max_running_sessions: 1, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
@@ -139,7 +139,7 @@ async fn full_node_rejects_sessions_until_one_is_deleted() {
     assert!(node.open(endless()).await.is_ok());
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn draining_node_ends_streams_and_rejects_sessions() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let endless = || subscribed_session(300, MethodName::Jacobi, StreamOptions::default());
@@ -153,7 +153,7 @@ async fn draining_node_ends_streams_and_rejects_sessions() {
     assert!(matches!(node.open(endless()).await, Err(NodeError::Draining)));
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn late_subscriber_receives_catch_up_frames() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let request = NewSession {
@@ -185,7 +185,7 @@ async fn late_subscriber_receives_catch_up_frames() {
     assert_eq!(error, NodeError::UnknownSession(unknown));
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn ended_sessions_are_purged_under_memory_pressure() {
     let config = NodeConfig { max_memory_bytes: 2_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
@@ -261,7 +261,7 @@ fn assert_residual(dense: &[Vec<f64>], b: &[f64], x: &[f64], reported: f64, opti
     );
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn reported_residual_matches_x_for_every_end_reason() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let diverging = vec![vec![1.0, 2.0], vec![3.0, 1.0]];
@@ -300,7 +300,7 @@ async fn reported_residual_matches_x_for_every_end_reason() {
     }
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn gmres_restart_shrinks_to_fit_node_memory_limit() {
     let config = NodeConfig { max_memory_bytes: 3_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
@@ -326,7 +326,7 @@ async fn gmres_restart_shrinks_to_fit_node_memory_limit() {
     assert!(shortened, "a basis of 1,000 vectors would take 65 MB");
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn deleted_session_releases_memory_when_its_quantum_completes() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let opened =
@@ -345,7 +345,7 @@ async fn deleted_session_releases_memory_when_its_quantum_completes() {
     }
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn memory_of_a_deleted_session_is_available_to_the_next_request() {
     let requests =
         [300; 5].map(|side| subscribed_session(side, MethodName::Jacobi, StreamOptions::default()));
@@ -358,7 +358,7 @@ async fn memory_of_a_deleted_session_is_available_to_the_next_request() {
     }
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn elapsed_time_stops_when_session_ends() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let opened =
@@ -370,7 +370,7 @@ async fn elapsed_time_stops_when_session_ends() {
     assert_eq!(first, second);
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn deleting_session_cancels_its_factorization() {
     let config = NodeConfig { heavy_workers: 1, ..NodeConfig::for_cores(1) };
     let clock = Clock::system();

@@ -33,7 +33,7 @@ async fn wait_for_durability(frames: &mut FrameReceiver, expected: bool) -> Opti
     }
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn session_survives_store_outage_and_is_fully_persisted_again() {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());

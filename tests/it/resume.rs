@@ -154,7 +154,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
     client.gaps.len()
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn resumed_subscriber_matches_session_state() {
     for seed in 0..20 {
         assert_eq!(
@@ -165,7 +165,7 @@ async fn resumed_subscriber_matches_session_state() {
     }
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn resume_beyond_history_reports_gap_and_catches_up() {
     let mut gaps = 0;
     for seed in 0..20 {
@@ -174,7 +174,7 @@ async fn resume_beyond_history_reports_gap_and_catches_up() {
     assert!(gaps > 20, "{gaps} gaps");
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn resume_after_end_replays_remaining_frames() {
     for (history, expected) in [
         (64 << 20, vec!["convergence_signal", "solution", "end"]),
@@ -192,7 +192,7 @@ async fn resume_after_end_replays_remaining_frames() {
     }
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn resume_from_future_sequence_restarts_stream() {
     let node = launch_node(64 << 20);
     let session = open(&node, lossless()).await;
@@ -216,7 +216,7 @@ async fn resume_from_future_sequence_restarts_stream() {
     assert_eq!(client.x, *node.solution(session).await.unwrap().x);
 }
 
-#[actix_web::test]
+#[actix_rt::test]
 async fn resumed_stream_has_x_only_with_include_solution() {
     let node = launch_node(0);
     let stream = StreamOptions { live: true, ..StreamOptions::default() };

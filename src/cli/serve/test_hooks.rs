@@ -1,5 +1,5 @@
 //! Variables with which tests make a real server panic and shorten its alert timers. They are
-//! compiled in only with the feature `seeded-bugs`.
+//! compiled in only in debug builds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub fn fault_injector() -> Option<Arc<dyn FaultInjector>> {
 }
 
 fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().filter(|_| cfg!(feature = "seeded-bugs"))?.parse().ok()
+    std::env::var(name).ok().filter(|_| cfg!(debug_assertions))?.parse().ok()
 }
 
 /// Makes a worker panic when it publishes a state of this version.

@@ -1,6 +1,8 @@
 //! The wire protocol: request and response types, their parsers and serializers, and their
 //! conversions to and from domain types. This layer does no I/O.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 pub mod access_file;
 pub mod accuracy;
 pub mod agents;

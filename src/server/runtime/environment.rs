@@ -128,10 +128,10 @@ impl Environment {
     }
 
     /// Returns whether the simulation has enabled the deliberate bug `bug` to test its invariant
-    /// checker. Always false without the `seeded-bugs` feature.
+    /// checker. Always false in release builds.
     #[inline(always)]
     pub fn has_seeded_bug(&self, bug: SeededBug) -> bool {
-        cfg!(feature = "seeded-bugs")
+        cfg!(debug_assertions)
             && self
                 .fault_injector
                 .as_ref()

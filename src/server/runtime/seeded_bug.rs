@@ -1,5 +1,5 @@
-//! Deliberate bugs that test the simulator's invariant checker. They take effect only in builds
-//! with the `seeded-bugs` feature.
+//! Deliberate bugs that test the simulator's invariant checker. They take effect only in debug
+//! builds, so no released executable has them.
 //!
 //! The checker must detect each bug in a bundled scenario within a few hundred seeds, through the
 //! invariant that the bug violates.

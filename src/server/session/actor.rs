@@ -132,14 +132,14 @@ impl Session {
     fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
         self.environment.recorder.trace(self.id, || labels::of_input(&input));
         let (mut first, mut inputs) = (Some(input), VecDeque::new());
-        if cfg!(feature = "seeded-bugs") {
+        if cfg!(debug_assertions) {
             inputs.extend(
                 first.take().into_iter().flat_map(|input| self.seeded_bugs.filter_input(input)),
             );
         }
         while let Some(input) = first.take().or_else(|| inputs.pop_front()) {
             let mut effects = self.state.handle(input, self.environment.clock.now());
-            if cfg!(feature = "seeded-bugs") {
+            if cfg!(debug_assertions) {
                 effects = self.seeded_bugs.filter_effects(effects);
             }
             for effect in effects.drain(..) {

@@ -1,5 +1,5 @@
 //! Seeded bugs that the simulator must detect, implemented as filters on a session's inputs and
-//! effects. They are active only in builds with the `seeded-bugs` feature.
+//! effects. They are active only in debug builds.
 
 use std::mem;
 

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod gauges;
+mod process;
 mod registrar;
 
 use std::time::Duration;

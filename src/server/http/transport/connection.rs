@@ -321,7 +321,7 @@ mod tests {
 
     use super::*;
 
-    #[actix_web::test]
+    #[actix_rt::test]
     async fn shutdown_fails_a_blocked_peer_write() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = Client::connect(listener.local_addr().unwrap()).unwrap();

@@ -231,7 +231,7 @@ mod tests {
         (client, socket)
     }
 
-    #[actix_web::test]
+    #[actix_rt::test]
     async fn partial_write_counts_as_progress() {
         let (mut client, socket) = socket_pair().await;
         let client_socket = ClientSocket::default();
@@ -254,7 +254,7 @@ mod tests {
         assert!(0 < early && early < later, "{early}, then {later}");
     }
 
-    #[actix_web::test]
+    #[actix_rt::test]
     async fn chunks_arrive_in_order_under_backpressure() {
         let sizes = vec![1, 0, 3_000, 4_096, 4_097, 200_000, 5, 3_999, 70_000, 1_000, 1_000, 2];
         let chunks = sizes.iter().enumerate();

@@ -397,7 +397,7 @@ mod tests {
         assert!(BROKEN.get() != Some(session), "injected encoding panic");
     }
 
-    #[actix_web::test]
+    #[actix_rt::test]
     async fn encoding_panic_ends_only_that_subscription() {
         let [broken, other] = [1, 2].map(SessionId::from_random_bits);
         BROKEN.set(Some(broken));

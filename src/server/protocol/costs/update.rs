@@ -218,7 +218,7 @@ pub(super) fn parse_timestamp_micros(text: &str) -> Option<i64> {
     let with_zone = text.parse::<jiff::Timestamp>();
     let time = with_zone.or_else(|_| {
         let local: jiff::civil::DateTime = text.parse()?;
-        Ok::<_, jiff::Error>(local.to_zoned(jiff::tz::TimeZone::UTC)?.timestamp())
+        jiff::tz::TimeZone::UTC.to_timestamp(local)
     });
     Some(time.ok()?.as_microsecond())
 }

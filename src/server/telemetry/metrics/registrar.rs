@@ -6,6 +6,7 @@ use prometheus::{
     Opts, Registry,
 };
 
+use super::process::ProcessCollector;
 use crate::latency::BUCKETS;
 
 /// The description of one metric.
@@ -66,14 +67,9 @@ impl Registrar {
         self.add("histogram", HistogramVec::new(histogram_options(name, help), &[label]))
     }
 
-    /// Adds the `weir_process_*` metrics, which are read from `/proc`.
+    /// Adds the `weir_process_*` metrics.
     pub fn add_process_metrics(&mut self) {
-        #[cfg(target_os = "linux")]
-        {
-            use prometheus::process_collector::ProcessCollector;
-            let process = ProcessCollector::new(std::process::id().cast_signed(), "weir");
-            self.registry.register(Box::new(process)).expect("metric names are unique");
-        }
+        self.registry.register(Box::new(ProcessCollector)).expect("metric names are unique");
     }
 
     fn add<M: Collector + Clone + 'static>(
