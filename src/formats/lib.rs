@@ -3,6 +3,8 @@
 //!
 //! [`matrix_file`] detects the format of a matrix or vector from its first bytes.
 
+#![warn(missing_docs)]
+
 pub mod edge_table;
 pub mod matrix_file;
 pub mod matrix_market;

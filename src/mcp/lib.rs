@@ -3,6 +3,8 @@
 //! Its tools are adapters like the HTTP endpoints: they parse their arguments with the same
 //! parsers, and reach the node through the same [`Access`](weir_http::access::Access).
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod executor;
 mod files;
 mod handler;

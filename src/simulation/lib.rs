@@ -1,6 +1,8 @@
 //! Deterministic simulation: runs the server's actors in virtual time with injected faults, and
 //! checks invariants. The same scenario and seed always produce a byte-identical trace.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod acknowledgement;
 mod agents;
 pub mod agents_plan;

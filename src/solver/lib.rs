@@ -99,6 +99,8 @@
 //! | `serde` | no | Derives `Serialize` and `Deserialize` for updates, accuracy reports and method names. |
 //! | `schemars` | no | Derives `JsonSchema` for analyses, diagnoses and method names. Implies `serde`. |
 
+#![warn(missing_docs)]
+
 #![warn(unnameable_types, clippy::self_named_module_files)]
 
 pub mod advanced;

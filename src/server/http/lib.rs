@@ -1,6 +1,8 @@
 //! The HTTP layer: thin adapters that turn requests into messages for a
 //! [`Node`](weir_node::Node), and frames into bytes. The logic lives in the layers below.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 pub mod access;
 pub mod api;
 mod endpoint;

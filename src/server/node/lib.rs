@@ -3,6 +3,8 @@
 //!
 //! Start reading at `lifecycle`, which starts the actors and connects them.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod admission;
 mod agents;
 mod backup;

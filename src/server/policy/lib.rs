@@ -1,5 +1,7 @@
 //! Decision logic as pure functions of a state and an input, with no I/O, clock or actors.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 pub mod access;
 pub mod admission;
 pub mod convergence;

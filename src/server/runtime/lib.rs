@@ -1,6 +1,8 @@
 //! A node's interfaces to the outside world: time, randomness, work cost, settings, storage, links
 //! and event recording. The server and the simulator use the same types.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 pub mod cancellable;
 pub mod clock;
 pub mod config;

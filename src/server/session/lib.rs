@@ -4,6 +4,8 @@
 //! `update_log` orders and persists updates. `solve` is the part that moves to a worker for each
 //! quantum.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 pub mod actor;
 mod effect;
 pub mod error;

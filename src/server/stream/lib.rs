@@ -1,6 +1,8 @@
 //! Delivery of a session's frames to its subscribers: publishing, conflation for slow subscribers,
 //! and resumption after a lost connection.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 pub mod frame_channel;
 pub mod frame_history;
 mod latest_state;

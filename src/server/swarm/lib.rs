@@ -7,6 +7,8 @@
 //! Certification: a session's `consensus_coordinator` sends requests to each `validator` over a
 //! `validator_link` and counts the votes in a `ballot`. `evidence` records contradictory votes.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod ballot;
 pub mod chunk;
 pub mod connection;

@@ -4,6 +4,8 @@
 //! waits for I/O: every destination has a bounded queue and a background task, and what does not
 //! fit is dropped and counted.
 
+#![warn(clippy::print_stderr, clippy::print_stdout)]
+
 mod alertmanager;
 mod alerts;
 mod destination;
