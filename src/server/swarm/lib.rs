@@ -13,6 +13,7 @@ mod ballot;
 pub mod chunk;
 pub mod connection;
 pub mod consensus_coordinator;
+mod decoder;
 pub mod evidence;
 pub mod labels;
 pub mod message;
