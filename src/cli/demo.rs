@@ -22,6 +22,7 @@ use weir_runtime::config::NodeConfig;
 use crate::cli::demo::client::Client;
 use crate::cli::demo::grid::LiveGrid;
 use crate::cli::demo::screen::Screen;
+use crate::cli::note_debug_build;
 use crate::cli::text::{format_count, format_duration};
 
 const TIME_LIMIT: Duration = Duration::from_secs(300);
@@ -76,6 +77,7 @@ pub fn run(_: &DemoArguments) -> ExitCode {
         "All checks passed in {elapsed}. Next, try weir (see README.md to install it):"
     ));
     outln!("{NEXT_STEPS}");
+    note_debug_build();
     ExitCode::SUCCESS
 }
 

@@ -54,6 +54,13 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use help::{COMMAND_GROUPS, CommandGroup};
 
+/// Tells the user of a debug build, whose server is not optimized, how to get a faster one.
+fn note_debug_build() {
+    if cfg!(debug_assertions) {
+        outln!("This is a debug build. With `cargo run --release`, the server is much faster.");
+    }
+}
+
 /// A sparse solver that keeps A x = b solved by reusing its work
 #[derive(Debug, Parser)]
 #[command(name = "weir", version, propagate_version = true, arg_required_else_help = true)]

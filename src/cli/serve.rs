@@ -40,7 +40,7 @@ use crate::cli::serve::access::AccessArguments;
 use crate::cli::serve::persistence::PersistenceArguments;
 use crate::cli::serve::workflow::Assignment;
 use crate::cli::workflow::Requirement;
-use crate::cli::{OutputFormat, fail};
+use crate::cli::{OutputFormat, fail, note_debug_build};
 
 const EXAMPLES: &str = "\
 Most flags can also be set through the environment variable shown in their help.
@@ -520,6 +520,7 @@ fn print_banner(server: &RunningServer, http: &HttpConfig) {
              -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}'"
         );
     }
+    note_debug_build();
     let is_plaintext = http.tls.is_none() && http.proxies.is_empty();
     if http.authenticator.is_some() && is_plaintext && !address.ip().is_loopback() {
         tracing::warn!(

@@ -28,6 +28,7 @@ fn demo_checks_three_steps_and_fits_on_one_screen() {
     ] {
         (_, rest) = rest.split_once(expected).unwrap_or_else(|| panic!("no `{expected}`:\n{text}"));
     }
+    assert_eq!(rest.contains("--release"), cfg!(debug_assertions), "{text}");
     assert!(text.lines().count() < 24, "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     assert!(!text.contains('\x1b'), "{text}");
