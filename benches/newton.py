@@ -70,7 +70,8 @@ def markdown(results: dict) -> str:
         times = (digits(result[side]) for side in ("in_process", "server", "client"))
         ratio = result["server"] / result["in_process"]
         rows.append([name, f"{result['entries']:,}", *times, f"{ratio:.1f}" if ratio <= 2 else f"**{ratio:.1f}**"])
-    return table(["system", "entries", "in-process (ms)", "server (ms)", "its client (ms)", "server / in-process"], rows)
+    header = ["system", "entries", "in-process (ms)", "server (ms)", "its client (ms)", "server / in-process"]
+    return table(header, rows)
 
 
 def changes(stored: dict, results: dict) -> str:

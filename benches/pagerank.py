@@ -1,6 +1,6 @@
 """PageRank from arrays of links beside SciPy and igraph, and for new seeds beside NetworkX and igraph.
 
-    python benches/pagerank.py
+Usage: python benches/pagerank.py
 """
 
 import common  # isort: skip

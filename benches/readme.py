@@ -46,8 +46,8 @@ def grid(results: dict) -> str:
     screening = results["what_if"]["case9241pegase"]
     peer, peer_ms = fastest(outage["alternatives"])
     return (
-        f"On a model of the European power grid, switching a line and reading all of `x` takes {outage['weir']:.2g} ms, "
-        f"against {fastest(outage['from_scratch'])[1]:.0f} ms from scratch, "
+        "On a model of the European power grid, switching a line and reading all of `x` "
+        f"takes {outage['weir']:.2g} ms, against {fastest(outage['from_scratch'])[1]:.0f} ms from scratch, "
         f"and {peer_ms:.2g} ms with a handwritten {peer.split()[0]} update. "
         f"A [what-if query](docs/networks/what-if.md) screens all {screening['outages']:,} line outages "
         f"in {screening['weir'] / 1e3:.1f} s, "
@@ -64,7 +64,8 @@ def latencies(results: dict) -> str:
         cells = [row["median"] + ("" if row["target"].endswith(" met") else ", **missed**") for row in measured]
         rows.append([label, target, *cells])
     rates = [int(load["throughput"]["matrix updates per second"]["offered"]) for load in loads]
-    return table(["median latency in the server", "target", *(f"at {rate:,} changed entries/s" for rate in rates)], rows)
+    header = ["median latency in the server", "target", *(f"at {rate:,} changed entries/s" for rate in rates)]
+    return table(header, rows)
 
 
 def sections(results: dict) -> dict[str, str]:

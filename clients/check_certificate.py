@@ -1,6 +1,6 @@
 """Verify a weir quorum certificate independently of weir. Requires: pip install pynacl blake3
 
-    python check_certificate.py certificate.json validators.json [solution.json]
+Usage: python check_certificate.py certificate.json validators.json [solution.json]
 """
 
 import json
@@ -25,8 +25,7 @@ def unhex(text):
 
 def signed_message(statement):
     """Return the bytes that validators sign."""
-    return b"".join([
-        b"weir confirmed 1\n",
+    fields = [
         unhex(statement["validators_digest"]),
         UUID(statement["session_id"]).bytes,
         struct.pack("<Q", statement["system_version"]),
@@ -34,7 +33,8 @@ def signed_message(statement):
         struct.pack("<Q", statement["unknowns"]),
         struct.pack("<dd", statement["residual_norm_bound"], statement["relative_residual_bound"]),
         statement["nonce"].encode(),
-    ])
+    ]
+    return b"weir confirmed 1\n" + b"".join(fields)
 
 
 def reject_duplicate_fields(pairs):

@@ -41,7 +41,10 @@ def kubectl(tmp_path_factory):
             processes.append(subprocess.Popen(command.split(), cwd=home, stdout=log, stderr=log))
 
     try:
-        spawn(f"etcd --listen-client-urls {store} --advertise-client-urls {store} --listen-peer-urls http://127.0.0.1:{peers}")
+        spawn(
+            f"etcd --listen-client-urls {store} --advertise-client-urls {store} "
+            f"--listen-peer-urls http://127.0.0.1:{peers}"
+        )
         spawn(
             f"kube-apiserver --etcd-servers={store} --bind-address=127.0.0.1 --secure-port={api} --cert-dir=. "
             "--advertise-address=10.0.0.1 --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24 "

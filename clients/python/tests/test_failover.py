@@ -31,7 +31,9 @@ http {{
     server {{
         listen 127.0.0.1:{port} ssl;
         ssl_certificate certificate.pem; ssl_certificate_key key.pem;
-        location / {{ proxy_pass http://weir; proxy_http_version 1.1; proxy_set_header Host $http_host; proxy_buffering off; }}
+        location / {{
+            proxy_pass http://weir; proxy_http_version 1.1; proxy_set_header Host $http_host; proxy_buffering off;
+        }}
         location /moved/ {{ return 307 {first}/api/v1/status; }}
     }}
 }}
