@@ -12,6 +12,7 @@ the angles that pandapower computes.
 
 NAME.json is the same grid as a network in MW, whose flows are checked against pandapower's.
 """
+
 import json
 import os
 import sys
@@ -103,7 +104,9 @@ def network_flows(request):
     identity = sparse.eye_array(order + 1, order, format="csr")
     incidence = identity[at_from] - identity[at_to]
     weighted, offset = sparse.diags_array(np.array(edges["weight"], float)) @ incidence, np.array(edges["offset"])
-    return weighted @ linalg.spsolve((incidence.T @ weighted).tocsc(), request["vector"] - incidence.T @ offset) + offset
+    return (
+        weighted @ linalg.spsolve((incidence.T @ weighted).tocsc(), request["vector"] - incidence.T @ offset) + offset
+    )
 
 
 def write_network(directory, name, case):
@@ -124,7 +127,7 @@ def count_negative_eigenvalues(matrix):
     negative, row = 0, 0
     while row < blocks.shape[0]:
         if row + 1 < blocks.shape[0] and blocks[row + 1, row] != 0.0:
-            negative += int((np.linalg.eigvalsh(blocks[row:row + 2, row:row + 2]) < 0).sum())
+            negative += int((np.linalg.eigvalsh(blocks[row : row + 2, row : row + 2]) < 0).sum())
             row += 2
         else:
             negative += int(blocks[row, row] < 0)

@@ -125,7 +125,10 @@ def test_stop_ends_every_stream_and_another_container_continues_the_session(star
     A = scipy.io.mmread(ROOT / "scenarios/systems/case9241pegase.mtx")
     b = scipy.io.mmread(ROOT / "scenarios/systems/case9241pegase_b.mtx").ravel()
     first, session = ready(start()), "/api/v1/sessions/grid"
-    assert first.request("POST", "/api/v1/sessions?live=true&session_id=grid", archive(A, b), "application/x-npz").status == 201
+    assert (
+        first.request("POST", "/api/v1/sessions?live=true&session_id=grid", archive(A, b), "application/x-npz").status
+        == 201
+    )
     assert is_solution(A, b, json.load(first.request("GET", f"{session}/solution?settled=1"))["x"])
     streams = [first.request("GET", f"{session}/stream") for _ in range(5)]
     update = json.dumps({"delta_costs": {"indices": [7], "values": [3.0]}})
@@ -163,7 +166,12 @@ def laplacian(side, dimensions):
 
 @pytest.mark.parametrize(
     "side, dimensions, query",
-    [(38, 3, "method=direct"), (450, 2, "method=direct&live=true"), (400, 2, "live=true"), (450, 2, "method=gmres&restart=60&tolerance=0.9")],
+    [
+        (38, 3, "method=direct"),
+        (450, 2, "method=direct&live=true"),
+        (400, 2, "live=true"),
+        (450, 2, "method=gmres&restart=60&tolerance=0.9"),
+    ],
 )
 def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, side, dimensions, query):
     container, A = ready(start()), laplacian(side, dimensions)
@@ -187,7 +195,10 @@ def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, s
     assert outcome == "solved"
     # Frames do not report the workspace of a factorization, but the solver's limit applies to it.
     share = 20 * LIMIT // 100
-    assert megabytes * 1e6 >= share or "memory-budget" in solve("application/x-ndjson", f"{query}&max_memory_bytes={share}")[0]
+    assert (
+        megabytes * 1e6 >= share
+        or "memory-budget" in solve("application/x-ndjson", f"{query}&max_memory_bytes={share}")[0]
+    )
 
     # A live session needs a stream. For the others, the status is known only in a single document.
     accept, deadline = "application/x-ndjson" if "live" in query else "application/json", time.monotonic() + 20
@@ -203,6 +214,9 @@ def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, s
     with ThreadPoolExecutor(100) as pool:
         outcomes = collections.Counter(itertools.chain(*pool.map(client, range(100))))
     assert container.is_healthy()
-    print(f"systems of {megabytes:.0f} MB: {dict(outcomes)};", run("grep", "VmHWM", f"/proc/{container.state()['Pid']}/status"))
+    print(
+        f"systems of {megabytes:.0f} MB: {dict(outcomes)};",
+        run("grep", "VmHWM", f"/proc/{container.state()['Pid']}/status"),
+    )
     # A stream has its status before its session grows. It then ends, and can be resumed later.
     assert set(outcomes) <= {"solved", 413, 429, 503, "evicted"} and outcomes["solved"]

@@ -64,7 +64,13 @@ def kubectl(tmp_path_factory):
 def restricted_namespace(kubectl, name):
     """Creates a namespace, and returns the commands for it: `kubectl`, and a strict `apply`."""
     run(*kubectl, "create", "namespace", name)
-    run(*kubectl, "label", "namespace", name, *(f"pod-security.kubernetes.io/{mode}=restricted" for mode in ["enforce", "warn"]))
+    run(
+        *kubectl,
+        "label",
+        "namespace",
+        name,
+        *(f"pod-security.kubernetes.io/{mode}=restricted" for mode in ["enforce", "warn"]),
+    )
     kubectl = [*kubectl, f"--namespace={name}"]
     return kubectl, [*kubectl, "apply", "--validate=strict", "--warnings-as-errors", "-f", "-"]
 
@@ -99,5 +105,7 @@ def test_privileged_pod_would_be_rejected(kubectl):
         ("allowPrivilegeEscalation: false", "allowPrivilegeEscalation: true", "PodSecurity"),
         ("readinessProbe:", "readynessProbe:", "unknown field"),
     ]:
-        done = subprocess.run([*apply, "--dry-run=server"], input=manifests.replace(old, new), capture_output=True, text=True)
+        done = subprocess.run(
+            [*apply, "--dry-run=server"], input=manifests.replace(old, new), capture_output=True, text=True
+        )
         assert done.returncode != 0 and error in done.stderr

@@ -26,7 +26,9 @@ class Handler(BaseHTTPRequestHandler):
                 ids = {"trace": span.trace_id.hex(), "id": span.span_id.hex(), "parent": span.parent_span_id.hex()}
                 fields = {"name": span.name, "api_key": self.headers["api-key"], **ids}
                 with output:
-                    print(json.dumps(fields | to_dict(batch.resource.attributes) | to_dict(span.attributes)), flush=True)
+                    print(
+                        json.dumps(fields | to_dict(batch.resource.attributes) | to_dict(span.attributes)), flush=True
+                    )
         self.send_response(200)
         self.send_header("content-length", "0")
         self.end_headers()

@@ -230,8 +230,8 @@ def test_time_stepping_conserves_small_increments(
 @pytest.mark.parametrize("increment", [1e-3, 1e-5, 1e-7, 1e-10])
 @pytest.mark.parametrize("step", [1e-3, 0.25, 10, 1e4])
 @pytest.mark.parametrize(("dimensions", "size"), [(1, 50), (1, 1_000), (2, 900), (2, 10_000), (3, 2_744)])
-def test_time_stepping_conserves_increments_at_every_size(backend: Backend, 
-    dimensions: int, size: int, step: float, increment: float
+def test_time_stepping_conserves_increments_at_every_size(
+    backend: Backend, dimensions: int, size: int, step: float, increment: float
 ) -> None:
     check_conservation(backend, dimensions, size, step, increment)
 

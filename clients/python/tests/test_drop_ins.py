@@ -185,7 +185,11 @@ def test_only_extra_refinement_makes_an_ill_conditioned_solution_exact(unit: com
     exact = np.random.default_rng(0).integers(-9, 10, 500).astype(matrix.dtype)
     rhs = matrix @ exact
     copy = pickle.loads(pickle.dumps(weir.splu(matrix, refine="extra")))
-    extra = weir.spsolve(matrix, rhs, refine="extra"), weir.splu(matrix).solve(rhs, refine="extra"), copy.solve(rhs, "T")
+    extra = (
+        weir.spsolve(matrix, rhs, refine="extra"),
+        weir.splu(matrix).solve(rhs, refine="extra"),
+        copy.solve(rhs, "T"),
+    )
     assert abs(np.array(extra) - exact).max() < 1e-14
     x = weir.spsolve(matrix, rhs)
     assert abs(x - exact).max() > 1e-12 and textbook.backward_error(matrix, rhs, x) < 1e-14

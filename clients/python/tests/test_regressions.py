@@ -82,8 +82,8 @@ def test_an_invalid_update_tolerance_is_rejected_by_name(backend: Backend, value
 @pytest.mark.parametrize(
     ("n", "options", "gained"), [(50, {}, 5e-3), (500, {}, 5e-3), (500, {"update_tolerance": 0}, 0)]
 )
-def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(backend: Backend, 
-    n: int, options: Any, gained: float
+def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(
+    backend: Backend, n: int, options: Any, gained: float
 ) -> None:
     A, x, source = textbook.heat_step(1, 0.1, n), np.full(n, 300.0), 1e-5 * np.eye(n)[25]
     with backend.live(A, x, **options) as system:

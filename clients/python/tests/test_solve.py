@@ -43,9 +43,7 @@ def random_system(rng: np.random.Generator) -> RandomSystem:
         # This right-hand side has a solution even if the matrix is singular.
         rhs = dense.astype(int) @ rhs
     rhs = rhs.astype(rng.choice(["i4", "f4", "f8", ">f8"]))
-    return RandomSystem(
-        dense.astype(float), rhs.astype(float), random_matrix_form(rng, dense), random_b_form(rng, rhs)
-    )
+    return RandomSystem(dense.astype(float), rhs.astype(float), random_matrix_form(rng, dense), random_b_form(rng, rhs))
 
 
 def random_matrix_form(rng: np.random.Generator, dense: np.ndarray) -> Any:

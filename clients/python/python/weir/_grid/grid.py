@@ -261,9 +261,7 @@ class Grid(DeviceMethods, Live):
     def _snapshot(self) -> tuple[Topology, Flows]:
         with self._backend.lock:
             base, backend = self._current(), self._backend
-            return base, Flows(
-                base.table, backend.queries()[0] if isinstance(backend, InProcessBackend) else None
-            )
+            return base, Flows(base.table, backend.queries()[0] if isinstance(backend, InProcessBackend) else None)
 
     def worst_loadings(self, cases: Any = "each_edge") -> Any:
         """Find the worst loading of each branch and its cause, like pandapower's ``run_contingency`` with ``rundcpp``.
