@@ -26,6 +26,10 @@ from pathlib import Path
 from statistics import geometric_mean
 
 import numpy as np
+from scipy import sparse
+from scipy.sparse import linalg
+
+import weir
 from common import ROOT, digits, timed
 from peers import systems
 from peers.in_process import (
@@ -38,12 +42,8 @@ from peers.in_process import (
     is_symmetric,
 )
 from peers.sequences import DropIn, Live, PlainPardiso, Reuse
-from scipy import sparse
-from scipy.sparse import linalg
 from workloads import recording
 from workloads.programs import ILL_CONDITIONED, WORKLOADS
-
-import weir
 
 ENVIRONMENT = ROOT / ".tools/applications/environment"
 RECORDINGS = ROOT / ".tools/applications/recordings"

@@ -14,6 +14,7 @@ from pathlib import Path
 from statistics import median
 
 import numpy as np
+
 from c import toolchain
 from common import COMPARISON_COLUMNS, comparison, table
 from peers import finite_elements, systems

@@ -22,12 +22,12 @@ from multiprocessing.connection import Connection
 
 import numpy as np
 import pyamg
-from peers import finite_elements, systems
-from peers.in_process import TOLERANCE, Cholmod, Klu, Krylov, Pardiso, Petsc, SuperLU, has_small_residual, is_symmetric
 from scipy import sparse
 from scipy.sparse import linalg
 
 import weir
+from peers import finite_elements, systems
+from peers.in_process import TOLERANCE, Cholmod, Klu, Krylov, Pardiso, Petsc, SuperLU, has_small_residual, is_symmetric
 
 LIMIT_SECONDS = 3
 """CPU time after which a solve is stopped."""

@@ -8,10 +8,11 @@ Each solves ``(I - 0.9 S) F = Y`` on a graph of nearest neighbors, to a relative
 import common  # isort: skip
 
 import numpy as np
-import weir
 from scipy import sparse
 from scipy.sparse.linalg import cg
 from scipy.spatial import KDTree
+
+import weir
 
 POINTS = 20_000
 NEIGHBORS = 10

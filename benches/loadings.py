@@ -4,19 +4,21 @@ The first is compared with weir's default screening, and the second with pandapo
 are CPU time, and the best of three interleaved rounds. Requires pandapower.
 """
 
+import common  # isort: skip
+
 import argparse
 import logging
 import time
 import warnings
 
-import common
 import numpy as np
 import pandapower
 import pandas
-import weir
 from pandapower import networks
 from pandapower.pypower.makeLODF import makeLODF
 from pandapower.pypower.makePTDF import makePTDF
+
+import weir
 
 STEPS, ROUNDS = 96, 3
 

@@ -24,6 +24,10 @@ from statistics import mean
 
 import networkx
 import numpy as np
+from scipy import sparse
+from scipy.sparse import linalg
+
+import weir
 from common import digits, table, timed
 from peers import changes, systems
 from peers.changes import Step
@@ -39,10 +43,6 @@ from peers.in_process import (
     has_small_residual,
     is_symmetric,
 )
-from scipy import sparse
-from scipy.sparse import linalg
-
-import weir
 
 ROUNDS = 8
 """The warm-up and the timed steps each have this many rounds."""

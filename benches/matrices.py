@@ -40,12 +40,12 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from statistics import geometric_mean, median
 
-from peers import matrix_files, systems, tasks
-from peers.matrix_files import Case
-from peers.tasks import Contender, Measurement
 from scipy.sparse import linalg
 
 import weir
+from peers import matrix_files, systems, tasks
+from peers.matrix_files import Case
+from peers.tasks import Contender, Measurement
 
 MIN_ROWS = 500
 SCIPY_LIMIT, WEIR_LIMIT, PEER_LIMIT = 3, 8, 3

@@ -17,14 +17,15 @@ import warnings
 
 import numpy as np
 import pandapower
-import weir
-from common import digits, table
 from lightsim2grid.algorithm import AlgorithmType
 from lightsim2grid.contingencyAnalysis import ContingencyAnalysisCPP
 from lightsim2grid.network import init_from_pandapower
 from pandapower import networks
 from scipy import sparse
 from scipy.sparse.linalg import splu
+
+import weir
+from common import digits, table
 
 TIMED_OUTAGES, CHECKED_OUTAGES, ROUNDS = 2_000, 30, 3
 CASES = "case1354pegase", "case9241pegase"

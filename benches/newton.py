@@ -10,9 +10,10 @@ import common  # isort: skip
 import argparse
 
 import numpy as np
+from scipy import sparse
+
 import weir
 from common import digits, table
-from scipy import sparse
 
 STEPS, ROUNDS = 15, 5
 

@@ -16,11 +16,11 @@ from pathlib import Path
 from statistics import geometric_mean
 
 import numpy as np
+
+import weir
 from applications import ENVIRONMENT, ITERATIVE_PATCH, measure, require_recordings
 from common import ROOT, digits
 from workloads.programs import SENSITIVE_TO_ROUNDING, WORKLOADS
-
-import weir
 
 ROUNDS = 2
 KRYLOV_WORKLOADS = "skimage_walker", "discretize_groundwater", "discretize_transport", "discretize_pollutant"

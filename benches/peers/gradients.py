@@ -9,9 +9,10 @@ import jax.numpy as jnp
 import klujax
 import numpy as np
 import sparsax
+from jax.experimental.sparse.linalg import spsolve
+
 import weir
 from common import timed
-from jax.experimental.sparse.linalg import spsolve
 
 from .systems import poisson
 

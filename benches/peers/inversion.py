@@ -10,11 +10,12 @@ import pandapower
 import pandapower.networks
 import skfem
 import sparsax
-import weir
-from common import timed
 from scipy import sparse
 from skfem.models.poisson import laplace
 from sksparse import cholmod
+
+import weir
+from common import timed
 
 from .systems import poisson, poisson_3d
 

@@ -10,10 +10,11 @@ from pathlib import Path
 import igraph
 import networkx
 import numpy as np
+from scipy import sparse
+
 import weir
 from common import timed
 from peers.systems import DAMPING, communities
-from scipy import sparse
 
 RUNS = 3
 TOLERANCE = 1e-8

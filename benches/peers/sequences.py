@@ -11,9 +11,9 @@ import numpy as np
 import pypardiso
 from scipy import sparse
 from scipy.sparse import linalg
-from workloads.recording import KRYLOV
 
 import weir
+from workloads.recording import KRYLOV
 
 from .in_process import TOLERANCE, is_symmetric
 from .systems import canonical, with_diagonal

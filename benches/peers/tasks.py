@@ -8,11 +8,11 @@ from statistics import mean
 from typing import NamedTuple
 
 import numpy as np
-from common import timed
 from scipy import sparse
 from scipy.sparse import linalg
 
 import weir
+from common import timed
 
 from .in_process import Cholmod, Klu, Pardiso, Umfpack
 from .matrix_files import Case, Errors

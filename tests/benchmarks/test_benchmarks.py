@@ -8,19 +8,20 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
-import applications
-import cold
-import common
-import loop
 import networkx
 import numpy as np
 import pytest
 import scipy.linalg
+from scipy import sparse
+from scipy.sparse import linalg
+
+import applications
+import cold
+import common
+import loop
 from peers import changes, systems
 from peers.in_process import Cholmod, Klu, Pardiso
 from peers.sequences import DropIn, Reuse
-from scipy import sparse
-from scipy.sparse import linalg
 from workloads import recording
 
 

@@ -9,16 +9,17 @@ from collections.abc import Iterator
 from fractions import Fraction
 from pathlib import Path
 
-import common
-import matrices
 import numpy as np
 import pytest
 import scipy.io
+from scipy import sparse
+from scipy.sparse import linalg
+
+import common
+import matrices
 from peers import matrix_files, systems, tasks
 from peers.matrix_files import Case, Errors
 from peers.tasks import Measurement
-from scipy import sparse
-from scipy.sparse import linalg
 
 ACCURATE = Errors(1e-16, 1e-15)
 INACCURATE = Errors(1e-6, 1e-3)

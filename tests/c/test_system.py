@@ -4,8 +4,9 @@ import re
 import shutil
 
 import pytest
-from test_library import HERE, STRICT
 from toolchain import PREFIX, ROOT, build, eigen, output, sundials
+
+from test_library import HERE, STRICT
 
 
 def checked(*command: object) -> str:

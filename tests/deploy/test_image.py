@@ -18,6 +18,7 @@ import numpy as np
 import pytest
 import scipy.io
 import scipy.sparse as sp
+
 from conftest import KEY, ROOT, WEIR, eventually, free_port, run
 
 PODMAN = ["podman", "--runtime", "runc"]

@@ -7,6 +7,7 @@ import json
 import subprocess
 
 import pytest
+
 from conftest import ROOT, WEIR, eventually, free_port, run
 
 WORKFLOW = (ROOT / "deploy/workflow.yaml").read_text()

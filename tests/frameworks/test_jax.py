@@ -7,9 +7,10 @@ import jax
 import jax.numpy as jnp
 import numpy as np
 import pytest
-import weir
 from jax.test_util import check_grads
 from numpy.testing import assert_allclose
+
+import weir
 
 jax.config.update("jax_enable_x64", True)
 

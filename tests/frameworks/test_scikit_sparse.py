@@ -2,10 +2,11 @@
 
 import numpy as np
 import pytest
-import weir
 from numpy.testing import assert_allclose
 from scipy import sparse
 from sksparse import cholmod
+
+import weir
 
 
 def mesh(side: int, dimensions: int) -> sparse.csc_array:

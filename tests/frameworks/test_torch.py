@@ -5,9 +5,10 @@ import doctest
 import numpy as np
 import pytest
 import torch
-import weir
 from torch.autograd import gradcheck, gradgradcheck
 from torch.testing import assert_close
+
+import weir
 
 pytestmark = pytest.mark.filterwarnings("ignore:Sparse (CS.|invariant)")
 

@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import weir
 from scipy import sparse
+
+import weir
 
 Backend = Any
 """The module `weir` or a `weir.server.Server`. Both have `solve` and `live`."""

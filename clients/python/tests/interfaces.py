@@ -14,9 +14,10 @@ from typing import Any
 
 import numpy as np
 import scipy.io
+from scipy import sparse
+
 import weir
 from helpers import Backend, find_binary, start_server
-from scipy import sparse
 
 MAX_PRODUCTS = 1_000_000
 """The work budget for one version of a live system, in matrix-vector products."""

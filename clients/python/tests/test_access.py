@@ -13,6 +13,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+
 import weir
 from helpers import find_binary, wait_until
 from test_process import SLOW_SOLVE

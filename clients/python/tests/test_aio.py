@@ -5,6 +5,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+
 import weir
 from helpers import Backend, ChangingGrid, get_json, wait_until
 from test_process import SLOW_SOLVE, when_running

@@ -10,8 +10,9 @@ from xml.etree import ElementTree
 
 import numpy as np
 import pytest
-import weir
 from scipy.sparse import linalg
+
+import weir
 
 pytestmark = pytest.mark.system
 

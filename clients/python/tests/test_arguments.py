@@ -4,10 +4,11 @@ from typing import Any
 
 import numpy as np
 import pytest
-import weir
-from helpers import Backend
 from scipy import sparse
 from scipy.sparse.linalg import aslinearoperator
+
+import weir
+from helpers import Backend
 from weir import _live
 
 A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])

@@ -10,9 +10,10 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import pytest
-import weir
 from scipy import sparse
 from scipy.sparse import csgraph, linalg
+
+import weir
 from test_sequences import FAMILIES, Rng
 from textbook import heat_step, laplacian, markov_chain
 

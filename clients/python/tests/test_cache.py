@@ -10,10 +10,11 @@ from typing import Any
 
 import numpy as np
 import pytest
-import textbook
-import weir
 from scipy import sparse
 from scipy.sparse import linalg
+
+import textbook
+import weir
 
 A = textbook.heat_step(2, 1.0, 2_500).tocsr()
 b = np.random.default_rng(0).random(2_500)

@@ -7,9 +7,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 import scipy.io
-import weir
 from numpy.testing import assert_allclose, assert_array_equal
 from scipy import sparse
+
+import weir
 from textbook import FAMILIES, backward_error, is_singular, laplacian
 
 SYSTEMS = Path(__file__).parents[3] / "scenarios/systems"

@@ -4,8 +4,9 @@ from typing import Any
 
 import numpy as np
 import pytest
-import weir
 from scipy import sparse
+
+import weir
 
 N = 30
 

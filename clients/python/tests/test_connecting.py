@@ -15,6 +15,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+
 import weir
 from helpers import get_json, wait_until
 

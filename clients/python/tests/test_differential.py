@@ -9,15 +9,16 @@ import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
-import interfaces
 import numpy as np
 import pytest
+from scipy import sparse
+from scipy.sparse import linalg
+
+import interfaces
 import textbook
 import weir
 from helpers import Backend
 from interfaces import Result
-from scipy import sparse
-from scipy.sparse import linalg
 from textbook import EPS, FAMILIES, Oracle, backward_error
 
 SIZES = (12, 196, 216, 484, 529, 1728, 2197, 51_000)

@@ -10,6 +10,7 @@ from types import ModuleType
 from typing import Literal, get_origin
 
 import pytest
+
 import weir
 
 

@@ -10,11 +10,12 @@ from typing import Any
 
 import numpy as np
 import pytest
-import textbook
-import weir
 from scipy import sparse
 from scipy.sparse import linalg
 from scipy.sparse.linalg._dsolve.tests import test_linsolve
+
+import textbook
+import weir
 
 A, b = sparse.csc_array([[4.0, 1], [2, 3]]), np.array([1.0, 2])
 EMPTY = sparse.csc_array((0, 0))

@@ -14,6 +14,7 @@ from pathlib import Path
 import networkx as nx
 import numpy as np
 import pytest
+
 import weir
 from helpers import ChangingGrid, assert_states_reach, get_json, wait_until
 from test_restarts import SharedServer

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 import scipy.sparse
 import scipy.sparse.linalg
+
 from helpers import find_binary
 
 pytestmark = pytest.mark.server

@@ -8,9 +8,10 @@ import networkx as nx
 import numpy as np
 import pandas as pd
 import pytest
+from numpy.testing import assert_allclose
+
 import weir
 from helpers import Backend
-from numpy.testing import assert_allclose
 from weir._npy import NPZ
 
 

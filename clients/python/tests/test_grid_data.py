@@ -7,6 +7,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 import pytest
+
 import weir
 from test_grid_devices import assert_flows, grid_data, pp  # noqa: F401
 

@@ -9,10 +9,11 @@ from typing import Any
 import numpy as np
 import pandas as pd
 import pytest
-import weir
-from helpers import Backend
 from numpy.testing import assert_allclose
 from scipy.sparse.linalg import splu
+
+import weir
+from helpers import Backend
 from test_power_grids import load, pandapower_flows
 from test_restarts import SharedServer, shared_server  # noqa: F401
 

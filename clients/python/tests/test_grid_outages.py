@@ -9,9 +9,10 @@ import networkx as nx
 import numpy as np
 import pandas as pd
 import pytest
+from numpy.testing import assert_allclose
+
 import weir
 from helpers import Backend
-from numpy.testing import assert_allclose
 from test_grid_devices import assert_flows, grid_data, pp, substation  # noqa: F401
 
 pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore")]

@@ -13,10 +13,11 @@ from typing import Any
 
 import numpy as np
 import pytest
+from scipy import sparse
+
 import textbook
 import weir
 from helpers import wait_until
-from scipy import sparse
 from test_process import LAPLACIAN, SLOW_SOLVE, run_forked
 from weir import _native
 

@@ -5,9 +5,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 import scipy.io
-import weir
 from numpy.testing import assert_allclose, assert_array_equal
 from scipy import sparse
+
+import weir
 from sweep import sample_or_full
 from textbook import FAMILIES, is_singular, laplacian
 

@@ -6,11 +6,12 @@ from xml.etree import ElementTree
 
 import numpy as np
 import pytest
-import weir
-from helpers import AcceptedEntries, Backend, ChangingGrid, get_json, only_session, wait_until
 from scipy import sparse
 from scipy.io import mmread
 from scipy.sparse.linalg import spsolve
+
+import weir
+from helpers import AcceptedEntries, Backend, ChangingGrid, get_json, only_session, wait_until
 from sweep import sample_or_full
 
 A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])

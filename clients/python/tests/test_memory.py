@@ -5,8 +5,9 @@ import subprocess
 import sys
 
 import pytest
-import weir
 from scipy import sparse
+
+import weir
 
 SCRIPT = """
 import resource, sys, warnings

@@ -16,10 +16,11 @@ from typing import Any
 
 import numpy as np
 import pytest
+from numpy.testing import assert_allclose
+
 import weir
 from helpers import Backend, start_server
 from networks import EdgeTable, values
-from numpy.testing import assert_allclose
 from weir._http import ConnectionLost
 from weir._remote_network import parse_what_if
 

@@ -9,8 +9,9 @@ from typing import Any
 import numpy as np
 import pandas as pd
 import pytest
-import weir
 from scipy import sparse
+
+import weir
 
 SOURCES = np.array([2, 0, 0, 1, 0, 3, 2])
 TARGETS = np.array([2, 1, 2, 0, 1, 0, 4])

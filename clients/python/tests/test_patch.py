@@ -8,11 +8,12 @@ from typing import Any
 
 import numpy as np
 import pytest
-import textbook
-import weir
 from scipy import integrate, sparse
 from scipy.sparse import linalg
 from scipy.sparse.linalg import spsolve as alias
+
+import textbook
+import weir
 from weir import _native, _reasons
 from weir._cache import CACHE
 

@@ -8,6 +8,7 @@ import venv
 from pathlib import Path
 
 import pytest
+
 from weir._patch import journal
 from weir._patch.report import CallSite
 

@@ -6,10 +6,11 @@ from typing import Any
 
 import numpy as np
 import pytest
-import textbook
-import weir
 from scipy import sparse
 from scipy.sparse import linalg
+
+import textbook
+import weir
 from weir import _reasons
 
 NAMES = "cg", "bicgstab", "gmres", "minres"

@@ -6,6 +6,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+
 import weir
 
 pytestmark = pytest.mark.parametrize("clone", [copy.copy, copy.deepcopy, lambda it: pickle.loads(pickle.dumps(it))])

@@ -5,6 +5,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+
 import weir
 from helpers import Backend
 from networks import EdgeTable, values

@@ -13,11 +13,11 @@ from typing import Any
 
 import numpy as np
 import pytest
+from scipy import sparse
+
 import weir
 from helpers import Backend, get_json, wait_until
-from scipy import sparse
 from sweep import sample_or_full
-
 
 LAPLACIAN = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(20_000, 20_000))
 

@@ -8,15 +8,16 @@ from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
-import interfaces
 import numpy as np
 import pytest
 import scipy.io
+from scipy import sparse
+from scipy.sparse import linalg
+
+import interfaces
 import textbook
 import weir
 from helpers import Backend
-from scipy import sparse
-from scipy.sparse import linalg
 from sweep import sample_or_full
 
 CASES = Path(__file__).parents[3] / "tests/it/cases"

@@ -12,6 +12,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import scipy.sparse
+
 import weir
 from helpers import ChangingGrid, find_binary, frames, get_json, only_session, wait_until
 from sweep import sample_or_full

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+
 import weir
 from helpers import get_json, wait_until
 from sweep import sample_or_full

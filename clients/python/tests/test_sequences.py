@@ -9,9 +9,10 @@ from typing import Any
 
 import numpy as np
 import pytest
-import weir
 from scipy import sparse
 from scipy.sparse import csgraph, linalg
+
+import weir
 from sweep import sample_or_full
 from textbook import backward_error
 

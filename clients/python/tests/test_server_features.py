@@ -13,6 +13,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+
 import weir
 from helpers import find_binary, start_server
 from weir import aio

@@ -14,10 +14,11 @@ from unittest import mock
 
 import numpy as np
 import pytest
-import weir
-from helpers import ChangingGrid, assert_states_reach, get_json, only_session, wait_until
 from scipy import sparse
 from scipy.sparse.linalg import spsolve
+
+import weir
+from helpers import ChangingGrid, assert_states_reach, get_json, only_session, wait_until
 from test_restarts import SharedServer, shared_server  # noqa: F401
 from weir import _http, aio
 

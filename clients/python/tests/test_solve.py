@@ -7,10 +7,11 @@ from typing import Any
 
 import numpy as np
 import pytest
-import weir
-from helpers import Backend
 from scipy import sparse
 from scipy.sparse import linalg
+
+import weir
+from helpers import Backend
 from sweep import sample_or_full
 from test_process import SLOW_SOLVE
 

@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Any
 
 import numpy as np
+
 from weir._api import network
 from weir._errors import warn
 from weir._live import Live

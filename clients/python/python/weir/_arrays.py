@@ -7,6 +7,7 @@ from typing import Any
 
 import numpy as np
 from scipy import sparse
+
 from weir._errors import InvalidSystem
 
 Array = np.ndarray[Any, Any]

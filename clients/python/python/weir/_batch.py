@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
+
 from weir import _native
 from weir._arrays import Array, as_numbers
 from weir._cache import CACHE

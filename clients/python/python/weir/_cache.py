@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 from scipy.sparse import csr_array, linalg
+
 from weir import _native
 from weir._client import reset_after_fork
 from weir._errors import InvalidOption

@@ -7,6 +7,7 @@ import secrets
 from dataclasses import dataclass, field
 
 import numpy as np
+
 from weir._arrays import Vector
 from weir._errors import ServerError
 from weir._session import Session

@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 import numpy as np
 from scipy import sparse
+
 from weir import _native
 from weir._arrays import Array, as_compressed
 from weir._cache import CACHE

@@ -20,6 +20,7 @@ from typing import Any
 
 import numpy as np
 from scipy import sparse
+
 from weir._arrays import Array, Vector, as_compressed, as_vector, is_complex
 from weir._definition import complex_network_error
 from weir._errors import SolveError

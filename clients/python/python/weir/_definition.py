@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Vector, as_floats, is_complex
 from weir._errors import InvalidSystem
 from weir._names import aligned, as_edge_ids, as_id, as_ids, as_list, as_names, broadcast, per_item

@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 import numpy as np
+
 from weir._arrays import Array, Vector, as_floats, is_explicit
 from weir._client import Client, reset_after_fork
 from weir._errors import InvalidSystem, warn

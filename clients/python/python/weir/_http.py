@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
 import numpy as np
+
 from weir._errors import ServerError
 
 if TYPE_CHECKING:

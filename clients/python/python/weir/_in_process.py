@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar
 
 import numpy as np
 from scipy import sparse
+
 from weir import _native, _notebook
 from weir._arrays import Array, Vector
 from weir._client import reset_after_fork

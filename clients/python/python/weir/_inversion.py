@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 import numpy as np
 from scipy import sparse
+
 from weir import _native
 from weir._arrays import Array
 from weir._errors import SolveError, warn

@@ -12,6 +12,7 @@ from types import TracebackType
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 import numpy as np
+
 from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, as_indices, as_vector
 from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
 from weir._names import aligned, as_list, has_index, has_labels, reject_mapping

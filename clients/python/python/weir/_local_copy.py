@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Matrix, Vector, as_vector
 from weir._updates import Coords
 

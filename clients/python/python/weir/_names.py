@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 import numpy as np
+
 from weir._arrays import as_floats
 from weir._errors import InvalidSystem, UnknownName
 

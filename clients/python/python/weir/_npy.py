@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
+
 from weir._http import Buffer
 
 NPZ = "application/x-npz"

@@ -6,6 +6,7 @@ from typing import Any
 
 import numpy as np
 from scipy import sparse
+
 from weir._arrays import Array, as_dense, as_numbers, compressed, is_complex
 from weir._complex import join, split
 from weir._errors import InvalidOption, InvalidSystem

@@ -10,6 +10,7 @@ from itertools import groupby
 from typing import Any, Protocol, cast
 
 import numpy as np
+
 from weir import _notebook
 from weir._arrays import Array, Vector, is_explicit
 from weir._certificates import Certificate, request_certificate

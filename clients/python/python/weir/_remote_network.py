@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 import numpy as np
+
 from weir._arrays import Array
 from weir._errors import Closed, InvalidOption, error_from_problem, warn
 from weir._http import ConnectionLost

@@ -17,6 +17,7 @@ import numpy as np
 import scipy
 from scipy import sparse
 from scipy.sparse.linalg import MatrixRankWarning
+
 from weir import _native, _reasons
 from weir._arrays import Array, as_compressed, check_structure, is_complex
 from weir._cache import CACHE, EXACTLY_SINGULAR, SCIPY

@@ -30,6 +30,7 @@ from typing import Any, NoReturn, TypeVar
 
 import numpy as np
 from scipy import sparse
+
 from weir._arrays import Vector, as_vector
 from weir._client import Client, reset_after_fork
 from weir._errors import (

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Literal, get_args
 
 import numpy as np
+
 from weir._arrays import Array, Vector, as_floats
 from weir._client import Client
 from weir._errors import InvalidOption, InvalidSystem, SessionGone, SolveError, error_from_problem, warn

@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._client import Client
 from weir._errors import Closed

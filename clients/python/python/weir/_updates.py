@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._http import Buffer
 from weir._npy import NPZ, npz, sparse_arrays

@@ -14,6 +14,7 @@ import jax
 import jax.numpy as jnp
 import numpy as np
 from jax.custom_batching import custom_vmap
+
 from weir._batch import Matrices, check_pattern, check_shapes, singular_error
 from weir._errors import InvalidSystem
 

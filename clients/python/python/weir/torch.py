@@ -11,6 +11,7 @@ from typing import Any
 
 import numpy as np
 import torch
+
 from weir._arrays import Array
 from weir._batch import Matrices, check_pattern, check_shapes
 from weir._errors import InvalidSystem, warn

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._grid.devices import BRANCHES, INJECTIONS, POWER_SIGNS, Devices
 from weir._grid.supply import first_connected

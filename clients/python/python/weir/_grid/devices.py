@@ -12,6 +12,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._errors import InvalidOption, InvalidSystem, UnknownName, warn
 from weir._grid.parameters import IGNORED, UNSUPPORTED, branch_parameters, impedance_couplers

@@ -10,6 +10,7 @@ from itertools import islice
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._grid.plans import Plan, Planner
 from weir._grid.table import Flows, addition, step_flows

@@ -7,6 +7,7 @@ from importlib import import_module
 from typing import Any, cast
 
 import numpy as np
+
 from weir._api import network
 from weir._arrays import Array, Vector
 from weir._errors import InvalidOption, InvalidSystem, warn

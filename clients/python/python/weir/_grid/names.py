@@ -7,6 +7,7 @@ from contextlib import closing
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Array
 from weir._errors import InvalidOption, InvalidSystem
 from weir._grid.devices import BRANCHES, Devices

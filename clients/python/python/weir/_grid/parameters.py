@@ -9,6 +9,7 @@ from importlib import import_module
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._errors import InvalidOption
 from weir._grid.validation import check_transformers, missing_tap_data, numbers

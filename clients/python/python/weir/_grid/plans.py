@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Any, NamedTuple
 
 import numpy as np
+
 from weir._arrays import Vector
 from weir._errors import InvalidOption
 from weir._grid.actions import Action, as_devices

@@ -10,6 +10,7 @@ from importlib import import_module
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._errors import InvalidSystem
 from weir._grid.devices import POWER_SIGNS, TABLES, Devices, listing

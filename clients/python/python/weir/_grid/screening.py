@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._errors import InvalidOption, UnknownName
 from weir._grid.balances import Balance, Selection

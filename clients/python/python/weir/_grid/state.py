@@ -6,6 +6,7 @@ import copy
 from typing import Any
 
 import numpy as np
+
 from weir._grid.devices import SETTABLE, TRANSFORMERS, Devices
 from weir._grid.parameters import parameters_at_tap
 

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 from scipy import sparse
+
 from weir._arrays import Array, Vector
 from weir._grid.state import State
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar, cast
 
 import numpy as np
+
 from weir import _native
 from weir._api import network
 from weir._arrays import Array, Vector

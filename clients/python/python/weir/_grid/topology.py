@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._errors import InvalidSystem
 from weir._grid.devices import listing

@@ -7,6 +7,7 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 import numpy as np
+
 from weir._errors import InvalidSystem, warn
 
 MAX_LISTED = 5

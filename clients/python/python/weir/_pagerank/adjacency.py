@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import chain
 
 import numpy as np
+
 from weir._arrays import Array
 from weir._pagerank.edges import POSITION, Edges
 from weir._pagerank.links import Keys, Links

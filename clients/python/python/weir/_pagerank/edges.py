@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 
 Repeated = Literal["add", "replace"]

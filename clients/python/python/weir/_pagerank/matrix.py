@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 from scipy import sparse
+
 from weir._arrays import Array, Vector
 from weir._pagerank.edges import POSITION, Edges
 from weir._pagerank.links import Links

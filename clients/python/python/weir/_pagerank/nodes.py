@@ -7,6 +7,7 @@ from itertools import chain, compress, count, repeat
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Array, Vector
 from weir._errors import UnknownName
 from weir._pagerank.edges import POSITION

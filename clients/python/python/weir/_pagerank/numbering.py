@@ -9,6 +9,7 @@ from itertools import count
 from typing import Any, NamedTuple
 
 import numpy as np
+
 from weir._arrays import Array
 from weir._errors import InvalidSystem
 from weir._names import as_list, has_index

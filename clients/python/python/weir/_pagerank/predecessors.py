@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import numpy as np
 from scipy import sparse
+
 from weir._pagerank.edges import Edges
 
 LOG_DIVISOR = 32

@@ -11,6 +11,7 @@ from importlib import import_module
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Vector
 from weir._errors import InvalidOption
 from weir._names import as_list

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 import numpy as np
+
 from weir._errors import InvalidSystem
 from weir._names import as_list
 from weir._pagerank.edges import POSITION, Edges

@@ -12,6 +12,7 @@ from itertools import repeat
 from typing import Any
 
 import numpy as np
+
 from weir._arrays import Vector
 from weir._errors import InvalidSystem
 from weir._in_process import InProcessBackend

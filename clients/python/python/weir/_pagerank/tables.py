@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 from scipy import sparse
+
 from weir._arrays import Vector, check_structure
 from weir._errors import InvalidOption, InvalidSystem, warn
 from weir._names import as_list, has_index

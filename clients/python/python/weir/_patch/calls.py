@@ -12,6 +12,7 @@ from typing import Any
 
 import numpy as np
 from scipy import sparse
+
 from weir import _reasons
 from weir._cache import CACHE
 from weir._errors import SingularMatrix, WeirError

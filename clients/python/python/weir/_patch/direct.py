@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 from scipy import sparse
 from scipy.sparse.linalg import SuperLU
+
 from weir import _reasons
 from weir._cache import SCIPY
 from weir._errors import warn

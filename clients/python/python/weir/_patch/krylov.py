@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 from scipy import sparse
+
 from weir import _native, _reasons
 from weir._cache import CACHE, SCIPY
 from weir._patch import calls
