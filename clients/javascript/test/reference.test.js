@@ -23,8 +23,11 @@ const prose = (comment = '') => comment.replace(/^ *\* ?/gm, '').trim()
   .replace(/{@link (\w+)}/g, '`$1`')
   .replace(/@throws {(.*?)}(.*)/g, (_, types, rest) => `Throws \`${types.replaceAll(' | ', '`, `')}\`${rest || '.'}`);
 
+/** Joins a parameter list that Prettier has wrapped. */
+const unwrap = code => code.replace(/\(\n */g, '(').replace(/,\n *\)/g, ')');
+
 const member = ({ groups: { code, comment } }) =>
-  `- \`${code}\`${comment ? `: ${prose(comment)}` : ''}`.replace(/\s+/g, ' ');
+  `- \`${unwrap(code)}\`${comment ? `: ${prose(comment)}` : ''}`.replace(/\s+/g, ' ');
 
 function describe({ comment, kind, name, head, body }) {
   const hasMembers = head.endsWith('{');
