@@ -20,7 +20,10 @@ const PACKAGE = source('../clients/javascript/src');
 async function withServer(binary, task) {
   // The caller's configuration could add authentication, or a store that would persist the examples.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('WEIR_')));
-  const server = spawn(binary, ['serve', '--bind', '127.0.0.1:0'], { env: { ...env, WEIR_LOG_LEVEL: 'error' }, stdio: ['ignore', 'pipe', 'inherit'] });
+  const server = spawn(binary, ['serve', '--bind', '127.0.0.1:0'], {
+    env: { ...env, WEIR_LOG_LEVEL: 'error' },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
   await once(server, 'spawn').catch(error => {
     throw new Error(`cannot run ${binary} (${error.code}); pass the path of the weir binary as the second argument`);
   });
@@ -48,20 +51,27 @@ async function prepareExample(apiFetch, server, { json, ...files }) {
   await system.read();
   const { session_id, ...layout } = await (await apiFetch(`/api/v1/sessions/${system.id}/picture`)).json();
   const network = await system.readNetwork();
-  return network.edges ? { network, layout } : { ...await system.readSystem(), layout };
+  return network.edges ? { network, layout } : { ...(await system.readSystem()), layout };
 }
 
-const toJson = value => JSON.stringify(value, (_, field) => ArrayBuffer.isView(field) ? [...field] : field);
+const toJson = value => JSON.stringify(value, (_, field) => (ArrayBuffer.isView(field) ? [...field] : field));
 
 async function build(directory, binary = process.env.WEIR ?? 'weir') {
-  if (!directory || directory.startsWith('-')) throw new Error('usage: node dashboards/build-static.mjs OUT_DIR [WEIR]');
-  if (!existsSync(join(PACKAGE, 'weir.wasm'))) throw new Error('weir.wasm is missing; run clients/javascript/scripts/build-wasm');
+  if (!directory || directory.startsWith('-'))
+    throw new Error('usage: node dashboards/build-static.mjs OUT_DIR [WEIR]');
+  if (!existsSync(join(PACKAGE, 'weir.wasm')))
+    throw new Error('weir.wasm is missing; run clients/javascript/scripts/build-wasm');
   await withServer(binary, async (apiFetch, server) => {
     // The page's own script defines the examples.
-    const examples = new Function('apiFetch', `${readFileSync(source('start/examples.js'))}; return examples;`)(apiFetch);
+    const examples = new Function('apiFetch', `${readFileSync(source('start/examples.js'))}; return examples;`)(
+      apiFetch,
+    );
     mkdirSync(join(directory, 'examples'), { recursive: true });
     for (const [name, { loadFiles }] of Object.entries(examples)) {
-      writeFileSync(join(directory, 'examples', `${name}.json`), toJson(await prepareExample(apiFetch, server, await loadFiles())));
+      writeFileSync(
+        join(directory, 'examples', `${name}.json`),
+        toJson(await prepareExample(apiFetch, server, await loadFiles())),
+      );
     }
   });
   cpSync(source('start'), join(directory, 'start'), { recursive: true });

@@ -4,10 +4,16 @@
   if (!blocks.length) return;
   const script = Object.assign(document.createElement('script'), { src: `${path_to_root}mermaid.min.js` });
   script.onload = async () => {
-    mermaid.initialize({ startOnLoad: false, theme: 'neutral', sequence: { mirrorActors: false, width: 110, actorMargin: 20 } });
+    mermaid.initialize({
+      startOnLoad: false,
+      theme: 'neutral',
+      sequence: { mirrorActors: false, width: 110, actorMargin: 20 },
+    });
     for (const [index, block] of blocks.entries()) {
       const { svg } = await mermaid.render(`diagram-${index}`, block.textContent);
-      block.parentElement.replaceWith(Object.assign(document.createElement('div'), { className: 'diagram', innerHTML: svg }));
+      block.parentElement.replaceWith(
+        Object.assign(document.createElement('div'), { className: 'diagram', innerHTML: svg }),
+      );
     }
   };
   document.head.append(script);

@@ -51,9 +51,15 @@ let handleRequest;
 
 /** In-memory storage adapter. Its entries survive key rotation, which replaces the `Provider`. */
 class Storage {
-  constructor(kind) { this.kind = kind; }
-  async upsert(id, entry) { entries.set(`${this.kind} ${id}`, entry); }
-  async destroy(id) { entries.delete(`${this.kind} ${id}`); }
+  constructor(kind) {
+    this.kind = kind;
+  }
+  async upsert(id, entry) {
+    entries.set(`${this.kind} ${id}`, entry);
+  }
+  async destroy(id) {
+    entries.delete(`${this.kind} ${id}`);
+  }
   async find(id) {
     if (this.kind !== 'Client') return entries.get(`${this.kind} ${id}`);
     const grants = { grant_types: ['client_credentials'], response_types: [], redirect_uris: [] };
@@ -118,7 +124,7 @@ async function post(path, client, fields) {
 const PSS = { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: constants.RSA_PSS_SALTLEN_DIGEST };
 const signWith = key => text => {
   const hash = key.alg === 'EdDSA' ? null : `sha${key.alg.slice(2)}`;
-  const options = { key, format: 'jwk', dsaEncoding: 'ieee-p1363', ...key.alg.startsWith('PS') && PSS };
+  const options = { key, format: 'jwk', dsaEncoding: 'ieee-p1363', ...(key.alg.startsWith('PS') && PSS) };
   return sign(hash, Buffer.from(text), options);
 };
 const hmacWith = secret => text => createHmac('sha256', secret).update(text).digest();
@@ -129,12 +135,18 @@ async function signer(signature) {
   const rsa = published('RS256');
   const spki = format => createPublicKey({ key: rsa, format: 'jwk' }).export({ type: 'spki', format });
   switch (signature) {
-    case 'unsigned': return [rsa, 'none', () => Buffer.of()];
-    case 'unpublished_key': return [published('ES256'), 'ES256', signWith(await generateKey('ES256'))];
-    case 'public_pem_as_secret': return [rsa, 'HS256', hmacWith(spki('pem'))];
-    case 'public_der_as_secret': return [rsa, 'HS256', hmacWith(spki('der'))];
-    case 'modulus_as_secret': return [rsa, 'HS256', hmacWith(Buffer.from(rsa.n, 'base64url'))];
-    default: return [published(signature), signature, signWith(published(signature))];
+    case 'unsigned':
+      return [rsa, 'none', () => Buffer.of()];
+    case 'unpublished_key':
+      return [published('ES256'), 'ES256', signWith(await generateKey('ES256'))];
+    case 'public_pem_as_secret':
+      return [rsa, 'HS256', hmacWith(spki('pem'))];
+    case 'public_der_as_secret':
+      return [rsa, 'HS256', hmacWith(spki('der'))];
+    case 'modulus_as_secret':
+      return [rsa, 'HS256', hmacWith(Buffer.from(rsa.n, 'base64url'))];
+    default:
+      return [published(signature), signature, signWith(published(signature))];
   }
 }
 
@@ -149,10 +161,13 @@ const commands = {
   async forge({ signature, header, claims }) {
     const [{ kid }, alg, signText] = await signer(signature);
     const now = Math.floor(Date.now() / 1000);
-    const encode = part => Buffer.from(JSON.stringify(part, (name, value) => {
-      if (value === null) return undefined;
-      return ['iat', 'nbf', 'exp'].includes(name) ? now + value : value;
-    })).toString('base64url');
+    const encode = part =>
+      Buffer.from(
+        JSON.stringify(part, (name, value) => {
+          if (value === null) return undefined;
+          return ['iat', 'nbf', 'exp'].includes(name) ? now + value : value;
+        }),
+      ).toString('base64url');
     const payload = { iss: issuer, aud: 'weir', sub: 'forger', iat: 0, exp: 600, ...claims };
     const text = `${encode({ typ: 'at+jwt', alg, kid, ...header })}.${encode(payload)}`;
     return `${text}.${signText(text).toString('base64url')}`;
@@ -165,20 +180,30 @@ const commands = {
     return new provider[kind]({ ...owner, expiresIn: 600, ...fields }).save();
   },
 
-  async revoke(token) { await post('/token/revocation', 'revoker', { token }); },
+  async revoke(token) {
+    await post('/token/revocation', 'revoker', { token });
+  },
 
   /** Generates new keys, which sign all tokens issued afterward. */
   async rotate_keys({ retain_old_keys, include_alg }) {
-    keys = [...await Promise.all(Object.keys(KEY_TYPES).map(generateKey)), ...retain_old_keys ? keys : []];
+    keys = [...(await Promise.all(Object.keys(KEY_TYPES).map(generateKey))), ...(retain_old_keys ? keys : [])];
     createProvider({ include_alg });
   },
 
   /** Delays the responses to discovery, JWKS and introspection requests until `release`. */
-  hold() { responseGate = new Promise(resolve => { openGate = resolve; }); },
-  release() { openGate(); },
+  hold() {
+    responseGate = new Promise(resolve => {
+      openGate = resolve;
+    });
+  },
+  release() {
+    openGate();
+  },
 
   /** Closes the connection of the next request for each URL, without a response. */
-  drop_next_requests() { droppedUrls = new Set(); },
+  drop_next_requests() {
+    droppedUrls = new Set();
+  },
 
   counts: () => requestCounts,
 };
@@ -187,6 +212,6 @@ await commands.rotate_keys({ include_alg: true });
 console.log(JSON.stringify(issuer));
 for await (const line of createInterface({ input: process.stdin })) {
   const [name, argument] = JSON.parse(line);
-  console.log(JSON.stringify(await commands[name](argument) ?? null));
+  console.log(JSON.stringify((await commands[name](argument)) ?? null));
 }
 process.exit();

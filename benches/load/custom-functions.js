@@ -29,7 +29,10 @@ async function setVariables({ vars }) {
 
 /** Checks the streamed solution, because a stream has the status 200 even if its solve fails. */
 async function checkSolution(request, response, context, events) {
-  const frames = String(response.body).trim().split('\n').map(line => JSON.parse(line));
+  const frames = String(response.body)
+    .trim()
+    .split('\n')
+    .map(line => JSON.parse(line));
   const x = frames.find(frame => frame.type === 'solution')?.x;
   if (!x) throw new Error(`no solution (status ${response.statusCode})`);
   const residual = Array(ORDER).fill(1);

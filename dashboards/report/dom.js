@@ -1,7 +1,8 @@
 // The report's scripts are concatenated into one, after `const report = …`. All times are in microseconds.
 
 const $ = id => document.getElementById(id);
-const { simulation } = report, failure = simulation?.failure;
+const { simulation } = report,
+  failure = simulation?.failure;
 
 /** Creates an HTML element. Children are nodes or text, and never markup. */
 function element(tag, attributes, ...children) {
@@ -13,14 +14,19 @@ function element(tag, attributes, ...children) {
 
 const escapeMarkup = text => String(text).replace(/[&<>"]/g, letter => `&#${letter.charCodeAt(0)};`);
 const svgText = (x, y, text, attributes = '') => `<text x="${x}" y="${y}" ${attributes}>${escapeMarkup(text)}</text>`;
-const svgLine = (className, x1, y1, x2, y2) => `<line class="${className}" x1="${x1}" y1="${y1}" x2="${x2}" y2="${y2}"/>`;
+const svgLine = (className, x1, y1, x2, y2) =>
+  `<line class="${className}" x1="${x1}" y1="${y1}" x2="${x2}" y2="${y2}"/>`;
 const svgImage = (label, width, height, parts) =>
   `<svg role="img" aria-label="${escapeMarkup(label)}" width="${width}" height="${height}">${parts.join('')}</svg>`;
 
 /** Fills a legend. Each entry is the markup of a symbol around the origin, and its meaning. */
 function renderLegend(id, entries) {
-  $(id).innerHTML = entries.map(([symbol, text]) =>
-    `<li><svg aria-hidden="true" width="14" height="14" viewBox="-7 -7 14 14">${symbol}</svg>${escapeMarkup(text)}</li>`).join('');
+  $(id).innerHTML = entries
+    .map(
+      ([symbol, text]) =>
+        `<li><svg aria-hidden="true" width="14" height="14" viewBox="-7 -7 14 14">${symbol}</svg>${escapeMarkup(text)}</li>`,
+    )
+    .join('');
 }
 
 const plural = (count, noun) => `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
@@ -28,21 +34,25 @@ const seriesColor = index => `var(--series-${Math.min(index, 5)})`;
 const seriesSymbol = index => `<rect x="-6" y="-4" width="12" height="8" rx="2" fill="${seriesColor(index)}"/>`;
 
 function formatTime(time, digits = 3) {
-  const [scale, unit] = time >= 1e6 ? [1e6, 's'] : time >= 1e3 ? [1e3, 'ms'] : time >= 1 || !time ? [1, 'µs'] : [1e-3, 'ns'];
+  const [scale, unit] =
+    time >= 1e6 ? [1e6, 's'] : time >= 1e3 ? [1e3, 'ms'] : time >= 1 || !time ? [1, 'µs'] : [1e-3, 'ns'];
   return `${+(time / scale).toPrecision(digits)} ${unit}`;
 }
 
 /** Returns at most about `count` round numbers between `from` and `to`. */
 function ticks(from, to, count) {
-  const least = (to - from) / count || 1, magnitude = 10 ** Math.floor(Math.log10(least));
-  const step = [1, 2, 5, 10].map(factor => factor * magnitude).find(step => step >= least), first = Math.ceil(from / step);
+  const least = (to - from) / count || 1,
+    magnitude = 10 ** Math.floor(Math.log10(least));
+  const step = [1, 2, 5, 10].map(factor => factor * magnitude).find(step => step >= least),
+    first = Math.ceil(from / step);
   return Array.from({ length: Math.floor(to / step) - first + 1 }, (_, index) => (first + index) * step);
 }
 
 /** Returns gridlines and labels for a horizontal axis of time. `labelY` is the baseline of the labels. */
 function timeAxis(from, to, toX, width, top, bottom, labelY) {
   return ticks(from, to, Math.max(2, width / 90)).flatMap(time => {
-    const x = toX(time), anchor = x < 25 ? 'start' : x > width - 25 ? 'end' : 'middle';
+    const x = toX(time),
+      anchor = x < 25 ? 'start' : x > width - 25 ? 'end' : 'middle';
     return [svgLine('gridline', x, top, x, bottom), svgText(x, labelY, formatTime(time, 7), `text-anchor="${anchor}"`)];
   });
 }

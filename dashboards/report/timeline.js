@@ -10,29 +10,47 @@ const MARKS = {
 };
 /** The kinds of mark that share a row. */
 const MARK_ROWS = [['notice', 'restore', 'takeover'], ['vote', 'certificate'], ['lie']];
-const ROW_HEIGHT = 19, MAX_SESSION_ROWS = 5, MAX_LISTED_EVENTS = 200;
+const ROW_HEIGHT = 19,
+  MAX_SESSION_ROWS = 5,
+  MAX_LISTED_EVENTS = 200;
 const AXIS_HEIGHT = 20;
 
 const { lanes } = report.timeline;
-const sessionNames = [...new Set(lanes.flatMap(lane => lane.spans).sort((a, b) => a.from - b.from).map(span => span.session))];
+const sessionNames = [
+  ...new Set(
+    lanes
+      .flatMap(lane => lane.spans)
+      .sort((a, b) => a.from - b.from)
+      .map(span => span.session),
+  ),
+];
 const isCrowded = sessionNames.length > MAX_SESSION_ROWS;
 const view = { from: report.from, to: report.to, cursor: null };
 
 /** Names for the faults whose identifiers do not read well as words. */
 const FAULT_NAMES = {
-  cut: 'network partition', one_way_cut: 'one-way network partition',
-  partition: 'client partition', one_way_partition: 'one-way client partition',
-  store_down: 'store outage', store_slow: 'slow store', store_full: 'full store', queue_full: 'full queue',
-  store_hangs: 'silent store connection', lease_down: 'lease outage', store_fails_over: 'store failover',
-  store_loses_latest: 'loss of recent writes', store_loses_all: 'loss of all stored data',
+  cut: 'network partition',
+  one_way_cut: 'one-way network partition',
+  partition: 'client partition',
+  one_way_partition: 'one-way client partition',
+  store_down: 'store outage',
+  store_slow: 'slow store',
+  store_full: 'full store',
+  queue_full: 'full queue',
+  store_hangs: 'silent store connection',
+  lease_down: 'lease outage',
+  store_fails_over: 'store failover',
+  store_loses_latest: 'loss of recent writes',
+  store_loses_all: 'loss of all stored data',
 };
 const faultKinds = new Set(lanes.flatMap(lane => lane.faults).map(({ text }) => text.split(' ')[0]));
 
 /** Replaces the identifiers of this run's faults in `text` with their names. */
-const nameFaults = text => text.replace(/[\w-]+/g, word => faultKinds.has(word) ? FAULT_NAMES[word] ?? word.replaceAll('_', ' ') : word);
+const nameFaults = text =>
+  text.replace(/[\w-]+/g, word => (faultKinds.has(word) ? (FAULT_NAMES[word] ?? word.replaceAll('_', ' ')) : word));
 
 for (const { faults, marks, spans } of lanes) {
-  for (const item of [...faults, ...marks.lie?.items ?? []]) item.text = nameFaults(item.text);
+  for (const item of [...faults, ...(marks.lie?.items ?? [])]) item.text = nameFaults(item.text);
   for (const span of spans) span.end &&= span.end.replaceAll('_', ' ');
 }
 
@@ -49,7 +67,8 @@ function packRows(items, extent) {
   const rows = [];
   for (const item of items.toSorted((a, b) => extent(a)[0] - extent(b)[0])) {
     const row = rows.find(row => extent(row.at(-1))[1] + 4 <= extent(item)[0]);
-    if (row) row.push(item); else rows.push([item]);
+    if (row) row.push(item);
+    else rows.push([item]);
   }
   return rows;
 }
@@ -57,53 +76,101 @@ function packRows(items, extent) {
 /** Returns a function for each row of a lane, which draws the row at a given height. */
 function laneRows(lane, toX, width) {
   const isVisible = ({ from, to }) => to >= view.from && from <= view.to;
-  const bar = ({ from, to }, y, attributes, title) => `<rect x="${toX(from)}" y="${y + 2}" height="${ROW_HEIGHT - 4}" rx="3"
+  const bar = (
+    { from, to },
+    y,
+    attributes,
+    title,
+  ) => `<rect x="${toX(from)}" y="${y + 2}" height="${ROW_HEIGHT - 4}" rx="3"
     width="${Math.max(3, toX(to) - toX(from))}" ${attributes}><title>${escapeMarkup(title)}</title></rect>`;
   const period = ({ from, to }) => `from ${formatTime(from)} to ${formatTime(to)}`;
   const spans = lane.spans.filter(isVisible);
 
-  const sessionRow = name => y => spans.filter(span => span.session === name).map(span => {
-    const text = `${name}, epoch ${span.epoch}`, room = toX(span.to) - toX(span.from) - 8;
-    const label = [span.end && `${text}, until ${span.end}`, text, name].find(it => it && textWidth(it, 600) < room);
-    return bar(span, y, `fill="${seriesColor(sessionNames.indexOf(name))}"`, `${text}, ${period(span)}${span.end ? `: ${span.end}` : ''}`)
-      + svgText(toX(span.from) + 5, y + 13.5, label ?? '', 'class="inside"');
-  }).join('');
+  const sessionRow = name => y =>
+    spans
+      .filter(span => span.session === name)
+      .map(span => {
+        const text = `${name}, epoch ${span.epoch}`,
+          room = toX(span.to) - toX(span.from) - 8;
+        const label = [span.end && `${text}, until ${span.end}`, text, name].find(
+          it => it && textWidth(it, 600) < room,
+        );
+        return (
+          bar(
+            span,
+            y,
+            `fill="${seriesColor(sessionNames.indexOf(name))}"`,
+            `${text}, ${period(span)}${span.end ? `: ${span.end}` : ''}`,
+          ) + svgText(toX(span.from) + 5, y + 13.5, label ?? '', 'class="inside"')
+        );
+      })
+      .join('');
   const countRow = y => {
-    const counts = Array.from({ length: Math.ceil(width / 2) }, (_, x) =>
-      spans.filter(span => toX(span.from) < 2 * x + 2 && toX(span.to) >= 2 * x).length);
-    const most = Math.max(...counts), steps = counts.map(count => `V${y + 2 + (ROW_HEIGHT - 4) * (1 - count / most)}h2`);
-    return `<path fill="${seriesColor(0)}" d="M0 ${y + ROW_HEIGHT - 2}${steps.join('')}V${y + ROW_HEIGHT - 2}Z"/>`
-      + svgText(width, y - 5, `up to ${plural(most, 'session')}`, 'text-anchor="end"');
+    const counts = Array.from(
+      { length: Math.ceil(width / 2) },
+      (_, x) => spans.filter(span => toX(span.from) < 2 * x + 2 && toX(span.to) >= 2 * x).length,
+    );
+    const most = Math.max(...counts),
+      steps = counts.map(count => `V${y + 2 + (ROW_HEIGHT - 4) * (1 - count / most)}h2`);
+    return (
+      `<path fill="${seriesColor(0)}" d="M0 ${y + ROW_HEIGHT - 2}${steps.join('')}V${y + ROW_HEIGHT - 2}Z"/>` +
+      svgText(width, y - 5, `up to ${plural(most, 'session')}`, 'text-anchor="end"')
+    );
   };
   const names = sessionNames.filter(name => !isCrowded && spans.some(span => span.session === name));
   const sessionRows = isCrowded && spans.length ? [countRow] : names.map(sessionRow);
 
   // A label goes inside its bar, after it or before it. If it fits nowhere, it is shortened.
   const placeLabel = (fault, label = fault.text) => {
-    const left = toX(fault.from), right = Math.max(left + 3, toX(fault.to)), room = textWidth(label) + 10;
+    const left = toX(fault.from),
+      right = Math.max(left + 3, toX(fault.to)),
+      room = textWidth(label) + 10;
     const x = room <= right - left ? left : right + room <= width ? right : left - room;
     if (x < 0 && label.length > 1) return placeLabel(fault, `${label.slice(0, -2)}…`);
     return { ...fault, label, labelX: x + 5, extent: [Math.min(left, x), Math.max(right, x + room)] };
   };
   const faults = lane.faults.filter(isVisible).map(fault => placeLabel(fault));
-  const faultRows = packRows(faults, fault => fault.extent).map(row => y => row.map(fault =>
-    bar(fault, y, `class="${fault.is_byzantine ? 'byzantine' : 'fault'}"`, `${fault.text} ${period(fault)}`)
-    + svgText(fault.labelX, y + 13.5, fault.label, 'class="fault-label"')).join(''));
+  const faultRows = packRows(faults, fault => fault.extent).map(
+    row => y =>
+      row
+        .map(
+          fault =>
+            bar(fault, y, `class="${fault.is_byzantine ? 'byzantine' : 'fault'}"`, `${fault.text} ${period(fault)}`) +
+            svgText(fault.labelX, y + 13.5, fault.label, 'class="fault-label"'),
+        )
+        .join(''),
+  );
 
-  const marksOf = kind => (lane.marks[kind]?.items ?? []).filter(({ at }) => isVisible({ from: at, to: at })).map(mark => ({ ...mark, kind }));
-  const markRows = MARK_ROWS.map(kinds => kinds.flatMap(marksOf)).filter(marks => marks.length).map(marks => y =>
-    marks.map(({ at, kind, text }) => `<path class="${kind}" transform="translate(${toX(at)} ${y + ROW_HEIGHT / 2})" d="${MARKS[kind].path}">
-      <title>${escapeMarkup(`${lane.name} ${text} at ${formatTime(at, 5)}`)}</title></path>`).join(''));
+  const marksOf = kind =>
+    (lane.marks[kind]?.items ?? [])
+      .filter(({ at }) => isVisible({ from: at, to: at }))
+      .map(mark => ({ ...mark, kind }));
+  const markRows = MARK_ROWS.map(kinds => kinds.flatMap(marksOf))
+    .filter(marks => marks.length)
+    .map(
+      marks => y =>
+        marks
+          .map(
+            ({
+              at,
+              kind,
+              text,
+            }) => `<path class="${kind}" transform="translate(${toX(at)} ${y + ROW_HEIGHT / 2})" d="${MARKS[kind].path}">
+      <title>${escapeMarkup(`${lane.name} ${text} at ${formatTime(at, 5)}`)}</title></path>`,
+          )
+          .join(''),
+    );
   return [...sessionRows, ...faultRows, ...markRows];
 }
 
 function renderTimeline() {
-  const width = $('timeline').clientWidth, parts = [];
+  const width = $('timeline').clientWidth,
+    parts = [];
   const toX = time => 5 + (width - 10) * Math.min(1, Math.max(0, (time - view.from) / (view.to - view.from || 1)));
   let y = AXIS_HEIGHT;
   for (const lane of lanes) {
     const role = lane.faults.some(fault => fault.is_byzantine) ? ' (Byzantine)' : '';
-    parts.push(svgLine('gridline', 0, y + .5, width, y + .5), svgText(0, y + 17, lane.name + role, 'class="name"'));
+    parts.push(svgLine('gridline', 0, y + 0.5, width, y + 0.5), svgText(0, y + 17, lane.name + role, 'class="name"'));
     y += 22;
     for (const row of laneRows(lane, toX, width)) {
       parts.push(row(y));
@@ -111,8 +178,12 @@ function renderTimeline() {
     }
     y += 6;
   }
-  for (const [className, at] of [['violated', failure?.at], ['cursor', view.cursor]]) {
-    if (at != null && at >= view.from && at <= view.to) parts.push(svgLine(className, toX(at), AXIS_HEIGHT, toX(at), y));
+  for (const [className, at] of [
+    ['violated', failure?.at],
+    ['cursor', view.cursor],
+  ]) {
+    if (at != null && at >= view.from && at <= view.to)
+      parts.push(svgLine(className, toX(at), AXIS_HEIGHT, toX(at), y));
   }
   const label = 'Timeline of each node. The list of events below has the same information.';
   const axis = timeAxis(view.from, view.to, toX, width, AXIS_HEIGHT, y, AXIS_HEIGHT - 6);
@@ -121,42 +192,61 @@ function renderTimeline() {
 }
 
 function renderEventList() {
-  const events = lanes.flatMap(lane => [
-    ...lane.faults.map(({ from, to, text }) =>
-      ({ at: from, text: `${lane.name}: injected ${text}${to > from ? ` for ${formatTime(to - from)}` : ''}` })),
-    ...lane.spans.filter(span => span.end && !isCrowded).map(span =>
-      ({ at: span.to, text: `${lane.name} stopped serving ${span.session}: ${span.end}` })),
-    ...['takeover', 'restore', 'notice', 'lie', 'certificate'].flatMap(kind => lane.marks[kind]?.items ?? [])
-      .map(({ at, text }) => ({ at, text: `${lane.name} ${text}` })),
-  ]).sort((a, b) => a.at - b.at).slice(0, MAX_LISTED_EVENTS);
+  const events = lanes
+    .flatMap(lane => [
+      ...lane.faults.map(({ from, to, text }) => ({
+        at: from,
+        text: `${lane.name}: injected ${text}${to > from ? ` for ${formatTime(to - from)}` : ''}`,
+      })),
+      ...lane.spans
+        .filter(span => span.end && !isCrowded)
+        .map(span => ({ at: span.to, text: `${lane.name} stopped serving ${span.session}: ${span.end}` })),
+      ...['takeover', 'restore', 'notice', 'lie', 'certificate']
+        .flatMap(kind => lane.marks[kind]?.items ?? [])
+        .map(({ at, text }) => ({ at, text: `${lane.name} ${text}` })),
+    ])
+    .sort((a, b) => a.at - b.at)
+    .slice(0, MAX_LISTED_EVENTS);
   $('events').hidden = !events.length;
-  $('events').firstChild.textContent = `${events.length < MAX_LISTED_EVENTS ? 'All' : 'The first'} ${plural(events.length, 'event')}`;
-  $('events').lastChild.append(...events.map(({ at, text }) => element('li', {}, element('time', {}, formatTime(at, 5)), text)));
+  $('events').firstChild.textContent =
+    `${events.length < MAX_LISTED_EVENTS ? 'All' : 'The first'} ${plural(events.length, 'event')}`;
+  $('events').lastChild.append(
+    ...events.map(({ at, text }) => element('li', {}, element('time', {}, formatTime(at, 5)), text)),
+  );
 }
 
 /** Sets up the timeline. `onSelect` is called with the time at which the reader clicks. */
 function startTimeline(onSelect) {
   const square = className => `<rect class="${className}" x="-6" y="-4" width="12" height="8" rx="2"/>`;
   const faults = lanes.flatMap(lane => lane.faults);
-  renderLegend('timeline-legend', [
-    ...isCrowded ? [[seriesSymbol(0), 'Number of sessions']] : sessionNames.map((name, i) => [seriesSymbol(i), `Owns ${name}`]),
-    faults.some(fault => !fault.is_byzantine) && [square('fault'), 'Injected fault'],
-    faults.some(fault => fault.is_byzantine) && [square('byzantine'), 'Byzantine behavior'],
-    ...Object.entries(MARKS).filter(([kind]) => lanes.some(lane => lane.marks[kind]))
-      .map(([kind, { name, path }]) => [`<path class="${kind}" d="${path}"/>`, name]),
-    failure && [svgLine('violated', 0, -7, 0, 7), 'Violation'],
-  ].filter(Boolean));
+  renderLegend(
+    'timeline-legend',
+    [
+      ...(isCrowded
+        ? [[seriesSymbol(0), 'Number of sessions']]
+        : sessionNames.map((name, i) => [seriesSymbol(i), `Owns ${name}`])),
+      faults.some(fault => !fault.is_byzantine) && [square('fault'), 'Injected fault'],
+      faults.some(fault => fault.is_byzantine) && [square('byzantine'), 'Byzantine behavior'],
+      ...Object.entries(MARKS)
+        .filter(([kind]) => lanes.some(lane => lane.marks[kind]))
+        .map(([kind, { name, path }]) => [`<path class="${kind}" d="${path}"/>`, name]),
+      failure && [svgLine('violated', 0, -7, 0, 7), 'Violation'],
+    ].filter(Boolean),
+  );
   const { omitted_spans: omitted } = report.timeline;
-  $('timeline-hint').textContent = `Select a time ${simulation ? 'to see its messages, or ' : ''}to zoom in on it.`
-    + (omitted ? ` ${plural(omitted, 'later session')} are not shown.` : '');
+  $('timeline-hint').textContent =
+    `Select a time ${simulation ? 'to see its messages, or ' : ''}to zoom in on it.` +
+    (omitted ? ` ${plural(omitted, 'later session')} are not shown.` : '');
   $('timeline').onclick = event => {
     const { left, width } = $('timeline').getBoundingClientRect();
-    view.cursor = view.from + (view.to - view.from) * Math.min(1, Math.max(0, (event.clientX - left - 5) / (width - 10)));
+    view.cursor =
+      view.from + (view.to - view.from) * Math.min(1, Math.max(0, (event.clientX - left - 5) / (width - 10)));
     renderTimeline();
     onSelect(view.cursor);
   };
   $('zoom-in').onclick = () => {
-    const length = Math.max(1, (view.to - view.from) / 4), center = view.cursor ?? failure?.at ?? view.from;
+    const length = Math.max(1, (view.to - view.from) / 4),
+      center = view.cursor ?? failure?.at ?? view.from;
     view.from = Math.max(report.from, Math.min(center - length / 2, report.to - length));
     view.to = view.from + length;
     renderTimeline();

@@ -26,7 +26,8 @@ const pollDelayMs = () => 100_000 / (access.remainingRequests + 1);
 
 /** Like `fetch`, but adds the signed link or the API key. */
 function fetchWithCredentials(path, request) {
-  const url = new URL(path, location), headers = new Headers(request.headers);
+  const url = new URL(path, location),
+    headers = new Headers(request.headers);
   if (access.link) url.searchParams.set('link', access.link);
   else if (access.key) headers.set('authorization', `Bearer ${access.key}`);
   return fetch(url, { ...request, headers });
@@ -70,7 +71,8 @@ function promptForKey(detail) {
   const wasHidden = $('sign-in').hidden;
   $('sign-in').hidden = false;
   updateControls();
-  if (access.link) showError('This link is no longer valid.', `${toSentence(detail)} Ask for a new link, or use an API key.`);
+  if (access.link)
+    showError('This link is no longer valid.', `${toSentence(detail)} Ask for a new link, or use an API key.`);
   else if (access.key) showError('Invalid API key.', toSentence(detail));
   else showStatus('Authentication required.');
   if (wasHidden) $('api-key').focus();
@@ -78,7 +80,8 @@ function promptForKey(detail) {
 
 /** Sets the API key of this tab, or clears it if `key` is null. Removes any signed link from the URL. */
 function setKey(key) {
-  if (key) sessionStorage.setItem('key', key); else sessionStorage.removeItem('key');
+  if (key) sessionStorage.setItem('key', key);
+  else sessionStorage.removeItem('key');
   Object.assign(access, { key, link: null, deniedPermissions: new Set() });
   history.replaceState(null, '', location.hash.replace(/&link=.*/, '') || location.pathname);
   $('sign-in').hidden = true;

@@ -17,23 +17,32 @@ const serverBackend = {
 
   /** Creates a live session from the named example, or from files or a JSON request. Returns its internal ID. */
   async create(example, files, options) {
-    const { json, ...parts } = files ?? await examples[example].loadFiles();
+    const { json, ...parts } = files ?? (await examples[example].loadFiles());
     const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, follow: 'progress' });
     if (example) query.set('session_id', `${example}-${Math.random().toString(36).slice(2, 8)}`);
     const form = new FormData();
-    for (const [name, values] of Object.entries(parts)) [values ?? []].flat().forEach(value => form.append(name, value));
+    for (const [name, values] of Object.entries(parts))
+      [values ?? []].flat().forEach(value => form.append(name, value));
     const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
     const controller = new AbortController();
-    const response = await apiFetch(`/api/v1/solve-stream?${query}`, { ...request, method: 'POST', signal: controller.signal });
+    const response = await apiFetch(`/api/v1/solve-stream?${query}`, {
+      ...request,
+      method: 'POST',
+      signal: controller.signal,
+    });
     controller.abort();
     const name = response.headers.get('weir-session-id');
     return example ? (await this.status(name)).internal_id : name;
   },
 
   /** Returns the status of the session with this name or internal ID, if it exists. */
-  status: name => apiFetch(`/api/v1/sessions/${name}`).then(response => response.json(), error => {
-    if (error.status !== 404) throw error;
-  }),
+  status: name =>
+    apiFetch(`/api/v1/sessions/${name}`).then(
+      response => response.json(),
+      error => {
+        if (error.status !== 404) throw error;
+      },
+    ),
 
   /** Returns the session as a `Live` of the package. Its requests use the credentials that are current at the time. */
   open: async id => (await client).connect(location.origin, { fetch: fetchWithCredentials }).open(id),
@@ -61,7 +70,8 @@ const wasmBackend = {
   async create(example) {
     const response = await fetch(`examples/${example}.json`);
     if (!response.ok) throw new Error(`cannot load ${response.url}: HTTP status ${response.status}`);
-    const { A, b, network, layout } = await response.json(), weir = await client;
+    const { A, b, network, layout } = await response.json(),
+      weir = await client;
     const system = await (network ? weir.network(network) : weir.live(A, b));
     this.sessions.get(example)?.system.close();
     this.sessions.set(example, { system, layout, edges: network?.edges.length });
@@ -73,10 +83,14 @@ const wasmBackend = {
     return system && { session_id: id, internal_id: id, live: true, unknowns: system.size, network: { edges } };
   },
 
-  async open(id) { return this.sessions.get(id).system; },
+  async open(id) {
+    return this.sessions.get(id).system;
+  },
 
   /** The editor updates the layout's couplings in place, so they stay those of the system. */
-  async layout(id) { return this.sessions.get(id).layout; },
+  async layout(id) {
+    return this.sessions.get(id).layout;
+  },
 };
 
 const backend = { server: serverBackend, wasm: wasmBackend }[document.body.dataset.backend];

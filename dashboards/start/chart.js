@@ -33,30 +33,49 @@ class Chart {
   }
 
   /** Returns whether all points come from the initial solve. */
-  isInitialSolve() { return this.points.every(point => point.bound === undefined); }
+  isInitialSolve() {
+    return this.points.every(point => point.bound === undefined);
+  }
 
-  requestPaint() { this.pendingPaint ??= requestAnimationFrame(() => { this.pendingPaint = null; this.paint(); }); }
+  requestPaint() {
+    this.pendingPaint ??= requestAnimationFrame(() => {
+      this.pendingPaint = null;
+      this.paint();
+    });
+  }
 
   paint() {
-    const { canvas } = this, { clientWidth: width, clientHeight: height } = canvas, scale = devicePixelRatio || 1;
-    const context = canvas.getContext('2d'), style = getComputedStyle(document.documentElement);
+    const { canvas } = this,
+      { clientWidth: width, clientHeight: height } = canvas,
+      scale = devicePixelRatio || 1;
+    const context = canvas.getContext('2d'),
+      style = getComputedStyle(document.documentElement);
     canvas.width = width * scale;
     canvas.height = height * scale;
     context.scale(scale, scale);
     context.font = '11px system-ui, sans-serif';
-    const byIteration = this.isInitialSolve(), now = performance.now();
+    const byIteration = this.isInitialSolve(),
+      now = performance.now();
     const points = this.points.filter(point => byIteration || point.bound !== undefined);
     const recent = points.filter((_, i) => byIteration || now - (points[i + 1]?.time ?? now) < MAX_WINDOW_MS);
     const windowMs = Math.min(MAX_WINDOW_MS, Math.max(1, now - recent[0]?.time));
-    const exponents = recent.flatMap(point => [point.residual, point.bound]).filter(isPlottable).map(Math.log10);
+    const exponents = recent
+      .flatMap(point => [point.residual, point.bound])
+      .filter(isPlottable)
+      .map(Math.log10);
     if (!exponents.length) return;
-    const low = Math.floor(Math.min(...exponents)) - 1, high = Math.max(Math.ceil(Math.max(...exponents)) + 1, low + 4);
-    const top = 26, bottom = height - 20, left = 38, right = width - 4;
+    const low = Math.floor(Math.min(...exponents)) - 1,
+      high = Math.max(Math.ceil(Math.max(...exponents)) + 1, low + 4);
+    const top = 26,
+      bottom = height - 20,
+      left = 38,
+      right = width - 4;
     const lastIteration = recent.at(-1).iteration || 1;
-    const toX = point => byIteration
-      ? left + point.iteration / lastIteration * (right - left)
-      : Math.max(left, right - (now - point.time) / windowMs * (right - left));
-    const toY = value => bottom - (Math.log10(Math.max(value, 10 ** low)) - low) / (high - low) * (bottom - top);
+    const toX = point =>
+      byIteration
+        ? left + (point.iteration / lastIteration) * (right - left)
+        : Math.max(left, right - ((now - point.time) / windowMs) * (right - left));
+    const toY = value => bottom - ((Math.log10(Math.max(value, 10 ** low)) - low) / (high - low)) * (bottom - top);
     context.fillStyle = style.getPropertyValue('--muted');
     context.strokeStyle = style.getPropertyValue('--border');
     context.textAlign = 'right';
@@ -64,13 +83,19 @@ class Chart {
     for (let exponent = Math.ceil(low / step) * step; exponent <= high; exponent += step) {
       const y = Math.round(toY(10 ** exponent)) + 0.5;
       context.fillText(`10${superscript(exponent)}`, left - 6, y + 4);
-      context.beginPath(); context.moveTo(left, y); context.lineTo(right, y); context.stroke();
+      context.beginPath();
+      context.moveTo(left, y);
+      context.lineTo(right, y);
+      context.stroke();
     }
     context.fillText(byIteration ? `${formatCount(lastIteration)} iterations` : 'now', right, height - 4);
     context.textAlign = 'left';
     context.fillText(byIteration ? '0' : `${formatDuration(windowMs)} ago`, left, height - 4);
     let legendX = left;
-    for (const [series, label, color] of [['residual', 'Residual', '--accent'], ['bound', 'Error bound', '--text']]) {
+    for (const [series, label, color] of [
+      ['residual', 'Residual', '--accent'],
+      ['bound', 'Error bound', '--text'],
+    ]) {
       const plotted = recent.filter(point => isPlottable(point[series]));
       if (!plotted.length) continue;
       context.strokeStyle = context.fillStyle = style.getPropertyValue(color);

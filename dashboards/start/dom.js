@@ -9,7 +9,8 @@ const prefersReducedMotion = () => matchMedia('(prefers-reduced-motion: reduce)'
 function createElement(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
-    if (name in element) element[name] = value; else element.setAttribute(name, value);
+    if (name in element) element[name] = value;
+    else element.setAttribute(name, value);
   }
   element.append(...children);
   return element;
@@ -28,7 +29,9 @@ async function copyToClipboard(button, text, confirmation = 'Copied') {
   }
   button.dataset.label ??= button.textContent;
   button.textContent = confirmation;
-  setTimeout(() => { button.textContent = button.dataset.label; }, 1500);
+  setTimeout(() => {
+    button.textContent = button.dataset.label;
+  }, 1500);
 }
 
 let announcementTimer;
@@ -39,7 +42,9 @@ function showStatus(headline, detail = '', severity = 'info') {
   $('status').replaceChildren(createElement('strong', {}, headline), ' ', createElement('span', {}, detail));
   $('status').className = severity;
   clearTimeout(announcementTimer);
-  announcementTimer = setTimeout(() => { $('status-announcement').textContent = `${headline} ${detail}`; }, 800);
+  announcementTimer = setTimeout(() => {
+    $('status-announcement').textContent = `${headline} ${detail}`;
+  }, 800);
 }
 
 const showError = (headline, detail) => showStatus(headline, detail, 'error');

@@ -4,7 +4,8 @@
 /** Maximum number of buttons for the edges of the selected node. */
 const MAX_EDGE_BUTTONS = 12;
 
-const MOUSE_RADIUS_PX = 14, TOUCH_RADIUS_PX = 26;
+const MOUSE_RADIUS_PX = 14,
+  TOUCH_RADIUS_PX = 26;
 
 class Editor {
   /**
@@ -19,7 +20,8 @@ class Editor {
       const bounds = canvas.getBoundingClientRect();
       return [event.clientX - bounds.left, event.clientY - bounds.top];
     };
-    const hitAt = event => this.hitTest(canvasPoint(event), event.pointerType === 'mouse' ? MOUSE_RADIUS_PX : TOUCH_RADIUS_PX);
+    const hitAt = event =>
+      this.hitTest(canvasPoint(event), event.pointerType === 'mouse' ? MOUSE_RADIUS_PX : TOUCH_RADIUS_PX);
     // If both a node and an edge are in range, the gesture decides: a drag moves the node and a click toggles the edge.
     canvas.addEventListener('pointerdown', event => {
       const hit = hitAt(event);
@@ -39,7 +41,10 @@ class Editor {
       }
       if (!gesture.isDrag) return;
       const [low, high] = picture.range;
-      this.moveNode(gesture.node, gesture.startValue + (gesture.startY - event.clientY) / picture.maxHeightPx * (high - low));
+      this.moveNode(
+        gesture.node,
+        gesture.startValue + ((gesture.startY - event.clientY) / picture.maxHeightPx) * (high - low),
+      );
     });
     const endGesture = event => {
       const { gesture } = this;
@@ -52,9 +57,14 @@ class Editor {
     canvas.addEventListener('pointercancel', endGesture);
     canvas.addEventListener('pointerleave', () => this.gesture || this.hover({}));
     // A touch on a node drags it. A touch anywhere else scrolls the page.
-    canvas.addEventListener('touchstart', event => {
-      if (this.session && this.hitTest(canvasPoint(event.touches[0]), TOUCH_RADIUS_PX).node !== undefined) event.preventDefault();
-    }, { passive: false });
+    canvas.addEventListener(
+      'touchstart',
+      event => {
+        if (this.session && this.hitTest(canvasPoint(event.touches[0]), TOUCH_RADIUS_PX).node !== undefined)
+          event.preventDefault();
+      },
+      { passive: false },
+    );
     $('node').addEventListener('input', () => {
       const labeled = picture.network?.labels?.indexOf($('node').value) ?? -1;
       const node = labeled >= 0 ? labeled : picture.positions && picture.nodeOf(Number($('node').value));
@@ -86,7 +96,9 @@ class Editor {
 
   /** Enables editing of `session`, continuing from the result of an earlier `savedEdits`. */
   enable(session, { bDeltas = [], disconnected = [] }) {
-    const stillDisconnected = disconnected.filter(([edge]) => this.picture.edges?.[edge] && this.picture.isDisconnected(edge));
+    const stillDisconnected = disconnected.filter(
+      ([edge]) => this.picture.edges?.[edge] && this.picture.isDisconnected(edge),
+    );
     Object.assign(this, { session, bDeltas: new Map(bDeltas), disconnected: new Map(stillDisconnected) });
     this.updateLabels();
   }
@@ -97,7 +109,9 @@ class Editor {
   }
 
   /** Returns the edits in a form that can be stored as JSON. */
-  savedEdits() { return { bDeltas: [...this.bDeltas], disconnected: [...this.disconnected] }; }
+  savedEdits() {
+    return { bDeltas: [...this.bDeltas], disconnected: [...this.disconnected] };
+  }
 
   /** Finds the node and edge near a canvas point. A read-only editor ignores edges, unless they have flows to show. */
   hitTest(point, radius) {
@@ -106,27 +120,36 @@ class Editor {
   }
 
   hover(hit, [left, top] = []) {
-    const { picture } = this, { node, edge, isEdge } = hit;
+    const { picture } = this,
+      { node, edge, isEdge } = hit;
     picture.hovered = isEdge || node !== undefined ? hit : null;
     picture.canvas.style.cursor = !picture.hovered ? '' : isEdge ? 'pointer' : 'ns-resize';
     $('tooltip').hidden = !picture.hovered;
     if (picture.hovered) {
-      $('tooltip').value = isEdge ? this.describeEdge(edge) : `${picture.nameOf(node)}: ${this.formatValue(picture.values[node])}`;
+      $('tooltip').value = isEdge
+        ? this.describeEdge(edge)
+        : `${picture.nameOf(node)}: ${this.formatValue(picture.values[node])}`;
       const maxLeft = picture.canvas.clientWidth - $('tooltip').offsetWidth;
       $('tooltip').style.translate = `${Math.max(0, Math.min(left + 14, maxLeft))}px ${top - 34}px`;
     }
     picture.requestPaint();
   }
 
-  formatValue(value) { return [formatNumber(value), this.unit].filter(Boolean).join(' '); }
+  formatValue(value) {
+    return [formatNumber(value), this.unit].filter(Boolean).join(' ');
+  }
 
   describeEdge(edge) {
-    const { picture } = this, { network } = picture, action = this.session ? `${this.edgeAction(edge)} ` : '';
+    const { picture } = this,
+      { network } = picture,
+      action = this.session ? `${this.edgeAction(edge)} ` : '';
     if (!network) return `${action}${picture.edges[edge].map(end => picture.indexOf(end)).join('–')}`;
     return `${action}${network.describeEdge(edge)}: ${network.describeFlow(edge, picture.shownFlow(edge))}`;
   }
 
-  edgeAction(edge) { return this.picture.isDisconnected(edge) ? 'Reconnect' : 'Disconnect'; }
+  edgeAction(edge) {
+    return this.picture.isDisconnected(edge) ? 'Reconnect' : 'Disconnect';
+  }
 
   select(node) {
     this.picture.selected = node;
@@ -137,9 +160,13 @@ class Editor {
 
   /** Updates the controls for the selected node. */
   render() {
-    const { picture } = this, node = picture.selected, slider = $('value-slider');
+    const { picture } = this,
+      node = picture.selected,
+      slider = $('value-slider');
     if (node === null || !picture.values) return;
-    const value = picture.values[node], [low, high] = picture.range, margin = (high - low) / 4;
+    const value = picture.values[node],
+      [low, high] = picture.range,
+      margin = (high - low) / 4;
     if (!this.isMoving) Object.assign(slider, { min: low - margin, max: high + margin, value });
     slider.disabled = $('undo').hidden = !this.session;
     slider.setAttribute('aria-valuetext', this.formatValue(value));
@@ -155,7 +182,9 @@ class Editor {
   }
 
   createEdgeButton(edge, node) {
-    const { picture } = this, otherEnd = edge => picture.edges[edge].find(end => end !== node), other = otherEnd(edge);
+    const { picture } = this,
+      otherEnd = edge => picture.edges[edge].find(end => end !== node),
+      other = otherEnd(edge);
     const isParallel = picture.network && picture.incidentEdges[node].some(it => it !== edge && otherEnd(it) === other);
     const neighbor = other === undefined ? 'ground' : picture.nameOf(other);
     const line = picture.network ? `${picture.network.edges[edge].name} to` : 'the line to node';
@@ -166,7 +195,11 @@ class Editor {
       $('edges').querySelector(`[data-edge="${edge}"]`)?.focus();
     };
     const attributes = { type: 'button', className, 'aria-label': label, title: label, 'data-edge': edge, onclick };
-    return createElement('button', attributes, isParallel ? `${neighbor} (${picture.network.edges[edge].name})` : neighbor);
+    return createElement(
+      'button',
+      attributes,
+      isParallel ? `${neighbor} (${picture.network.edges[edge].name})` : neighbor,
+    );
   }
 
   /** Adjusts a node's entry of b until its entry of x reaches `value`, using the secant method. */
@@ -194,17 +227,21 @@ class Editor {
         await this.restoreB();
         continue;
       }
-      const { target } = this, index = picture.indexOf(target.node);
-      const before = session.x[index], previousTotal = bDeltas.get(index) ?? 0;
+      const { target } = this,
+        index = picture.indexOf(target.node);
+      const before = session.x[index],
+        previousTotal = bDeltas.get(index) ?? 0;
       this.target = null;
       // Start with a small step. The neighbors move too, so the stiffness is much lower than the diagonal entry.
       const initialStiffness = 1e-4 * Math.abs(picture.diagonal?.[target.node] || this.matrixNorm);
       const estimate = previousTotal + (target.value - before) * (stiffness.get(index) ?? initialStiffness);
-      const total = stiffness.has(index) ? Number(estimate.toPrecision(3)) : estimate, step = total - previousTotal;
+      const total = stiffness.has(index) ? Number(estimate.toPrecision(3)) : estimate,
+        step = total - previousTotal;
       if (!Number.isFinite(step) || step === 0) continue;
-      if (!await this.sendUpdate('add', picture.idOf(index), step)) break;
+      if (!(await this.sendUpdate('add', picture.idOf(index), step))) break;
       bDeltas.set(index, total);
-      const moved = session.x[index] - before, remaining = target.value - session.x[index];
+      const moved = session.x[index] - before,
+        remaining = target.value - session.x[index];
       if (moved) stiffness.set(index, step / moved);
       const missedTarget = Math.abs(remaining) > 0.005 * (picture.range[1] - picture.range[0]);
       const isSuperseded = this.target || this.isRestorePending;
@@ -218,10 +255,13 @@ class Editor {
 
   /** Disconnects an edge, or reconnects one that this page has disconnected. */
   async toggleEdge(edge) {
-    const { picture, disconnected } = this, reconnect = disconnected.has(edge);
-    if (!this.session || !picture.couplings || !reconnect && picture.isDisconnected(edge)) return;
+    const { picture, disconnected } = this,
+      reconnect = disconnected.has(edge);
+    if (!this.session || !picture.couplings || (!reconnect && picture.isDisconnected(edge))) return;
     const original = disconnected.get(edge) ?? picture.network?.edges[edge].weight ?? picture.couplings[edge];
-    const edit = await (picture.network ? this.setWeight(edge, reconnect ? original : 0) : this.setCouplings(edge, original, reconnect));
+    const edit = await (picture.network
+      ? this.setWeight(edge, reconnect ? original : 0)
+      : this.setCouplings(edge, original, reconnect));
     if (!edit) return;
     reconnect ? disconnected.delete(edge) : disconnected.set(edge, original);
     this.stiffness.clear();
@@ -230,15 +270,17 @@ class Editor {
   }
 
   async setWeight(edge, weight) {
-    const { network } = this.picture, { name } = network.edges[edge];
-    if (!await this.sendUpdate('setEdge', name, { weight })) return;
+    const { network } = this.picture,
+      { name } = network.edges[edge];
+    if (!(await this.sendUpdate('setEdge', name, { weight }))) return;
     network.edges[edge].weight = weight;
     return { edge, name, weight };
   }
 
   /** Removes or restores the `original` off-diagonal entries. The diagonal absorbs them, which preserves the row sums. */
   async setCouplings(edge, original, reconnect) {
-    const { picture } = this, ends = picture.edges[edge];
+    const { picture } = this,
+      ends = picture.edges[edge];
     const couplings = reconnect ? original : [0, 0];
     const diagonal = ends.map((end, i) => {
       const sum = picture.diagonal[end] + (reconnect ? -original[i] : original[i]);
@@ -248,11 +290,18 @@ class Editor {
       return Math.abs(sum) < 1e-13 * magnitude ? 0 : sum;
     });
     const [row, col] = ends.map(end => picture.indexOf(end));
-    const entries = [[row, col, couplings[0]], [col, row, couplings[1]], [row, row, diagonal[0]], [col, col, diagonal[1]]];
+    const entries = [
+      [row, col, couplings[0]],
+      [col, row, couplings[1]],
+      [row, row, diagonal[0]],
+      [col, col, diagonal[1]],
+    ];
     const column = i => entries.map(entry => entry[i]);
-    if (!await this.sendUpdate('set', { row: column(0), col: column(1) }, column(2))) return;
+    if (!(await this.sendUpdate('set', { row: column(0), col: column(1) }, column(2)))) return;
     picture.couplings[edge] = couplings;
-    ends.forEach((end, i) => { picture.diagonal[end] = diagonal[i]; });
+    ends.forEach((end, i) => {
+      picture.diagonal[end] = diagonal[i];
+    });
     return { entries };
   }
 
@@ -282,8 +331,9 @@ class Editor {
   /** Subtracts everything that this page has added to b. */
   async restoreB() {
     const deltas = [...this.bDeltas];
-    const indices = deltas.map(([index]) => this.picture.idOf(index)), values = deltas.map(([, delta]) => -delta);
-    if (deltas.length && !await this.sendUpdate('add', indices, values)) return;
+    const indices = deltas.map(([index]) => this.picture.idOf(index)),
+      values = deltas.map(([, delta]) => -delta);
+    if (deltas.length && !(await this.sendUpdate('add', indices, values))) return;
     this.bDeltas.clear();
     this.updateLabels();
     this.onEdit({});
@@ -293,8 +343,11 @@ class Editor {
   /** Labels each edited node with the total added to its entry of b. */
   updateLabels() {
     const { picture } = this;
-    const label = delta => `${delta > 0 ? '+' : '−'}${picture.network?.formatFlow(delta) ?? formatNumber(Math.abs(delta), 2)}`;
-    const visible = [...this.bDeltas].filter(([index, delta]) => Math.abs(delta) > 1e-9 && picture.nodeOf(index) !== undefined);
+    const label = delta =>
+      `${delta > 0 ? '+' : '−'}${picture.network?.formatFlow(delta) ?? formatNumber(Math.abs(delta), 2)}`;
+    const visible = [...this.bDeltas].filter(
+      ([index, delta]) => Math.abs(delta) > 1e-9 && picture.nodeOf(index) !== undefined,
+    );
     picture.labels = new Map(visible.map(([index, delta]) => [picture.nodeOf(index), label(delta)]));
   }
 }

@@ -6,9 +6,13 @@ const bundledExample = name => async () => ({ json: await (await apiFetch(`/exam
 
 /** Generates the steady-state heat equation (five-point stencil) on a square with a cold boundary and two heat sources. */
 async function generatePlate() {
-  const side = 44, points = side * side, entries = [], heat = [];
+  const side = 44,
+    points = side * side,
+    entries = [],
+    heat = [];
   for (let point = 0; point < points; point++) {
-    const column = point % side, row = Math.floor(point / side);
+    const column = point % side,
+      row = Math.floor(point / side);
     const isNear = (x, y) => Math.hypot(column - x * side, row - y * side) < side / 12;
     entries.push(`${point + 1} ${point + 1} 4`);
     if (column + 1 < side) entries.push(`${point + 2} ${point + 1} -1`);
@@ -23,9 +27,10 @@ async function generatePlate() {
 const examples = {
   ieee118: {
     intro: 'A live power grid, re-solved whenever a load changes.',
-    caption: 'The IEEE 118-bus system, part of the US power grid in 1962. Height shows the voltage angle, so power flows '
-      + 'downhill. The ground is the slack bus. The limits are made up, as the data have none. Drag a node up to inject '
-      + 'power. Click a line to disconnect it.',
+    caption:
+      'The IEEE 118-bus system, part of the US power grid in 1962. Height shows the voltage angle, so power flows ' +
+      'downhill. The ground is the slack bus. The limits are made up, as the data have none. Drag a node up to inject ' +
+      'power. Click a line to disconnect it.',
     quantity: 'Angle',
     xUnit: 'rad',
     unit: 'MW',
@@ -34,8 +39,9 @@ const examples = {
   },
   europe: {
     intro: 'Europe’s power grid, re-solved whenever a load changes.',
-    caption: 'A model of the European high-voltage grid (Josz et al. 2016, CC BY 4.0). Height shows the voltage angle, so '
-      + 'power flows downhill. Drag a node up to inject power. Click a line to disconnect it.',
+    caption:
+      'A model of the European high-voltage grid (Josz et al. 2016, CC BY 4.0). Height shows the voltage angle, so ' +
+      'power flows downhill. Drag a node up to inject power. Click a line to disconnect it.',
     quantity: 'Angle',
     xUnit: 'rad',
     unit: 'MW',
@@ -43,8 +49,9 @@ const examples = {
   },
   plate: {
     intro: 'A heated plate, re-solved whenever you drag a point.',
-    caption: 'A metal plate with a cold boundary. Height shows the temperature. Drag a point up to heat it. Click between '
-      + 'two points to disconnect them.',
+    caption:
+      'A metal plate with a cold boundary. Height shows the temperature. Drag a point up to heat it. Click between ' +
+      'two points to disconnect them.',
     quantity: 'Temperature',
     xUnit: '°C',
     loadFiles: generatePlate,

@@ -7,7 +7,7 @@ const superscript = number => String(number).replace(/./g, digit => '⁻⁰¹²�
 function formatNumber(number, digits = 3) {
   if (!Number.isFinite(number)) return '–';
   const magnitude = Math.abs(number);
-  if (number === 0 || magnitude >= 1e-3 && magnitude < 1e6) {
+  if (number === 0 || (magnitude >= 1e-3 && magnitude < 1e6)) {
     return Number(number.toPrecision(digits)).toLocaleString('en', { maximumSignificantDigits: digits });
   }
   const [mantissa, exponent] = number.toExponential(digits - 1).split('e');
@@ -17,15 +17,17 @@ function formatNumber(number, digits = 3) {
 /** Formats an upper bound with one significant digit, rounding up so that the result is still a bound. */
 function formatBound(number) {
   if (!(number > 0)) return formatNumber(number);
-  const exponent = Math.floor(Math.log10(number)), digit = Math.ceil(number / 10 ** exponent);
+  const exponent = Math.floor(Math.log10(number)),
+    digit = Math.ceil(number / 10 ** exponent);
   return formatNumber(digit * 10 ** exponent, 1);
 }
 
 const formatPercent = fraction => `${formatCount(Math.round(100 * fraction))} %`;
 
-const formatDuration = ms => ms < 1000 ? `${formatNumber(ms, 2)} ms` : `${formatNumber(ms / 1000, 2)} s`;
+const formatDuration = ms => (ms < 1000 ? `${formatNumber(ms, 2)} ms` : `${formatNumber(ms / 1000, 2)} s`);
 
-const formatTime = timestamp => new Date(timestamp).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
+const formatTime = timestamp =>
+  new Date(timestamp).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 
 /** Shortens a session's name if it is a UUID. */
 const formatName = name => name.replace(/^([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}$/, '$1…');

@@ -1,7 +1,9 @@
 'use strict';
 // Entry point: routes the URL to a session, connects the session to the views, and shows its status.
 
-const picture = new Picture($('picture')), chart = new Chart($('chart')), snippets = new Snippets();
+const picture = new Picture($('picture')),
+  chart = new Chart($('chart')),
+  snippets = new Snippets();
 const screening = new Screening(picture);
 const editor = new Editor(picture, edit => {
   if (!editor.session) return;
@@ -43,23 +45,29 @@ function restoreSessionStatus() {
   if (sessionStatus) showStatus(...sessionStatus);
 }
 
-const describeBound = ({ errorBound, errorBoundKind }) => ({
-  proven: `Error at most ${formatBound(errorBound)} (proven).`,
-  estimated: `Error about ${formatBound(errorBound)} (estimated).`,
-  none: 'No error bound is available.',
-})[errorBoundKind];
+const describeBound = ({ errorBound, errorBoundKind }) =>
+  ({
+    proven: `Error at most ${formatBound(errorBound)} (proven).`,
+    estimated: `Error about ${formatBound(errorBound)} (estimated).`,
+    none: 'No error bound is available.',
+  })[errorBoundKind];
 
 /** Shows a state in the status message and the chart. */
 function showProgress(state) {
   const { converged, error, strategy, iteration, residualNorm, relativeResidual, errorBound } = state;
   if (error) return setSessionStatus('Solve failed.', toSentence(error.problem?.detail ?? error.message), 'error');
   // A point with a bound switches the chart to the time axis. A few points make no useful convergence plot.
-  const isOverTime = strategy || converged && (chart.points.length < 5 || !chart.isInitialSolve());
+  const isOverTime = strategy || (converged && (chart.points.length < 5 || !chart.isInitialSolve()));
   chart.add(iteration, residualNorm, isOverTime ? errorBound : undefined);
-  const headline = strategy ? `Re-solved in ${formatDuration(strategy.elapsedMs)}.` : `Solved for ${countOf(state.size, 'unknown')}.`;
+  const headline = strategy
+    ? `Re-solved in ${formatDuration(strategy.elapsedMs)}.`
+    : `Solved for ${countOf(state.size, 'unknown')}.`;
   if (converged) setSessionStatus(headline, describeBound(state));
   else if (isPreview(state) && !strategy) {
-    setSessionStatus('Solving…', `Relative residual ${formatNumber(relativeResidual, 2)} after ${formatCount(iteration)} iterations.`);
+    setSessionStatus(
+      'Solving…',
+      `Relative residual ${formatNumber(relativeResidual, 2)} after ${formatCount(iteration)} iterations.`,
+    );
   }
 }
 
@@ -74,22 +82,32 @@ function renderStats() {
     'updates/s': formatNumber(rate, 2),
     strategy: sessionInfo.strategy ?? sessionInfo.method ?? '–',
   };
-  $('stats').replaceChildren(...Object.entries(stats).map(([name, value]) =>
-    createElement('div', {}, createElement('dt', {}, name), createElement('dd', {}, value))));
+  $('stats').replaceChildren(
+    ...Object.entries(stats).map(([name, value]) =>
+      createElement('div', {}, createElement('dt', {}, name), createElement('dd', {}, value)),
+    ),
+  );
 }
 
 let pendingBoundRefresh;
 
 /** Fetches and shows the error bound, whose improvements a stream does not report. Calls within 50 ms share one request. */
 function refreshErrorBound() {
-  return pendingBoundRefresh ??= new Promise(resolve => setTimeout(resolve, 50)).then(async () => {
+  return (pendingBoundRefresh ??= new Promise(resolve => setTimeout(resolve, 50)).then(async () => {
     pendingBoundRefresh = null;
     const state = sessionInfo && session.state;
     if (!state?.converged) return;
     const { settled, error_bound } = await (await apiFetch(`/api/v1/sessions/${session.id}/solution?indices=0`)).json();
-    if (!settled || !error_bound || !sessionInfo || !session.state?.converged || session.state.version !== state.version) return;
+    if (
+      !settled ||
+      !error_bound ||
+      !sessionInfo ||
+      !session.state?.converged ||
+      session.state.version !== state.version
+    )
+      return;
     showProgress({ ...state, errorBound: error_bound.absolute ?? Infinity, errorBoundKind: error_bound.kind });
-  });
+  }));
 }
 
 /** Shows that the session is over, and removes its solution, which is no longer current. */
@@ -120,12 +138,13 @@ function updateControls() {
 
 function showState(state) {
   const { version, size, strategy } = state;
-  if (version > sessionInfo.version) recentUpdates.push({ time: performance.now(), count: version - sessionInfo.version });
+  if (version > sessionInfo.version)
+    recentUpdates.push({ time: performance.now(), count: version - sessionInfo.version });
   Object.assign(sessionInfo, { version, strategy: strategy?.name ?? sessionInfo.strategy });
   // A stream does not report the replacements of earlier epochs, and a failover can undo one.
   if (picture.positions && size !== picture.unknowns && version > layoutVersions.shown) {
     const replacement = { system_version: version, unknowns: size };
-    reportErrors(async () => state.labels ? showNewStructure(state) : frameHandlers.system_replaced(replacement));
+    reportErrors(async () => (state.labels ? showNewStructure(state) : frameHandlers.system_replaced(replacement)));
   }
   showProgress(state);
   screening.markVersion(version);
@@ -140,7 +159,8 @@ const frameHandlers = {
     sessionInfo = { method };
     editor.matrixNorm = analysis.norm_infinity;
     if (!owned?.example) $('caption').textContent = toSentence(reasons[0]);
-    if (owned && !owned.example) $('upload-message').textContent = warnings.map(warning => toSentence(warning.detail)).join(' ');
+    if (owned && !owned.example)
+      $('upload-message').textContent = warnings.map(warning => toSentence(warning.detail)).join(' ');
   },
   system_replaced({ system_version, unknowns }) {
     $('caption').textContent = `The system was replaced by one with ${formatCount(unknowns)} unknowns.`;
@@ -158,19 +178,27 @@ const frameHandlers = {
     return refreshLayout(system_version);
   },
   // The version jumps ahead without any updates.
-  restored() { sessionInfo.version = undefined; },
-  convergence_signal({ converged }) { return converged && !session.state?.strategy && refreshErrorBound(); },
+  restored() {
+    sessionInfo.version = undefined;
+  },
+  convergence_signal({ converged }) {
+    return converged && !session.state?.strategy && refreshErrorBound();
+  },
   prepared: refreshErrorBound,
-  method_changed({ to }) { sessionInfo.method = to; },
+  method_changed({ to }) {
+    sessionInfo.method = to;
+  },
   error({ problem }) {
     // The other errors are part of the state.
-    if (problem.type.startsWith('/problems/feed-')) setSessionStatus('Solve failed.', toSentence(problem.detail), 'error');
+    if (problem.type.startsWith('/problems/feed-'))
+      setSessionStatus('Solve failed.', toSentence(problem.detail), 'error');
   },
   end({ reason, detail }) {
     if (!isFinal(reason) || reason === 'converged') return;
     showEnd(detail, reason === 'unknown' ? 'Session not found.' : undefined);
     // Reopen automatically if the tab was hidden for too long or no server has the session any more.
-    if (canReopen() && ['subscriber_disconnected', 'lost', 'unknown'].includes(reason)) return reportErrors(reopenSession);
+    if (canReopen() && ['subscriber_disconnected', 'lost', 'unknown'].includes(reason))
+      return reportErrors(reopenSession);
   },
 };
 
@@ -199,19 +227,27 @@ function showNewStructure({ version, size }) {
 async function loadNetwork(current, layout) {
   if (!layout.couplings || !(await backend.status(current.id))?.network?.edges) return null;
   const foreignVersions = layout.system_version - current.sentUpdates;
-  const definition = await (await current.open()).readNetwork().catch(error => { throw toPageError(error); });
-  return definition.edges ? Object.assign(new Network(definition, examples[owned?.example]?.unit), { foreignVersions }) : null;
+  const definition = await (await current.open()).readNetwork().catch(error => {
+    throw toPageError(error);
+  });
+  return definition.edges
+    ? Object.assign(new Network(definition, examples[owned?.example]?.unit), { foreignVersions })
+    : null;
 }
 
 /** Reloads the edges while other clients update the system, because the flows depend on their weights. */
 async function refreshEdges() {
-  const { network } = picture, current = session, foreignVersions = () => current.state.version - current.sentUpdates;
+  const { network } = picture,
+    current = session,
+    foreignVersions = () => current.state.version - current.sentUpdates;
   if (!network || network.isLoading) return;
   network.isLoading = true;
   try {
     while (picture.network === network && foreignVersions() > network.foreignVersions) {
       network.foreignVersions = foreignVersions();
-      const definition = await (await current.open()).readNetwork().catch(error => { throw toPageError(error); });
+      const definition = await (await current.open()).readNetwork().catch(error => {
+        throw toPageError(error);
+      });
       // A replacement gets a new layout and network.
       if (picture.network !== network) return;
       if (!network.hasStructure(definition)) return await showNewStructure(current.state);
@@ -226,18 +262,22 @@ async function refreshEdges() {
 
 /** Loads layouts, one at a time, until the picture shows the system at `version` or later. */
 async function refreshLayout(version) {
-  const current = session, versions = layoutVersions;
+  const current = session,
+    versions = layoutVersions;
   versions.required = Math.max(versions.required, version);
   if (versions.isLoading) return;
   versions.isLoading = true;
   try {
     while (session === current && versions.shown < versions.required) {
-      const layout = await backend.layout(current.id), network = layout && await loadNetwork(current, layout);
+      const layout = await backend.layout(current.id),
+        network = layout && (await loadNetwork(current, layout));
       if (session !== current || $('live').classList.contains('ended')) return;
       // The system can grow while the layout is loading.
-      const size = network?.size ?? (current.state?.version > layout?.system_version ? current.state.size : layout?.unknowns);
+      const size =
+        network?.size ?? (current.state?.version > layout?.system_version ? current.state.size : layout?.unknowns);
       if (layout && size === layout.unknowns) showLayout(layout, network);
-      if (versions.shown < versions.required) await new Promise(resolve => setTimeout(resolve, Math.max(500, pollDelayMs())));
+      if (versions.shown < versions.required)
+        await new Promise(resolve => setTimeout(resolve, Math.max(500, pollDelayMs())));
     }
   } catch (error) {
     if (session === current) throw error;
@@ -255,7 +295,7 @@ function showLayout(layout, network) {
   $('loading').hidden = true;
   screening.reset(network && session);
   session.select(layout.unknowns, picture.indices);
-  const node = picture.positions[selected] ? selected : picture.positions.length + (picture.columns ?? 0) >> 1;
+  const node = picture.positions[selected] ? selected : (picture.positions.length + (picture.columns ?? 0)) >> 1;
   if (node !== selected) snippets.show(session.name, { index: picture.indexOf(node), delta: 0.5 });
   $('editor').hidden = false;
   editor.select(node);
@@ -272,17 +312,23 @@ function updateEditor() {
 
 // ---- The demo ----
 
-const DEMO_DURATION_MS = 20_000, DEMO_PERIOD_MS = 5000, DEMO_STEP_MS = 100;
+const DEMO_DURATION_MS = 20_000,
+  DEMO_PERIOD_MS = 5000,
+  DEMO_STEP_MS = 100;
 
 /** True from the navigation to an example until the user's first action or the end of the demo. */
 let isDemoEnabled = false;
 
-function stopDemo() { isDemoEnabled = false; }
+function stopDemo() {
+  isDemoEnabled = false;
+}
 
 /** Swings the selected node of an example with real updates, and then undoes them. */
 async function runDemo() {
-  const count = showCount, swing = examples[owned?.example]?.swing;
-  const isActive = () => isDemoEnabled && count === showCount && editor.session && swing && !owned.isUsed && !prefersReducedMotion();
+  const count = showCount,
+    swing = examples[owned?.example]?.swing;
+  const isActive = () =>
+    isDemoEnabled && count === showCount && editor.session && swing && !owned.isUsed && !prefersReducedMotion();
   let start, center;
   for (; isActive(); await new Promise(resolve => setTimeout(resolve, DEMO_STEP_MS))) {
     if (document.hidden || !session.isConnected || !picture.values) continue;
@@ -292,7 +338,7 @@ async function runDemo() {
       break;
     }
     center ??= picture.values[picture.selected];
-    await editor.moveNode(picture.selected, center + swing * Math.sin(2 * Math.PI * elapsed / DEMO_PERIOD_MS));
+    await editor.moveNode(picture.selected, center + swing * Math.sin((2 * Math.PI * elapsed) / DEMO_PERIOD_MS));
   }
   if (count === showCount) stopDemo();
 }
@@ -368,7 +414,8 @@ async function showSession(name) {
   if (!access.link) owned ??= findOwned(({ id }) => id === status.internal_id);
   showName(status.session_id);
   $('snippets').hidden = !status.live;
-  if (isFinal(status.end_reason) && status.end_reason !== 'converged') return frameHandlers.end(describeEnd(status.end_reason));
+  if (isFinal(status.end_reason) && status.end_reason !== 'converged')
+    return frameHandlers.end(describeEnd(status.end_reason));
   sessionInfo = {};
   setSessionStatus('Solving…');
   session = new Session(status, {
@@ -401,7 +448,10 @@ function handleFailure(error) {
   if (error.status === 401 || error.requiredPermission) return;
   if (error.code === 'session-ended' || !backend.url) return showEnd(error.detail);
   showRetry(error);
-  setTimeout(() => session === failed && !document.hidden && failed.connect(), access.remainingRequests > 2 ? 2000 : 10_000);
+  setTimeout(
+    () => session === failed && !document.hidden && failed.connect(),
+    access.remainingRequests > 2 ? 2000 : 10_000,
+  );
 }
 
 /** Opens and displays a session, either for the named example or for `files` and `options`. */
@@ -425,7 +475,7 @@ async function startSession(example, files, options) {
 const canReopen = () => Boolean(owned?.reopen || owned?.example);
 
 /** Opens a new session for the system that this page opened last. */
-const reopenSession = () => owned.reopen ? owned.reopen() : startSession(owned.example);
+const reopenSession = () => (owned.reopen ? owned.reopen() : startSession(owned.example));
 
 /** Saves the session ID and the edits, so that the page resumes the session after a reload. */
 function saveOwnedSession() {
@@ -437,7 +487,8 @@ const findOwned = matches => [owned, JSON.parse(backend.storage.getItem('owned')
 
 /** Displays the example or session that the URL fragment names. */
 async function route() {
-  const fragment = location.hash.slice(1), [, id, link] = fragment.match(/^session=(\w[\w.-]*)(?:&link=([\w-]+))?$/) ?? [];
+  const fragment = location.hash.slice(1),
+    [, id, link] = fragment.match(/^session=(\w[\w.-]*)(?:&link=([\w-]+))?$/) ?? [];
   if (!id && fragment.startsWith('session=')) {
     showCount++;
     owned = undefined;
@@ -450,7 +501,7 @@ async function route() {
   access.link = link;
   updateControls();
   const example = id ? undefined : fragment || 'ieee118';
-  owned = link ? undefined : findOwned(it => id ? it.id === id : it.example === example);
+  owned = link ? undefined : findOwned(it => (id ? it.id === id : it.example === example));
   if (id || owned) return showSession(id ?? owned.id);
   showLoading(example);
   await startSession(example).catch(error => {
@@ -473,13 +524,14 @@ async function showActiveSession() {
 }
 
 /** Runs an async task and shows its error, except for 401 and 404, which `promptForKey` and `handleFailure` handle. */
-const reportErrors = task => task().catch(error => {
-  if ([401, 404].includes(error.status)) return;
-  if (error.code === 'session-ended') return showEnd(error.detail);
-  if (error.requiredPermission !== 'read') return showError('Request failed.', toSentence(error.message));
-  // A key without `read`, such as a meter's, can still be used with the client code.
-  showStatus('No read permission.', 'This API key cannot view sessions. Use it from a client program.');
-});
+const reportErrors = task =>
+  task().catch(error => {
+    if ([401, 404].includes(error.status)) return;
+    if (error.code === 'session-ended') return showEnd(error.detail);
+    if (error.requiredPermission !== 'read') return showError('Request failed.', toSentence(error.message));
+    // A key without `read`, such as a meter's, can still be used with the client code.
+    showStatus('No read permission.', 'This API key cannot view sessions. Use it from a client program.');
+  });
 
 // ---- Startup ----
 
@@ -512,23 +564,28 @@ $('sign-in').addEventListener('submit', event => {
   event.preventDefault();
   const canResume = picture.positions && !access.link;
   setKey($('api-key').value.trim());
-  reportErrors(async () => canResume ? session.connect() : route());
+  reportErrors(async () => (canResume ? session.connect() : route()));
   reportErrors(refreshSessionList);
 });
 $('sign-out').addEventListener('click', () => {
   setKey(null);
   location.reload();
 });
-$('use-key').addEventListener('click', () => { location.hash = location.hash.replace(/&link=.*/, ''); });
-$('share').addEventListener('click', () => reportErrors(async () => {
-  // A user who arrived by a signed link shares that same link.
-  const { url, expires_at } = access.link ? { url: location.href } : await createLink(session.id);
-  await copyToClipboard($('share'), url, expires_at ? 'Link copied (valid for 1 hour)' : 'Link copied');
-}));
-for (const type of ['pointerdown', 'keydown', 'click', 'input', 'drop']) addEventListener(type, handleUserAction, { capture: true });
+$('use-key').addEventListener('click', () => {
+  location.hash = location.hash.replace(/&link=.*/, '');
+});
+$('share').addEventListener('click', () =>
+  reportErrors(async () => {
+    // A user who arrived by a signed link shares that same link.
+    const { url, expires_at } = access.link ? { url: location.href } : await createLink(session.id);
+    await copyToClipboard($('share'), url, expires_at ? 'Link copied (valid for 1 hour)' : 'Link copied');
+  }),
+);
+for (const type of ['pointerdown', 'keydown', 'click', 'input', 'drop'])
+  addEventListener(type, handleUserAction, { capture: true });
 addEventListener('hashchange', () => reportErrors(route));
 // The server limits concurrent streams per caller, so a hidden tab closes its connection.
-document.addEventListener('visibilitychange', () => document.hidden ? session?.close() : session?.connect());
+document.addEventListener('visibilitychange', () => (document.hidden ? session?.close() : session?.connect()));
 setInterval(() => sessionInfo && !document.hidden && renderStats(), 2000);
 reportErrors(route);
 if (backend.url) initServerControls();

@@ -17,7 +17,8 @@ class Network {
     const counts = new Map();
     /** The number of earlier edges that are parallel to each edge. */
     this.parallelRanks = this.ends.map(ends => {
-      const key = ends.toSorted().join(), rank = counts.get(key) ?? 0;
+      const key = ends.toSorted().join(),
+        rank = counts.get(key) ?? 0;
       counts.set(key, rank + 1);
       return rank;
     });
@@ -30,7 +31,9 @@ class Network {
   }
 
   flowsAt(x) {
-    return this.edges.map(({ from, to, weight, shift, offset }) => weight && weight * ((x[from] ?? 0) - (x[to] ?? 0) - shift) + offset);
+    return this.edges.map(
+      ({ from, to, weight, shift, offset }) => weight && weight * ((x[from] ?? 0) - (x[to] ?? 0) - shift) + offset,
+    );
   }
 
   /** Returns `flow` as a fraction of the limit on its side of 0, or NaN if there is none. */
@@ -39,9 +42,13 @@ class Network {
     return (flow < 0 ? limit < 0 : limit > 0) ? flow / limit : NaN;
   }
 
-  nodeName(node) { return node === null ? 'ground' : this.labels?.[node] || String(node); }
+  nodeName(node) {
+    return node === null ? 'ground' : this.labels?.[node] || String(node);
+  }
 
-  formatFlow(flow) { return [formatNumber(Math.abs(flow)), this.unit].filter(Boolean).join(' '); }
+  formatFlow(flow) {
+    return [formatNumber(Math.abs(flow)), this.unit].filter(Boolean).join(' ');
+  }
 
   describeEdge(edge) {
     const { name, from, to } = this.edges[edge];
@@ -50,7 +57,9 @@ class Network {
 
   describeIsland({ unknowns: [first], count, imbalance, balanced }) {
     const nodes = count === 1 ? first : `${first} and ${countOf(count - 1, 'other node')}`;
-    const balance = balanced ? 'no imbalance' : `a ${imbalance > 0 ? 'surplus' : 'deficit'} of ${this.formatFlow(imbalance)}`;
+    const balance = balanced
+      ? 'no imbalance'
+      : `a ${imbalance > 0 ? 'surplus' : 'deficit'} of ${this.formatFlow(imbalance)}`;
     return `This cuts off ${nodes}, an island with ${balance}.`;
   }
 

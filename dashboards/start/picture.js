@@ -14,7 +14,8 @@ const MARGIN_PX = 22;
 const LARGE_EDGE_COUNT = 3000;
 
 /** The length of an edge to the ground, and the distance between parallel edges. */
-const GROUND_EDGE_PX = 20, PARALLEL_GAP_PX = 5;
+const GROUND_EDGE_PX = 20,
+  PARALLEL_GAP_PX = 5;
 
 class Picture {
   constructor(canvas) {
@@ -23,8 +24,14 @@ class Picture {
     this.labels = new Map();
     this.clear();
     this.loadTheme();
-    new ResizeObserver(() => { this.layOut(); this.requestPaint(); }).observe(canvas);
-    matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => { this.loadTheme(); this.requestPaint(); });
+    new ResizeObserver(() => {
+      this.layOut();
+      this.requestPaint();
+    }).observe(canvas);
+    matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => {
+      this.loadTheme();
+      this.requestPaint();
+    });
   }
 
   /** Reads the colors from the style sheet and interpolates a 32-step palette from low to high values. */
@@ -33,16 +40,28 @@ class Picture {
     this.themeColor = name => style.getPropertyValue(name).trim();
     this.loadingColors = this.themeColor('--loading-scale').split(/\s+/);
     this.renderLegend();
-    const stops = this.themeColor('--color-scale').split(/\s+/).map(stop => stop.match(/\w\w/g).map(hex => parseInt(hex, 16)));
+    const stops = this.themeColor('--color-scale')
+      .split(/\s+/)
+      .map(stop => stop.match(/\w\w/g).map(hex => parseInt(hex, 16)));
     this.palette = Array.from({ length: 32 }, (_, i) => {
-      const position = i / 32 * (stops.length - 1), low = Math.floor(position), fraction = position - low;
+      const position = (i / 32) * (stops.length - 1),
+        low = Math.floor(position),
+        fraction = position - low;
       return `rgb(${stops[low].map((from, channel) => Math.round(from + fraction * (stops[low + 1][channel] - from)))})`;
     });
   }
 
   clear() {
     // `values` is the solution at each node. `heights` is what is drawn; it is animated toward `values`.
-    Object.assign(this, { positions: null, unknowns: null, values: null, heights: null, range: null, selected: null, hovered: null });
+    Object.assign(this, {
+      positions: null,
+      unknowns: null,
+      values: null,
+      heights: null,
+      range: null,
+      selected: null,
+      hovered: null,
+    });
     // For a network, `flows` has the flow on each edge, unless the system is unsolvable. `outage` is drawn in its place.
     Object.assign(this, { network: null, flows: null, outage: null });
     this.renderLegend();
@@ -73,7 +92,8 @@ class Picture {
     if (kind === 'profile') {
       const nodeCount = Math.min(unknowns, 2000);
       this.positions = Array.from({ length: nodeCount }, (_, node) => [node, 0]);
-      if (nodeCount < unknowns) this.indices = this.positions.map((_, node) => Math.floor(node * unknowns / nodeCount));
+      if (nodeCount < unknowns)
+        this.indices = this.positions.map((_, node) => Math.floor((node * unknowns) / nodeCount));
     }
     this.nodeByIndex = this.indices && new Map(this.indices.map((index, node) => [index, node]));
     this.incidentEdges = this.positions.map(() => []);
@@ -84,42 +104,59 @@ class Picture {
   renderLegend() {
     $('legend').hidden = !this.network?.hasLimits;
     if ($('legend').hidden) return;
-    const item = (color, text) => createElement('li', {}, createElement('span', { style: `background: ${color}` }), text);
-    const percents = LOADING_CLASSES.map(loading => 100 * loading), { unit } = this.network;
-    const range = (from, to) => to ? `${from}–${to} %` : `over ${from} %`;
+    const item = (color, text) =>
+      createElement('li', {}, createElement('span', { style: `background: ${color}` }), text);
+    const percents = LOADING_CLASSES.map(loading => 100 * loading),
+      { unit } = this.network;
+    const range = (from, to) => (to ? `${from}–${to} %` : `over ${from} %`);
     $('legend').replaceChildren(
       createElement('li', {}, 'Flow in % of the limit:'),
       ...percents.map((from, i) => item(this.loadingColors[i], range(from, percents[i + 1]))),
       item(this.themeColor('--no-limit'), 'no limit or undetermined'),
-      ...this.edges?.length > LARGE_EDGE_COUNT || !unit ? [] : [createElement('li', {}, `Width: flow in ${unit}`)]);
+      ...(this.edges?.length > LARGE_EDGE_COUNT || !unit ? [] : [createElement('li', {}, `Width: flow in ${unit}`)]),
+    );
   }
 
-  nameOf(node) { return this.network?.nodeName(node) ?? String(this.indexOf(node)); }
-  indexOf(node) { return this.indices ? this.indices[node] : node; }
+  nameOf(node) {
+    return this.network?.nodeName(node) ?? String(this.indexOf(node));
+  }
+  indexOf(node) {
+    return this.indices ? this.indices[node] : node;
+  }
   /** Prefers the label, because another client can give the position to a new node. */
-  idOf(index) { return this.network?.labels?.[index] || index; }
-  nodeOf(index) { return this.nodeByIndex ? this.nodeByIndex.get(index) : index; }
+  idOf(index) {
+    return this.network?.labels?.[index] || index;
+  }
+  nodeOf(index) {
+    return this.nodeByIndex ? this.nodeByIndex.get(index) : index;
+  }
 
   /** Sets the full solution vector and starts the animation toward it. The scale is frozen during a drag. */
   setSolution(x) {
     this.values = Float64Array.from(this.positions, (_, node) => x[this.indexOf(node)]);
     const [low, high] = this.valueRange();
     if (!this.range || !this.isDragging) this.targetRange = [low, high > low ? high : low + 1];
-    if (!this.heights || prefersReducedMotion()) Object.assign(this, { heights: this.values.slice(), range: this.targetRange });
+    if (!this.heights || prefersReducedMotion())
+      Object.assign(this, { heights: this.values.slice(), range: this.targetRange });
     this.requestPaint();
   }
 
   valueRange() {
-    return this.values.reduce(([low, high], value) => [Math.min(low, value), Math.max(high, value)], [Infinity, -Infinity]);
+    return this.values.reduce(
+      ([low, high], value) => [Math.min(low, value), Math.max(high, value)],
+      [Infinity, -Infinity],
+    );
   }
 
   /** Scales the ground plane to fill the canvas, swapping its axes if that matches the canvas's orientation. */
   layOut() {
-    const { clientWidth: width, clientHeight: height } = this.canvas, scale = devicePixelRatio || 1;
+    const { clientWidth: width, clientHeight: height } = this.canvas,
+      scale = devicePixelRatio || 1;
     this.canvas.width = width * scale;
     this.canvas.height = height * scale;
     if (!this.positions) return;
-    const isProfile = this.kind === 'profile', tilt = isProfile ? 0 : TILT;
+    const isProfile = this.kind === 'profile',
+      tilt = isProfile ? 0 : TILT;
     this.maxHeightPx = isProfile ? height - 2 * MARGIN_PX : HEIGHT_FRACTIONS[this.kind] * Math.min(width, height);
     const extent = axis => this.positions.reduce((max, position) => Math.max(max, position[axis]), 0) || 1;
     const available = [width - 2 * MARGIN_PX, height - this.maxHeightPx - 2 * MARGIN_PX];
@@ -130,11 +167,16 @@ class Picture {
       : Math.min(available[0] / extent(xAxis), available[1] / (tilt * extent(yAxis)));
     const left = (width - zoom * extent(xAxis)) / 2;
     const top = isProfile ? height - MARGIN_PX : (height + this.maxHeightPx - zoom * tilt * extent(yAxis)) / 2;
-    this.groundPoints = this.positions.map(position => [left + zoom * position[xAxis], top + zoom * tilt * position[yAxis]]);
+    this.groundPoints = this.positions.map(position => [
+      left + zoom * position[xAxis],
+      top + zoom * tilt * position[yAxis],
+    ]);
   }
 
   /** Maps the displayed range of values to [0, 1]. */
-  normalize(value) { return (value - this.range[0]) / (this.range[1] - this.range[0]); }
+  normalize(value) {
+    return (value - this.range[0]) / (this.range[1] - this.range[0]);
+  }
 
   /** Returns the canvas coordinates of a node at its current height. */
   project(node) {
@@ -142,47 +184,76 @@ class Picture {
     return [left, top - this.maxHeightPx * this.normalize(this.heights[node])];
   }
 
-  paletteIndex(value) { return Math.max(0, Math.min(31, Math.floor(32 * this.normalize(value)))); }
-  colorOf(value) { return this.palette[this.paletteIndex(value)]; }
-  nodeColor(node) { return this.network?.hasLimits ? this.themeColor('--muted') : this.colorOf(this.heights[node]); }
-  isDisconnected(edge) { return this.network ? !this.network.edges[edge].weight : this.couplings?.[edge].every(value => value === 0); }
-  shownFlow(edge) { return (this.outage?.flows ?? this.flows)?.[edge] ?? NaN; }
+  paletteIndex(value) {
+    return Math.max(0, Math.min(31, Math.floor(32 * this.normalize(value))));
+  }
+  colorOf(value) {
+    return this.palette[this.paletteIndex(value)];
+  }
+  nodeColor(node) {
+    return this.network?.hasLimits ? this.themeColor('--muted') : this.colorOf(this.heights[node]);
+  }
+  isDisconnected(edge) {
+    return this.network ? !this.network.edges[edge].weight : this.couplings?.[edge].every(value => value === 0);
+  }
+  shownFlow(edge) {
+    return (this.outage?.flows ?? this.flows)?.[edge] ?? NaN;
+  }
 
   /** Returns the canvas coordinates of an edge's ends. Parallel edges lie side by side, and those to the ground fan out. */
   segmentOf(edge) {
-    const [i, j] = this.edges[edge], from = this.project(Math.min(i, j)), to = this.project(Math.max(i, j));
-    const rank = this.network?.parallelRanks[edge] ?? 0, side = (rank % 2 ? 1 : -1) * Math.ceil(rank / 2);
+    const [i, j] = this.edges[edge],
+      from = this.project(Math.min(i, j)),
+      to = this.project(Math.max(i, j));
+    const rank = this.network?.parallelRanks[edge] ?? 0,
+      side = (rank % 2 ? 1 : -1) * Math.ceil(rank / 2);
     const gap = this.edges.length > LARGE_EDGE_COUNT ? 1 : PARALLEL_GAP_PX;
     if (i === j) return [from, [from[0] + 2 * gap * side, from[1] + GROUND_EDGE_PX]];
     if (!side) return [from, to];
-    const dx = to[0] - from[0], dy = to[1] - from[1], shift = side * gap / (Math.hypot(dx, dy) || 1);
+    const dx = to[0] - from[0],
+      dy = to[1] - from[1],
+      shift = (side * gap) / (Math.hypot(dx, dy) || 1);
     return [from, to].map(([left, top]) => [left - shift * dy, top + shift * dx]);
   }
 
   /** Finds the nearest node and edge within `radius` of a canvas point. `isEdge` is true if the edge is the better hit. */
   hitTest([left, top], radius) {
-    let node, edge, nodeDistance = radius, edgeDistance = radius / 2, isEdge = true;
+    let node,
+      edge,
+      nodeDistance = radius,
+      edgeDistance = radius / 2,
+      isEdge = true;
     this.positions.forEach((_, candidate) => {
-      const point = this.project(candidate), distance = Math.hypot(point[0] - left, point[1] - top);
+      const point = this.project(candidate),
+        distance = Math.hypot(point[0] - left, point[1] - top);
       if (distance < nodeDistance) [node, nodeDistance] = [candidate, distance];
     });
-    if (this.couplings) this.edges.forEach((_, candidate) => {
-      const [from, to] = this.segmentOf(candidate), dx = to[0] - from[0], dy = to[1] - from[1];
-      const fraction = ((left - from[0]) * dx + (top - from[1]) * dy) / (dx ** 2 + dy ** 2 || 1);
-      if (fraction < 0 || fraction > 1) return;
-      const distance = Math.hypot(from[0] + fraction * dx - left, from[1] + fraction * dy - top);
-      // The edge wins near its middle, or if no node is close.
-      if (distance < edgeDistance) {
-        [edge, edgeDistance, isEdge] = [candidate, distance, nodeDistance > Math.min(8, Math.hypot(dx, dy) / 3)];
-      }
-    });
+    if (this.couplings)
+      this.edges.forEach((_, candidate) => {
+        const [from, to] = this.segmentOf(candidate),
+          dx = to[0] - from[0],
+          dy = to[1] - from[1];
+        const fraction = ((left - from[0]) * dx + (top - from[1]) * dy) / (dx ** 2 + dy ** 2 || 1);
+        if (fraction < 0 || fraction > 1) return;
+        const distance = Math.hypot(from[0] + fraction * dx - left, from[1] + fraction * dy - top);
+        // The edge wins near its middle, or if no node is close.
+        if (distance < edgeDistance) {
+          [edge, edgeDistance, isEdge] = [candidate, distance, nodeDistance > Math.min(8, Math.hypot(dx, dy) / 3)];
+        }
+      });
     return { node, edge, isEdge: edge !== undefined && isEdge };
   }
 
-  requestPaint() { this.pendingPaint ??= requestAnimationFrame(() => { this.pendingPaint = null; this.paint(); }); }
+  requestPaint() {
+    this.pendingPaint ??= requestAnimationFrame(() => {
+      this.pendingPaint = null;
+      this.paint();
+    });
+  }
 
   paint() {
-    const { context, canvas } = this, scale = canvas.width / canvas.clientWidth;
+    const { context, canvas } = this,
+      scale = canvas.width / canvas.clientWidth;
     context.setTransform(scale, 0, 0, scale, 0, 0);
     context.clearRect(0, 0, canvas.clientWidth, canvas.clientHeight);
     if (!this.values || !canvas.clientWidth) return;
@@ -214,19 +285,29 @@ class Picture {
     context.strokeStyle = color;
     context.lineWidth = width;
     context.beginPath();
-    for (const [from, to] of segments) { context.moveTo(...from); context.lineTo(...to); }
+    for (const [from, to] of segments) {
+      context.moveTo(...from);
+      context.lineTo(...to);
+    }
     context.stroke();
   }
 
   paintStems() {
-    this.strokeSegments(this.themeColor('--border'), 1, this.groundPoints.map((point, node) => [point, this.points[node]]));
+    this.strokeSegments(
+      this.themeColor('--border'),
+      1,
+      this.groundPoints.map((point, node) => [point, this.points[node]]),
+    );
   }
 
   /** Paints the cells of a grid from back to front. Consecutive cells of the same color share one path. */
   paintSurface() {
     const { context, points, positions, heights, columns } = this;
     let pathColor;
-    const flush = () => { context.fill(); context.stroke(); };
+    const flush = () => {
+      context.fill();
+      context.stroke();
+    };
     context.lineWidth = 0.6;
     context.beginPath();
     for (let node = 0; node + columns + 1 < positions.length; node++) {
@@ -250,19 +331,33 @@ class Picture {
    * height. Disconnected edges are dashed.
    */
   paintEdges() {
-    const { edges, heights, couplings, network } = this, isLarge = edges.length > LARGE_EDGE_COUNT;
-    const strokes = new Map(), disconnected = [], noLimitColor = this.themeColor('--no-limit');
-    const flows = !isLarge && couplings && this.kind === 'graph' && edges.map(([i, j], edge) =>
-      Math.abs(network ? this.shownFlow(edge) || 0 : couplings[edge][0] * (heights[i] - heights[j])));
-    const fullWidthFlow = flows && flows.toSorted((a, b) => a - b)[Math.floor(0.97 * flows.length)] || 1;
+    const { edges, heights, couplings, network } = this,
+      isLarge = edges.length > LARGE_EDGE_COUNT;
+    const strokes = new Map(),
+      disconnected = [],
+      noLimitColor = this.themeColor('--no-limit');
+    const flows =
+      !isLarge &&
+      couplings &&
+      this.kind === 'graph' &&
+      edges.map(([i, j], edge) =>
+        Math.abs(network ? this.shownFlow(edge) || 0 : couplings[edge][0] * (heights[i] - heights[j])),
+      );
+    const fullWidthFlow = (flows && flows.toSorted((a, b) => a - b)[Math.floor(0.97 * flows.length)]) || 1;
     edges.forEach(([i, j], edge) => {
       if (this.isDisconnected(edge) || edge === this.outage?.edge) return disconnected.push(this.segmentOf(edge));
       if (this.kind === 'grid' && !network?.hasLimits) return;
       let width = flows ? Math.round(1 + 5 * Math.sqrt(Math.min(1, flows[edge] / fullWidthFlow))) : isLarge ? 0.9 : 1.6;
-      let color = this.colorOf((heights[i] + heights[j]) / 2), level = 0;
+      let color = this.colorOf((heights[i] + heights[j]) / 2),
+        level = 0;
       if (network?.hasLimits) {
         const loading = network.loadingOf(edge, this.shownFlow(edge));
-        level = Number.isNaN(loading) ? -1 : Math.max(0, LOADING_CLASSES.findLastIndex(lowest => loading > lowest));
+        level = Number.isNaN(loading)
+          ? -1
+          : Math.max(
+              0,
+              LOADING_CLASSES.findLastIndex(lowest => loading > lowest),
+            );
         [color, width] = [this.loadingColors[level] ?? noLimitColor, Math.max(width, 1.3 * level)];
       }
       const style = `${width} ${color}`;
@@ -281,10 +376,19 @@ class Picture {
 
   /** Circles the line that has failed and the one that it overloads most, which can be too short to see. */
   paintOutage() {
-    const { context, network, outage: { edge, worst } } = this;
+    const {
+      context,
+      network,
+      outage: { edge, worst },
+    } = this;
     const mark = (marked, text, color) => {
       const [from, to] = this.segmentOf(marked);
-      return { label: `${network.edges[marked].name} ${text}`, color, left: (from[0] + to[0]) / 2, top: (from[1] + to[1]) / 2 };
+      return {
+        label: `${network.edges[marked].name} ${text}`,
+        color,
+        left: (from[0] + to[0]) / 2,
+        top: (from[1] + to[1]) / 2,
+      };
     };
     const marks = [mark(edge, 'out', this.themeColor('--text'))];
     if (worst !== undefined) marks.push(mark(worst, 'overloaded', this.loadingColors.at(-1)));
@@ -299,7 +403,8 @@ class Picture {
   }
 
   paintLabel(text, left, top) {
-    const { context } = this, font = '600 12px system-ui, sans-serif';
+    const { context } = this,
+      font = '600 12px system-ui, sans-serif';
     const [strokeStyle, fillStyle] = ['--background', '--text'].map(this.themeColor);
     Object.assign(context, { font, textAlign: 'center', lineWidth: 4, strokeStyle, fillStyle });
     const halfWidth = context.measureText(text).width / 2;
@@ -309,7 +414,9 @@ class Picture {
   }
 
   paintNodes() {
-    const { context, points } = this, background = this.themeColor('--background'), foreground = this.themeColor('--text');
+    const { context, points } = this,
+      background = this.themeColor('--background'),
+      foreground = this.themeColor('--text');
     const paintDot = (node, radius, outline) => {
       context.beginPath();
       context.arc(...points[node], radius, 0, 2 * Math.PI);
@@ -319,7 +426,8 @@ class Picture {
       context.lineWidth = 1.5;
       context.stroke();
     };
-    if (points.length <= 400) points.forEach((_, node) => paintDot(node, this.canvas.clientWidth < 500 ? 3 : 4.5, background));
+    if (points.length <= 400)
+      points.forEach((_, node) => paintDot(node, this.canvas.clientWidth < 500 ? 3 : 4.5, background));
     else if (!this.edges.length) points.forEach((_, node) => paintDot(node, 1, this.colorOf(this.heights[node])));
     if (this.hovered && !this.hovered.isEdge) paintDot(this.hovered.node, 7, foreground);
     if (this.selected !== null) paintDot(this.selected, 8, foreground);

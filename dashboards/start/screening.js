@@ -2,7 +2,8 @@
 // N-1 screening: evaluates the outage of each line, lists the worst, and shows one of them. The system never changes.
 
 /** How many outages are listed that only overload lines, and how many that create an island. */
-const LISTED_OVERLOADS = 5, LISTED_ISLANDS = 2;
+const LISTED_OVERLOADS = 5,
+  LISTED_ISLANDS = 2;
 
 /** Returns the `count` items with the highest `score`. */
 const highest = (items, score, count) => items.toSorted((a, b) => score(b) - score(a)).slice(0, count);
@@ -32,14 +33,17 @@ class Screening {
   }
 
   /** Marks the results as outdated if the system has reached another `version`. */
-  markVersion(version) { $('screening-stale').hidden = !(version > this.version); }
+  markVersion(version) {
+    $('screening-stale').hidden = !(version > this.version);
+  }
 
   /** Runs a query in place of the one in progress, and shows its error. */
   async run(query) {
     this.controller?.abort();
-    const { signal } = this.controller = new AbortController();
+    const { signal } = (this.controller = new AbortController());
     await query(signal).catch(error => {
-      if (!signal.aborted) $('screening-summary').textContent = `Screening failed. ${toSentence(toPageError(error).message)}`;
+      if (!signal.aborted)
+        $('screening-summary').textContent = `Screening failed. ${toSentence(toPageError(error).message)}`;
     });
   }
 
@@ -50,8 +54,13 @@ class Screening {
     $('screening-summary').textContent = 'Screening…';
     // The demo's updates must be undone first, or the results would be stale.
     await editor.finishMove();
-    const system = await this.session.open(), overloading = [], islanding = [];
-    let count = 0, failed = 0, unchecked = 0, version;
+    const system = await this.session.open(),
+      overloading = [],
+      islanding = [];
+    let count = 0,
+      failed = 0,
+      unchecked = 0,
+      version;
     for await (const result of system.whatIf('each_edge', { signal })) {
       [count, version, unchecked] = [count + 1, result.version, result.baseUndetermined];
       if (result.error) failed++;
@@ -64,53 +73,76 @@ class Screening {
       network.hasLimits ? ` With new or worse overloads: ${formatCount(overloading.length)}.` : '',
       ` With\u00a0islands:\u00a0${formatCount(islanding.length)}.`,
       unchecked ? ` Limits not checked because of an existing island: ${formatCount(unchecked)}.` : '',
-      failed ? ` Failed: ${formatCount(failed)}.` : '');
+      failed ? ` Failed: ${formatCount(failed)}.` : '',
+    );
     const overloadRow = ({ name, values: [worst] }) =>
-      this.createRow(name, worst.loading ? `${worst.name} at ${formatPercent(worst.loading)}` : `${worst.name} beyond its limit`);
+      this.createRow(
+        name,
+        worst.loading ? `${worst.name} at ${formatPercent(worst.loading)}` : `${worst.name} beyond its limit`,
+      );
     const islandRow = result => this.createRow(result.name, `cuts off ${network.formatFlow(largestImbalance(result))}`);
     const connected = overloading.filter(({ islandCount }) => !islandCount);
     $('outages').replaceChildren(
       ...highest(connected, ({ values }) => values[0].loading ?? 1, LISTED_OVERLOADS).map(overloadRow),
-      ...highest(islanding, largestImbalance, LISTED_ISLANDS).map(islandRow));
+      ...highest(islanding, largestImbalance, LISTED_ISLANDS).map(islandRow),
+    );
     this.version = version;
     this.markVersion(this.session.state?.version);
   }
 
   createRow(name, effect) {
-    const onclick = () => button.ariaPressed === 'true' ? this.showLive() : this.run(signal => this.showOutage(name, signal));
-    const button = createElement('button', { type: 'button', 'aria-pressed': 'false', 'data-name': name, onclick },
-      createElement('span', {}, `Without ${name}`), ' ', createElement('span', {}, effect));
+    const onclick = () =>
+      button.ariaPressed === 'true' ? this.showLive() : this.run(signal => this.showOutage(name, signal));
+    const button = createElement(
+      'button',
+      { type: 'button', 'aria-pressed': 'false', 'data-name': name, onclick },
+      createElement('span', {}, `Without ${name}`),
+      ' ',
+      createElement('span', {}, effect),
+    );
     return createElement('li', {}, button);
   }
 
   async showOutage(name, signal) {
-    const system = await this.session.open(), cases = [{ setEdge: [[name, { weight: 0 }]] }];
+    const system = await this.session.open(),
+      cases = [{ setEdge: [[name, { weight: 0 }]] }];
     for await (const { values, islands, error } of system.whatIf(cases, { report: { outputs: 'all' }, signal })) {
       if (error) throw error;
-      const { network } = this.picture, edge = network.edgeByName.get(name);
+      const { network } = this.picture,
+        edge = network.edgeByName.get(name);
       // The edges are the first outputs.
-      if (edge === undefined || network.edges.some((it, k) => it.name !== values[k]?.name)) throw new Error('the edges have changed; try again');
+      if (edge === undefined || network.edges.some((it, k) => it.name !== values[k]?.name))
+        throw new Error('the edges have changed; try again');
       const flows = network.edges.map((_, k) => values[k].value ?? NaN);
       const violated = [...flows.keys()].filter(k => values[k].state === 'violated');
       const isWorse = k => Math.abs(flows[k]) > 1.01 * Math.abs(values[k].base);
       const [worst] = highest(violated.filter(isWorse), k => values[k].loading ?? 1, 1);
-      $('outage-text').replaceChildren(createElement('strong', {}, `What if ${network.describeEdge(edge)} fails?`), ' ', [
-        ...islands.map(island => network.describeIsland(island)),
-        worst !== undefined && `${network.describeEdge(worst)} carries ${network.describeFlow(worst, flows[worst])}.`,
-        'The live system is unchanged, and the heights still show it.',
-      ].filter(Boolean).join(' '));
+      $('outage-text').replaceChildren(
+        createElement('strong', {}, `What if ${network.describeEdge(edge)} fails?`),
+        ' ',
+        [
+          ...islands.map(island => network.describeIsland(island)),
+          worst !== undefined && `${network.describeEdge(worst)} carries ${network.describeFlow(worst, flows[worst])}.`,
+          'The live system is unchanged, and the heights still show it.',
+        ]
+          .filter(Boolean)
+          .join(' '),
+      );
       this.display({ name, edge, worst, flows });
       // Scrolls no further than necessary, so that the list stays in view if there is room.
       for (const id of ['picture', 'outage']) $(id).scrollIntoView({ block: 'nearest' });
     }
   }
 
-  showLive() { this.display(null); }
+  showLive() {
+    this.display(null);
+  }
 
   display(outage) {
     this.picture.outage = outage;
     this.picture.requestPaint();
     $('outage').hidden = !outage;
-    for (const button of $('outages').querySelectorAll('button')) button.ariaPressed = String(button.dataset.name === outage?.name);
+    for (const button of $('outages').querySelectorAll('button'))
+      button.ariaPressed = String(button.dataset.name === outage?.name);
   }
 }

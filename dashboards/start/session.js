@@ -5,13 +5,15 @@
 const MAX_FOLLOWED_ENTRIES = 10_000;
 
 /** Returns whether a session is over for good. It outlives a server shutdown, an eviction and a failover. */
-const isFinal = endReason => Boolean(endReason) && !['draining', 'evicted', 'moved', 'access_ended'].includes(endReason);
+const isFinal = endReason =>
+  Boolean(endReason) && !['draining', 'evicted', 'moved', 'access_ended'].includes(endReason);
 
 /** Returns whether a state is from a solve from scratch, whose x is incomplete. Only those have no error bound. */
 const isPreview = state => !state.converged && !state.error && state.errorBoundKind === 'none';
 
 /** Converts an error of the package to the form that `apiFetch` throws. */
-const toPageError = error => error.problem ? handleProblem(error.problem) : Object.assign(error, { detail: error.message });
+const toPageError = error =>
+  error.problem ? handleProblem(error.problem) : Object.assign(error, { detail: error.message });
 
 class Session {
   /**
@@ -47,15 +49,16 @@ class Session {
 
   /** Returns the live system of the package. */
   async open() {
-    const system = this.system ?? await backend.open(this.id);
-    return this.system ??= system;
+    const system = this.system ?? (await backend.open(this.id));
+    return (this.system ??= system);
   }
 
   /** Follows the states of the system until `close`. */
   async connect() {
     if (this.hasEnded) return;
     this.close();
-    const { signal } = this.subscription = new AbortController(), { handlers } = this;
+    const { signal } = (this.subscription = new AbortController()),
+      { handlers } = this;
     const indices = this.follow === 'all' ? undefined : this.follow;
     const onFrame = frame => signal.aborted || this.handleFrame(frame);
     const onConnection = error => {
@@ -105,7 +108,9 @@ class Session {
     Object.assign(this, { state, isConnected: true, hasSolution: indices?.length !== 0 && !isPreview(state) });
     if (!indices) this.x = state.x;
     else if (this.x.length !== state.size) this.x = new Float64Array(state.size);
-    indices?.forEach((index, i) => { this.x[index] = state.x[i]; });
+    indices?.forEach((index, i) => {
+      this.x[index] = state.x[i];
+    });
     if (state.converged || state.error) this.settledVersion = state.version;
     else this.settledVersion = Math.max(this.settledVersion, this.reportedVersion ?? -1);
     this.handlers.onState(state);

@@ -29,43 +29,62 @@ function initSessionList(open) {
 
 async function refreshSessionList() {
   if (access.link || !isPermitted('read')) return;
-  const { cursors } = sessionList, query = new URLSearchParams({ limit: SESSIONS_PER_PAGE });
+  const { cursors } = sessionList,
+    query = new URLSearchParams({ limit: SESSIONS_PER_PAGE });
   if (cursors.length) query.set('after', cursors.at(-1));
-  const { sessions, next, unreachable_nodes, store_unavailable } = await (await apiFetch(`/api/v1/sessions?${query}`)).json();
+  const { sessions, next, unreachable_nodes, store_unavailable } = await (
+    await apiFetch(`/api/v1/sessions?${query}`)
+  ).json();
   if (cursors !== sessionList.cursors) return;
   const text = sessions.map(status => `${status.internal_id} ${describeSession(status)}`).join();
   if (text !== sessionList.text) $('session-list').replaceChildren(...sessions.map(createSessionItem));
   Object.assign(sessionList, { next, text });
   $('previous-page').hidden = !cursors.length;
   $('next-page').hidden = !next;
-  $('list-message').textContent = unreachable_nodes || store_unavailable
-    ? 'Part of the cluster did not respond, so this list may be incomplete.'
-    : sessions.length ? '' : `No ${cursors.length ? 'more ' : ''}sessions.`;
+  $('list-message').textContent =
+    unreachable_nodes || store_unavailable
+      ? 'Part of the cluster did not respond, so this list may be incomplete.'
+      : sessions.length
+        ? ''
+        : `No ${cursors.length ? 'more ' : ''}sessions.`;
 }
 
 /** Summarizes a list item. A session that no node has loaded has no size and no last activity. */
-const describeSession = ({ state, end_reason, persistent, unknowns, last_activity }) => [
-  state === 'ended' ? `ended (${end_reason.replaceAll('_', ' ')})` : state,
-  persistent && 'persistent',
-  unknowns && `${formatCount(unknowns)} unknown${unknowns === 1 ? '' : 's'}`,
-  last_activity && `last active ${formatTime(last_activity)}`,
-].filter(Boolean).join(' · ');
+const describeSession = ({ state, end_reason, persistent, unknowns, last_activity }) =>
+  [
+    state === 'ended' ? `ended (${end_reason.replaceAll('_', ' ')})` : state,
+    persistent && 'persistent',
+    unknowns && `${formatCount(unknowns)} unknown${unknowns === 1 ? '' : 's'}`,
+    last_activity && `last active ${formatTime(last_activity)}`,
+  ]
+    .filter(Boolean)
+    .join(' · ');
 
 function createSessionItem(status) {
-  const { session_id: name, internal_id: id } = status, label = formatName(name);
+  const { session_id: name, internal_id: id } = status,
+    label = formatName(name);
   const open = event => {
     if (event.ctrlKey || event.metaKey || event.shiftKey) return;
     event.preventDefault();
     sessionList.open(name);
   };
-  const remove = () => reportErrors(async () => {
-    if (!confirm(`Delete the session ${label} for all of its clients? This cannot be undone.`)) return;
-    await apiFetch(`/api/v1/sessions/${id}`, { method: 'DELETE' });
-    await refreshSessionList();
-  });
-  const button = { className: 'secondary', 'aria-label': `Delete session ${label}`, 'data-requires': 'solve', onclick: remove };
-  return createElement('li', {},
+  const remove = () =>
+    reportErrors(async () => {
+      if (!confirm(`Delete the session ${label} for all of its clients? This cannot be undone.`)) return;
+      await apiFetch(`/api/v1/sessions/${id}`, { method: 'DELETE' });
+      await refreshSessionList();
+    });
+  const button = {
+    className: 'secondary',
+    'aria-label': `Delete session ${label}`,
+    'data-requires': 'solve',
+    onclick: remove,
+  };
+  return createElement(
+    'li',
+    {},
     createElement('a', { href: `#session=${name}`, onclick: open }, label),
     createElement('span', {}, describeSession(status)),
-    createElement('button', button, 'Delete'));
+    createElement('button', button, 'Delete'),
+  );
 }

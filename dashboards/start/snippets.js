@@ -10,7 +10,8 @@ const isPlainName = name => /^[\w.-]+$/.test(name ?? '');
 /** Without a server, there is no `origin`, and the code solves locally. */
 const snippetTemplates = {
   python: ({ origin, name, index, label, delta, entries, edge, weight }) => {
-    const [rows, cols, values] = formatEntries(entries ?? []), usesKey = origin && access.key;
+    const [rows, cols, values] = formatEntries(entries ?? []),
+      usesKey = origin && access.key;
     const change = entries ? `set((${rows}, ${cols}), ${values})` : `add(${label ? `"${label}"` : index}, ${delta})`;
     const create = picture.network ? 'network(from_, to, weight, b)' : 'live(A, b)';
     return [
@@ -24,27 +25,34 @@ const snippetTemplates = {
     const authorization = access.key ? ` -H "authorization: Bearer $WEIR_KEY"` : '';
     return [
       isPermitted('change') && `curl ${url}/costs${authorization} -H 'content-type: application/json' -d '${body}'`,
-      isPermitted('read') && `curl '${url}/solution?settled=1&${label ? `labels=${label}` : `indices=${index}`}'${authorization}`,
+      isPermitted('read') &&
+        `curl '${url}/solution?settled=1&${label ? `labels=${label}` : `indices=${index}`}'${authorization}`,
     ];
   },
   javascript: ({ origin, name, index, label, delta, entries, edge, weight }) => {
-    const [rows, cols, values] = formatEntries(entries ?? []), options = access.key ? ', { key: process.env.WEIR_KEY }' : '';
-    const change = entries ? `set({ row: ${rows}, col: ${cols} }, ${values})` : `add(${label ? `'${label}'` : index}, ${delta})`;
+    const [rows, cols, values] = formatEntries(entries ?? []),
+      options = access.key ? ', { key: process.env.WEIR_KEY }' : '';
+    const change = entries
+      ? `set({ row: ${rows}, col: ${cols} }, ${values})`
+      : `add(${label ? `'${label}'` : index}, ${delta})`;
     const [create, input] = picture.network ? ['network', 'definition'] : ['live', 'A, b'];
     return [
       `import { ${origin ? 'connect' : create} } from 'weir-solver';`,
       `const system = await ${origin ? `connect('${origin}'${options}).open('${name}')` : `${create}(${input})`};`,
       isPermitted('change') && `await system.${edge ? `setEdge(${edge}, { weight: ${weight} })` : change};`,
-      isPermitted('read') && (label
-        ? `const { x, labels } = await system.read();\nconsole.log(x[labels.indexOf('${label}')]);`
-        : `console.log((await system.read()).x[${index}]);`),
+      isPermitted('read') &&
+        (label
+          ? `const { x, labels } = await system.read();\nconsole.log(x[labels.indexOf('${label}')]);`
+          : `console.log((await system.read()).x[${index}]);`),
     ];
   },
 };
 
 class Snippets {
   constructor() {
-    this.tabs = [...document.querySelectorAll('[role=tab]')].filter(tab => backend.url || tab.dataset.only !== 'server');
+    this.tabs = [...document.querySelectorAll('[role=tab]')].filter(
+      tab => backend.url || tab.dataset.only !== 'server',
+    );
     for (const [i, tab] of this.tabs.entries()) {
       tab.addEventListener('click', () => this.selectTab(tab));
       tab.addEventListener('keydown', event => {
@@ -72,11 +80,26 @@ class Snippets {
     index ??= entries?.[0][0] ?? picture.edges[edge][0];
     const label = [picture.network?.labels?.[index]].find(isPlainName);
     const edgeId = isPlainName(edgeName) ? edgeName : edge;
-    const update = edge !== undefined ? { edge_updates: [{ edge: edgeId, weight }] }
-      : entries ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
-      : { delta_costs: { indices: [label ?? index], values: [delta] } };
-    const origin = backend.url, url = `${origin}/api/v1/sessions/${name}`;
-    this.edit = { name, origin, url, index, label, delta, entries, edge: JSON.stringify(edgeId), weight, body: JSON.stringify(update) };
+    const update =
+      edge !== undefined
+        ? { edge_updates: [{ edge: edgeId, weight }] }
+        : entries
+          ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
+          : { delta_costs: { indices: [label ?? index], values: [delta] } };
+    const origin = backend.url,
+      url = `${origin}/api/v1/sessions/${name}`;
+    this.edit = {
+      name,
+      origin,
+      url,
+      index,
+      label,
+      delta,
+      entries,
+      edge: JSON.stringify(edgeId),
+      weight,
+      body: JSON.stringify(update),
+    };
     this.render();
   }
 

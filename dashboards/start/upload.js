@@ -4,16 +4,23 @@
 const isEdgeTable = file => /\.csv$/i.test(file?.name);
 
 /** Returns the comma-separated items of a text input. */
-const listItems = input => input.value.split(',').map(item => item.trim()).filter(Boolean);
+const listItems = input =>
+  input.value
+    .split(',')
+    .map(item => item.trim())
+    .filter(Boolean);
 
 /** Returns the system that the form describes, as the `files` of `backend.create`. */
 function chosenSystem() {
-  const [matrix] = $('matrix').files, json = $('json').value.trim();
+  const [matrix] = $('matrix').files,
+    json = $('json').value.trim();
   if (isEdgeTable(matrix)) {
     const [ground, inject] = [$('ground'), $('inject')].map(listItems);
     if (inject.length) return { edges: matrix, ground, inject };
     $('ground').focus();
-    throw new Error('This is a resistor network. Enter the nodes to ground and the currents to inject, then select Solve.');
+    throw new Error(
+      'This is a resistor network. Enter the nodes to ground and the currents to inject, then select Solve.',
+    );
   }
   if (matrix) return matrix.name.endsWith('.json') ? { json: matrix } : { matrix, vector: $('vector').files[0] };
   if (json) return { json };

@@ -17,7 +17,8 @@ function updateControls() {
 /** Calls `onResponse` with the JSON at `path` or `onError` with the error, repeatedly while the page is visible. */
 async function poll(path, intervalMs, onResponse, onError) {
   for (;;) {
-    while (document.hidden) await new Promise(resolve => document.addEventListener('visibilitychange', resolve, { once: true }));
+    while (document.hidden)
+      await new Promise(resolve => document.addEventListener('visibilitychange', resolve, { once: true }));
     let delayMs = intervalMs;
     try {
       const response = await fetchWithCredentials(path, { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
@@ -41,31 +42,41 @@ function setStale(isStale) {
   if (isStale) $('stale-notice').textContent = `The data below is stale. It was received on ${formatTime(receivedAt)}.`;
 }
 
-poll('/api/v1/cluster', CLUSTER_INTERVAL_MS, cluster => {
-  renderCluster(cluster);
-  showStatus(...summarizeCluster(cluster));
-  receivedAt = Date.now();
-  $('cluster').hidden = false;
-  setStale(false);
-}, error => {
-  if (receivedAt) setStale(true);
-  if (error.requiredPermission) {
-    showStatus('No metrics permission.', 'This API key cannot view the server’s status.');
-    $('sign-in').hidden = false;
-  } else if (!error.status) showUnreachable();
-  else if (error.status !== 401) showStatus('Request failed.', toSentence(error.message), 'error');
-});
+poll(
+  '/api/v1/cluster',
+  CLUSTER_INTERVAL_MS,
+  cluster => {
+    renderCluster(cluster);
+    showStatus(...summarizeCluster(cluster));
+    receivedAt = Date.now();
+    $('cluster').hidden = false;
+    setStale(false);
+  },
+  error => {
+    if (receivedAt) setStale(true);
+    if (error.requiredPermission) {
+      showStatus('No metrics permission.', 'This API key cannot view the server’s status.');
+      $('sign-in').hidden = false;
+    } else if (!error.status) showUnreachable();
+    else if (error.status !== 401) showStatus('Request failed.', toSentence(error.message), 'error');
+  },
+);
 
-poll(`/api/v1/sessions?limit=${MAX_SESSIONS}`, SESSIONS_INTERVAL_MS, page => {
-  renderSessions(page);
-  $('sessions').hidden = false;
-}, error => {
-  if (error.status === 401) return;
-  $('sessions').hidden = false;
-  $('session-note').textContent = error.requiredPermission
-    ? 'This API key cannot list sessions, which requires the read permission.'
-    : `This list could not be refreshed. ${error.status ? toSentence(error.message) : ''}`;
-});
+poll(
+  `/api/v1/sessions?limit=${MAX_SESSIONS}`,
+  SESSIONS_INTERVAL_MS,
+  page => {
+    renderSessions(page);
+    $('sessions').hidden = false;
+  },
+  error => {
+    if (error.status === 401) return;
+    $('sessions').hidden = false;
+    $('session-note').textContent = error.requiredPermission
+      ? 'This API key cannot list sessions, which requires the read permission.'
+      : `This list could not be refreshed. ${error.status ? toSentence(error.message) : ''}`;
+  },
+);
 
 $('sign-in').addEventListener('submit', event => {
   event.preventDefault();

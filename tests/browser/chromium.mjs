@@ -5,10 +5,11 @@ import { createRequire } from 'node:module';
 export const require = createRequire(new URL('../../.tools/package.json', import.meta.url));
 const { chromium } = require('playwright-core');
 
-export const launchChromium = () => chromium.launch({
-  executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-  args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage'],
-});
+export const launchChromium = () =>
+  chromium.launch({
+    executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
+    args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage'],
+  });
 
 /** Runs `run` on a new page and prints its result as JSON. `options` are Playwright's page options. */
 export async function withPage(run, options) {

@@ -7,14 +7,28 @@ await withPage(async page => {
   await page.goto(url);
   return page.evaluate(async () => {
     const body = JSON.stringify({
-      matrix: [[4, 1, 0], [1, 4, 1], [0, 1, 4]], vector: [1, 2, 3],
-      method: 'jacobi', options: { update_every: 1 },
+      matrix: [
+        [4, 1, 0],
+        [1, 4, 1],
+        [0, 1, 4],
+      ],
+      vector: [1, 2, 3],
+      method: 'jacobi',
+      options: { update_every: 1 },
     });
     const headers = { 'content-type': 'application/json' };
     const response = await fetch('/api/v1/sessions', { method: 'POST', headers, body });
     const source = new EventSource(response.headers.get('location') + '/stream');
-    const frameTypes = ['session_opened', 'iteration_update', 'prepared', 'method_changed',
-      'convergence_signal', 'solution', 'heartbeat', 'end'];
+    const frameTypes = [
+      'session_opened',
+      'iteration_update',
+      'prepared',
+      'method_changed',
+      'convergence_signal',
+      'solution',
+      'heartbeat',
+      'end',
+    ];
     const events = [];
     let connections = 0;
     source.onopen = () => connections++;

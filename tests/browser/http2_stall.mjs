@@ -3,7 +3,9 @@
 import http2 from 'node:http2';
 
 const client = http2.connect(process.argv[2]);
-client.on('error', error => { throw error; });
+client.on('error', error => {
+  throw error;
+});
 
 function request(method, path, body) {
   const headers = { ':method': method, ':path': path, 'content-type': 'application/json' };
@@ -28,26 +30,41 @@ async function fetchStatus(sessionId) {
 const n = 1000;
 const range = [...Array(n).keys()];
 const body = JSON.stringify({
-  matrix: { rows: n, cols: n, data: {
-    values: [...range.map(() => 2), ...range.slice(1).flatMap(() => [-1, -1])],
-    row_indices: [...range, ...range.slice(1).flatMap(i => [i, i - 1])],
-    col_indices: [...range, ...range.slice(1).flatMap(i => [i - 1, i])],
-  } },
-  vector: range.map(() => 1), method: 'jacobi',
-  options: { damping: 0.01, tolerance: 1e-12, max_iterations: 100000000, update_every: 1,
-    max_x_partial_entries: 'all' },
+  matrix: {
+    rows: n,
+    cols: n,
+    data: {
+      values: [...range.map(() => 2), ...range.slice(1).flatMap(() => [-1, -1])],
+      row_indices: [...range, ...range.slice(1).flatMap(i => [i, i - 1])],
+      col_indices: [...range, ...range.slice(1).flatMap(i => [i - 1, i])],
+    },
+  },
+  vector: range.map(() => 1),
+  method: 'jacobi',
+  options: {
+    damping: 0.01,
+    tolerance: 1e-12,
+    max_iterations: 100000000,
+    update_every: 1,
+    max_x_partial_entries: 'all',
+  },
 });
 
 const stalled = request('POST', '/api/v1/solve-stream', body);
 const active = request('POST', '/api/v1/solve-stream', body);
 let bytes = 0;
-active.stream.on('data', chunk => { bytes += chunk.length; });
+active.stream.on('data', chunk => {
+  bytes += chunk.length;
+});
 const sessionId = (await stalled.responded)['weir-session-id'];
 let status;
-do status = await fetchStatus(sessionId); while (status.state !== 'ended');
+do status = await fetchStatus(sessionId);
+while (status.state !== 'ended');
 const bytesAtReset = bytes;
 await new Promise(resolve => {
-  active.stream.on('data', () => { if (bytes > bytesAtReset + 1e6) resolve(); });
+  active.stream.on('data', () => {
+    if (bytes > bytesAtReset + 1e6) resolve();
+  });
   active.stream.on('close', resolve);
 });
 const bytes_after_reset = bytes - bytesAtReset;

@@ -9,18 +9,25 @@ import { withPage } from './chromium.mjs';
 
 const url = new URL(process.argv[2]);
 const read = path => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
-const [, example] = read('docs/server/stream-solutions.md').match(/## Subscribe from a browser\n[^]*?```js\n([^]*?)```/);
+const [, example] = read('docs/server/stream-solutions.md').match(
+  /## Subscribe from a browser\n[^]*?```js\n([^]*?)```/,
+);
 
 /** Forwards TCP connections to the server, and can cut them. */
 class CuttingProxy {
   sockets = new Set();
   /** Requests wait for this promise. */
   online = Promise.resolve();
-  server = createServer(browser => this.forward(browser)).listen(0, '127.0.0.1').unref();
+  server = createServer(browser => this.forward(browser))
+    .listen(0, '127.0.0.1')
+    .unref();
 
   forward(browser) {
     const server = connect(url.port, url.hostname);
-    for (const [socket, peer] of [[browser, server], [server, browser]]) {
+    for (const [socket, peer] of [
+      [browser, server],
+      [server, browser],
+    ]) {
       this.sockets.add(socket.setEncoding('latin1').setDefaultEncoding('latin1').setNoDelay());
       socket.on('error', () => peer.destroy()).on('close', () => peer.end());
     }
@@ -42,7 +49,9 @@ class CuttingProxy {
 
   /** Closes all connections, and holds new requests until `restore` is called. */
   cut() {
-    this.online = new Promise(resolve => { this.restore = resolve; });
+    this.online = new Promise(resolve => {
+      this.restore = resolve;
+    });
     this.sockets.forEach(socket => socket.destroy());
     this.sockets.clear();
   }
@@ -50,30 +59,42 @@ class CuttingProxy {
   /** Forwards the next response only up to the end of `pattern`, and returns that part. */
   restoreUntil(pattern) {
     this.restore();
-    return new Promise(resolve => { this.limit = { pattern: new RegExp(`^[^]*?${pattern.source}`), resolve }; });
+    return new Promise(resolve => {
+      this.limit = { pattern: new RegExp(`^[^]*?${pattern.source}`), resolve };
+    });
   }
 }
 
 async function request(method, path, body) {
-  const isForm = body instanceof FormData, headers = isForm ? {} : { 'content-type': 'application/json' };
-  const response = await fetch(new URL(`api/v1/${path}`, url), { method, headers, body: isForm ? body : JSON.stringify(body) });
+  const isForm = body instanceof FormData,
+    headers = isForm ? {} : { 'content-type': 'application/json' };
+  const response = await fetch(new URL(`api/v1/${path}`, url), {
+    method,
+    headers,
+    body: isForm ? body : JSON.stringify(body),
+  });
   const text = await response.text();
   assert(response.ok, `${method} ${path}: ${text}`);
   return text && JSON.parse(text);
 }
 
 const matrix = read('scenarios/systems/ieee118.mtx');
-const entries = matrix.split('\n').filter(line => /^\d/.test(line)).slice(1).map(line => line.split(' ').map(Number));
+const entries = matrix
+  .split('\n')
+  .filter(line => /^\d/.test(line))
+  .slice(1)
+  .map(line => line.split(' ').map(Number));
 const lines = entries.filter(([row, col]) => row !== col).map(([row, col]) => [row - 1, col - 1]);
 let updates = 0;
 
 /** Sends updates, each of which is solved before the next. Every fourth strengthens a line; the others change a load. */
 async function sendUpdates(count) {
   for (const end = updates + count; updates < end; updates++) {
-    const [i, j] = lines[updates * 37 % lines.length];
-    const update = updates % 4
-      ? { delta_costs: { indices: [i], values: [Math.sin(updates)] } }
-      : { delta_matrix: { rows: [i, j, i, j], cols: [i, j, j, i], values: [0.5, 0.5, -0.5, -0.5] } };
+    const [i, j] = lines[(updates * 37) % lines.length];
+    const update =
+      updates % 4
+        ? { delta_costs: { indices: [i], values: [Math.sin(updates)] } }
+        : { delta_matrix: { rows: [i, j, i, j], cols: [i, j, j, i], values: [0.5, 0.5, -0.5, -0.5] } };
     await request('POST', 'sessions/grid/costs?wait_ms=10000', update);
   }
 }
@@ -90,7 +111,8 @@ await withPage(async page => {
   form.append('matrix', new Blob([matrix]));
   form.append('vector', new Blob([read('scenarios/systems/ieee118_b.mtx')]));
   await request('POST', 'sessions?session_id=grid&live=true', form);
-  const proxy = new CuttingProxy(), errors = [];
+  const proxy = new CuttingProxy(),
+    errors = [];
   await once(proxy.server, 'listening');
   page.on('pageerror', error => errors.push(String(error)));
   await page.goto(`http://127.0.0.1:${proxy.server.address().port}/health`);
@@ -103,14 +125,18 @@ await withPage(async page => {
       if (x_partial?.truncated) throw new Error(`a preview of version ${system_version} was shown`);
       seen.shown = { x: [...x], version: settled_version };
     };
-    window.showEnd = detail => { seen.end = detail; };
+    window.showEnd = detail => {
+      seen.end = detail;
+    };
     window.EventSource = class extends EventSource {
       constructor(url) {
         super(url);
         this.addEventListener('open', () => seen.connections++);
         this.addEventListener('gap', () => seen.gaps++);
         for (const type of ['solution', 'snapshot', 'iteration_update']) {
-          this.addEventListener(type, event => { seen.frame = JSON.parse(event.data); });
+          this.addEventListener(type, event => {
+            seen.frame = JSON.parse(event.data);
+          });
         }
       }
     };
@@ -127,13 +153,20 @@ await withPage(async page => {
     checkpoints++;
   };
   let cuts = 0;
-  const cut = () => { cuts++; proxy.cut(); };
+  const cut = () => {
+    cuts++;
+    proxy.cut();
+  };
   /** Lets the browser catch up only until `pattern`, and cuts the connection when it has handled all complete frames. */
   const interruptCatchUp = async pattern => {
-    const { connections } = await page.evaluate(() => seen), text = await proxy.restoreUntil(pattern);
+    const { connections } = await page.evaluate(() => seen),
+      text = await proxy.restoreUntil(pattern);
     const last = [...text.matchAll(/event: (snapshot|iteration_update)\nid: .*:(\d+)\n.*\n\n/g)].at(-1);
-    await page.waitForFunction(([connections, sequence]) =>
-      seen.connections > connections && (!sequence || seen.frame.sequence === Number(sequence)), [connections, last?.[2]]);
+    await page.waitForFunction(
+      ([connections, sequence]) =>
+        seen.connections > connections && (!sequence || seen.frame.sequence === Number(sequence)),
+      [connections, last?.[2]],
+    );
     cut();
   };
 
@@ -156,7 +189,8 @@ await withPage(async page => {
   }
   // The last cuts happen while frames are in flight.
   while (cuts < 10) {
-    const { sequence } = await page.evaluate(() => seen.frame), sending = sendUpdates(80);
+    const { sequence } = await page.evaluate(() => seen.frame),
+      sending = sendUpdates(80);
     await page.waitForFunction(sequence => seen.frame.sequence > sequence, sequence);
     cut();
     await sending;
@@ -169,7 +203,12 @@ await withPage(async page => {
   const result = { updates, cuts, connections, gaps, checkpoints };
 
   const sizes = [];
-  for (const [size, isConnected] of [[150, true], [40, true], [60, false], [5, false]]) {
+  for (const [size, isConnected] of [
+    [150, true],
+    [40, true],
+    [60, false],
+    [5, false],
+  ]) {
     if (!isConnected) proxy.cut();
     await replaceSystem(size);
     proxy.restore();

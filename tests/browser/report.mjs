@@ -5,45 +5,65 @@ import { pathToFileURL } from 'node:url';
 import { require, withPage } from './chromium.mjs';
 
 await withPage(async page => {
-  const problems = [], reports = [], axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
+  const problems = [],
+    reports = [],
+    axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
   page.on('pageerror', error => problems.push(String(error)));
   page.on('request', request => /^(file|data):/.test(request.url()) || problems.push(`requested ${request.url()}`));
   const texts = selector => page.locator(selector).allTextContents();
   for (const path of process.argv.slice(2)) {
     await page.goto(pathToFileURL(path).href);
     await page.evaluate(axeSource);
-    for (const [width, colorScheme] of [[390, 'light'], [390, 'dark'], [1280, 'dark'], [1280, 'light']]) {
+    for (const [width, colorScheme] of [
+      [390, 'light'],
+      [390, 'dark'],
+      [1280, 'dark'],
+      [1280, 'light'],
+    ]) {
       await page.setViewportSize({ width, height: 800 });
       await page.emulateMedia({ colorScheme });
       await page.evaluate(() => new Promise(requestAnimationFrame));
       const { violations } = await page.evaluate(() => axe.run());
       problems.push(...violations.map(({ id, nodes }) => `${path} ${width} ${colorScheme} ${id}: ${nodes[0].html}`));
-      if (await page.evaluate(() => document.documentElement.scrollWidth) > width) problems.push(`${path} overflows at ${width}`);
-      const axisBottoms = await page.$$eval('#timeline text:first-of-type', labels => labels.map(label => label.getBoundingClientRect().bottom));
-      if (await page.isVisible('#timeline') && !axisBottoms.some(bottom => bottom <= 800)) {
+      if ((await page.evaluate(() => document.documentElement.scrollWidth)) > width)
+        problems.push(`${path} overflows at ${width}`);
+      const axisBottoms = await page.$$eval('#timeline text:first-of-type', labels =>
+        labels.map(label => label.getBoundingClientRect().bottom),
+      );
+      if ((await page.isVisible('#timeline')) && !axisBottoms.some(bottom => bottom <= 800)) {
         problems.push(`${path} ${width}: the time axis is not on the first screen`);
       }
-      const badLabels = await page.$$eval('.fault-label, .inside:not(:empty)', labels => labels.filter(label => {
-        const text = label.getBoundingClientRect(), bar = label.previousElementSibling.getBoundingClientRect();
-        const crossesEnd = [bar.left, bar.right].some(end => text.left < end && end < text.right);
-        return crossesEnd || label.matches('.fault-label') && label.textContent.includes('_');
-      }).map(label => label.textContent));
+      const badLabels = await page.$$eval('.fault-label, .inside:not(:empty)', labels =>
+        labels
+          .filter(label => {
+            const text = label.getBoundingClientRect(),
+              bar = label.previousElementSibling.getBoundingClientRect();
+            const crossesEnd = [bar.left, bar.right].some(end => text.left < end && end < text.right);
+            return crossesEnd || (label.matches('.fault-label') && label.textContent.includes('_'));
+          })
+          .map(label => label.textContent),
+      );
       problems.push(...badLabels.map(label => `${path} ${width}: "${label}" overflows its bar or is an identifier`));
-      if (process.env.SCREENSHOTS) await page.screenshot({ path: `${path}.${width}.${colorScheme}.png`, fullPage: true });
+      if (process.env.SCREENSHOTS)
+        await page.screenshot({ path: `${path}.${width}.${colorScheme}.png`, fullPage: true });
     }
     const report = {
       overview: await page.locator('#overview, #summary').allInnerTexts(),
-      lanes: await texts('#timeline .name'), legend: await texts('#timeline-legend li'),
-      relevant: await texts('#messages .relevant'), scenario: await page.textContent('#scenario'),
-      invariants: await texts('#invariants code'), curves: await page.locator('.curve').count(),
+      lanes: await texts('#timeline .name'),
+      legend: await texts('#timeline-legend li'),
+      relevant: await texts('#messages .relevant'),
+      scenario: await page.textContent('#scenario'),
+      invariants: await texts('#invariants code'),
+      curves: await page.locator('.curve').count(),
     };
     if (await page.isVisible('#messages-section')) {
-      const before = await page.innerText('#messages'), axis = await page.textContent('#timeline');
+      const before = await page.innerText('#messages'),
+        axis = await page.textContent('#timeline');
       await page.click('#timeline');
       await page.click('#zoom-in');
       await page.check('#actors');
-      if (await page.innerText('#messages') === before) problems.push(`${path}: selecting a time changes no message`);
-      if (await page.textContent('#timeline') === axis) problems.push(`${path}: zooming changes nothing`);
+      if ((await page.innerText('#messages')) === before) problems.push(`${path}: selecting a time changes no message`);
+      if ((await page.textContent('#timeline')) === axis) problems.push(`${path}: zooming changes nothing`);
     }
     reports.push(report);
   }

@@ -8,20 +8,38 @@ await withPage(async page => {
   await page.exposeFunction('ready', () => process.stdout.write('ready\n'));
   await page.goto(url);
   return page.evaluate(async sessionId => {
-    const frameTypes = ['session_opened', 'iteration_update', 'costs_accepted', 'convergence_signal',
-      'verification_result', 'prepared', 'solution', 'snapshot', 'gap', 'restored', 'durability',
-      'heartbeat', 'error', 'end'];
+    const frameTypes = [
+      'session_opened',
+      'iteration_update',
+      'costs_accepted',
+      'convergence_signal',
+      'verification_result',
+      'prepared',
+      'solution',
+      'snapshot',
+      'gap',
+      'restored',
+      'durability',
+      'heartbeat',
+      'error',
+      'end',
+    ];
     const newSubscriber = () => ({ x: [], kinds: [], sequences: [], gaps: [], connections: 0 });
     const subscribers = { source: newSubscriber(), socket: newSubscriber() };
-    let finish, isReady = false;
-    const finished = new Promise(resolve => { finish = resolve; });
+    let finish,
+      isReady = false;
+    const finished = new Promise(resolve => {
+      finish = resolve;
+    });
     const recordFrame = (subscriber, frame) => {
       subscriber.kinds.push(frame.type);
       subscriber.sequences.push(frame.sequence);
       subscriber.version = frame.system_version;
       if (frame.type === 'gap') subscriber.gaps.push(frame.from_sequence);
       if (frame.x) subscriber.x = frame.x;
-      frame.x_partial?.indices.forEach((index, i) => { subscriber.x[index] = frame.x_partial.values[i]; });
+      frame.x_partial?.indices.forEach((index, i) => {
+        subscriber.x[index] = frame.x_partial.values[i];
+      });
       const both = Object.values(subscribers);
       if (!isReady && both.every(({ kinds }) => kinds.includes('solution'))) {
         isReady = true;
@@ -32,9 +50,11 @@ await withPage(async page => {
 
     const source = new EventSource(`/api/v1/sessions/${sessionId}/stream`);
     source.onopen = () => subscribers.source.connections++;
-    frameTypes.forEach(type => source.addEventListener(type, event => {
-      recordFrame(subscribers.source, JSON.parse(event.data));
-    }));
+    frameTypes.forEach(type =>
+      source.addEventListener(type, event => {
+        recordFrame(subscribers.source, JSON.parse(event.data));
+      }),
+    );
 
     const connect = () => {
       const subscriber = subscribers.socket;

@@ -10,13 +10,19 @@ const directory = process.argv[2];
 const root = await serveDirectory(directory);
 
 function missingFiles(page) {
-  const links = readFileSync(join(directory, page), 'utf8').matchAll(/<(?:a|img|link|script) [^>]*?(?:href|src)="([^"#?]+)/g);
+  const links = readFileSync(join(directory, page), 'utf8').matchAll(
+    /<(?:a|img|link|script) [^>]*?(?:href|src)="([^"#?]+)/g,
+  );
   const local = [...links].map(([, target]) => target).filter(target => !/^(\w+:|\/)/.test(target));
-  return local.filter(target => !existsSync(join(directory, dirname(page), target))).map(target => `${page}: ${target}`);
+  return local
+    .filter(target => !existsSync(join(directory, dirname(page), target)))
+    .map(target => `${page}: ${target}`);
 }
 
 await withPage(async page => {
-  const errors = readdirSync(directory, { recursive: true }).filter(file => file.endsWith('.html')).flatMap(missingFiles);
+  const errors = readdirSync(directory, { recursive: true })
+    .filter(file => file.endsWith('.html'))
+    .flatMap(missingFiles);
   page.on('pageerror', error => errors.push(String(error)));
   page.on('response', response => response.status() >= 400 && errors.push(`${response.status()} ${response.url()}`));
   await page.goto(root);

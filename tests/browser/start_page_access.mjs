@@ -7,7 +7,9 @@ import { require, withPage } from './chromium.mjs';
 const [url, accessFile, firstKey, nextKey, readerKey, meterKey, screenshots] = process.argv.slice(2);
 await withPage(async page => {
   const browser = page.context().browser();
-  const errors = [], rate_limited = [], violations = [];
+  const errors = [],
+    rate_limited = [],
+    violations = [];
   const collectErrors = page => {
     page.on('pageerror', error => errors.push(String(error)));
     page.on('response', response => response.status() === 429 && rate_limited.push(response.url()));
@@ -23,16 +25,25 @@ await withPage(async page => {
     await page.keyboard.press('ArrowUp');
   };
   const readSolution = page => page.evaluate(() => [...session.x]);
-  const visibleControls = page => page.evaluate(() => [...document.querySelectorAll('[data-requires], #sign-in, #sign-out')]
-    .filter(element => element.checkVisibility()).map(element => element.id || element.textContent));
+  const visibleControls = page =>
+    page.evaluate(() =>
+      [...document.querySelectorAll('[data-requires], #sign-in, #sign-out')]
+        .filter(element => element.checkVisibility())
+        .map(element => element.id || element.textContent),
+    );
   const axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
   const checkAccessibility = async (page, name) => {
     await page.evaluate(axeSource);
-    for (const [width, colorScheme] of [[390, 'dark'], [1280, 'light']]) {
+    for (const [width, colorScheme] of [
+      [390, 'dark'],
+      [1280, 'light'],
+    ]) {
       await page.setViewportSize({ width, height: 800 });
       await page.emulateMedia({ colorScheme });
       const results = await page.evaluate(() => axe.run());
-      violations.push(...results.violations.map(({ id, nodes }) => `${name} ${width} ${colorScheme} ${id}: ${nodes[0].html}`));
+      violations.push(
+        ...results.violations.map(({ id, nodes }) => `${name} ${width} ${colorScheme} ${id}: ${nodes[0].html}`),
+      );
       if (screenshots) await page.screenshot({ path: `${screenshots}-${name}-${width}.png` });
     }
   };
@@ -58,7 +69,8 @@ await withPage(async page => {
   // Updates do not count against the key's request rate limit.
   await page.focus('#value-slider');
   const updates = await page.evaluate(async () => {
-    const node = picture.selected, before = session.x[node];
+    const node = picture.selected,
+      before = session.x[node];
     for (let i = 0; i < 300; i++) await session.update('add', node, 0.1);
     return { moved: session.x[node] - before, requests: performance.getEntriesByType('resource').length };
   });
@@ -66,11 +78,18 @@ await withPage(async page => {
   await page.reload();
   await waitForStatus(page, 'proven');
   await waitForPicture(page);
-  const reloaded = await page.evaluate(id => ({ same_session: session.id === id, prompts_for_key: !$('sign-in').hidden }), id);
+  const reloaded = await page.evaluate(
+    id => ({ same_session: session.id === id, prompts_for_key: !$('sign-in').hidden }),
+    id,
+  );
   await checkAccessibility(page, 'signed-in');
 
   // The shared link gives a guest without a key read access to this session only.
-  await page.evaluate(() => { navigator.clipboard.writeText = async text => { window.copied = text; }; });
+  await page.evaluate(() => {
+    navigator.clipboard.writeText = async text => {
+      window.copied = text;
+    };
+  });
   await page.click('#share');
   await page.waitForFunction(() => window.copied);
   const guestPage = await openInNewContext(await page.evaluate(() => window.copied));
@@ -78,8 +97,14 @@ await withPage(async page => {
   await waitForPicture(guestPage);
   await raiseSelectedNode(page);
   await waitForPicture(page);
-  await guestPage.waitForFunction(expected => session.x.every((value, i) => value === expected[i]), await readSolution(page));
-  const shared = { controls: await visibleControls(guestPage), editable: await guestPage.evaluate(() => Boolean(editor.session)) };
+  await guestPage.waitForFunction(
+    expected => session.x.every((value, i) => value === expected[i]),
+    await readSolution(page),
+  );
+  const shared = {
+    controls: await visibleControls(guestPage),
+    editable: await guestPage.evaluate(() => Boolean(editor.session)),
+  };
   await checkAccessibility(guestPage, 'guest');
 
   // Revoke the key. With another key, the page catches up with the updates that it has missed.
@@ -104,7 +129,7 @@ await withPage(async page => {
   const readerPage = await openInNewContext(url, readerKey);
   await waitForStatus(readerPage, 'proven');
   await waitForPicture(readerPage);
-  const same_session = await readerPage.evaluate(() => session.id) === id;
+  const same_session = (await readerPage.evaluate(() => session.id)) === id;
   const controls_before = await visibleControls(readerPage);
   await readerPage.click('#enable-editing');
   await raiseSelectedNode(readerPage);
@@ -131,7 +156,17 @@ await withPage(async page => {
   await waitForStatus(page, 'Authentication required');
   const key_after_sign_out = await page.evaluate(() => sessionStorage.getItem('key'));
   return {
-    signed_out_controls, updates, reloaded, shared, revoked, reader, meter_snippet, linked_name, key_after_sign_out,
-    rate_limited, violations, errors,
+    signed_out_controls,
+    updates,
+    reloaded,
+    shared,
+    revoked,
+    reader,
+    meter_snippet,
+    linked_name,
+    key_after_sign_out,
+    rate_limited,
+    violations,
+    errors,
   };
 });

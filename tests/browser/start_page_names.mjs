@@ -16,7 +16,8 @@ async function request(method, path, body) {
 
 /** Returns a diffusion system on a grid with `columns` × `rows` unknowns. */
 function plate(columns, rows) {
-  const size = columns * rows, data = { row_pointers: [0], col_indices: [], values: [] };
+  const size = columns * rows,
+    data = { row_pointers: [0], col_indices: [], values: [] };
   for (let i = 0; i < size; i++) {
     const stencil = [i - columns, i % columns ? i - 1 : -1, i, (i + 1) % columns ? i + 1 : -1, i + columns];
     for (const j of stencil.filter(j => j >= 0 && j < size)) {
@@ -28,10 +29,12 @@ function plate(columns, rows) {
   return { matrix: { rows: size, cols: size, format: 'csr', data }, vector: Array(size).fill(1) };
 }
 
-const create = (session_id, options, system = plate(3, 2)) => request('POST', 'sessions', { ...system, session_id, options });
+const create = (session_id, options, system = plate(3, 2)) =>
+  request('POST', 'sessions', { ...system, session_id, options });
 
 await withPage(async page => {
-  const errors = [], deletions = [];
+  const errors = [],
+    deletions = [];
   page.on('pageerror', error => errors.push(String(error)));
   page.on('request', request => request.method() === 'DELETE' && deletions.push(request.url()));
   const waitForStatus = text => page.waitForFunction(text => $('status').textContent.includes(text), text);
@@ -44,14 +47,21 @@ await withPage(async page => {
   /** Waits until every drawn value equals the server's. Returns the numbers of unknowns and of followed entries. */
   const compare = async name => {
     const { x } = await request('GET', `sessions/${name}/solution?settled=1`);
-    await page.waitForFunction(json => {
-      const x = JSON.parse(json);
-      return picture.unknowns === x.length && picture.values?.every((value, node) => value === x[picture.indexOf(node)]);
-    }, JSON.stringify(x), { polling: 50 });
+    await page.waitForFunction(
+      json => {
+        const x = JSON.parse(json);
+        return (
+          picture.unknowns === x.length && picture.values?.every((value, node) => value === x[picture.indexOf(node)])
+        );
+      },
+      JSON.stringify(x),
+      { polling: 50 },
+    );
     await page.waitForFunction(() => /^(Solved|Re-solved)/.test($('status').textContent));
     return page.evaluate(() => [picture.unknowns, session.follow === 'all' ? 'all' : session.follow.length]);
   };
-  const addLoad = index => request('POST', 'sessions/grid.v2/costs', { delta_costs: { indices: [index], values: [3] } });
+  const addLoad = index =>
+    request('POST', 'sessions/grid.v2/costs', { delta_costs: { indices: [index], values: [3] } });
 
   const { internal_id } = await create('grid.v2', { persistent: true }, plate(12, 10));
   for (let i = 1; i <= 9; i++) await create(`meter-${i}`, { live: true });
@@ -82,10 +92,14 @@ await withPage(async page => {
   await page.keyboard.press('ArrowUp');
   await page.waitForFunction(() => editor.bDeltas.size && !editor.isMoving);
   const replaced = [];
-  for (const [columns, rows] of [[16, 12], [110, 100], [5, 4]]) {
+  for (const [columns, rows] of [
+    [16, 12],
+    [110, 100],
+    [5, 4],
+  ]) {
     await request('PUT', 'sessions/grid.v2/system', plate(columns, rows));
     await compare('grid.v2');
-    await addLoad(columns * rows >> 1);
+    await addLoad((columns * rows) >> 1);
     replaced.push(await compare('grid.v2'));
     await screenshot(`replaced-${columns}`);
   }
@@ -114,7 +128,9 @@ await withPage(async page => {
 
   // A session ends while the page is disconnected, and a read returns 409 `session-ended`.
   const creator = await fetch(`${url}api/v1/solve-stream?session_id=brief&live=true&linger_ms=1`, {
-    method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(plate(2, 2)),
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(plate(2, 2)),
   });
   await open('brief');
   await compare('brief');
@@ -133,7 +149,14 @@ await withPage(async page => {
   await compare('once');
   await screenshot('finished');
   return {
-    opened, snippets, list, replaced, editor_after, deletions_before, shows_x, is_recreated_editable,
+    opened,
+    snippets,
+    list,
+    replaced,
+    editor_after,
+    deletions_before,
+    shows_x,
+    is_recreated_editable,
     deletes_by_internal_id: deletions.map(url => url.endsWith(internal_id)),
     violations: violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`),
     errors,

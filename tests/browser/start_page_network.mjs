@@ -23,7 +23,9 @@ await withPage(async page => {
   await page.fill('#ground', '0');
   const misspelled = await solve('batery=1');
   const nodes = await solve('battery=0.25, battery=0.75');
-  await page.waitForFunction(() => session?.x.length === 3 && picture.values && /^(Solved|Re-solved)/.test($('status').textContent));
+  await page.waitForFunction(
+    () => session?.x.length === 3 && picture.values && /^(Solved|Re-solved)/.test($('status').textContent),
+  );
   if (process.env.SCREENSHOT) await page.screenshot({ path: process.env.SCREENSHOT, fullPage: true });
   return { focused, misspelled, nodes, x: await page.evaluate(() => [...session.x]), errors };
 });

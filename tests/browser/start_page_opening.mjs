@@ -18,11 +18,18 @@ async function assertOnScreen(page, ...selectors) {
 async function firstScreen(page) {
   await page.goto(url);
   await page.waitForFunction(() => picture.values);
-  assert.match(await page.textContent('#snippet'), /open\("ieee118-\w+"\)\nsystem.add\("bus59".*\nprint\(system.entries\("bus59"\)\)/);
+  assert.match(
+    await page.textContent('#snippet'),
+    /open\("ieee118-\w+"\)\nsystem.add\("bus59".*\nprint\(system.entries\("bus59"\)\)/,
+  );
   assert.match(await page.textContent('#value'), / rad$/);
   const lines = await page.locator('.edge').allTextContents();
   assert.equal(new Set(lines).size, lines.length, 'parallel lines have distinct buttons');
-  assert.deepEqual(await page.locator('#ways li code').allTextContents(), ['python -m weir simulation.py', 'weir.live(A, b)', 'weir serve']);
+  assert.deepEqual(await page.locator('#ways li code').allTextContents(), [
+    'python -m weir simulation.py',
+    'weir.live(A, b)',
+    'weir serve',
+  ]);
   for (const screen of [PHONE, LAPTOP]) {
     await page.setViewportSize(screen);
     await assertOnScreen(page, 'header > p', '#ways', '#manual', 'nav a:last-child', '#intro', '#screen', '#picture');
@@ -111,9 +118,12 @@ async function demo(page) {
 }
 
 const checks = { firstScreen, selectedOutage, loading, demo };
-await withPage(async page => {
-  const errors = [];
-  page.on('pageerror', error => errors.push(String(error)));
-  await checks[check](page);
-  return { errors };
-}, { viewport: PHONE, isMobile: true });
+await withPage(
+  async page => {
+    const errors = [];
+    page.on('pageerror', error => errors.push(String(error)));
+    await checks[check](page);
+    return { errors };
+  },
+  { viewport: PHONE, isMobile: true },
+);

@@ -7,7 +7,13 @@ await withPage(async page => {
   const errors = [];
   page.on('pageerror', error => errors.push(String(error)));
   // An evicted session has not ended: the page reconnects and can still send updates.
-  const eviction = { type: 'end', reason: 'evicted', sequence: 0, system_version: 0, timestamp: new Date().toISOString() };
+  const eviction = {
+    type: 'end',
+    reason: 'evicted',
+    sequence: 0,
+    system_version: 0,
+    timestamp: new Date().toISOString(),
+  };
   await page.route(/\/stream(\?|$)/, route => route.fulfill({ body: `${JSON.stringify(eviction)}\n` }), { times: 1 });
   await page.goto(url);
   const waitForStatus = text => page.waitForFunction(text => $('status').textContent.includes(text), text);
@@ -27,7 +33,10 @@ await withPage(async page => {
   await page.waitForFunction(() => editor.session);
   await waitForPicture();
   const [[editedIndex]] = edited.deltas;
-  const reloaded = await page.evaluate(index => ({ id: session.id, x: session.x[index], deltas: [...editor.bDeltas] }), editedIndex);
+  const reloaded = await page.evaluate(
+    index => ({ id: session.id, x: session.x[index], deltas: [...editor.bDeltas] }),
+    editedIndex,
+  );
   const sessions_after_reload = (await (await fetch(`${url}api/v1/status`)).json()).sessions.length;
 
   process.stdout.write('ready\n');
@@ -46,16 +55,39 @@ await withPage(async page => {
   await page.waitForFunction(() => $('upload-message').textContent !== '');
   const upload_error = await page.textContent('#upload-message');
 
-  const body = JSON.stringify({ matrix: [[4, 0], [0, 4]], vector: [4, 8], options: { live: true } });
+  const body = JSON.stringify({
+    matrix: [
+      [4, 0],
+      [0, 4],
+    ],
+    vector: [4, 8],
+    options: { live: true },
+  });
   const headers = { 'content-type': 'application/json' };
-  const { session_id: otherId } = await (await fetch(`${url}api/v1/sessions`, { method: 'POST', headers, body })).json();
+  const { session_id: otherId } = await (
+    await fetch(`${url}api/v1/sessions`, { method: 'POST', headers, body })
+  ).json();
   await page.goto(`${url}#session=${otherId}`);
   await page.waitForFunction(id => session?.id === id && session.hasSolution, otherId);
   await waitForPicture();
-  const other_viewed = await page.evaluate(() => ({ x: [...session.x], kind: picture.kind, editable: Boolean(editor.session) }));
+  const other_viewed = await page.evaluate(() => ({
+    x: [...session.x],
+    kind: picture.kind,
+    editable: Boolean(editor.session),
+  }));
   await page.click('#enable-editing');
   const other_edited = await raiseSelectedNode();
   await fetch(`${url}api/v1/sessions/${otherId}`, { method: 'DELETE' });
   await waitForStatus('Session ended');
-  return { edited, reloaded, sessions_after_reload, restarted, uploaded, upload_error, other_viewed, other_edited, errors };
+  return {
+    edited,
+    reloaded,
+    sessions_after_reload,
+    restarted,
+    uploaded,
+    upload_error,
+    other_viewed,
+    other_edited,
+    errors,
+  };
 });

@@ -10,9 +10,13 @@ const TYPES = { '.html': 'text/html', '.css': 'text/css', '.js': 'text/javascrip
 export async function serveDirectory(directory) {
   const host = createServer(async ({ url }, response) => {
     const file = url.slice(PREFIX.length) || 'index.html';
-    const body = url.startsWith(PREFIX) && await readFile(join(directory, file)).catch(() => {});
-    response.writeHead(body ? 200 : 404, { 'content-type': TYPES[extname(file)] ?? 'application/octet-stream' }).end(body || '');
-  }).listen(0, '127.0.0.1').unref();
+    const body = url.startsWith(PREFIX) && (await readFile(join(directory, file)).catch(() => {}));
+    response
+      .writeHead(body ? 200 : 404, { 'content-type': TYPES[extname(file)] ?? 'application/octet-stream' })
+      .end(body || '');
+  })
+    .listen(0, '127.0.0.1')
+    .unref();
   await once(host, 'listening');
   return `http://127.0.0.1:${host.address().port}${PREFIX}`;
 }

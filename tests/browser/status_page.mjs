@@ -11,7 +11,11 @@ await fetch(`${url}api/v1/sessions?session_id=grid&live=true`, { method: 'POST',
 await (await fetch(`${url}api/v1/solve-stream?session_id=streamed`, { method: 'POST', headers, body })).text();
 
 await withPage(async page => {
-  const errors = [], external_requests = [], violations = [], overflows = [], visible = {};
+  const errors = [],
+    external_requests = [],
+    violations = [],
+    overflows = [],
+    visible = {};
   page.on('pageerror', error => errors.push(String(error)));
   page.on('request', request => request.url().startsWith(url) || external_requests.push(request.url()));
   const waitForText = (selector, hasText) => page.locator(selector, { hasText }).waitFor();
@@ -19,19 +23,30 @@ await withPage(async page => {
     await page.fill('#api-key', key);
     await page.keyboard.press('Enter');
   };
-  const visibleParts = () => page.$$eval('#stale-notice, #sign-in, section, #session-table', elements =>
-    elements.filter(element => element.checkVisibility()).map(element => element.id));
-  const readTable = id => page.$eval(id, table => [...table.tBodies[0].rows].map(row =>
-    Object.fromEntries([...row.cells].map((cell, i) => [table.rows[0].cells[i].textContent, cell.textContent.trim()]))));
+  const visibleParts = () =>
+    page.$$eval('#stale-notice, #sign-in, section, #session-table', elements =>
+      elements.filter(element => element.checkVisibility()).map(element => element.id),
+    );
+  const readTable = id =>
+    page.$eval(id, table =>
+      [...table.tBodies[0].rows].map(row =>
+        Object.fromEntries(
+          [...row.cells].map((cell, i) => [table.rows[0].cells[i].textContent, cell.textContent.trim()]),
+        ),
+      ),
+    );
   const axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
   const checkLayout = async name => {
     await page.evaluate(axeSource);
-    for (const [width, colorScheme] of [[360, 'dark'], [1280, 'light']]) {
+    for (const [width, colorScheme] of [
+      [360, 'dark'],
+      [1280, 'light'],
+    ]) {
       await page.setViewportSize({ width, height: 800 });
       await page.emulateMedia({ colorScheme });
       const results = await page.evaluate(() => axe.run());
       violations.push(...results.violations.map(({ id, nodes }) => `${name} ${width} ${id}: ${nodes[0].html}`));
-      if (await page.evaluate(() => document.documentElement.scrollWidth) > width) overflows.push(`${name} ${width}`);
+      if ((await page.evaluate(() => document.documentElement.scrollWidth)) > width) overflows.push(`${name} ${width}`);
     }
   };
 
@@ -57,7 +72,8 @@ await withPage(async page => {
   await waitForText('#session-table', 'grid');
   await waitForText('#status', 'Server healthy');
   visible.operator = await visibleParts();
-  const nodes = await readTable('#node-table'), latencies = await readTable('#latency-table');
+  const nodes = await readTable('#node-table'),
+    latencies = await readTable('#latency-table');
   const sessions = await readTable('#session-table');
   await checkLayout('healthy');
 
@@ -69,10 +85,16 @@ await withPage(async page => {
   visible.recovered = await visibleParts();
 
   const cluster = await (await fetch(`${url}api/v1/cluster`, { headers })).json();
-  const hostile = `<img src=x>${'W'.repeat(200)}`, [self] = cluster.nodes;
+  const hostile = `<img src=x>${'W'.repeat(200)}`,
+    [self] = cluster.nodes;
   Object.assign(self, { address: '10.0.0.1:3000', host: hostile });
   self.report.alerts.push({
-    name: 'store_failing', severity: 'critical', summary: hostile, description: hostile, hint: hostile, occurrences: 7,
+    name: 'store_failing',
+    severity: 'critical',
+    summary: hostile,
+    description: hostile,
+    hint: hostile,
+    occurrences: 7,
     since: '2026-01-01T00:00:00Z',
   });
   cluster.nodes.push({ address: '10.0.0.2:3000', host: 'weir-2', is_self: false });
@@ -88,5 +110,16 @@ await withPage(async page => {
   const linked_session = await page.textContent('#session-name');
   await page.click('nav >> text=Status');
   await waitForText('#session-table', 'grid');
-  return { visible, nodes, latencies, sessions, troubled, linked_session, errors, external_requests, violations, overflows };
+  return {
+    visible,
+    nodes,
+    latencies,
+    sessions,
+    troubled,
+    linked_session,
+    errors,
+    external_requests,
+    violations,
+    overflows,
+  };
 });

@@ -7,17 +7,30 @@ await withPage(async page => {
   await page.goto(url);
   return page.evaluate(async () => {
     const socketUrl = `${location.origin.replace('http', 'ws')}/ws/solver`;
-    const waitForClose = socket => new Promise(resolve => {
-      socket.onclose = ({ code, reason, wasClean }) => resolve({ code, reason, wasClean });
-    });
+    const waitForClose = socket =>
+      new Promise(resolve => {
+        socket.onclose = ({ code, reason, wasClean }) => resolve({ code, reason, wasClean });
+      });
     const socket = new WebSocket(socketUrl);
     const result = { x: [] };
     const closed = waitForClose(socket);
-    socket.onopen = () => socket.send(JSON.stringify({
-      type: 'solve_request', request_id: 'open',
-      matrix: [[4, 0, 0], [0, 4, 0], [0, 0, 4]], vector: [4, 8, 8], options: { live: true },
-    }));
-    let sessionId, solvedVersion, isUnsubscribing = false;
+    socket.onopen = () =>
+      socket.send(
+        JSON.stringify({
+          type: 'solve_request',
+          request_id: 'open',
+          matrix: [
+            [4, 0, 0],
+            [0, 4, 0],
+            [0, 0, 4],
+          ],
+          vector: [4, 8, 8],
+          options: { live: true },
+        }),
+      );
+    let sessionId,
+      solvedVersion,
+      isUnsubscribing = false;
     socket.onmessage = ({ data }) => {
       const message = JSON.parse(data);
       if (message.request_id === 'open') {
@@ -31,7 +44,9 @@ await withPage(async page => {
         result.verified = message.verified;
       } else if (message.type === 'iteration_update') {
         const { indices, values } = message.x_partial;
-        indices.forEach((index, i) => { result.x[index] = values[i]; });
+        indices.forEach((index, i) => {
+          result.x[index] = values[i];
+        });
         solvedVersion = message.system_version;
       } else if (message.type === 'unsubscribed') {
         socket.close(1000, 'done');

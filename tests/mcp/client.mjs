@@ -11,17 +11,20 @@ const [revision, target] = process.argv.slice(2);
 const headers = process.env.BEARER ? { authorization: `Bearer ${process.env.BEARER}` } : {};
 const mode = revision === '2025-11-25' ? 'legacy' : { pin: revision };
 const client = new Client({ name: 'test', version: '1' }, { versionNegotiation: { mode } });
-await client.connect(target.startsWith('http')
-  ? new StreamableHTTPClientTransport(new URL(target), { requestInit: { headers } })
-  : new StdioClientTransport({ command: target, args: ['mcp'] }));
+await client.connect(
+  target.startsWith('http')
+    ? new StreamableHTTPClientTransport(new URL(target), { requestInit: { headers } })
+    : new StdioClientTransport({ command: target, args: ['mcp'] }),
+);
 
 const print = value => console.log(JSON.stringify(value));
 // The client validates results against the output schemas that it has listed.
-print({ revision: client.getNegotiatedProtocolVersion(), ...await client.listTools() });
+print({ revision: client.getNegotiatedProtocolVersion(), ...(await client.listTools()) });
 for await (const line of createInterface({ input: process.stdin })) {
-  const { uri, ...call } = JSON.parse(line), progress = [];
+  const { uri, ...call } = JSON.parse(line),
+    progress = [];
   const options = { timeout: 120_000, onprogress: ({ message }) => progress.push(message) };
   const result = uri ? client.readResource({ uri }) : client.callTool(call, options);
-  print({ ...await result.catch(({ code, message }) => ({ error: { code, message } })), progress });
+  print({ ...(await result.catch(({ code, message }) => ({ error: { code, message } }))), progress });
 }
 await client.close();

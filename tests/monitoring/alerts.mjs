@@ -17,7 +17,11 @@ const cases = parse(read('tests/monitoring/alerts_test.yml')).tests.flatMap(it =
 const headings = read(RUNBOOK).match(/(?<=^#+ ).*/gm);
 
 /** Returns the anchor that mdBook and code hosting sites generate from a heading. */
-const anchor = heading => heading.toLowerCase().replace(/[^\w -]/g, '').replaceAll(' ', '-');
+const anchor = heading =>
+  heading
+    .toLowerCase()
+    .replace(/[^\w -]/g, '')
+    .replaceAll(' ', '-');
 
 for (const { alert, labels, annotations } of rules) {
   test(`${alert} has a severity, a summary and a description`, () => {
@@ -33,7 +37,13 @@ for (const { alert, labels, annotations } of rules) {
 
   test(`${alert} has a case that fires and one that does not`, () => {
     const own = cases.filter(it => it.expr.includes(`alertname="${alert}"`));
-    assert.ok(own.some(it => it.exp_samples.length > 0), 'no case expects the alert');
-    assert.ok(own.some(it => it.exp_samples.length === 0), 'no case expects its absence');
+    assert.ok(
+      own.some(it => it.exp_samples.length > 0),
+      'no case expects the alert',
+    );
+    assert.ok(
+      own.some(it => it.exp_samples.length === 0),
+      'no case expects its absence',
+    );
   });
 }

@@ -10,27 +10,62 @@ export class WeirError extends Error {
   }
 }
 
-export class InvalidSystem extends WeirError { name = 'InvalidSystem'; }
-export class InvalidOption extends WeirError { name = 'InvalidOption'; }
-export class SolveError extends WeirError { name = 'SolveError'; }
-export class Closed extends WeirError { name = 'Closed'; }
-export class ServerError extends WeirError { name = 'ServerError'; }
-export class AuthenticationError extends ServerError { name = 'AuthenticationError'; }
-export class PermissionDenied extends ServerError { name = 'PermissionDenied'; }
-export class ServerBusy extends ServerError { name = 'ServerBusy'; }
-export class UpdateLost extends ServerError { name = 'UpdateLost'; }
-export class SessionExists extends WeirError { name = 'SessionExists'; }
-export class SessionNotFound extends WeirError { name = 'SessionNotFound'; }
-export class SessionEnded extends WeirError { name = 'SessionEnded'; }
+export class InvalidSystem extends WeirError {
+  name = 'InvalidSystem';
+}
+export class InvalidOption extends WeirError {
+  name = 'InvalidOption';
+}
+export class SolveError extends WeirError {
+  name = 'SolveError';
+}
+export class Closed extends WeirError {
+  name = 'Closed';
+}
+export class ServerError extends WeirError {
+  name = 'ServerError';
+}
+export class AuthenticationError extends ServerError {
+  name = 'AuthenticationError';
+}
+export class PermissionDenied extends ServerError {
+  name = 'PermissionDenied';
+}
+export class ServerBusy extends ServerError {
+  name = 'ServerBusy';
+}
+export class UpdateLost extends ServerError {
+  name = 'UpdateLost';
+}
+export class SessionExists extends WeirError {
+  name = 'SessionExists';
+}
+export class SessionNotFound extends WeirError {
+  name = 'SessionNotFound';
+}
+export class SessionEnded extends WeirError {
+  name = 'SessionEnded';
+}
 
 /** The codes that both the local solver and a server report. */
 const SOLVER_CODES = [
   [InvalidSystem, ['invalid-system', 'invalid-costs', 'unknown-index', 'unknown-name']],
   [InvalidOption, ['invalid-request']],
-  [SolveError, [
-    'singular', 'max-iterations', 'breakdown', 'indefinite', 'diverged', 'stagnated', 'precision-limit',
-    'memory-budget', 'unsuitable-method', 'unsuitable-preconditioner',
-  ]],
+  [
+    SolveError,
+    [
+      'singular',
+      'max-iterations',
+      'breakdown',
+      'indefinite',
+      'diverged',
+      'stagnated',
+      'precision-limit',
+      'memory-budget',
+      'unsuitable-method',
+      'unsuitable-preconditioner',
+    ],
+  ],
 ];
 
 /** Returns the error for a code of the HTTP API. A code that is not the solver's gets the class `Other`. */

@@ -320,7 +320,10 @@ export interface Live {
    * leaving the loop cancels it.
    * @throws {ServerError} if the response ends before its last case.
    */
-  whatIf(cases: 'each_edge' | readonly Case[], options?: WhatIfOptions): AsyncGenerator<CaseResult, void, undefined> & Promise<CaseResult[]>;
+  whatIf(
+    cases: 'each_edge' | readonly Case[],
+    options?: WhatIfOptions,
+  ): AsyncGenerator<CaseResult, void, undefined> & Promise<CaseResult[]>;
   /** Returns what moves an output most: the `largest` derivatives of each kind, by default 10. */
   sensitivities(output: Id, options?: Abortable & { largest?: number }): Promise<Sensitivities>;
   /**
@@ -328,7 +331,9 @@ export interface Live {
    * `violated` until it is inside its limits by `deadBand`. With `names`, yields those outputs whenever the system has
    * been solved. A slow consumer gets the newest, and so can miss a brief violation.
    */
-  watch(options?: Abortable & ({ deadBand?: number } | { names: readonly string[] })): AsyncGenerator<Outputs, void, undefined>;
+  watch(
+    options?: Abortable & ({ deadBand?: number } | { names: readonly string[] }),
+  ): AsyncGenerator<Outputs, void, undefined>;
   /** Yields the current state and then each new one, until `close`. A slow consumer gets the newest. */
   states(options?: FollowOptions): AsyncGenerator<State, void, undefined>;
   /** Frees the system after its earlier updates have been applied, and ends its `states`. */
@@ -370,7 +375,13 @@ export class SublinearSolver {
    * Options may also have their names in the HTTP API, such as `max_iterations`. An error that
    * only the solver can find is thrown by the first call of a method.
    */
-  constructor(data: MatrixData, rows: number, cols: number, vector: Numbers, options?: LiveOptions | Record<string, unknown>);
+  constructor(
+    data: MatrixData,
+    rows: number,
+    cols: number,
+    vector: Numbers,
+    options?: LiveOptions | Record<string, unknown>,
+  );
 }
 
 // ---- Servers ----

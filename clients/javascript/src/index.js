@@ -1,8 +1,19 @@
 // The public API. Its types and documentation are in index.d.ts.
 
 export {
-  AuthenticationError, Closed, InvalidOption, InvalidSystem, PermissionDenied, ServerBusy, ServerError,
-  SessionEnded, SessionExists, SessionNotFound, SolveError, UpdateLost, WeirError,
+  AuthenticationError,
+  Closed,
+  InvalidOption,
+  InvalidSystem,
+  PermissionDenied,
+  ServerBusy,
+  ServerError,
+  SessionEnded,
+  SessionExists,
+  SessionNotFound,
+  SolveError,
+  UpdateLost,
+  WeirError,
 } from './errors.js';
 export { SublinearSolver, live, network, solve } from './local.js';
 export { connect } from './remote.js';

@@ -11,7 +11,15 @@ export const LAYOUTS = {
 };
 
 /** The options of `solve`, by their names in the HTTP API. */
-const SOLVE_OPTIONS = ['method', 'preconditioner', 'tolerance', 'max_iterations', 'restart', 'damping', 'max_memory_bytes'];
+const SOLVE_OPTIONS = [
+  'method',
+  'preconditioner',
+  'tolerance',
+  'max_iterations',
+  'restart',
+  'damping',
+  'max_memory_bytes',
+];
 
 export const toSnakeCase = name => name.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`);
 
@@ -19,10 +27,13 @@ export const isList = value => typeof value === 'object' && isIndex(value?.lengt
 export const isIndex = value => Number.isInteger(value) && value >= 0 && value < 2 ** 32;
 const MAX_NAME_BYTES = 256;
 /** A server rejects a whole batch of updates for one malformed name. A lone surrogate has no UTF-8 encoding. */
-export const isName = value => typeof value === 'string' && value !== '' && !/\p{Surrogate}/u.test(value)
-  && (3 * value.length <= MAX_NAME_BYTES || new TextEncoder().encode(value).length <= MAX_NAME_BYTES);
+export const isName = value =>
+  typeof value === 'string' &&
+  value !== '' &&
+  !/\p{Surrogate}/u.test(value) &&
+  (3 * value.length <= MAX_NAME_BYTES || new TextEncoder().encode(value).length <= MAX_NAME_BYTES);
 export const isId = value => isIndex(value) || isName(value);
-export const listed = value => isList(value) ? value : [value];
+export const listed = value => (isList(value) ? value : [value]);
 const MAX_EDITS = 2 ** 20;
 /** The server's limit. Beyond it, the client follows all entries, so the server cannot check labels. */
 export const MAX_FOLLOWED_ENTRIES = 10_000;
@@ -30,7 +41,8 @@ export const MAX_FOLLOWED_ENTRIES = 10_000;
 export function describe(value) {
   if (typeof value === 'string') return JSON.stringify(value);
   if (typeof value === 'bigint') return `the BigInt ${value}n`;
-  if (typeof value === 'object' && value) return `an object with ${Object.keys(value).slice(0, 6).join(', ') || 'no fields'}`;
+  if (typeof value === 'object' && value)
+    return `an object with ${Object.keys(value).slice(0, 6).join(', ') || 'no fields'}`;
   return typeof value === 'function' ? 'a function' : String(value);
 }
 
@@ -51,7 +63,8 @@ function copy(Type, isValid, expected, list, name, code) {
 export const floats = (...rest) => copy(Float64Array, Number.isFinite, 'a finite number', ...rest);
 const indices = (...rest) => copy(Uint32Array, isIndex, 'a non-negative integer', ...rest);
 const hasLabels = list => Array.isArray(list) && list.some(it => typeof it === 'string');
-const ids = (list, ...rest) => hasLabels(list) ? copy(Array, isId, 'an index or a label', list, ...rest) : indices(list, ...rest);
+const ids = (list, ...rest) =>
+  hasLabels(list) ? copy(Array, isId, 'an index or a label', list, ...rest) : indices(list, ...rest);
 
 /** Returns `{ size, layout, first, second, values, b }`, where `first` and `second` are the arrays of `LAYOUTS[layout]`. */
 export function toSystem(A, b) {
@@ -73,7 +86,8 @@ function fromDense(rows) {
   const A = { size: rows.length, rowPointers: [0], colIndices: [], values: [] };
   for (let i = 0; i < A.size; i++) {
     const row = floats(rows[i], `A[${i}]`, 'invalid-system');
-    if (row.length !== A.size) throw invalid('invalid-system', `A[${i}]`, `${A.size} entries, as A is square`, row.length);
+    if (row.length !== A.size)
+      throw invalid('invalid-system', `A[${i}]`, `${A.size} entries, as A is square`, row.length);
     row.forEach((value, col) => value && A.colIndices.push(col) && A.values.push(value));
     A.rowPointers.push(A.values.length);
   }
@@ -93,7 +107,10 @@ export function toEdits(change, index, value, ...excess) {
   const rows = ids(listed(isEntry ? index.row : index), isEntry ? 'index.row' : 'index', code);
   const cols = isEntry ? ids(listed(index.col), 'index.col', code) : undefined;
   const values = floats(isList(value) ? value : Array(rows.length).fill(value), 'value', code);
-  for (const [name, { length }] of [['index.col', cols ?? rows], ['value', values]]) {
+  for (const [name, { length }] of [
+    ['index.col', cols ?? rows],
+    ['value', values],
+  ]) {
     if (length !== rows.length) throw invalid(code, name, `length ${rows.length}`, `length ${length}`);
   }
   return { change, rows, cols, values };
@@ -102,7 +119,12 @@ export function toEdits(change, index, value, ...excess) {
 /** Returns the entries of `x` to follow, or `undefined` for all. */
 export function toFollowed(list) {
   if (hasLabels(list) && list.length > MAX_FOLLOWED_ENTRIES) {
-    throw invalid('invalid-request', 'indices', `at most ${MAX_FOLLOWED_ENTRIES} labels; omit them to follow all`, list.length);
+    throw invalid(
+      'invalid-request',
+      'indices',
+      `at most ${MAX_FOLLOWED_ENTRIES} labels; omit them to follow all`,
+      list.length,
+    );
   }
   return list === undefined ? undefined : ids(list, 'indices', 'unknown-index');
 }
@@ -114,9 +136,11 @@ export function checkIndices(followed, size) {
 
 /** Returns `{ options, x0, signal }`. `options` has the names of the HTTP API, which may include `moreNames`. */
 export function toOptions(given, moreNames = []) {
-  const code = 'invalid-request', known = [...SOLVE_OPTIONS, ...moreNames];
+  const code = 'invalid-request',
+    known = [...SOLVE_OPTIONS, ...moreNames];
   if (typeof (given ?? {}) !== 'object') throw invalid(code, 'options', 'an object', describe(given));
-  const { x0, signal, ...rest } = given ?? {}, options = {};
+  const { x0, signal, ...rest } = given ?? {},
+    options = {};
   for (const [name, value] of Object.entries(rest)) {
     if (!known.includes(toSnakeCase(name))) {
       const names = known.map(it => it.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
@@ -128,7 +152,8 @@ export function toOptions(given, moreNames = []) {
     if (!isValid) throw invalid(code, name, isText ? 'a name' : 'a finite number', describe(value));
     options[toSnakeCase(name)] = value;
   }
-    if (signal !== undefined && !signal?.throwIfAborted) throw invalid(code, 'signal', 'an AbortSignal', describe(signal));
+  if (signal !== undefined && !signal?.throwIfAborted)
+    throw invalid(code, 'signal', 'an AbortSignal', describe(signal));
   return { options, x0: x0 === undefined ? undefined : floats(x0, 'x0', code), signal };
 }
 
@@ -143,10 +168,13 @@ const CONNECT_OPTIONS = {
 
 /** Checks the options of `connect`. Errors omit the values, which may be secret. */
 export function checkConnectOptions(options) {
-  const code = 'invalid-request', names = Object.keys(CONNECT_OPTIONS).join(', ');
-  if (typeof options !== 'object' || !options) throw invalid(code, 'options', 'an object such as { key }', `a ${typeof options}`);
+  const code = 'invalid-request',
+    names = Object.keys(CONNECT_OPTIONS).join(', ');
+  if (typeof options !== 'object' || !options)
+    throw invalid(code, 'options', 'an object such as { key }', `a ${typeof options}`);
   for (const [name, value] of Object.entries(options)) {
-    if (!Object.hasOwn(CONNECT_OPTIONS, name)) throw invalid(code, 'options', `one of ${names}`, `the unknown option ${name}`);
+    if (!Object.hasOwn(CONNECT_OPTIONS, name))
+      throw invalid(code, 'options', `one of ${names}`, `the unknown option ${name}`);
     const [isValid, expected] = CONNECT_OPTIONS[name];
     if (value != null && !isValid(value)) throw invalid(code, name, expected, `another ${typeof value}`);
   }

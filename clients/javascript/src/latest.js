@@ -7,11 +7,27 @@
 export async function* latest(produce, signal) {
   signal?.throwIfAborted();
   const controller = new AbortController();
-  let pending, outcome, wake = () => {};
-  const abort = () => { controller.abort(); wake(); };
-  const publish = getValue => { pending = getValue; wake(); };
+  let pending,
+    outcome,
+    wake = () => {};
+  const abort = () => {
+    controller.abort();
+    wake();
+  };
+  const publish = getValue => {
+    pending = getValue;
+    wake();
+  };
   signal?.addEventListener('abort', abort);
-  produce(publish, controller.signal).then(() => ({}), error => ({ error })).then(result => { outcome = result; wake(); });
+  produce(publish, controller.signal)
+    .then(
+      () => ({}),
+      error => ({ error }),
+    )
+    .then(result => {
+      outcome = result;
+      wake();
+    });
   try {
     for (;;) {
       signal?.throwIfAborted();
@@ -20,7 +36,9 @@ export async function* latest(produce, signal) {
         pending = undefined;
         yield getValue();
       } else if (!outcome) {
-        await new Promise(resolve => { wake = resolve; });
+        await new Promise(resolve => {
+          wake = resolve;
+        });
       } else if ('error' in outcome) {
         throw outcome.error;
       } else {

@@ -4,8 +4,22 @@ import { InvalidSystem, SolveError, closedError } from './errors.js';
 import { checkIndices, describe, invalid, toFollowed, toOptions, toSystem } from './input.js';
 import { latest } from './latest.js';
 import {
-  Labels, awaitable, decodeCase, decodeNetwork, decodeOutputs, decodeSensitivities, hasEdgesError, networkReplacementError,
-  recordAlerts, takeNetwork, toEdgeSystem, toOutputQuery, toSensitivityQuery, toUpdate, toWatch, toWhatIf,
+  Labels,
+  awaitable,
+  decodeCase,
+  decodeNetwork,
+  decodeOutputs,
+  decodeSensitivities,
+  hasEdgesError,
+  networkReplacementError,
+  recordAlerts,
+  takeNetwork,
+  toEdgeSystem,
+  toOutputQuery,
+  toSensitivityQuery,
+  toUpdate,
+  toWatch,
+  toWhatIf,
 } from './network.js';
 import { abortable } from './signals.js';
 import { instance, toError } from './wasm.js';
@@ -26,12 +40,18 @@ let lastYield = 0;
 const isYieldDue = () => performance.now() - lastYield > SLICE_MS;
 
 /** Resolves after other tasks have run. Unlike a timer, it is not throttled. */
-const nextTask = () => new Promise(resolve => {
-  if (globalThis.setImmediate) return setImmediate(resolve);
-  const { port1, port2 } = new MessageChannel();
-  port1.onmessage = () => { port1.close(); resolve(); };
-  port2.postMessage(null);
-}).then(() => { lastYield = performance.now(); });
+const nextTask = () =>
+  new Promise(resolve => {
+    if (globalThis.setImmediate) return setImmediate(resolve);
+    const { port1, port2 } = new MessageChannel();
+    port1.onmessage = () => {
+      port1.close();
+      resolve();
+    };
+    port2.postMessage(null);
+  }).then(() => {
+    lastYield = performance.now();
+  });
 
 const neededBytes = (entries, rows) => ENTRY_BYTES * entries + ROW_BYTES * rows;
 
@@ -39,7 +59,9 @@ function checkMemory(bytes, freeBytes) {
   if (!(bytes > freeBytes)) return;
   const [needed, free] = [bytes, freeBytes].map(it => Math.round(it / 2 ** 20));
   const message = `the system needs about ${needed} MiB, but WebAssembly has ${free} MiB free`;
-  throw new SolveError('memory-budget', message, { hint: 'close other systems, or solve it on a server with `connect`' });
+  throw new SolveError('memory-budget', message, {
+    hint: 'close other systems, or solve it on a server with `connect`',
+  });
 }
 
 /** Like `toSystem`, but first rejects a system that can never fit. */
@@ -51,11 +73,12 @@ function toLocalSystem(A, b) {
 /** Sends a request that has a system, after checking that there is room for it. */
 function sendSystem(module, request, { size, layout, first, second, values, b, network }, ...more) {
   const entries = layout ? values.length : ENTRIES_PER_EDGE * network.edges.length;
-  const bytes = neededBytes(entries, size), freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
+  const bytes = neededBytes(entries, size),
+    freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
   checkMemory(bytes, freeBytes);
   // A live system can hold two factors for a moment.
   const free_bytes = Math.max(1, Math.floor((freeBytes - bytes) / 2));
-  const arrays = [...layout ? [first, second, values] : [], b, ...more];
+  const arrays = [...(layout ? [first, second, values] : []), b, ...more];
   return module.call({ ...request, size, layout, network: network && encodeNetwork(network, b), free_bytes }, arrays);
 }
 
@@ -64,11 +87,23 @@ function sendSystem(module, request, { size, layout, first, second, values, b, n
 const nestLimits = ({ min, max, ...rest }) => ({ ...rest, limits: { min, max } });
 const flattenLimits = ({ limits, ...rest }) => ({ ...rest, ...limits });
 
-const encodeOutput = ({ indices, values, ...rest }) => ({ ...nestLimits(rest), terms: indices.map((id, k) => [id, values[k]]) });
-const decodeOutput = ({ terms, ...rest }) => ({ ...flattenLimits(rest), indices: terms.map(it => it[0]), values: terms.map(it => it[1]) });
+const encodeOutput = ({ indices, values, ...rest }) => ({
+  ...nestLimits(rest),
+  terms: indices.map((id, k) => [id, values[k]]),
+});
+const decodeOutput = ({ terms, ...rest }) => ({
+  ...flattenLimits(rest),
+  indices: terms.map(it => it[0]),
+  values: terms.map(it => it[1]),
+});
 
 const encodeNetwork = ({ labels, edges, ground = [], outputs }, b) => ({
-  order: b.length, labels, edges: edges?.map(nestLimits), b: edges ? [...b] : [], ground, outputs: outputs.map(encodeOutput),
+  order: b.length,
+  labels,
+  edges: edges?.map(nestLimits),
+  b: edges ? [...b] : [],
+  ground,
+  outputs: outputs.map(encodeOutput),
 });
 
 function encodeEdit(edit) {
@@ -77,11 +112,15 @@ function encodeEdit(edit) {
   return add_edges ? { add_edges: add_edges.map(nestLimits) } : edit;
 }
 
-const encodeSelection = names => Array.isArray(names) ? { Listed: names } : 'All';
+const encodeSelection = names => (Array.isArray(names) ? { Listed: names } : 'All');
 
 function encodeReport(report) {
   if (report === 'limits') return 'Limits';
-  return { Outputs: report.outputs && encodeSelection(report.outputs), Entries: report.entries, LargestMoves: report.largest_moves };
+  return {
+    Outputs: report.outputs && encodeSelection(report.outputs),
+    Entries: report.entries,
+    LargestMoves: report.largest_moves,
+  };
 }
 
 /** Frees the systems that were never closed. */
@@ -106,7 +145,7 @@ class LocalLive {
     this.#hasEdges = !system.layout;
     this.#hasNetwork = Boolean(system.network?.labels || system.network?.edges || system.network?.outputs.length);
     this.#opened = instance().then(module => {
-      const { id } = sendSystem(module, { type: 'open', options, is_live: isLive }, system, ...x0 ? [x0] : []);
+      const { id } = sendSystem(module, { type: 'open', options, is_live: isLive }, system, ...(x0 ? [x0] : []));
       abandoned.register(this, { module, id }, this);
       return { module, id };
     });
@@ -131,21 +170,37 @@ class LocalLive {
     }
   }
 
-  get size() { return this.#size; }
+  get size() {
+    return this.#size;
+  }
 
-  add(...call) { return this.#edit('add', call); }
+  add(...call) {
+    return this.#edit('add', call);
+  }
 
-  set(...call) { return this.#edit('set', call); }
+  set(...call) {
+    return this.#edit('set', call);
+  }
 
-  setEdge(...call) { return this.#edit('setEdge', call); }
+  setEdge(...call) {
+    return this.#edit('setEdge', call);
+  }
 
-  addNode(...call) { return this.#edit('addNode', call); }
+  addNode(...call) {
+    return this.#edit('addNode', call);
+  }
 
-  removeNode(...call) { return this.#edit('removeNode', call); }
+  removeNode(...call) {
+    return this.#edit('removeNode', call);
+  }
 
-  addEdge(...call) { return this.#edit('addEdge', call); }
+  addEdge(...call) {
+    return this.#edit('addEdge', call);
+  }
 
-  removeEdge(...call) { return this.#edit('removeEdge', call); }
+  removeEdge(...call) {
+    return this.#edit('removeEdge', call);
+  }
 
   async replace(A, b) {
     if (this.#hasNetwork) throw networkReplacementError();
@@ -158,13 +213,19 @@ class LocalLive {
   }
 
   async read({ signal } = {}) {
-    const { method, iterations, ...solution } = await abortable(this.#inOrder(opened => this.#settle(opened, signal)), signal);
+    const { method, iterations, ...solution } = await abortable(
+      this.#inOrder(opened => this.#settle(opened, signal)),
+      signal,
+    );
     return solution;
   }
 
   async readSystem({ signal } = {}) {
     if (this.#hasEdges) throw hasEdgesError();
-    const { arrays } = await abortable(this.#inOrder(opened => this.#call(opened, { type: 'system' })), signal);
+    const { arrays } = await abortable(
+      this.#inOrder(opened => this.#call(opened, { type: 'system' })),
+      signal,
+    );
     const [rowPointers, colIndices, values, b] = arrays;
     return { A: { size: b.length, values, rowPointers, colIndices }, b };
   }
@@ -176,11 +237,16 @@ class LocalLive {
 
   async outputs(options) {
     const { names, signal } = toOutputQuery(options);
-    return decodeOutputs(await abortable(this.#inOrder(async opened => {
-      // The outputs of an unsolvable system can still be determined outside of its islands.
-      await this.#run(opened, signal);
-      return this.#call(opened, { type: 'outputs', selection: encodeSelection(names) });
-    }), signal));
+    return decodeOutputs(
+      await abortable(
+        this.#inOrder(async opened => {
+          // The outputs of an unsolvable system can still be determined outside of its islands.
+          await this.#run(opened, signal);
+          return this.#call(opened, { type: 'outputs', selection: encodeSelection(names) });
+        }),
+        signal,
+      ),
+    );
   }
 
   async sensitivities(...given) {
@@ -188,7 +254,9 @@ class LocalLive {
     return decodeSensitivities(await this.#query({ type: 'sensitivities', ...query }, signal));
   }
 
-  whatIf(...given) { return awaitable(this.#whatIf(...given)); }
+  whatIf(...given) {
+    return awaitable(this.#whatIf(...given));
+  }
 
   async *#whatIf(...given) {
     const { cases, report, signal } = toWhatIf(...given);
@@ -214,7 +282,8 @@ class LocalLive {
   }
 
   async *watch(options) {
-    const { names, deadBand = 0, signal } = toWatch(options), alerts = new Map();
+    const { names, deadBand = 0, signal } = toWatch(options),
+      alerts = new Map();
     let previous;
     for await (const { converged, error } of this.states({ indices: [], signal })) {
       if (!converged && !error) continue;
@@ -224,7 +293,9 @@ class LocalLive {
       const reply = await this.#inOrder(async opened => {
         await this.#run(opened, signal);
         return this.#call(opened, request);
-      }).catch(failure => { if (!this.#isClosed) throw failure; });
+      }).catch(failure => {
+        if (!this.#isClosed) throw failure;
+      });
       if (!reply) return;
       recordAlerts(alerts, reply.outputs);
       const hasChanged = names ? reply.system_version !== previous : reply.outputs.length > 0;
@@ -235,16 +306,20 @@ class LocalLive {
 
   async *states({ indices, signal } = {}) {
     const followed = toFollowed(indices);
-    const opened = await abortable(this.#inOrder(it => {
-      const missing = this.#labels.locate(followed ?? []).indexOf(undefined);
-      if (missing >= 0) throw invalid('unknown-name', `indices[${missing}]`, 'a label', describe(followed[missing]));
-      return it;
-    }), signal);
-    const getState = () => this.#isClosed ? undefined : this.#state(opened, followed);
+    const opened = await abortable(
+      this.#inOrder(it => {
+        const missing = this.#labels.locate(followed ?? []).indexOf(undefined);
+        if (missing >= 0) throw invalid('unknown-name', `indices[${missing}]`, 'a label', describe(followed[missing]));
+        return it;
+      }),
+      signal,
+    );
+    const getState = () => (this.#isClosed ? undefined : this.#state(opened, followed));
     let previous;
     for await (const state of latest((publish, stop) => this.#follow(opened, () => publish(getState), stop), signal)) {
       // Work in the background changes at most the error bound.
-      const key = state && [state.version, state.iteration, state.converged, state.errorBound, state.error?.code].join();
+      const key =
+        state && [state.version, state.iteration, state.converged, state.errorBound, state.error?.code].join();
       if (state && key !== previous) yield state;
       previous = key;
     }
@@ -262,9 +337,11 @@ class LocalLive {
 
   /** Runs `task` after all earlier calls. */
   #inOrder(task) {
-    const result = this.#tail.then(() => this.#opened).then(opened => this.#isClosed ? Promise.reject(closedError()) : task(opened));
+    const result = this.#tail
+      .then(() => this.#opened)
+      .then(opened => (this.#isClosed ? Promise.reject(closedError()) : task(opened)));
     // A loop of short calls must not keep the event loop from running either.
-    this.#tail = result.catch(() => {}).then(() => isYieldDue() ? nextTask() : undefined);
+    this.#tail = result.catch(() => {}).then(() => (isYieldDue() ? nextTask() : undefined));
     return result;
   }
 
@@ -277,14 +354,18 @@ class LocalLive {
   }
 
   #query(request, signal) {
-    return abortable(this.#inOrder(opened => this.#call(opened, request)), signal);
+    return abortable(
+      this.#inOrder(opened => this.#call(opened, request)),
+      signal,
+    );
   }
 
   async #edit(method, call) {
-    const edits = toUpdate(method, call), [{ change, rows, cols, values }] = edits;
+    const edits = toUpdate(method, call),
+      [{ change, rows, cols, values }] = edits;
     await this.#inOrder(opened => {
       if (change && !Array.isArray(rows) && !Array.isArray(cols)) {
-        this.#call(opened, { type: 'update', change }, [values, rows, ...cols ? [cols] : []]);
+        this.#call(opened, { type: 'update', change }, [values, rows, ...(cols ? [cols] : [])]);
       } else {
         const { size, labels } = this.#call(opened, { type: 'edit', edits: edits.map(encodeEdit) });
         this.#size = size;
@@ -307,14 +388,30 @@ class LocalLive {
   async #settle(opened, signal) {
     const error = await this.#run(opened, signal);
     if (error) throw toError(error);
-    const { arrays: [x], accuracyWarning, errorBound, ...rest } = this.#call(opened, { type: 'solution' });
-    return { x, ...this.#labels.field(), errorBound: errorBound ?? Infinity, ...rest, ...accuracyWarning && { accuracyWarning } };
+    const {
+      arrays: [x],
+      accuracyWarning,
+      errorBound,
+      ...rest
+    } = this.#call(opened, { type: 'solution' });
+    return {
+      x,
+      ...this.#labels.field(),
+      errorBound: errorBound ?? Infinity,
+      ...rest,
+      ...(accuracyWarning && { accuracyWarning }),
+    };
   }
 
   /** Solves, and then prepares for later updates and searches for a proof of the bound, until `stop` or `close`. */
   async #follow(opened, onProgress, stop) {
-    let wake = () => {}, isIdle, until = 'settled';
-    const onUpdate = () => { [isIdle, until] = [false, 'settled']; wake(); };
+    let wake = () => {},
+      isIdle,
+      until = 'settled';
+    const onUpdate = () => {
+      [isIdle, until] = [false, 'settled'];
+      wake();
+    };
     this.#waiting.add(onUpdate);
     stop.addEventListener('abort', onUpdate);
     try {
@@ -323,7 +420,10 @@ class LocalLive {
         [isIdle, until] = [is_idle || Boolean(error), is_settled ? 'idle' : 'settled'];
         onProgress();
         await nextTask();
-        if (isIdle) await new Promise(resolve => { wake = resolve; });
+        if (isIdle)
+          await new Promise(resolve => {
+            wake = resolve;
+          });
       }
     } finally {
       this.#waiting.delete(onUpdate);
@@ -332,12 +432,25 @@ class LocalLive {
 
   #state(opened, followed) {
     checkIndices(followed, this.#size);
-    const positions = followed && this.#labels.locate(followed), arrays = positions && [Uint32Array.from(positions, it => it ?? 0)];
-    const { arrays: [x], errorBound, strategy, error, ...rest } = this.#call(opened, { type: 'state' }, arrays);
-    positions?.forEach((position, k) => { if (position === undefined) x[k] = NaN; });
+    const positions = followed && this.#labels.locate(followed),
+      arrays = positions && [Uint32Array.from(positions, it => it ?? 0)];
+    const {
+      arrays: [x],
+      errorBound,
+      strategy,
+      error,
+      ...rest
+    } = this.#call(opened, { type: 'state' }, arrays);
+    positions?.forEach((position, k) => {
+      if (position === undefined) x[k] = NaN;
+    });
     return {
-      x, ...this.#labels.field(positions), ...rest, errorBound: errorBound ?? Infinity,
-      ...strategy && { strategy }, ...error && { error: toError(error) },
+      x,
+      ...this.#labels.field(positions),
+      ...rest,
+      errorBound: errorBound ?? Infinity,
+      ...(strategy && { strategy }),
+      ...(error && { error: toError(error) }),
     };
   }
 }
@@ -358,7 +471,14 @@ export class SublinearSolver extends LocalLive {
     const isDense = Object.keys(data ?? {}).length === 1 && values?.length === rows * cols;
     const A = isDense
       ? Array.from({ length: rows }, (_, row) => Array.prototype.slice.call(values, row * cols, (row + 1) * cols))
-      : { size: rows, values, rowIndices: row_indices, colIndices: col_indices, rowPointers: row_pointers, colPointers: col_pointers };
+      : {
+          size: rows,
+          values,
+          rowIndices: row_indices,
+          colIndices: col_indices,
+          rowPointers: row_pointers,
+          colPointers: col_pointers,
+        };
     super(toLocalSystem(A, vector), toOptions(options, ['update_tolerance']), true);
   }
 }

@@ -20,10 +20,13 @@ function sessionPath(name) {
 class Server {
   #http;
 
-  constructor(http) { this.#http = http; }
+  constructor(http) {
+    this.#http = http;
+  }
 
   async solve(A, b, given) {
-    const { options, x0, signal } = toOptions(given), system = encodeSystem(toSystem(A, b), x0);
+    const { options, x0, signal } = toOptions(given),
+      system = encodeSystem(toSystem(A, b), x0);
     return this.#http.retry(() => {
       const name = randomId();
       return this.#solveAs(name, { ...system, options: { ...options, session_id: name } }, signal);
@@ -40,7 +43,11 @@ class Server {
   }
 
   async #live(system, given) {
-    const { options: { name, ...options }, x0, signal } = toOptions(given, ['update_tolerance', 'name']);
+    const {
+      options: { name, ...options },
+      x0,
+      signal,
+    } = toOptions(given, ['update_tolerance', 'name']);
     const persistent = name !== undefined;
     // A name makes the request idempotent, so every session gets one.
     Object.assign(options, { live: true, persistent, session_id: name ?? randomId() });
@@ -66,7 +73,8 @@ class Server {
   }
 
   async sessions({ signal } = {}) {
-    let sessions = [], after;
+    let sessions = [],
+      after;
     do {
       const page = await this.#http.request('GET', 'sessions', { query: { limit: 1000, after }, signal });
       [sessions, after] = [sessions.concat(page.sessions), page.next];

@@ -18,6 +18,8 @@ export function abortable(promise, signal) {
 
 export function sleep(milliseconds, signal) {
   let timer;
-  const elapsed = new Promise(resolve => { timer = setTimeout(resolve, milliseconds); });
+  const elapsed = new Promise(resolve => {
+    timer = setTimeout(resolve, milliseconds);
+  });
   return abortable(elapsed, signal).finally(() => clearTimeout(timer));
 }

@@ -2,7 +2,6 @@
 
 import { WeirError, errorFor } from './errors.js';
 
-
 let compiled, current;
 
 async function compile() {
@@ -20,11 +19,12 @@ async function compile() {
 export function instance() {
   compiled ??= compile().catch(cause => {
     compiled = current = undefined;
-    const hint = 'bundle as ES modules, and serve weir.wasm next to them; with Vite 7, add weir-solver to '
-      + 'optimizeDeps.exclude; in a checkout, run scripts/build-wasm';
+    const hint =
+      'bundle as ES modules, and serve weir.wasm next to them; with Vite 7, add weir-solver to ' +
+      'optimizeDeps.exclude; in a checkout, run scripts/build-wasm';
     throw new WeirError('wasm-unavailable', `cannot load weir.wasm: ${cause.message}`, { cause, hint });
   });
-  return current ??= compiled.then(module => new Instance().start(module));
+  return (current ??= compiled.then(module => new Instance().start(module)));
 }
 
 class Instance {
@@ -33,13 +33,20 @@ class Instance {
   #failure;
 
   async start(module) {
-    const weir = { now: () => performance.now(), panicked: (at, length) => { this.#panic = this.#text(at, length); } };
+    const weir = {
+      now: () => performance.now(),
+      panicked: (at, length) => {
+        this.#panic = this.#text(at, length);
+      },
+    };
     this.#exports = (await WebAssembly.instantiate(module, { weir })).exports;
     this.#exports.start();
     return this;
   }
 
-  get hasFailed() { return Boolean(this.#failure); }
+  get hasFailed() {
+    return Boolean(this.#failure);
+  }
 
   /** Sends `request` with typed `arrays`. Returns the reply, whose `arrays` are copies of those that the module returns. */
   call(request, arrays = []) {
@@ -57,10 +64,11 @@ class Instance {
       current = this.#exports = undefined;
       const hint = 'create the system again; unless it is too large, this is a bug in weir, so please report it';
       const message = `the WebAssembly solver has failed: ${this.#panic ?? cause.message}`;
-      throw this.#failure = new WeirError('internal-error', message, { cause, hint });
+      throw (this.#failure = new WeirError('internal-error', message, { cause, hint }));
     }
     if (reply.rejected) throw toError(reply.rejected);
-    const read = ([width, at, length]) => new (width === 8 ? Float64Array : Uint32Array)(this.#exports.memory.buffer, at, length).slice();
+    const read = ([width, at, length]) =>
+      new (width === 8 ? Float64Array : Uint32Array)(this.#exports.memory.buffer, at, length).slice();
     return { ...reply.value, arrays: reply.arrays.map(read) };
   }
 
@@ -69,4 +77,5 @@ class Instance {
   }
 }
 
-export const toError = ({ code, message, hint, undetermined }) => errorFor(code, message, { hint: hint ?? undefined, undetermined });
+export const toError = ({ code, message, hint, undetermined }) =>
+  errorFor(code, message, { hint: hint ?? undefined, undetermined });

@@ -11,7 +11,11 @@ const KEY = 'a-key-for-the-javascript-tests';
 const server = await startServer([], { WEIR_KEY: KEY });
 after(() => server.stop());
 
-const A = [[4, -1], [-1, 3]], b = [3, 2];
+const A = [
+    [4, -1],
+    [-1, 3],
+  ],
+  b = [3, 2];
 
 /** 3 units flow from north to south through two lines, and on to the ground with the 1 unit from the spur. */
 const GRID = {
@@ -43,32 +47,44 @@ async function next(states, isWanted) {
   }
 }
 
-const rejects = (promise, Class, code) => assert.rejects(promise, error => {
-  assert.deepEqual([error.name, error.code, error instanceof weir.WeirError], [Class.name, code, true]);
-  return true;
-});
+const rejects = (promise, Class, code) =>
+  assert.rejects(promise, error => {
+    assert.deepEqual([error.name, error.code, error instanceof weir.WeirError], [Class.name, code, true]);
+    return true;
+  });
 
-for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(server.url, { key: KEY })]]) {
+for (const [name, backend] of [
+  ['WebAssembly', weir],
+  ['server', weir.connect(server.url, { key: KEY })],
+]) {
   /** Defines a test that gets a live system, and closes it afterward. */
-  const testLive = (title, system, run) => test(`${name}: ${title}`, async () => {
-    const live = await backend.live(...system);
-    await run(live).finally(() => live.close());
-  });
+  const testLive = (title, system, run) =>
+    test(`${name}: ${title}`, async () => {
+      const live = await backend.live(...system);
+      await run(live).finally(() => live.close());
+    });
 
-  const testGrid = (title, run) => test(`${name}: ${title}`, async () => {
-    const grid = await backend.network(GRID);
-    await run(grid).finally(() => grid.close());
-  });
+  const testGrid = (title, run) =>
+    test(`${name}: ${title}`, async () => {
+      const grid = await backend.network(GRID);
+      await run(grid).finally(() => grid.close());
+    });
 
   testGrid('a network has flows, and takes updates by name', async grid => {
     assertClose(valuesOf((await grid.outputs()).outputs), [2, 1, 1, 4, 1]);
     grid.setEdge('L1', { weight: 0 });
     grid.add(['north', 2], [1, 0]);
-    const { version, outputs: [line] } = await grid.outputs({ names: ['L2, old'] });
+    const {
+      version,
+      outputs: [line],
+    } = await grid.outputs({ names: ['L2, old'] });
     assertClose([version, line.value, line.loading], [2, 4, 4 / 1.5]);
     assert.ok(line.state === 'violated' && Math.abs(line.value - 4) <= line.errorBound);
     const { edges, b } = await grid.readNetwork();
-    assert.deepEqual([edges[0], [...b]], [{ name: 'L1', from: 0, to: 1, weight: 0, shift: 0, offset: 0, min: -2.5, max: 2.5 }, [4, 0, 1]]);
+    assert.deepEqual(
+      [edges[0], [...b]],
+      [{ name: 'L1', from: 0, to: 1, weight: 0, shift: 0, offset: 0, min: -2.5, max: 2.5 }, [4, 0, 1]],
+    );
     await grid.setEdge('S', { weight: 0 });
     assertClose(valuesOf((await grid.outputs({ names: ['G'] })).outputs), [4]);
   });
@@ -89,22 +105,33 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     await rejects(grid.readSystem(), weir.InvalidOption, 'invalid-request');
     await rejects(grid.whatIf('each_edge', { report: 'all' }).next(), weir.InvalidOption, 'invalid-request');
     for (const change of [{ to: undefined }, { max: 1 }, { rating: 1 }, { name: '\ud800' }]) {
-      await rejects(backend.network({ ...GRID, edges: [{ ...GRID.edges[0], ...change }] }), weir.InvalidSystem, 'invalid-system');
+      await rejects(
+        backend.network({ ...GRID, edges: [{ ...GRID.edges[0], ...change }] }),
+        weir.InvalidSystem,
+        'invalid-system',
+      );
     }
     assert.equal((await grid.read()).version, 0);
   });
 
   testGrid('screening finds overloads and islands, and changes nothing', async grid => {
     const results = await grid.whatIf('each_edge');
-    assert.deepEqual(results.map(it => it.name), ['L1', 'L2, old', 'S', 'G']);
-    assert.deepEqual(results.slice(0, 3).map(it => it.values.map(({ name }) => name)), [['L2, old'], ['L1'], []]);
+    assert.deepEqual(
+      results.map(it => it.name),
+      ['L1', 'L2, old', 'S', 'G'],
+    );
+    assert.deepEqual(
+      results.slice(0, 3).map(it => it.values.map(({ name }) => name)),
+      [['L2, old'], ['L1'], []],
+    );
     assertClose([results[0].values[0].value, results[0].values[0].base], [3, 1]);
     assert.deepEqual(results[2].islands, [{ unknowns: ['spur'], count: 1, imbalance: 1, balanced: false }]);
     assert.equal((await grid.read()).version, 0);
   });
 
   testGrid('screening counts the violations and unchecked limits that exist without any case', async grid => {
-    const counts = async () => (await grid.whatIf([{}])).map(it => [it.violations, it.baseViolations, it.baseUndetermined]);
+    const counts = async () =>
+      (await grid.whatIf([{}])).map(it => [it.violations, it.baseViolations, it.baseUndetermined]);
     assert.deepEqual(await counts(), [[0, 0, 0]]);
     await grid.set('north', 4.2);
     assert.deepEqual(await counts(), [[0, 1, 0]]);
@@ -113,24 +140,44 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   });
 
   testGrid('an invalid case is reported in its place, and a query can be aborted', async grid => {
-    const storm = { name: 'storm', setEdge: [['L1', { weight: 1 }]], add: [['north', 1], ['spur', 9]], set: [['spur', 2]] };
+    const storm = {
+      name: 'storm',
+      setEdge: [['L1', { weight: 1 }]],
+      add: [
+        ['north', 1],
+        ['spur', 9],
+      ],
+      set: [['spur', 2]],
+    };
     const [invalid, valid] = await grid.whatIf([{ add: [['west', 1]] }, storm], { report: { outputs: 'all' } });
-    assert.deepEqual([invalid.error.code, valid.index, valid.name, valid.violations], ['unknown-name', 1, 'storm', null]);
+    assert.deepEqual(
+      [invalid.error.code, valid.index, valid.name, valid.violations],
+      ['unknown-name', 1, 'storm', null],
+    );
     assertClose(valuesOf(valid.values), [2, 2, 2, 6, 2]);
-    const controller = new AbortController(), results = grid.whatIf('each_edge', { signal: controller.signal });
+    const controller = new AbortController(),
+      results = grid.whatIf('each_edge', { signal: controller.signal });
     await results.next();
     controller.abort();
     await assert.rejects(results.next(), { name: 'AbortError' });
   });
 
-  testLive('a matrix with labels has outputs and sensitivities', [A, b, { labels: ['u', 'v'], outputs: [{ name: 'y', indices: ['u'], values: [11] }] }], async live => {
-    const { output, b } = await live.sensitivities('y', { largest: 1 });
-    assert.deepEqual(b.map(it => it.unknown), ['u']);
-    assertClose([output.value, b[0].derivative], [11, 3]);
-  });
+  testLive(
+    'a matrix with labels has outputs and sensitivities',
+    [A, b, { labels: ['u', 'v'], outputs: [{ name: 'y', indices: ['u'], values: [11] }] }],
+    async live => {
+      const { output, b } = await live.sensitivities('y', { largest: 1 });
+      assert.deepEqual(
+        b.map(it => it.unknown),
+        ['u'],
+      );
+      assertClose([output.value, b[0].derivative], [11, 3]);
+    },
+  );
 
   testGrid('a watch reports violations, with a dead band', async grid => {
-    const alerts = grid.watch({ deadBand: 0.2 }), flows = grid.watch({ names: ['G'] });
+    const alerts = grid.watch({ deadBand: 0.2 }),
+      flows = grid.watch({ names: ['G'] });
     const violated = async () => (await alerts.next()).value.outputs.map(({ name }) => name);
     assert.deepEqual(await violated(), []);
     await grid.set('north', 4.2);
@@ -145,7 +192,9 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   });
 
   testGrid('a watch reports only changes, including the removal of an edge', async grid => {
-    const alerts = grid.watch(), flows = grid.watch({ names: ['S'] }), changes = async () => statesOf((await alerts.next()).value.outputs);
+    const alerts = grid.watch(),
+      flows = grid.watch({ names: ['S'] }),
+      changes = async () => statesOf((await alerts.next()).value.outputs);
     await grid.set('north', 4.2);
     assert.deepEqual(await changes(), { L1: 'violated' });
     await grid.set('spur', 6);
@@ -153,29 +202,52 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     await flows.next();
     await grid.removeNode('spur');
     assert.deepEqual(await changes(), { S: 'within' });
-    await rejects(next(flows, () => false), weir.InvalidSystem, 'unknown-name');
+    await rejects(
+      next(flows, () => false),
+      weir.InvalidSystem,
+      'unknown-name',
+    );
     await alerts.return();
   });
 
   testGrid('cases add and remove nodes and edges, and count violations', async grid => {
     await grid.set('north', 4.2);
     const detour = ['north', 'south'].map(to => [{ from: 'west', to, weight: 2 }]);
-    const results = await grid.whatIf([{}, { removeEdge: [['L1']] }, { addNode: [['west']], addEdge: detour }, { removeNode: [['west']] }]);
+    const results = await grid.whatIf([
+      {},
+      { removeEdge: [['L1']] },
+      { addNode: [['west']], addEdge: detour },
+      { removeNode: [['west']] },
+    ]);
     const counts = some => ({ new: 0, worse: 0, remaining: 0, relieved: 0, ...some });
-    assert.deepEqual(results.map(it => it.violationCounts), [...[{ remaining: 1 }, { new: 1, relieved: 1 }, { relieved: 1 }].map(counts), null]);
+    assert.deepEqual(
+      results.map(it => it.violationCounts),
+      [...[{ remaining: 1 }, { new: 1, relieved: 1 }, { relieved: 1 }].map(counts), null],
+    );
     assertClose(valuesOf((await grid.whatIf([{}], { report: { entries: ['south'] } }))[0].values), [1.3]);
-    assertClose(valuesOf((await grid.whatIf([{ add: [['south', 1]] }], { report: { largestMoves: 1 } }))[0].values), [6.2]);
+    assertClose(
+      valuesOf((await grid.whatIf([{ add: [['south', 1]] }], { report: { largestMoves: 1 } }))[0].values),
+      [6.2],
+    );
   });
 
   testGrid('an invalid item rejects a whole structural update', async grid => {
-    const before = await grid.readNetwork(), edge = { from: 'north', to: null, weight: 1 };
+    const before = await grid.readNetwork(),
+      edge = { from: 'north', to: null, weight: 1 };
     for (const [code, method, ...call] of [
-      ['invalid-costs', 'addNode', ['west', 'north']], ['invalid-costs', 'addNode', 7], ['invalid-costs', 'addNode', ''],
-      ['invalid-costs', 'addNode', 'é'.repeat(129)], ['invalid-costs', 'addEdge', { ...edge, min: 2, max: 1 }],
-      ['unknown-name', 'removeNode', ['spur', 'west']], ['invalid-costs', 'removeNode', 'north'],
-      ['unknown-name', 'addEdge', [edge, { ...edge, to: 'west' }]], ['invalid-costs', 'addEdge', [edge, edge]],
-      ['unknown-name', 'removeEdge', ['S', { from: 'north', to: 'south' }]], ['invalid-costs', 'removeEdge', 'L1', 'S'],
-      ['unknown-name', 'setEdge', ['L1', 'L9'], { weight: 0 }], ['invalid-costs', 'setEdge', ['L1', 'S'], { weight: [0] }],
+      ['invalid-costs', 'addNode', ['west', 'north']],
+      ['invalid-costs', 'addNode', 7],
+      ['invalid-costs', 'addNode', ''],
+      ['invalid-costs', 'addNode', 'é'.repeat(129)],
+      ['invalid-costs', 'addEdge', { ...edge, min: 2, max: 1 }],
+      ['unknown-name', 'removeNode', ['spur', 'west']],
+      ['invalid-costs', 'removeNode', 'north'],
+      ['unknown-name', 'addEdge', [edge, { ...edge, to: 'west' }]],
+      ['invalid-costs', 'addEdge', [edge, edge]],
+      ['unknown-name', 'removeEdge', ['S', { from: 'north', to: 'south' }]],
+      ['invalid-costs', 'removeEdge', 'L1', 'S'],
+      ['unknown-name', 'setEdge', ['L1', 'L9'], { weight: 0 }],
+      ['invalid-costs', 'setEdge', ['L1', 'S'], { weight: [0] }],
     ]) {
       await rejects(grid[method](...call), weir.InvalidSystem, code);
     }
@@ -207,41 +279,72 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
 
   test(`${name}: random structural updates match a solve from scratch`, async () => {
     let seed = 1;
-    const random = count => (seed = seed * 48271 % (2 ** 31 - 1)) % count, pick = list => list[random(list.length)];
+    const random = count => (seed = (seed * 48271) % (2 ** 31 - 1)) % count,
+      pick = list => list[random(list.length)];
     const edge = (from, to) => ({ from, to, weight: 1 + random(4), shift: random(3), offset: random(2) });
-    const followed = ['70', 'a, b'], pool = [...followed, ...Array.from({ length: 50 }, (_, k) => `n${k}`)];
-    const nodes = new Map([['source', 0], ['70', 1], ['a, b', 2]]), ground = { node: 'source', potential: 5 };
+    const followed = ['70', 'a, b'],
+      pool = [...followed, ...Array.from({ length: 50 }, (_, k) => `n${k}`)];
+    const nodes = new Map([
+        ['source', 0],
+        ['70', 1],
+        ['a, b', 2],
+      ]),
+      ground = { node: 'source', potential: 5 };
     let edges = followed.map(label => edge(label, 'source'));
-    const grid = await backend.network({ labels: [...nodes.keys()], b: [...nodes.values()], ground, edges }, { tolerance: 1e-12 });
+    const grid = await backend.network(
+      { labels: [...nodes.keys()], b: [...nodes.values()], ground, edges },
+      { tolerance: 1e-12 },
+    );
     const clients = [grid, backend === weir ? grid : await backend.open(grid.id)];
-    const all = grid.states(), some = grid.states({ indices: followed });
+    const all = grid.states(),
+      some = grid.states({ indices: followed });
     await Promise.all([all.next(), some.next()]);
 
     const toggleNode = async (client, label) => {
       edges = edges.filter(({ from, to }) => from !== label && to !== label);
       if (nodes.delete(label)) return client.removeNode(label);
-      edges.push(edge(label, pick(['source', null])), ...nodes.size > 1 ? [edge(pick([...nodes.keys()].slice(1)), label)] : []);
+      edges.push(
+        edge(label, pick(['source', null])),
+        ...(nodes.size > 1 ? [edge(pick([...nodes.keys()].slice(1)), label)] : []),
+      );
       nodes.set(label, random(9) - 4);
-      await Promise.all([client.addNode(label, nodes.get(label)), client.addEdge(edges.filter(it => it.from === label || it.to === label))]);
+      await Promise.all([
+        client.addNode(label, nodes.get(label)),
+        client.addEdge(edges.filter(it => it.from === label || it.to === label)),
+      ]);
     };
     for (let step = 0; step < 150; step++) {
-      const client = pick(clients), absent = pool.filter(label => !nodes.has(label));
-      for (let count = 1 + random(2); count--;) await toggleNode(client, pick(pick([followed, pool, [...absent, 'n0']])));
-      const chosen = edges.filter(({ to }) => to && to !== 'source' && !random(8)), ends = chosen.map(({ from, to }) => ({ from, to }));
-      if (step % 5) await client.setEdge(ends, { weight: chosen.map(it => it.weight = 1 + random(4)) });
-      else await client.removeEdge(ends).then(() => { edges = edges.filter(it => !chosen.includes(it)); });
+      const client = pick(clients),
+        absent = pool.filter(label => !nodes.has(label));
+      for (let count = 1 + random(2); count--;)
+        await toggleNode(client, pick(pick([followed, pool, [...absent, 'n0']])));
+      const chosen = edges.filter(({ to }) => to && to !== 'source' && !random(8)),
+        ends = chosen.map(({ from, to }) => ({ from, to }));
+      if (step % 5) await client.setEdge(ends, { weight: chosen.map(it => (it.weight = 1 + random(4))) });
+      else
+        await client.removeEdge(ends).then(() => {
+          edges = edges.filter(it => !chosen.includes(it));
+        });
 
-      const expected = potentials(nodes, edges, ground), solution = await grid.read();
+      const expected = potentials(nodes, edges, ground),
+        solution = await grid.read();
       const isCurrent = state => state.converged && state.version === solution.version;
       for (const { x, labels } of [solution, await next(all, isCurrent)]) {
         assert.deepEqual(labels.filter(Boolean).sort(), [...nodes.keys()].sort());
-        assertClose(x, labels.map(label => expected.get(label) ?? 0));
+        assertClose(
+          x,
+          labels.map(label => expected.get(label) ?? 0),
+        );
       }
       const { x, labels } = await next(some, isCurrent);
-      assert.deepEqual(labels, followed.map(label => nodes.has(label) ? label : ''));
-      labels.forEach((label, k) => label ? assertClose([x[k]], [expected.get(label)]) : assert.equal(x[k], NaN));
+      assert.deepEqual(
+        labels,
+        followed.map(label => (nodes.has(label) ? label : '')),
+      );
+      labels.forEach((label, k) => (label ? assertClose([x[k]], [expected.get(label)]) : assert.equal(x[k], NaN)));
     }
-    const copy = await backend.network(await grid.readNetwork()), { x, labels } = await grid.read();
+    const copy = await backend.network(await grid.readNetwork()),
+      { x, labels } = await grid.read();
     assert.ok(x.length > 32 && labels.includes(''));
     assertClose((await copy.read()).x, x);
     await Promise.all([copy, ...clients].map(it => it.close()));
@@ -250,7 +353,10 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   test(`${name}: every matrix layout gives the solution with a true bound`, async () => {
     const values = new Float64Array([4, 1, 2, 3]);
     for (const matrix of [
-      [[4, 1], [2, 3]],
+      [
+        [4, 1],
+        [2, 3],
+      ],
       [new Float32Array([4, 1]), new Int32Array([2, 3])],
       { size: 2, values: [3, 1, 2, 3, 1], rowIndices: [0, 0, 1, 1, 0], colIndices: [0, 1, 0, 1, 0] },
       { size: 2, values, rowPointers: new Int32Array([0, 2, 4]), colIndices: new Uint16Array([0, 1, 0, 1]) },
@@ -264,7 +370,8 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   });
 
   test(`${name}: options take effect`, async () => {
-    const system = laplacian(20), exact = await backend.solve(...system, { method: 'cg', preconditioner: 'none' });
+    const system = laplacian(20),
+      exact = await backend.solve(...system, { method: 'cg', preconditioner: 'none' });
     assertSolves(...system, exact.x);
     const loose = await backend.solve(...system, { method: 'cg', preconditioner: 'none', tolerance: 0.1 });
     const warm = await backend.solve(...system, { method: 'cg', x0: exact.x, tolerance: 1e-6 });
@@ -275,38 +382,107 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   test(`${name}: invalid input has the codes of the HTTP API`, async () => {
     const coo = { size: 2, values: [1, 1], rowIndices: [0, 1], colIndices: [0, 1] };
     for (const system of [
-      [[[1, 2]], [1]], [A, [1]], [A, [1, NaN]], [A, ['1', 2]], [A], [null, b], [[], []], [[[1, Infinity], [0, 1]], b],
-      [{ ...coo, colIndices: [0, 2] }, b], [{ ...coo, colIndices: [0, -1] }, b], [{ ...coo, colIndices: [0, 0.5] }, b],
-      [{ ...coo, values: [1] }, b], [{ ...coo, size: undefined }, b],
+      [[[1, 2]], [1]],
+      [A, [1]],
+      [A, [1, NaN]],
+      [A, ['1', 2]],
+      [A],
+      [null, b],
+      [[], []],
+      [
+        [
+          [1, Infinity],
+          [0, 1],
+        ],
+        b,
+      ],
+      [{ ...coo, colIndices: [0, 2] }, b],
+      [{ ...coo, colIndices: [0, -1] }, b],
+      [{ ...coo, colIndices: [0, 0.5] }, b],
+      [{ ...coo, values: [1] }, b],
+      [{ ...coo, size: undefined }, b],
       [{ size: 2, values: [1, 1], rowPointers: [0, 2, 1], colIndices: [0, 1] }, b],
     ]) {
       await rejects(backend.solve(...system), weir.InvalidSystem, 'invalid-system');
     }
-    for (const options of [{ tolerance: -1 }, { method: 'magic' }, { rtol: 1 }, { maxIterations: 0.5 }, { x0: [1] }, { method: '\ud800' }]) {
+    for (const options of [
+      { tolerance: -1 },
+      { method: 'magic' },
+      { rtol: 1 },
+      { maxIterations: 0.5 },
+      { x0: [1] },
+      { method: '\ud800' },
+    ]) {
       await rejects(backend.solve(A, b, options), weir.InvalidOption, 'invalid-request');
     }
-    await rejects(backend.solve([[1, 2], [0, 1]], b, { method: 'cg' }), weir.SolveError, 'unsuitable-method');
-    await rejects(backend.solve([[1, -1], [-1, 1]], [1, 0]), weir.SolveError, 'singular');
+    await rejects(
+      backend.solve(
+        [
+          [1, 2],
+          [0, 1],
+        ],
+        b,
+        { method: 'cg' },
+      ),
+      weir.SolveError,
+      'unsuitable-method',
+    );
+    await rejects(
+      backend.solve(
+        [
+          [1, -1],
+          [-1, 1],
+        ],
+        [1, 0],
+      ),
+      weir.SolveError,
+      'singular',
+    );
   });
 
   test(`${name}: a consistent singular system names its undetermined unknowns`, async () => {
-    const { x, undetermined } = await backend.solve([[1, -1, 0], [-1, 1, 0], [0, 0, 2]], [1, -1, 4]);
+    const { x, undetermined } = await backend.solve(
+      [
+        [1, -1, 0],
+        [-1, 1, 0],
+        [0, 0, 2],
+      ],
+      [1, -1, 4],
+    );
     assertClose([x[0] - x[1], x[2]], [1, 2]);
-    assert.deepEqual(undetermined.map(({ freedom, unknowns }) => [freedom, unknowns]), [['constant', [0, 1]]]);
+    assert.deepEqual(
+      undetermined.map(({ freedom, unknowns }) => [freedom, unknowns]),
+      [['constant', [0, 1]]],
+    );
   });
 
   test(`${name}: a signal cancels a solve`, async () => {
     const slow = { method: 'jacobi', damping: 0.001, maxIterations: 1e9 };
-    await assert.rejects(backend.solve(...laplacian(60), { ...slow, signal: AbortSignal.timeout(100) }), { name: 'TimeoutError' });
+    await assert.rejects(backend.solve(...laplacian(60), { ...slow, signal: AbortSignal.timeout(100) }), {
+      name: 'TimeoutError',
+    });
     await assert.rejects(backend.solve(A, b, { signal: AbortSignal.abort() }), { name: 'AbortError' });
   });
 
-  testLive('an entry of A that cancels becomes exactly 0', [[[4, 0.1], [0, 2]], [0, 2]], async live => {
-    live.add({ row: 0, col: 1 }, 0.2);
-    live.add({ row: 0, col: 1 }, -0.3);
-    const system = await live.readSystem();
-    assert.deepEqual([...system.A.values].filter(value => value !== 0), [4, 2]);
-  });
+  testLive(
+    'an entry of A that cancels becomes exactly 0',
+    [
+      [
+        [4, 0.1],
+        [0, 2],
+      ],
+      [0, 2],
+    ],
+    async live => {
+      live.add({ row: 0, col: 1 }, 0.2);
+      live.add({ row: 0, col: 1 }, -0.3);
+      const system = await live.readSystem();
+      assert.deepEqual(
+        [...system.A.values].filter(value => value !== 0),
+        [4, 2],
+      );
+    },
+  );
 
   testLive('updates apply in order without being awaited', [A, b], async live => {
     const values = [2];
@@ -319,11 +495,23 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     assertClose(x, [2, 1]);
     assert.equal(version, 4);
     const system = await live.readSystem();
-    assert.deepEqual([[...system.A.values], [...system.A.rowPointers], [...system.b]], [[4, -1, -1, 4], [0, 2, 4], [7, 2]]);
+    assert.deepEqual(
+      [[...system.A.values], [...system.A.rowPointers], [...system.b]],
+      [
+        [4, -1, -1, 4],
+        [0, 2, 4],
+        [7, 2],
+      ],
+    );
   });
 
   testLive('later calls do not overtake a read or `close`', laplacian(100), async live => {
-    const calls = [live.read().catch(error => error), live.replace(A, b), live.close(), rejects(live.add(0, 1), weir.Closed, 'closed')];
+    const calls = [
+      live.read().catch(error => error),
+      live.replace(A, b),
+      live.close(),
+      rejects(live.add(0, 1), weir.Closed, 'closed'),
+    ];
     const [solution] = await Promise.all(calls);
     // A slow server may let the later calls pass.
     if (backend === weir) assertSolves(...laplacian(100), solution.x);
@@ -331,14 +519,23 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
 
   testLive('a loop of short calls lets timers run', [A, b], async live => {
     let hasFired = false;
-    setTimeout(() => { hasFired = true; });
+    setTimeout(() => {
+      hasFired = true;
+    });
     for (let step = 0; step < 20_000 && !hasFired; step++) await live.add(0, 1).then(() => live.read());
     assert.ok(hasFired);
   });
 
   testLive('a rejected update changes nothing and affects no other', [A, b], async live => {
-    const outcomes = [live.add([0, 2], 1), live.add(0, 11), live.set({ row: 0, col: 7 }, 1), live.add(0, NaN), live.add([0], [1, 2]), live.set(0, 1, 5)];
-    await Promise.all(outcomes.map((it, i) => i === 1 ? it : rejects(it, weir.InvalidSystem, 'invalid-costs')));
+    const outcomes = [
+      live.add([0, 2], 1),
+      live.add(0, 11),
+      live.set({ row: 0, col: 7 }, 1),
+      live.add(0, NaN),
+      live.add([0], [1, 2]),
+      live.set(0, 1, 5),
+    ];
+    await Promise.all(outcomes.map((it, i) => (i === 1 ? it : rejects(it, weir.InvalidSystem, 'invalid-costs'))));
     await rejects(live.replace([[1]], [1, 2]), weir.InvalidSystem, 'invalid-system');
     assertClose((await live.read()).x, [4, 2]);
   });
@@ -346,16 +543,18 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   testLive('a long loop of updates stays solved', laplacian(15), async live => {
     const [matrix, rhs] = laplacian(15);
     for (let step = 0; step < 200; step++) {
-      const row = step * 37 % rhs.length, entry = matrix.rowIndices.indexOf(row);
+      const row = (step * 37) % rhs.length,
+        entry = matrix.rowIndices.indexOf(row);
       live.add(row, Math.sin(step));
       rhs[row] += Math.sin(step);
-      if (step % 5 === 0) live.set({ row, col: row }, matrix.values[entry] += 0.25);
+      if (step % 5 === 0) live.set({ row, col: row }, (matrix.values[entry] += 0.25));
       assertSolves(matrix, rhs, (await live.read()).x);
     }
   });
 
   testLive('states follow updates, a singular version and a replacement', [A, b], async live => {
-    const states = live.states(), second = live.states({ indices: [1] });
+    const states = live.states(),
+      second = live.states({ indices: [1] });
     assertClose((await next(states, it => it.converged)).x, [1, 1]);
     await live.add(0, 11);
     const state = await next(states, it => it.converged && it.version === 1);
@@ -367,7 +566,14 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
     await live.set({ row: [0, 1], col: [0, 1] }, 1);
     assert.equal((await next(states, it => it.error)).error.code, 'singular');
     await rejects(live.read(), weir.SolveError, 'singular');
-    await live.replace([[2, 0, 0], [0, 2, 0], [0, 0, 2]], [2, 4, 6]);
+    await live.replace(
+      [
+        [2, 0, 0],
+        [0, 2, 0],
+        [0, 0, 2],
+      ],
+      [2, 4, 6],
+    );
     const replaced = await next(states, it => it.converged && it.size === 3);
     assertClose(replaced.x, [1, 2, 3]);
     assert.deepEqual([replaced.error, live.size], [undefined, 3]);
@@ -389,7 +595,8 @@ for (const [name, backend] of [['WebAssembly', weir], ['server', weir.connect(se
   });
 
   testLive('states end with a signal, an unknown index or close', [A, b], async live => {
-    const controller = new AbortController(), aborted = live.states({ signal: controller.signal });
+    const controller = new AbortController(),
+      aborted = live.states({ signal: controller.signal });
     await aborted.next();
     controller.abort();
     await assert.rejects(aborted.next(), { name: 'AbortError' });
@@ -418,7 +625,10 @@ test('connect rejects invalid arguments', () => {
 });
 
 test('SublinearSolver takes the fields of an HTTP request', async () => {
-  for (const data of [{ values: [4, 2, 1, 3], row_indices: [0, 1, 0, 1], col_pointers: [0, 2, 4] }, { values: [4, 1, 2, 3] }]) {
+  for (const data of [
+    { values: [4, 2, 1, 3], row_indices: [0, 1, 0, 1], col_pointers: [0, 2, 4] },
+    { values: [4, 1, 2, 3] },
+  ]) {
     const solver = new weir.SublinearSolver(data, 2, 2, [6, 0], { tolerance: 1e-10, max_iterations: 100 });
     solver.add(1, 8);
     assertClose((await solver.read()).x, [1, 2]);
@@ -431,14 +641,27 @@ test('SublinearSolver takes the fields of an HTTP request', async () => {
 });
 
 test('a system too large for 32-bit memory is refused before it is copied', async () => {
-  const huge = { length: 2e8, get 0() { throw new Error('an entry was read'); } };
-  await rejects(weir.solve({ size: 2, values: huge, rowIndices: huge, colIndices: huge }, b), weir.SolveError, 'memory-budget');
+  const huge = {
+    length: 2e8,
+    get 0() {
+      throw new Error('an entry was read');
+    },
+  };
+  await rejects(
+    weir.solve({ size: 2, values: huge, rowIndices: huge, colIndices: huge }, b),
+    weir.SolveError,
+    'memory-budget',
+  );
 });
 
 test('a panic fails its call and its instance, and the next call gets a new one', async () => {
   const { instance } = await import('../src/wasm.js');
-  const lost = await weir.live(A, b), module = await instance();
-  assert.throws(() => module.call({ type: 'solution', id: 0 }), { code: 'internal-error', message: /only open systems/ });
+  const lost = await weir.live(A, b),
+    module = await instance();
+  assert.throws(() => module.call({ type: 'solution', id: 0 }), {
+    code: 'internal-error',
+    message: /only open systems/,
+  });
   await rejects(lost.read(), weir.WeirError, 'internal-error');
   await lost.close();
   assertClose((await weir.solve(A, b)).x, [1, 1]);

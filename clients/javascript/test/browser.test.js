@@ -19,8 +19,10 @@ const generated = {
 const requested = [];
 const files = createServer(async ({ url }, response) => {
   requested.push(url);
-  const body = generated[url] ?? await readFile(new URL(`..${url}`, import.meta.url)).catch(() => {});
-  response.writeHead(body ? 200 : 404, { 'content-type': url.endsWith('.js') ? 'text/javascript' : 'text/html' }).end(body);
+  const body = generated[url] ?? (await readFile(new URL(`..${url}`, import.meta.url)).catch(() => {}));
+  response
+    .writeHead(body ? 200 : 404, { 'content-type': url.endsWith('.js') ? 'text/javascript' : 'text/html' })
+    .end(body);
 }).listen(0, '127.0.0.1');
 await once(files, 'listening');
 const browser = await launchChromium();
@@ -38,10 +40,15 @@ test('the module is loaded only when the local solver is used', async () => {
 });
 
 test('the solver runs in a Worker', async () => {
-  const x = await evaluate(() => new Promise((resolve, reject) => Object.assign(new Worker('/worker.js', { type: 'module' }), {
-    onmessage: ({ data }) => resolve([...data]),
-    onerror: ({ message }) => reject(message),
-  })));
+  const x = await evaluate(
+    () =>
+      new Promise((resolve, reject) =>
+        Object.assign(new Worker('/worker.js', { type: 'module' }), {
+          onmessage: ({ data }) => resolve([...data]),
+          onerror: ({ message }) => reject(message),
+        }),
+      ),
+  );
   assert.deepEqual(x, [0.5]);
 });
 
@@ -55,12 +62,19 @@ test('api.test.js passes in Chromium', async t => {
 });
 
 test('the start page follows a network that gains and loses nodes', async t => {
-  const { url, stop } = await startServer(), page = await browser.newPage(), errors = [];
+  const { url, stop } = await startServer(),
+    page = await browser.newPage(),
+    errors = [];
   t.after(() => stop());
-  const edge = from => ({ from, to: 'a', weight: 1, shift: 2 }), edges = [edge(null), edge('b'), edge('c')];
+  const edge = from => ({ from, to: 'a', weight: 1, shift: 2 }),
+    edges = [edge(null), edge('b'), edge('c')];
   const grid = await connect(url).network({ labels: [...'abc'], b: [0, 1, 1], edges });
-  const shows = labels => page.waitForFunction(labels =>
-    String(picture.network?.labels) === labels && picture.flows?.slice(1).every(flow => Math.abs(flow - 1) < 1e-6), labels);
+  const shows = labels =>
+    page.waitForFunction(
+      labels =>
+        String(picture.network?.labels) === labels && picture.flows?.slice(1).every(flow => Math.abs(flow - 1) < 1e-6),
+      labels,
+    );
   await page.on('pageerror', error => errors.push(error)).goto(`${url}/#session=${grid.name}`);
   await shows('a,b,c');
   await Promise.all([grid.addNode('d', 1), grid.addEdge(edge('d'))]);

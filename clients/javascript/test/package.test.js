@@ -12,7 +12,8 @@ import '../scripts/generate-wire-types.mjs';
 import { startServer } from './server.js';
 
 const inRepository = path => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
-const project = mkdtempSync(join(tmpdir(), 'weir-')), server = await startServer(['--store', join(project, 'store')]);
+const project = mkdtempSync(join(tmpdir(), 'weir-')),
+  server = await startServer(['--store', join(project, 'store')]);
 after(() => server.stop().then(() => rmSync(project, { recursive: true })));
 
 const run = (command, ...words) => execFileSync(command, words, { cwd: project, encoding: 'utf8', timeout: 60_000 });

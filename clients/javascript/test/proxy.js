@@ -29,15 +29,21 @@ function relay(proxy, client, server) {
   let fault;
   proxy.connections.add(connection);
   connection.closed.then(() => proxy.connections.delete(connection));
-  for (const [direction, from, to] of [['request', client, server], ['response', server, client]]) {
-    from.on('error', () => {}).on('close', () => to.destroySoon()).on('data', chunk => {
-      if (fault) return;
-      connection.request = /^[A-Z]+ \/\S*/.exec(chunk.toString('latin1', 0, 1000))?.[0] ?? connection.request;
-      fault = proxy.intercept({ direction, request: connection.request, chunk });
-      if (!fault) to.write(chunk);
-      if (fault !== 'cut') return;
-      to.write(chunk.subarray(0, chunk.length >> 1));
-      from.destroy();
-    });
+  for (const [direction, from, to] of [
+    ['request', client, server],
+    ['response', server, client],
+  ]) {
+    from
+      .on('error', () => {})
+      .on('close', () => to.destroySoon())
+      .on('data', chunk => {
+        if (fault) return;
+        connection.request = /^[A-Z]+ \/\S*/.exec(chunk.toString('latin1', 0, 1000))?.[0] ?? connection.request;
+        fault = proxy.intercept({ direction, request: connection.request, chunk });
+        if (!fault) to.write(chunk);
+        if (fault !== 'cut') return;
+        to.write(chunk.subarray(0, chunk.length >> 1));
+        from.destroy();
+      });
   }
 }

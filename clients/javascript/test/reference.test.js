@@ -12,16 +12,21 @@ const SOURCE = readFileSync(new URL('../src/index.d.ts', import.meta.url), 'utf8
 
 const COMMENT = String.raw`(?:/\*\*(?<comment>(?:[^*]|\*(?!/))*)\*/\n)?`;
 /** An export's first line, and the indented lines after it. */
-const DECLARATION =
-  new RegExp(String.raw`^${COMMENT}export (?<head>(?<kind>\w+) (?<name>\w+).*)(?<body>(?:\n .*)*)`, 'gm');
+const DECLARATION = new RegExp(
+  String.raw`^${COMMENT}export (?<head>(?<kind>\w+) (?<name>\w+).*)(?<body>(?:\n .*)*)`,
+  'gm',
+);
 const MEMBER = new RegExp(String.raw`^ *${COMMENT} *(?<code>\S[^]*?);$`, 'gm');
 const DECLARATIONS = [...SOURCE.matchAll(DECLARATION)].map(match => match.groups);
 
 const GROUPS = { Functions: ['function'], Classes: ['class'], Types: ['interface', 'type'] };
 
-const prose = (comment = '') => comment.replace(/^ *\* ?/gm, '').trim()
-  .replace(/{@link (\w+)}/g, '`$1`')
-  .replace(/@throws {(.*?)}(.*)/g, (_, types, rest) => `Throws \`${types.replaceAll(' | ', '`, `')}\`${rest || '.'}`);
+const prose = (comment = '') =>
+  comment
+    .replace(/^ *\* ?/gm, '')
+    .trim()
+    .replace(/{@link (\w+)}/g, '`$1`')
+    .replace(/@throws {(.*?)}(.*)/g, (_, types, rest) => `Throws \`${types.replaceAll(' | ', '`, `')}\`${rest || '.'}`);
 
 /** Joins a parameter list that Prettier has wrapped. */
 const unwrap = code => code.replace(/\(\n */g, '(').replace(/,\n *\)/g, ')');
@@ -38,11 +43,12 @@ function describe({ comment, kind, name, head, body }) {
 }
 
 function reference() {
-  const index = [], sections = new Map();
+  const index = [],
+    sections = new Map();
   for (const [title, kinds] of Object.entries(GROUPS)) {
     const names = DECLARATIONS.filter(it => kinds.includes(it.kind) && !sections.has(it.name)).map(it => it.name);
     // `live` and `Live` would have the same anchor.
-    const heading = name => title === 'Functions' ? `Function ${name}` : name;
+    const heading = name => (title === 'Functions' ? `Function ${name}` : name);
     const links = names.sort().map(name => `[${name}](#${heading(name).toLowerCase().replace(' ', '-')})`);
     index.push(`**${title}:** ${links.join(', ')}`);
     for (const name of names) {
@@ -66,5 +72,6 @@ test('the reference page is up to date', () => {
 test('the error classes have their declared base classes', () => {
   const declared = [...SOURCE.matchAll(/^export class (\w+) extends (\w+)/gm)];
   assert.ok(declared.length > 0);
-  for (const [, name, base] of declared) assert.equal(Object.getPrototypeOf(weir[name]), weir[base] ?? globalThis[base], name);
+  for (const [, name, base] of declared)
+    assert.equal(Object.getPrototypeOf(weir[name]), weir[base] ?? globalThis[base], name);
 });

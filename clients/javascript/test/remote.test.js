@@ -13,7 +13,11 @@ import { startProxy } from './proxy.js';
 import { serverBinary, startRedis, startServer } from './server.js';
 import { assertSolves, laplacian } from './systems.js';
 
-const A = [[2, 0], [0, 4]], b = [2, 4];
+const A = [
+    [2, 0],
+    [0, 4],
+  ],
+  b = [2, 4];
 
 const directory = mkdtempSync(join(tmpdir(), 'weir-remote-'));
 const shared = await startServer(['--store', join(directory, 'shared'), '--heartbeat', '100ms']);
@@ -36,8 +40,10 @@ async function next(states, isWanted = state => state.converged) {
   }
 }
 
-const solved = (...x) => state => state.converged && state.x.length === x.length
-  && x.every((value, i) => Math.abs(state.x[i] - value) < 1e-7);
+const solved =
+  (...x) =>
+  state =>
+    state.converged && state.x.length === x.length && x.every((value, i) => Math.abs(state.x[i] - value) < 1e-7);
 const drain = states => next(states, () => false);
 const rejects = (promise, Class, code) => assert.rejects(promise, { name: Class.name, code });
 const rightHandSide = async live => [...(await live.readSystem()).b];
@@ -50,9 +56,10 @@ async function call(url, path, body, headers) {
 
 /** Returns a system of independent pairs of unknowns. An update changes two entries of `x`, so a missed frame shows. */
 function islands(count) {
-  const size = 2 * count, rowIndices = Array.from({ length: 2 * size }, (_, entry) => entry >> 1);
-  const colIndices = rowIndices.map((row, entry) => row ^ entry % 2);
-  const values = rowIndices.map((_, entry) => entry % 2 ? -1 : 4);
+  const size = 2 * count,
+    rowIndices = Array.from({ length: 2 * size }, (_, entry) => entry >> 1);
+  const colIndices = rowIndices.map((row, entry) => row ^ (entry % 2));
+  const values = rowIndices.map((_, entry) => (entry % 2 ? -1 : 4));
   return [{ size, rowIndices, colIndices, values }, Array(size).fill(1)];
 }
 
@@ -86,21 +93,23 @@ test('keys and links grant only their permissions', async t => {
   for (const credentials of [{ key: reader }, { link }]) {
     const readOnly = await weir.connect(url, credentials).open(name);
     await rejects(readOnly.add(0, 1), weir.PermissionDenied, 'insufficient-permissions');
-    assert.ok(solved(2, 1)({ ...await readOnly.read(), converged: true }));
+    assert.ok(solved(2, 1)({ ...(await readOnly.read()), converged: true }));
     await next(readOnly.states(), solved(2, 1));
     await readOnly.close();
   }
 });
 
 test('a named session outlives close, until it is deleted', async () => {
-  const server = weir.connect(shared.url), created = await server.live(A, b, { name: 'grid' });
+  const server = weir.connect(shared.url),
+    created = await server.live(A, b, { name: 'grid' });
   created.add(0, 2);
   await created.close();
   assert.equal((await server.live(A, b, { name: 'grid' })).id, created.id);
   await rejects(server.live(A, [1, 1], { name: 'grid' }), weir.SessionExists, 'session-exists');
   assert.ok((await server.sessions()).some(session => session.session_id === 'grid'));
 
-  const opened = await server.open('grid'), states = opened.states();
+  const opened = await server.open('grid'),
+    states = opened.states();
   await next(states, solved(2, 1));
   await server.delete('grid');
   await server.delete('grid');
@@ -111,8 +120,10 @@ test('a named session outlives close, until it is deleted', async () => {
 });
 
 test('solves and unnamed systems leave no session, even if a response is lost', async t => {
-  const proxy = await during(t, startProxy([shared.url])), server = weir.connect(proxy.url);
-  const ids = async () => (await server.sessions()).map(session => session.internal_id), before = await ids();
+  const proxy = await during(t, startProxy([shared.url])),
+    server = weir.connect(proxy.url);
+  const ids = async () => (await server.sessions()).map(session => session.internal_id),
+    before = await ids();
   for (const use of [() => server.solve(A, b), async () => (await server.live(A, b)).close()]) {
     proxy.intercept = faultOnce(/^POST/, 'cut');
     await use();
@@ -140,12 +151,27 @@ test('the states of a session that is not live end with its outcome', async () =
   await next(states, solved(1, 1));
   assert.ok((await states.next()).done);
 
-  await call(shared.url, 'sessions?wait_ms=10000', { session_id: 'never', matrix: [[1, 1], [1, 1]], vector: b });
+  await call(shared.url, 'sessions?wait_ms=10000', {
+    session_id: 'never',
+    matrix: [
+      [1, 1],
+      [1, 1],
+    ],
+    vector: b,
+  });
   await rejects(drain((await server.open('never')).states()), weir.SolveError, 'singular');
 });
 
 test('a system stays unsolvable through an update that does not fix it', async () => {
-  const live = await weir.connect(shared.url).live([[1, 1, 0], [1, 1, 0], [0, 0, 1]], [1, 2, 3]), early = live.states();
+  const live = await weir.connect(shared.url).live(
+      [
+        [1, 1, 0],
+        [1, 1, 0],
+        [0, 0, 1],
+      ],
+      [1, 2, 3],
+    ),
+    early = live.states();
   await next(early, state => state.error);
   await live.add(2, 1);
   await rejects(live.read({ signal: AbortSignal.timeout(5000) }), weir.SolveError, 'singular');
@@ -168,22 +194,34 @@ test('requests keep the path prefix, and wait as long as a proxy asks', async ()
 });
 
 test('a rate limit that exceeds the retry timeout is reported at once', async t => {
-  const access = join(directory, 'limited.yaml'), key = addKey(access, 'read');
+  const access = join(directory, 'limited.yaml'),
+    key = addKey(access, 'read');
   const { url } = await during(t, startServer(['--access', access, '--user-requests', '1/1h']));
   await weir.connect(url, { key }).sessions();
   await rejects(weir.connect(url, { key }).sessions(), weir.ServerBusy, 'quota-exceeded');
 });
 
 test('updates are batched, and applied once and in order if responses are lost', async t => {
-  const proxy = await during(t, startProxy([shared.url])), requests = [];
-  const countingFetch = (url, request) => { requests.push(request.method); return fetch(url, request); };
+  const proxy = await during(t, startProxy([shared.url])),
+    requests = [];
+  const countingFetch = (url, request) => {
+    requests.push(request.method);
+    return fetch(url, request);
+  };
   const live = await weir.connect(proxy.url, { fetch: countingFetch, idleTimeoutMs: 1000 }).live(A, b);
-  for (const [pattern, fault] of [[/^PUT/, 'cut'], [/costs/, 'cut'], [/costs/, 'silence']]) {
+  for (const [pattern, fault] of [
+    [/^PUT/, 'cut'],
+    [/costs/, 'cut'],
+    [/costs/, 'silence'],
+  ]) {
     const { version } = await live.read();
     [proxy.intercept, requests.length] = [faultOnce(pattern, fault), 0];
     const updates = [live.replace(A, b), live.add(0, 5), live.set(0, 1), live.add(9, 1), live.add([0, 1], 2)];
     const outcomes = await Promise.allSettled(updates);
-    assert.deepEqual(outcomes.map(it => it.reason?.code ?? 'ok'), ['ok', 'ok', 'ok', 'invalid-costs', 'ok']);
+    assert.deepEqual(
+      outcomes.map(it => it.reason?.code ?? 'ok'),
+      ['ok', 'ok', 'ok', 'invalid-costs', 'ok'],
+    );
     assert.equal(requests.length, 3);
     assert.deepEqual([await rightHandSide(live), (await live.read()).version], [[3, 6], version + 4]);
   }
@@ -203,7 +241,8 @@ test('queued updates fail together at the retry timeout, and later ones succeed'
 });
 
 test('a stream replaces a connection that has gone silent', async t => {
-  const proxy = await during(t, startProxy([shared.url])), events = [];
+  const proxy = await during(t, startProxy([shared.url])),
+    events = [];
   const live = await weir.connect(proxy.url, { idleTimeoutMs: 1000 }).live(A, b);
   const states = live.states({ onConnection: error => events.push(error?.code) });
   await next(states);
@@ -215,7 +254,8 @@ test('a stream replaces a connection that has gone silent', async t => {
 });
 
 test('break, abort and close each disconnect the stream', async t => {
-  const proxy = await during(t, startProxy([shared.url])), controller = new AbortController();
+  const proxy = await during(t, startProxy([shared.url])),
+    controller = new AbortController();
   await weir.connect(shared.url).live(A, b, { name: 'followed' });
   const live = await weir.connect(proxy.url).open('followed');
   const endings = [[states => states.return()], [() => controller.abort(), controller.signal], [() => live.close()]];
@@ -230,7 +270,8 @@ test('break, abort and close each disconnect the stream', async t => {
 });
 
 test('a slow consumer gets the newest state, after a gap and replacements by another client', async t => {
-  const { url } = await during(t, startServer(['--history-size', '4KiB'])), proxy = await during(t, startProxy([url]));
+  const { url } = await during(t, startServer(['--history-size', '4KiB'])),
+    proxy = await during(t, startProxy([url]));
   const writer = await weir.connect(url).live(...laplacian(5));
   const reader = await weir.connect(proxy.url).open(writer.name);
   const frames = new EventEmitter();
@@ -251,12 +292,16 @@ test('a slow consumer gets the newest state, after a gap and replacements by ano
 });
 
 test('updates and states continue through a drain and a restart', async t => {
-  const flags = ['--store', join(directory, 'drained')], server = await during(t, startServer(flags));
-  const live = await weir.connect(server.url).live(A, b), states = live.states();
+  const flags = ['--store', join(directory, 'drained')],
+    server = await during(t, startServer(flags));
+  const live = await weir.connect(server.url).live(A, b),
+    states = live.states();
   await live.add(0, 2);
   await next(states, solved(2, 1));
   const stopped = server.stop('SIGTERM');
-  const updates = (async () => { for (let i = 0; i < 20; i++) await live.add(1, 1); })();
+  const updates = (async () => {
+    for (let i = 0; i < 20; i++) await live.add(1, 1);
+  })();
   await stopped;
   const last = live.add(0, 2);
   await restart(t, server, flags);
@@ -265,10 +310,12 @@ test('updates and states continue through a drain and a restart', async t => {
 });
 
 test('a lost update fails every call until the system is replaced', async t => {
-  const flags = ['--store', join(directory, 'crashed')], first = await during(t, startServer(flags));
+  const flags = ['--store', join(directory, 'crashed')],
+    first = await during(t, startServer(flags));
   const live = await weir.connect(first.url).live(A, b, { name: 'grid' });
   await first.stop('SIGTERM');
-  const second = await restart(t, first, [...flags, '--durability-interval', '10s']), states = live.states();
+  const second = await restart(t, first, [...flags, '--durability-interval', '10s']),
+    states = live.states();
   await next(states);
   await live.add(0, 2);
   await second.stop();
@@ -282,16 +329,21 @@ test('a lost update fails every call until the system is replaced', async t => {
 });
 
 test('100 cuts and a failover during a cost storm leave x exact and each update applied once', async t => {
-  const redis = await during(t, startRedis()), flags = ['--store', redis.url, '--durability', 'sync', '--lease', '2s'];
+  const redis = await during(t, startRedis()),
+    flags = ['--store', redis.url, '--durability', 'sync', '--lease', '2s'];
   const [owner, other] = await Promise.all([0, 1].map(() => during(t, startServer(flags))));
-  const proxy = await during(t, startProxy([owner.url, other.url])), [matrix, expected] = islands(300);
+  const proxy = await during(t, startProxy([owner.url, other.url])),
+    [matrix, expected] = islands(300);
   await weir.connect(owner.url).live(matrix, expected, { name: 'storm' });
-  const live = await weir.connect(proxy.url).open('storm'), frames = new Set();
+  const live = await weir.connect(proxy.url).open('storm'),
+    frames = new Set();
   const states = live.states({ onFrame: frame => frames.add(frame.type) });
   await next(states);
 
-  const cuts = { stream: 0, request: 0, response: 0 }, total = () => cuts.stream + cuts.request + cuts.response;
-  const quotas = { stream: 40, request: 30, response: 30 }, chunks = { stream: 0, request: 0, response: 0 };
+  const cuts = { stream: 0, request: 0, response: 0 },
+    total = () => cuts.stream + cuts.request + cuts.response;
+  const quotas = { stream: 40, request: 30, response: 30 },
+    chunks = { stream: 0, request: 0, response: 0 };
   proxy.intercept = ({ direction, request }) => {
     const isFrame = request.includes('/stream') && direction === 'response';
     const kind = request.includes('/costs') ? direction : isFrame && 'stream';
@@ -302,11 +354,13 @@ test('100 cuts and a failover during a cost storm leave x exact and each update 
   };
   // Sums of positive integers are exact, so `b` shows any update that is missing or repeated.
   for (let count = 0; total() < 100;) {
-    await Promise.all(Array.from({ length: 20 }, () => {
-      const index = ++count * 37 % expected.length;
-      expected[index] += count;
-      return live.add(index, count);
-    }));
+    await Promise.all(
+      Array.from({ length: 20 }, () => {
+        const index = (++count * 37) % expected.length;
+        expected[index] += count;
+        return live.add(index, count);
+      }),
+    );
   }
 
   const solution = await call(other.url, 'sessions/storm/solution?settled=1');
@@ -321,9 +375,14 @@ test('100 cuts and a failover during a cost storm leave x exact and each update 
 test('a watch warns while the server lacks memory, and then catches up', async t => {
   const { url } = await during(t, startServer(['--max-request-memory', '1500KiB']));
   const edges = Array.from({ length: 1000 }, (_, edge) => ({
-    name: String(edge).padStart(250, '0'), from: 0, to: null, weight: 1, limit: edge ? 3 : 1,
+    name: String(edge).padStart(250, '0'),
+    from: 0,
+    to: null,
+    weight: 1,
+    limit: edge ? 3 : 1,
   }));
-  const star = await weir.connect(url).network({ edges, b: [0] }), alerts = star.watch();
+  const star = await weir.connect(url).network({ edges, b: [0] }),
+    alerts = star.watch();
   assert.deepEqual((await alerts.next()).value.outputs, []);
   const warned = new Promise(resolve => t.mock.method(console, 'warn', resolve));
   await star.set(0, 4000);
@@ -334,20 +393,35 @@ test('a watch warns while the server lacks memory, and then catches up', async t
 });
 
 test('labels and alerts catch up with the changes during a disconnection', async t => {
-  const proxy = await during(t, startProxy([shared.url])), edge = from => ({ name: from, from, to: null, weight: 1, limit: 1 });
-  const writer = await weir.connect(shared.url).network({ labels: ['p', 'q', 'r'], b: [2, 3, 4], edges: [...'pqr'].map(edge) });
+  const proxy = await during(t, startProxy([shared.url])),
+    edge = from => ({ name: from, from, to: null, weight: 1, limit: 1 });
+  const writer = await weir
+    .connect(shared.url)
+    .network({ labels: ['p', 'q', 'r'], b: [2, 3, 4], edges: [...'pqr'].map(edge) });
   const reader = await weir.connect(proxy.url).open(writer.name);
   const [all, some, alerts] = [reader.states(), reader.states({ indices: ['p'] }), reader.watch()];
   await Promise.all([next(all), next(some), alerts.next()]);
   proxy.intercept = () => 'cut';
   proxy.connections.forEach(({ client }) => client.destroy());
   const edges = [edge('s'), { ...edge('p'), name: 'moved', limit: 9 }];
-  await Promise.all([writer.removeNode('p'), writer.addNode(['s', 'p'], [0, 7]), writer.addEdge(edges), writer.set('q', 0.5), writer.read()]);
+  await Promise.all([
+    writer.removeNode('p'),
+    writer.addNode(['s', 'p'], [0, 7]),
+    writer.addEdge(edges),
+    writer.set('q', 0.5),
+    writer.read(),
+  ]);
   proxy.intercept = () => {};
   assert.deepEqual((await next(all, solved(0, 0.5, 4, 7))).labels, [...'sqrp']);
   await next(some, solved(7));
   const { outputs } = (await alerts.next()).value;
-  assert.deepEqual(outputs.map(({ name, state, value }) => [name, state, value]), [['p', 'within', null], ['q', 'within', 0.5]]);
+  assert.deepEqual(
+    outputs.map(({ name, state, value }) => [name, state, value]),
+    [
+      ['p', 'within', null],
+      ['q', 'within', 0.5],
+    ],
+  );
   await reader.close();
   await writer.close();
 });

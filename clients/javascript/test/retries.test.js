@@ -26,21 +26,26 @@ test('an update that has timed out cannot arrive after a later one', async () =>
 test('a batch that is too large is split, and an update that is too large fails alone', async () => {
   const live = await connect(server.url).live([[1]], [0]);
   const updates = Array.from({ length: 600 }, (_, step) => live.add(step === 300 ? Array(20_000).fill(0) : 0, 1));
-  const failed = (await Promise.allSettled(updates)).flatMap(({ reason }, step) => reason ? [[step, reason.code]] : []);
+  const failed = (await Promise.allSettled(updates)).flatMap(({ reason }, step) =>
+    reason ? [[step, reason.code]] : [],
+  );
   assert.deepEqual([failed, (await live.readSystem()).b[0]], [[[300, 'body-too-large']], 599]);
 });
 
 test('streams that end at once are retried only until the timeout', async () => {
-  const emptyStreams = (url, request) => url.includes('/stream') ? new Response('') : fetch(url, request);
+  const emptyStreams = (url, request) => (url.includes('/stream') ? new Response('') : fetch(url, request));
   const live = await connect(server.url, { fetch: emptyStreams, retryTimeoutMs: 100 }).live([[1]], [0]);
   await assert.rejects(live.states().next(), { code: 'unreachable' });
 });
 
 test('following 3,000 entries downloads no others', async t => {
-  const large = await startServer(), size = 20_000, all = Array.from({ length: size }, (_, i) => i);
+  const large = await startServer(),
+    size = 20_000,
+    all = Array.from({ length: size }, (_, i) => i);
   t.after(() => large.stop());
   const live = await connect(large.url).live({ size, rowIndices: all, colIndices: all, values: all.map(() => 1) }, all);
-  const indices = all.slice(10_000, 13_000), lengths = [];
+  const indices = all.slice(10_000, 13_000),
+    lengths = [];
   await live.read();
   for await (const { x, converged } of live.states({ indices, onFrame: frame => lengths.push(frame.x?.length ?? 0) })) {
     if (!converged) continue;

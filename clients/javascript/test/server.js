@@ -18,7 +18,8 @@ export function serverBinary() {
 
 /** Starts a program, and resolves when its output matches `ready`. */
 async function start(program, flags, variables, ready) {
-  const directory = mkdtempSync(join(tmpdir(), 'weir-test-')), log = join(directory, 'log');
+  const directory = mkdtempSync(join(tmpdir(), 'weir-test-')),
+    log = join(directory, 'log');
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('WEIR_'));
   const env = { ...Object.fromEntries(inherited), XDG_STATE_HOME: directory, ...variables };
   const logFile = openSync(log, 'w');
@@ -28,7 +29,7 @@ async function start(program, flags, variables, ready) {
   const exited = once(child, 'close').finally(() => running.delete(child));
   const match = await new Promise((resolve, reject) => {
     let output = '';
-    child.stdout.on('data', chunk => ready.test(output += chunk) && resolve(ready.exec(output)));
+    child.stdout.on('data', chunk => ready.test((output += chunk)) && resolve(ready.exec(output)));
     exited.then(() => reject(new Error(`${program} has exited:\n${output}${readFileSync(log)}`))).catch(reject);
   });
   const stop = async (signal = 'SIGKILL') => {

@@ -7,7 +7,13 @@ export const after = () => {};
 
 export async function runTests() {
   const results = [];
-  for (const { title, run } of tests) results.push({ title, failure: await Promise.resolve().then(run).catch(error => error.stack ?? `${error}`) });
+  for (const { title, run } of tests)
+    results.push({
+      title,
+      failure: await Promise.resolve()
+        .then(run)
+        .catch(error => error.stack ?? `${error}`),
+    });
   return results;
 }
 
@@ -18,19 +24,33 @@ function ok(value, message = 'expected a true value') {
 const equal = (found, expected) => ok(Object.is(found, expected), `expected ${expected}, found ${found}`);
 
 /** Returns JSON that does not depend on the order of fields. */
-const toJson = value => JSON.stringify(value, (_, field) =>
-  field?.constructor === Object ? Object.fromEntries(Object.keys(field).sort().map(key => [key, field[key]])) : field);
+const toJson = value =>
+  JSON.stringify(value, (_, field) =>
+    field?.constructor === Object
+      ? Object.fromEntries(
+          Object.keys(field)
+            .sort()
+            .map(key => [key, field[key]]),
+        )
+      : field,
+  );
 
 function checkError(error, expected) {
   if (typeof expected === 'function') return ok(expected(error));
-  Object.entries(expected).forEach(([name, value]) => value instanceof RegExp ? ok(value.test(error[name])) : equal(error[name], value));
+  Object.entries(expected).forEach(([name, value]) =>
+    value instanceof RegExp ? ok(value.test(error[name])) : equal(error[name], value),
+  );
 }
 
 export default {
   ok,
   equal,
   deepEqual: (found, expected) => equal(toJson(found), toJson(expected)),
-  rejects: (promise, expected) => promise.then(() => ok(false, 'expected a rejection'), error => checkError(error, expected)),
+  rejects: (promise, expected) =>
+    promise.then(
+      () => ok(false, 'expected a rejection'),
+      error => checkError(error, expected),
+    ),
   throws(run, expected) {
     try {
       run();

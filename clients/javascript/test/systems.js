@@ -2,7 +2,8 @@
 
 /** Returns `[A, b]` for the five-point Laplacian on a square grid. The diagonal entry comes first in each row. */
 export function laplacian(side) {
-  const size = side * side, A = { size, values: [], rowIndices: [], colIndices: [] };
+  const size = side * side,
+    A = { size, values: [], rowIndices: [], colIndices: [] };
   for (let row = 0; row < size; row++) {
     const neighbors = [row - side, row + side, row % side ? row - 1 : -1, (row + 1) % side ? row + 1 : -1];
     for (const col of [row, ...neighbors.filter(col => col >= 0 && col < size)]) {
@@ -20,14 +21,22 @@ export function parseMatrixMarket(text) {
   const [[size], ...entries] = lines.map(line => line.trim().split(/\s+/).map(Number));
   const [banner] = text.split('\n', 1);
   if (banner.includes('array')) return entries.flat();
-  const mirrored = banner.includes('symmetric') ? entries.filter(([i, j]) => i !== j).map(([i, j, v]) => [j, i, v]) : [];
+  const mirrored = banner.includes('symmetric')
+    ? entries.filter(([i, j]) => i !== j).map(([i, j, v]) => [j, i, v])
+    : [];
   const all = entries.concat(mirrored);
-  return { size, rowIndices: all.map(it => it[0] - 1), colIndices: all.map(it => it[1] - 1), values: all.map(it => it[2]) };
+  return {
+    size,
+    rowIndices: all.map(it => it[0] - 1),
+    colIndices: all.map(it => it[1] - 1),
+    values: all.map(it => it[2]),
+  };
 }
 
 /** Throws unless ‖b − A x‖₂ ≤ 1e-8 ‖b‖₂, apart from rounding errors. `A` has coordinates. */
 export function assertSolves({ values, rowIndices, colIndices }, b, x) {
-  const residual = [...b], magnitude = b.map(() => 0);
+  const residual = [...b],
+    magnitude = b.map(() => 0);
   values.forEach((value, k) => {
     residual[rowIndices[k]] -= value * x[colIndices[k]];
     magnitude[rowIndices[k]] += Math.abs(value * x[colIndices[k]]);

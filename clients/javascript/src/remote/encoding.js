@@ -35,7 +35,7 @@ export function encodeSystem(system, x0) {
 
 /** Returns the network of a system, with an object for each edge, and with `min` and `max` in place of `limit`. */
 export function readNetworkFields({ labels, edges, vector, ground, outputs }) {
-  const expand = ({ limit, ...rest }) => limit == null ? rest : { ...rest, min: -limit, max: limit };
+  const expand = ({ limit, ...rest }) => (limit == null ? rest : { ...rest, min: -limit, max: limit });
   const columns = Object.entries(edges ?? {});
   const edgeAt = (_, k) => expand(Object.fromEntries(columns.map(([field, column]) => [field, column[k]])));
   return { labels, edges: edges?.weight.map(edgeAt), b: vector, ground, outputs: outputs?.map(expand) };
@@ -45,7 +45,9 @@ export function readNetworkFields({ labels, edges, vector, ground, outputs }) {
 export function encodeEdits(edits) {
   const append = (earlier, later) => {
     if (Array.isArray(later)) later.forEach(item => earlier.push(item));
-    else for (const [field, value] of Object.entries(later)) earlier[field] = earlier[field] ? append(earlier[field], value) : value;
+    else
+      for (const [field, value] of Object.entries(later))
+        earlier[field] = earlier[field] ? append(earlier[field], value) : value;
     return earlier;
   };
   const { add_edges, ...update } = edits.map(encodeEdit).reduce(append, {});
@@ -76,10 +78,10 @@ export const decodeAccuracy = ({ error_bound: bound, residual_norm }) => ({
 
 export const decodeSolution = solution => ({
   x: Float64Array.from(solution.x),
-  ...solution.labels && { labels: solution.labels },
+  ...(solution.labels && { labels: solution.labels }),
   version: solution.settled_version ?? solution.system_version,
   ...decodeAccuracy(solution),
   roundingLimited: solution.rounding_limited ?? false,
   undetermined: solution.undetermined ?? [],
-  ...solution.accuracy_warning && { accuracyWarning: solution.accuracy_warning },
+  ...(solution.accuracy_warning && { accuracyWarning: solution.accuracy_warning }),
 });

@@ -10,13 +10,17 @@ const [MIN_BACKOFF_MS, MAX_BACKOFF_MS] = [10, 1000];
 const MIN_UPLOAD_BYTES_PER_MS = 50;
 
 export class Http {
-  #base; #headers; #link; #fetch;
+  #base;
+  #headers;
+  #link;
+  #fetch;
 
   constructor(url, options = {}) {
     checkConnectOptions(options);
     const { key, link, fetch, retryTimeoutMs = 30_000, idleTimeoutMs = 45_000 } = options;
     this.#base = URL.canParse(url, globalThis.location?.href) ? new URL(url, globalThis.location?.href) : undefined;
-    if (!/^https?:$/.test(this.#base?.protocol)) throw new InvalidOption('invalid-request', `expected an http or https URL, found ${url}`);
+    if (!/^https?:$/.test(this.#base?.protocol))
+      throw new InvalidOption('invalid-request', `expected an http or https URL, found ${url}`);
     this.#base.pathname = this.#base.pathname.replace(/\/*$/, '/api/v1/');
     this.#headers = key ? { authorization: `Bearer ${key}` } : {};
     this.#link = link;
@@ -35,7 +39,7 @@ export class Http {
         signal?.throwIfAborted();
         if (!isTransient(error) || error.hasTimedOut) throw error;
         deadline ??= performance.now() + this.retryTimeoutMs;
-        const pause = error.retryAfterMs + backoff * (1 + Math.random()) / 2;
+        const pause = error.retryAfterMs + (backoff * (1 + Math.random())) / 2;
         if (performance.now() + pause > deadline) throw Object.assign(error, { hasTimedOut: true });
         onRetry?.(error);
         await sleep(pause, signal);
@@ -51,7 +55,7 @@ export class Http {
   /** Sends one request, and returns the JSON of its response. */
   async attempt(method, path, options) {
     const exchange = await this.#send(method, path, 'application/json', options);
-    return parse(await exchange.text() || 'null');
+    return parse((await exchange.text()) || 'null');
   }
 
   /** Opens a stream and returns its frames. The caller must iterate over them, or abort `options.signal`. */
@@ -61,11 +65,12 @@ export class Http {
   }
 
   async #send(method, path, accept, { query, body, signal } = {}) {
-    const url = new URL(path, this.#base), exchange = new Exchange(signal, this.idleTimeoutMs);
+    const url = new URL(path, this.#base),
+      exchange = new Exchange(signal, this.idleTimeoutMs);
     for (const [name, value] of Object.entries({ ...query, link: this.#link || undefined })) {
       if (value !== undefined) url.searchParams.set(name, value);
     }
-    const headers = { ...this.#headers, accept, ...body && { 'content-type': 'application/json' } };
+    const headers = { ...this.#headers, accept, ...(body && { 'content-type': 'application/json' }) };
     const request = { method, headers, body: body && JSON.stringify(body), cache: 'no-store' };
     const response = await exchange.start(this.#fetch, url.href, request);
     if (!response.ok) throw responseError(response, await exchange.text());
@@ -76,7 +81,10 @@ export class Http {
 /** One request and its response, which fails if the server is silent for too long. */
 class Exchange {
   #controller = new AbortController();
-  #signal; #idleTimeoutMs; #unregister; #response;
+  #signal;
+  #idleTimeoutMs;
+  #unregister;
+  #response;
 
   constructor(signal, idleTimeoutMs) {
     [this.#signal, this.#idleTimeoutMs] = [signal, idleTimeoutMs];
@@ -86,11 +94,12 @@ class Exchange {
   async start(fetch, url, request) {
     const uploadMs = (request.body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS;
     const { signal } = this.#controller;
-    return this.#response = await this.#await(() => fetch(url, { ...request, signal }), uploadMs);
+    return (this.#response = await this.#await(() => fetch(url, { ...request, signal }), uploadMs));
   }
 
   async *chunks() {
-    const reader = this.#response.body?.getReader(), decoder = new TextDecoder();
+    const reader = this.#response.body?.getReader(),
+      decoder = new TextDecoder();
     let isComplete = !reader;
     try {
       while (!isComplete) {

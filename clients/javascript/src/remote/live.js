@@ -4,8 +4,16 @@ import { closedError } from '../errors.js';
 import { toFollowed, toSystem } from '../input.js';
 import { latest } from '../latest.js';
 import {
-  awaitable, decodeNetwork, decodeSensitivities, hasEdgesError, networkReplacementError, toOutputQuery, toSensitivityQuery,
-  toUpdate, toWatch, toWhatIf,
+  awaitable,
+  decodeNetwork,
+  decodeSensitivities,
+  hasEdgesError,
+  networkReplacementError,
+  toOutputQuery,
+  toSensitivityQuery,
+  toUpdate,
+  toWatch,
+  toWhatIf,
 } from '../network.js';
 import { decodeSystem, readNetworkFields } from './encoding.js';
 import { readOutputs, startWhatIf, watchOutputs } from './queries.js';
@@ -18,7 +26,9 @@ import { UpdateQueue } from './updates.js';
 const ORDERED_READ_MS = 250;
 
 export class RemoteLive {
-  #session; #queue; #release;
+  #session;
+  #queue;
+  #release;
   /** The result of `close`, once it has been called. */
   #closing;
   /** The controllers of the reads and streams that `close` ends. */
@@ -30,25 +40,45 @@ export class RemoteLive {
     [this.#session, this.#queue, this.#release] = [session, new UpdateQueue(session), release];
   }
 
-  get name() { return this.#session.name; }
+  get name() {
+    return this.#session.name;
+  }
 
-  get id() { return this.#session.id; }
+  get id() {
+    return this.#session.id;
+  }
 
-  get size() { return this.#session.size; }
+  get size() {
+    return this.#session.size;
+  }
 
-  add(...call) { return this.#edit('add', call); }
+  add(...call) {
+    return this.#edit('add', call);
+  }
 
-  set(...call) { return this.#edit('set', call); }
+  set(...call) {
+    return this.#edit('set', call);
+  }
 
-  setEdge(...call) { return this.#edit('setEdge', call); }
+  setEdge(...call) {
+    return this.#edit('setEdge', call);
+  }
 
-  addNode(...call) { return this.#edit('addNode', call); }
+  addNode(...call) {
+    return this.#edit('addNode', call);
+  }
 
-  removeNode(...call) { return this.#edit('removeNode', call); }
+  removeNode(...call) {
+    return this.#edit('removeNode', call);
+  }
 
-  addEdge(...call) { return this.#edit('addEdge', call); }
+  addEdge(...call) {
+    return this.#edit('addEdge', call);
+  }
 
-  removeEdge(...call) { return this.#edit('removeEdge', call); }
+  removeEdge(...call) {
+    return this.#edit('removeEdge', call);
+  }
 
   async replace(A, b) {
     if (this.#session.hasNetwork) throw networkReplacementError();
@@ -84,7 +114,9 @@ export class RemoteLive {
     return decodeSensitivities(await this.#request('POST', '/sensitivities', { body, signal }));
   }
 
-  whatIf(...given) { return awaitable(this.#whatIf(...given)); }
+  whatIf(...given) {
+    return awaitable(this.#whatIf(...given));
+  }
 
   async *#whatIf(...given) {
     const query = toWhatIf(...given);
@@ -110,7 +142,9 @@ export class RemoteLive {
     this.#checkOpen();
     const follow = async (publish, stop) => {
       await this.#queue.drained();
-      await this.#untilClosed(either => subscribe(publish, either), stop).catch(error => { if (!this.#isClosed) throw error; });
+      await this.#untilClosed(either => subscribe(publish, either), stop).catch(error => {
+        if (!this.#isClosed) throw error;
+      });
     };
     for await (const state of latest(follow, signal)) {
       if (this.#isClosed) return;
@@ -119,11 +153,11 @@ export class RemoteLive {
   }
 
   close() {
-    return this.#closing ??= this.#queue.drained().then(async () => {
+    return (this.#closing ??= this.#queue.drained().then(async () => {
       this.#isClosed = true;
       this.#active.forEach(controller => controller.abort(closedError()));
       await this.#release?.();
-    });
+    }));
   }
 
   #checkOpen() {
@@ -148,7 +182,8 @@ export class RemoteLive {
   /** Calls `action` with a signal that is aborted by `signal`, by `close`, and when `action` has finished. */
   async #untilClosed(action, signal) {
     if (this.#isClosed) throw closedError();
-    const controller = new AbortController(), unregister = onAbort(signal, reason => controller.abort(reason));
+    const controller = new AbortController(),
+      unregister = onAbort(signal, reason => controller.abort(reason));
     this.#active.add(controller);
     try {
       return await action(controller.signal);

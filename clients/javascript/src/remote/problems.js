@@ -1,8 +1,15 @@
 // Converts a server's failures to errors. An error with `retryAfterMs` is transient.
 
 import {
-  AuthenticationError, PermissionDenied, ServerBusy, ServerError, SessionEnded, SessionExists, SessionNotFound,
-  UpdateLost, errorFor,
+  AuthenticationError,
+  PermissionDenied,
+  ServerBusy,
+  ServerError,
+  SessionEnded,
+  SessionExists,
+  SessionNotFound,
+  UpdateLost,
+  errorFor,
 } from '../errors.js';
 
 const CLASS_BY_CODE = {
@@ -24,16 +31,18 @@ export const isInterruption = reason => ['draining', 'evicted', 'moved'].include
 
 export const isTransient = error => error?.retryAfterMs !== undefined;
 
-export const connectionError = (message, details) => new ServerError('unreachable', message, {
-  hint: 'check the URL and, in a browser, --cors-origin; or pass a larger retryTimeoutMs to connect',
-  retryAfterMs: 0,
-  ...details,
-});
+export const connectionError = (message, details) =>
+  new ServerError('unreachable', message, {
+    hint: 'check the URL and, in a browser, --cors-origin; or pass a larger retryTimeoutMs to connect',
+    retryAfterMs: 0,
+    ...details,
+  });
 
 export function problemError(problem) {
-  const { type, status, detail, hint, retry_after_s: seconds } = problem, code = type.split('/').pop();
-  const mayPass = seconds !== undefined || TRANSIENT_STATUSES.includes(status) && !CAPACITY_CODES.includes(code);
-  const details = { hint, problem, ...mayPass && { retryAfterMs: 1000 * (seconds ?? 0) } };
+  const { type, status, detail, hint, retry_after_s: seconds } = problem,
+    code = type.split('/').pop();
+  const mayPass = seconds !== undefined || (TRANSIENT_STATUSES.includes(status) && !CAPACITY_CODES.includes(code));
+  const details = { hint, problem, ...(mayPass && { retryAfterMs: 1000 * (seconds ?? 0) }) };
   return errorFor(code, detail, details, CLASS_BY_CODE[code] ?? CLASS_BY_STATUS[status] ?? ServerError);
 }
 
@@ -42,7 +51,8 @@ export function responseError({ status, headers }, text) {
   const problem = parseProblem(text);
   if (problem) return problemError(problem);
   const retryAfterMs = 1000 * (Number(headers.get('retry-after')) || 0);
-  const Class = CLASS_BY_STATUS[status] ?? ServerError, message = `HTTP status ${status}: ${text.slice(0, 200).trim()}`;
+  const Class = CLASS_BY_STATUS[status] ?? ServerError,
+    message = `HTTP status ${status}: ${text.slice(0, 200).trim()}`;
   return new Class(`http-${status}`, message, TRANSIENT_STATUSES.includes(status) ? { retryAfterMs } : {});
 }
 

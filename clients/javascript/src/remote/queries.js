@@ -8,7 +8,11 @@ import { maxWaitMs } from './solution.js';
 import { Subscription } from './subscription.js';
 
 /** The server splits the list at commas, and then decodes each name. A plain `limits` would be the keyword. */
-const encodeNames = names => names?.map(encodeURIComponent).join().replace(/^limits$/, '%6Cimits');
+const encodeNames = names =>
+  names
+    ?.map(encodeURIComponent)
+    .join()
+    .replace(/^limits$/, '%6Cimits');
 
 /** Returns the outputs once the system has been solved or found to be unsolvable. */
 export async function readOutputs(session, { names, signal }) {
@@ -17,18 +21,23 @@ export async function readOutputs(session, { names, signal }) {
     const result = await session.request('GET', '/outputs', { query, signal });
     if (result.converged) return decodeOutputs(result);
     const status = await session.request('GET', '/solution', { query: { indices: 0 }, signal });
-    if (status.system_version === result.system_version && (status.unsolvable_reason || status.end_reason)) return decodeOutputs(result);
+    if (status.system_version === result.system_version && (status.unsolvable_reason || status.end_reason))
+      return decodeOutputs(result);
   }
 }
 
 /** Starts a what-if query, and returns its results. A broken response is not retried, as the system may have changed. */
 export async function startWhatIf(session, { cases, report, signal }) {
-  const body = { cases: Array.isArray(cases) ? cases.map(({ name, edits }) => ({ name, ...encodeEdits(edits) })) : cases, report };
+  const body = {
+    cases: Array.isArray(cases) ? cases.map(({ name, edits }) => ({ name, ...encodeEdits(edits) })) : cases,
+    report,
+  };
   return decodeWhatIf(await session.http.retry(() => session.frames({ body, signal }, '/what-if'), signal), report);
 }
 
 async function* decodeWhatIf(lines, report) {
-  let started, isComplete = false;
+  let started,
+    isComplete = false;
   for await (const line of lines) {
     if (line.type === 'what_if_started') started = line;
     else if (line.type === 'what_if_ended') isComplete = true;
@@ -36,21 +45,30 @@ async function* decodeWhatIf(lines, report) {
     else if (line.type === 'case_error') yield decodeCase(line, started, report, problemError(line.problem));
   }
   if (isComplete) return;
-  throw new ServerError('incomplete-response', 'the response ended before its last case', { hint: 'repeat the query', retryAfterMs: 0 });
+  throw new ServerError('incomplete-response', 'the response ended before its last case', {
+    hint: 'repeat the query',
+    retryAfterMs: 0,
+  });
 }
 
 /** Returns what ends the alerts `names`. An output that was removed, or has left its limits again since, gets no value. */
 async function readCleared(session, names, signal) {
   if (!names.length) return [];
-  const { outputs } = await session.request('GET', '/outputs', { query: { settled: 1, wait_ms: maxWaitMs(session) }, signal });
+  const { outputs } = await session.request('GET', '/outputs', {
+    query: { settled: 1, wait_ms: maxWaitMs(session) },
+    signal,
+  });
   const within = new Map(outputs.filter(({ state }) => state === 'within').map(output => [output.name, output]));
   return names.map(name => within.get(name) ?? { name, value: null, error_bound_kind: 'none', state: 'within' });
 }
 
 /** Publishes the named outputs, or those whose state differs from the one that the consumer has last taken. */
 export function watchOutputs(session, { names, deadBand }, publish, signal) {
-  const received = new Map(), taken = new Map(), pending = new Map();
-  let hasStarted = false, isNewConnection;
+  const received = new Map(),
+    taken = new Map(),
+    pending = new Map();
+  let hasStarted = false,
+    isNewConnection;
   const takeChanges = system_version => {
     const outputs = [...pending.values()];
     if (hasStarted && !outputs.length) return undefined;
@@ -64,7 +82,13 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     if (isNewConnection) {
       // A connection starts with all alerts instead of the changes.
       const current = new Set(outputs.map(({ name }) => name));
-      outputs = outputs.concat(await readCleared(session, [...received.keys()].filter(name => !current.has(name)), signal));
+      outputs = outputs.concat(
+        await readCleared(
+          session,
+          [...received.keys()].filter(name => !current.has(name)),
+          signal,
+        ),
+      );
       isNewConnection = false;
     }
     recordAlerts(received, outputs);
@@ -74,7 +98,9 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     }
     publish(() => takeChanges(system_version));
   };
-  const onConnection = () => { isNewConnection = true; };
+  const onConnection = () => {
+    isNewConnection = true;
+  };
   const onFrame = ({ problem }) => {
     if (problem?.type === '/problems/unknown-name') throw problemError(problem);
     if (problem?.type !== '/problems/insufficient-memory') return;

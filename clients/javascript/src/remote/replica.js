@@ -17,24 +17,32 @@ export class Replica {
   #failure;
   #settledVersion;
 
-  constructor(indices, settledVersion = -1) { [this.#indices, this.#settledVersion] = [indices, settledVersion]; }
+  constructor(indices, settledVersion = -1) {
+    [this.#indices, this.#settledVersion] = [indices, settledVersion];
+  }
 
   /** The solver's last error, unless the system has been solved since. */
-  get error() { return this.#failure?.version > this.#settledVersion ? this.#failure.error : undefined; }
+  get error() {
+    return this.#failure?.version > this.#settledVersion ? this.#failure.error : undefined;
+  }
 
-  get size() { return this.#x.length; }
+  get size() {
+    return this.#x.length;
+  }
 
   /** Applies a frame. If it produces a new state, returns a getter for it, valid until the next such frame. */
   apply(frame) {
     const settledVersion = frame.settled_version ?? (frame.converged ? frame.system_version : -1);
     this.#settledVersion = Math.max(this.#settledVersion, settledVersion);
     switch (frame.type) {
-      case 'session_opened': return this.#restart(frame.analysis.order);
+      case 'session_opened':
+        return this.#restart(frame.analysis.order);
       case 'system_replaced':
         this.#progress = {};
         this.#strategy = this.#failure = undefined;
         return this.#restart(frame.unknowns);
-      case 'snapshot': return this.#overwrite(frame);
+      case 'snapshot':
+        return this.#overwrite(frame);
       case 'solution':
         this.#overwrite(frame);
         return this.#state(frame);
@@ -42,7 +50,8 @@ export class Replica {
         this.#patch(frame.x_partial);
         [this.#progress, this.#strategy] = [frame, frame.strategy ?? this.#strategy];
         return this.#state(frame);
-      case 'error': return this.#fail(frame);
+      case 'error':
+        return this.#fail(frame);
     }
   }
 
@@ -71,20 +80,29 @@ export class Replica {
 
   #overwrite(frame) {
     this.#restart(frame.unknowns);
-    if (frame.labels) this.#labels.update(frame.unknowns, frame.labels.map((label, i) => [frame.indices?.[i] ?? i, label]));
+    if (frame.labels)
+      this.#labels.update(
+        frame.unknowns,
+        frame.labels.map((label, i) => [frame.indices?.[i] ?? i, label]),
+      );
     this.#write(frame.indices, frame.x);
     this.#progress = frame;
   }
 
   #fail(frame) {
-    const error = solverError(frame), { system_version } = frame;
+    const error = solverError(frame),
+      { system_version } = frame;
     if (!error) return undefined;
     this.#failure = { error, version: system_version };
     return this.#state({ ...this.#progress, system_version, converged: false, error_bound: undefined });
   }
 
   #state(frame) {
-    const x = this.#x, labels = this.#labels, indices = this.#indices, strategy = this.#strategy, { error } = this;
+    const x = this.#x,
+      labels = this.#labels,
+      indices = this.#indices,
+      strategy = this.#strategy,
+      { error } = this;
     const { system_version: version, converged = false } = frame;
     return () => {
       checkIndices(indices, x.length);
@@ -98,8 +116,8 @@ export class Replica {
         iteration: frame.iteration ?? 0,
         relativeResidual: frame.relative_residual ?? Infinity,
         ...decodeAccuracy(frame),
-        ...strategy && { strategy: { name: strategy.name, elapsedMs: strategy.elapsed_ms } },
-        ...error && { error },
+        ...(strategy && { strategy: { name: strategy.name, elapsedMs: strategy.elapsed_ms } }),
+        ...(error && { error }),
       };
     };
   }

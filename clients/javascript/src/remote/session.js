@@ -11,7 +11,13 @@ export class Session {
   version = 0;
 
   constructor(http, status) {
-    Object.assign(this, { http, name: status.session_id, id: status.internal_id, size: status.unknowns, hasNetwork: Boolean(status.network) });
+    Object.assign(this, {
+      http,
+      name: status.session_id,
+      id: status.internal_id,
+      size: status.unknowns,
+      hasNetwork: Boolean(status.network),
+    });
   }
 
   /** Like `attempt`, with retries. */

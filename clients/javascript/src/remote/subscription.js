@@ -19,7 +19,11 @@ function listToFollow(indices) {
 }
 
 export class Subscription {
-  #session; #options; #publish; #signal; #replica;
+  #session;
+  #options;
+  #publish;
+  #signal;
+  #replica;
   /** Earlier states are history, or lack an update of this client. */
   #minVersion;
   /**
@@ -30,7 +34,7 @@ export class Subscription {
   /** The frames that `onFrame` has received since then, which a resumed stream repeats. */
   #reported = new Set();
   /** The last pair of this client's version and a later epoch in which it was found. */
-    #confirmed;
+  #confirmed;
   /** When the streams began to end without a frame. */
   #emptySince;
 
@@ -40,7 +44,8 @@ export class Subscription {
 
   /** Publishes states until the session has converged and ended. Throws if it ends otherwise. */
   async run() {
-    const { onConnection } = this.#options, signal = this.#signal;
+    const { onConnection } = this.#options,
+      signal = this.#signal;
     for (;;) {
       const frames = await this.#session.http.retry(() => this.#connect(), signal, onConnection);
       onConnection?.();
@@ -48,7 +53,7 @@ export class Subscription {
         return await this.#consume(frames);
       } catch (error) {
         if (signal.aborted || !isTransient(error) || error.hasTimedOut) throw error;
-                const emptyMs = performance.now() - (this.#emptySince ??= performance.now());
+        const emptyMs = performance.now() - (this.#emptySince ??= performance.now());
         if (emptyMs > this.#session.http.retryTimeoutMs) throw error;
         onConnection?.(error);
         await sleep(Math.min(MIN_PAUSE_MS + emptyMs / 2, MAX_PAUSE_MS), signal);
@@ -86,7 +91,8 @@ export class Subscription {
 
   /** Throws `UpdateLost` if `version` is from a later epoch that lacks this client's updates. */
   async #confirmUpdates(version) {
-    const own = this.#session.version, pair = `${own} ${epochOf(version)}`;
+    const own = this.#session.version,
+      pair = `${own} ${epochOf(version)}`;
     if (!own || !(epochOf(version) > epochOf(own)) || pair === this.#confirmed) return;
     await this.#session.request('GET', '', { query: { at_least: own }, signal: this.#signal });
     this.#confirmed = pair;
@@ -117,6 +123,6 @@ export class Subscription {
     // The next request reports what is wrong with the credentials.
     if (reason === 'access_ended') throw connectionError(detail);
     const error = endError(this.#session.name, reason, detail);
-    throw error instanceof SolveError && this.#replica.error || error;
+    throw (error instanceof SolveError && this.#replica.error) || error;
   }
 }

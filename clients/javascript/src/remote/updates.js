@@ -22,22 +22,32 @@ export class UpdateQueue {
   /** The last request, if it has timed out. It may still arrive, so it is repeated before any later one. */
   #inDoubt;
 
-  constructor(session) { this.#session = session; }
+  constructor(session) {
+    this.#session = session;
+  }
 
   /** Runs `task` after all earlier ones. If one of them times out, `task` fails with the same error. */
   run(task) {
     this.#openBatch = undefined;
     const earlier = this.#timeout;
-    const result = this.#tail.then(() => this.#timeout === earlier ? task() : Promise.reject(this.#timeout));
-    this.#tail = result.catch(error => { if (error?.hasTimedOut) this.#timeout = error; }).then(() => {});
+    const result = this.#tail.then(() => (this.#timeout === earlier ? task() : Promise.reject(this.#timeout)));
+    this.#tail = result
+      .catch(error => {
+        if (error?.hasTimedOut) this.#timeout = error;
+      })
+      .then(() => {});
     return result;
   }
 
   /** Resolves when all tasks so far have succeeded or failed. */
-  drained() { return this.#tail; }
+  drained() {
+    return this.#tail;
+  }
 
   async edit(edits) {
-    const batch = this.#batchFor(edits.reduce((count, edit) => count + (edit.values ?? Object.values(edit)[0]).length, 0));
+    const batch = this.#batchFor(
+      edits.reduce((count, edit) => count + (edit.values ?? Object.values(edit)[0]).length, 0),
+    );
     const position = batch.updates.push({ ...this.#nextKey(), ...encodeEdits(edits) }) - 1;
     const { problem, error } = (await batch.results)[position];
     if (problem ?? error) throw error ?? problemError(problem);
@@ -59,9 +69,14 @@ export class UpdateQueue {
   #batchFor(editCount) {
     let batch = this.#openBatch;
     if (!batch || batch.updates.length === MAX_BATCH_UPDATES || batch.editCount + editCount > MAX_BATCH_EDITS) {
-      const close = () => { if (this.#openBatch === batch) this.#openBatch = undefined; };
+      const close = () => {
+        if (this.#openBatch === batch) this.#openBatch = undefined;
+      };
       batch = { updates: [], editCount: 0 };
-      batch.results = this.run(() => { close(); return this.#send(batch.updates); }).finally(close);
+      batch.results = this.run(() => {
+        close();
+        return this.#send(batch.updates);
+      }).finally(close);
       this.#openBatch = batch;
     }
     batch.editCount += editCount;
@@ -75,14 +90,17 @@ export class UpdateQueue {
       if (error.code !== 'body-too-large') throw error;
       if (body.length === 1) return [{ error }];
       const half = body.length >> 1;
-      return [...await this.#send(body.slice(0, half)), ...await this.#send(body.slice(half))];
+      return [...(await this.#send(body.slice(0, half))), ...(await this.#send(body.slice(half)))];
     });
     session.version = Math.max(session.version, ...results.map(result => result.system_version ?? 0));
-        return results;
+    return results;
   }
 
   async #write(...request) {
-    if (this.#inDoubt) await this.#session.request(...this.#inDoubt).catch(error => { if (error.hasTimedOut) throw error; });
+    if (this.#inDoubt)
+      await this.#session.request(...this.#inDoubt).catch(error => {
+        if (error.hasTimedOut) throw error;
+      });
     this.#inDoubt = undefined;
     return this.#session.request(...request).catch(error => {
       if (error.hasTimedOut) this.#inDoubt = request;
