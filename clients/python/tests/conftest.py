@@ -4,6 +4,8 @@ import signal
 import socket
 import subprocess
 from collections.abc import Iterator
+from importlib import import_module
+from typing import Any
 
 import pytest
 
@@ -51,6 +53,24 @@ def redis() -> Iterator[str]:
     process.kill()
     process.wait()
     process.stdout.close()
+
+
+@pytest.fixture
+def pp() -> Any:
+    """The module `pandapower`, which only `.ci/run system` installs."""
+    return import_module("pandapower")
+
+
+@pytest.fixture
+def substation(pp: Any) -> Any:
+    """A double line and a spare one feed two coupled busbars. One circuit can carry 89.5 MW."""
+    net = pp.create_empty_network()
+    pp.create_buses(net, 3, 110, name=["Source", "East", "West"])
+    pp.create_ext_grid(net, 0)
+    pp.create_load(net, 1, 120, name="East")
+    pp.create_lines(net, [0, 0], [1, 2], 10, "149-AL1/24-ST1A 110.0", parallel=[2, 1], name=["Double", "Spare"])
+    pp.create_switches(net, [1, 2], [2, 1], ["b", "l"], closed=[True, False], name=["Coupler", "Breaker"])
+    return net
 
 
 # A shell's background jobs ignore SIGINT, which would break the Ctrl-C tests.

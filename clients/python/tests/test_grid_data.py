@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 
 import weir
-from test_grid_devices import assert_flows, grid_data, pp  # noqa: F401
+from test_grid_devices import assert_flows, grid_data
 
 pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore")]
 

@@ -23,11 +23,6 @@ SIMBENCH = ["1-HV-urban--0-sw", "1-EHV-mixed--0-sw"]
 BRANCHES = ("line", "trafo", "trafo3w")
 
 
-@pytest.fixture
-def pp() -> Any:
-    return import_module("pandapower")
-
-
 def grid_data(name: str) -> Any:
     """Load a grid. `mixed` has every kind of device that is modeled."""
     if name != "mixed":
@@ -152,18 +147,6 @@ def test_distributed_slack_shares_the_lost_generation(pp: Any) -> None:
     assert_flows(grid.outputs[:], edited, "outage")
     assert_flows(grid.outputs[:], grid.to_pandapower(), "export")
     assert_flows(pickle.loads(pickle.dumps(grid)).restore("gen 2").outputs[:], net, "restored")
-
-
-@pytest.fixture
-def substation(pp: Any) -> Any:
-    """A double line and a spare one feed two coupled busbars. One circuit can carry 89.5 MW."""
-    net = pp.create_empty_network()
-    pp.create_buses(net, 3, 110, name=["Source", "East", "West"])
-    pp.create_ext_grid(net, 0)
-    pp.create_load(net, 1, 120, name="East")
-    pp.create_lines(net, [0, 0], [1, 2], 10, "149-AL1/24-ST1A 110.0", parallel=[2, 1], name=["Double", "Spare"])
-    pp.create_switches(net, [1, 2], [2, 1], ["b", "l"], closed=[True, False], name=["Coupler", "Breaker"])
-    return net
 
 
 def test_report_separates_new_worse_remaining_and_relieved(backend: Backend, substation: Any) -> None:

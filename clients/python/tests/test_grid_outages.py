@@ -13,7 +13,7 @@ from numpy.testing import assert_allclose
 
 import weir
 from helpers import Backend
-from test_grid_devices import assert_flows, grid_data, pp, substation  # noqa: F401
+from test_grid_devices import assert_flows, grid_data
 
 pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore")]
 
