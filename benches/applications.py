@@ -22,7 +22,6 @@ import venv
 import warnings
 from collections.abc import Callable, Collection
 from concurrent.futures import ProcessPoolExecutor
-from pathlib import Path
 from statistics import geometric_mean
 
 import numpy as np

@@ -54,7 +54,7 @@ def compare(side: int, wind: float, batch: int) -> dict:
     for parameters in 0.3 * rng.normal(size=(WARM_UP + ROUNDS, batch, edges.max() + 1)):
         gradients = {}
         for name, function in functions.items():
-            (_, gradients[name]), ms = timed(lambda: jax.block_until_ready(function(parameters)))
+            (_, gradients[name]), ms = timed(lambda f, x: jax.block_until_ready(f(x)), function, parameters)
             times[name].append(ms)
             assert abs(gradients[name] - gradients["weir"]).max() <= 1e-7 * abs(gradients["weir"]).max(), name
     medians = {name: median(samples[WARM_UP:]) for name, samples in times.items()}

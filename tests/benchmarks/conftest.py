@@ -5,4 +5,4 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "benches"))
 
-import common  # noqa: E402, F401  It must be imported before NumPy.
+import common  # noqa: F401  It must be imported before NumPy.

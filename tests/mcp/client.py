@@ -18,7 +18,7 @@ async def main(revision, target):
         while line := await anyio.to_thread.run_sync(sys.stdin.readline):
             call, progress = json.loads(line), []
 
-            async def on_progress(_step, _total, message):
+            async def on_progress(_step, _total, message, progress=progress):
                 progress.append(message)
 
             if "uri" in call:

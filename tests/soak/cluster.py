@@ -139,6 +139,6 @@ class Cluster:
 
     def leftovers(self):
         """Returns the gauges and Redis keys that show a session or a subscriber."""
-        metrics = "".join(eventually("metrics", lambda: node.get("/metrics")) for node in self.nodes)
+        metrics = "".join(eventually("metrics", lambda node=node: node.get("/metrics")) for node in self.nodes)
         gauges = re.findall(r"^weir_(?:sessions\{.*\}|session_memory_bytes|subscribers) [1-9].*", metrics, re.M)
         return gauges + [key for key in self.key_sizes() if not re.match("weir:(format|{nodes}|wait)", key)]

@@ -102,7 +102,7 @@ def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: 
         meter.add(1, 2)
         assert dashboard.x == pytest.approx([2, 5], rel=1e-7)
         with pytest.raises(weir.errors.PermissionDenied) as raised:
-            meter.x  # noqa: B018
+            meter.x
         assert raised.value.required_permission == "read"
         for needs_size in (slice(None), -1):
             with pytest.raises(weir.errors.PermissionDenied):

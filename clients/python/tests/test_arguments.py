@@ -121,7 +121,7 @@ def test_errors_name_the_python_argument(backend: Backend) -> None:
 
 
 def test_errors_of_a_server_name_the_python_argument(server: weir.server.Server) -> None:
-    with pytest.raises(weir.errors.InvalidOption, match="^time_budget: expected at most 3600 seconds, found 7200$"):
+    with pytest.raises(weir.errors.InvalidOption, match=r"^time_budget: expected at most 3600 seconds, found 7200$"):
         server.solve(A, b, time_budget=7200)
     for name in ("name", "aggregation"):
         with pytest.raises(weir.errors.InvalidOption, match=f"^{name}: "):

@@ -143,7 +143,7 @@ def test_inertia_of_random_matrices_matches_their_eigenvalues(unit):
             assert weir.splu(A).inertia == dense_inertia(A)
         else:
             with pytest.raises(weir.errors.SolveError):
-                weir.splu(A).inertia  # noqa: B018
+                weir.splu(A).inertia
 
 
 @pytest.mark.filterwarnings("ignore::weir.WeirWarning")
@@ -172,4 +172,4 @@ def test_power_grid_has_a_cholesky_factor_exactly_if_it_has_no_negative_eigenval
 @pytest.mark.parametrize("A", [[[1, 2], [3, 4]], [[1, 1j], [1j, 1]]])
 def test_inertia_needs_a_symmetric_or_hermitian_matrix(A):
     with pytest.raises(weir.errors.InvalidSystem):
-        weir.splu(A).inertia  # noqa: B018
+        weir.splu(A).inertia

@@ -87,7 +87,7 @@ def test_only_the_methods_of_a_server_send_requests_to_it(server: weir.server.Se
         remote = weir.connect(url, "valid-key")
         assert remote.url == url.rstrip("/")
         assert weir.solve(np.eye(2), [1, 2]).x.tolist() == [1, 2] and len(seen) == 1
-        with pytest.raises(TypeError, match="weir.connect"):
+        with pytest.raises(TypeError, match=r"weir.connect"):
             weir.live(np.eye(2), [1, 2], name="grid")
         check_solve_and_live(remote)
         # The live session was closed, so only that of the solve remains.
@@ -108,7 +108,7 @@ def test_tls_requires_a_trusted_certificate(
     subprocess.run([openssl, "req", "-x509", *options], cwd=tmp_path, check=True, capture_output=True)
     certificate.write_bytes((tmp_path / "key.pem").read_bytes() + (tmp_path / "certificate.pem").read_bytes())
     with proxied(server, certificate) as (url, _):
-        with pytest.raises(weir.errors.ServerError, match="(?i)certificate"):
+        with pytest.raises(weir.errors.ServerError, match=r"(?i)certificate"):
             weir.connect(url, "valid-key")
         trusted = str(tmp_path / "certificate.pem")
         check_solve_and_live(weir.connect(url, "valid-key", context=ssl.create_default_context(cafile=trusted)))
@@ -132,7 +132,7 @@ def test_unreachable_server_raises_after_the_retry_timeout(server_process: tuple
     system = weir.connect(url, retry_timeout=0.2).live(np.eye(2), [1, 2])
     process.kill()
     process.wait()
-    with pytest.raises(weir.errors.ServerError, match="0.2 s"):
+    with pytest.raises(weir.errors.ServerError, match=r"0.2 s"):
         system.add(0, 1)
 
 

@@ -59,7 +59,7 @@ def dense_power_flow(net: Any, failed: list[str], before: PowerFlow | None = Non
     graph = nx.Graph(zip(lines.from_bus, lines.to_bus))
     graph.add_nodes_from(net.bus.index)
     islands = [list(buses) for buses in nx.connected_components(graph) if buses & set(slacks.bus)]
-    supplied = sum(islands, [])
+    supplied = [bus for island in islands for bus in island]
     gens, loads = (rows[rows.bus.isin(supplied)] for rows in map(remaining, ("gen", "load")))
     b = np.zeros(len(net.bus))
     np.add.at(b, gens.bus, gens.p_mw)

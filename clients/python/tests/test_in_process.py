@@ -84,7 +84,7 @@ def test_ctrl_c_interrupts_a_selected_inversion() -> None:
 def test_live_system_continues_after_ctrl_c() -> None:
     with weir.live(**SLOW_SOLVE) as system:
         with pytest.raises(KeyboardInterrupt), when_busy(press_ctrl_c):
-            system.x  # noqa: B018
+            system.x
         system.update(LAPLACIAN + 2 * sparse.eye_array(20_000))
         assert system.x[10_000] == pytest.approx(0.5)
 
@@ -132,7 +132,7 @@ def test_system_that_is_in_use_during_a_fork_is_closed_in_the_child() -> None:
 
     passed: list[None] = []
     with pytest.raises(KeyboardInterrupt), when_busy(fork_and_interrupt):
-        system.x  # noqa: B018
+        system.x
     assert passed
 
 

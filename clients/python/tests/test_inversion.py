@@ -137,7 +137,7 @@ def test_slow_solves_are_announced_before_they_start():
     weir.config.clear_cache()
     weir.cholesky(A)
     factor = weir.cholesky(A, max_memory=1.2 * weir.config.cache_info().size)
-    with pytest.raises(weir.WeirWarning, match="one solve for each row.*memory limit"):
+    with pytest.raises(weir.WeirWarning, match=r"one solve for each row.*memory limit"):
         factor.inverse_diagonal()
 
 

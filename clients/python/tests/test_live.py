@@ -94,7 +94,7 @@ def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
         for invalid in (3, -4, [0, 3], (0, 3), (3, 0), (0, 1, 2)):
             with pytest.raises(IndexError):
                 system.add(invalid, 1)
-        with pytest.raises(TypeError, match="integer index.*0.5"):
+        with pytest.raises(TypeError, match=r"integer index.*0.5"):
             system.set(0.5, 1)
         with pytest.raises(weir.errors.UnknownName):
             system.set("bus7", 1)
@@ -244,7 +244,7 @@ def test_unsolvable_system_raises_until_an_update_fixes_it(backend: Backend) -> 
         assert part.unknowns == (0, 1)
         system.add(0, 1)
         with pytest.raises(weir.errors.SolveError) as raised:
-            system.x  # noqa: B018
+            system.x
         assert raised.value.x.shape == (2,) and raised.value.reason == "singular" and raised.value.hint
         system.add((0, 0), 1)
         np.testing.assert_allclose(system.x, [1, 0], atol=1e-12)
@@ -342,7 +342,7 @@ def test_a_notebook_shows_size_method_and_residual(backend: Backend) -> None:
     with backend.live(np.eye(30) + np.ones((30, 30)) / 7, np.sqrt(np.arange(30))) as system:
         for _ in range(5):
             system.add(0, 1)
-            system.x  # noqa: B018
+            system.x
         page = ElementTree.fromstring(system._repr_html_())
         texts = " ".join(page.itertext())
         assert "30 unknowns, 900 nonzeros, 5 updates" in texts and "solved" in texts and "direct" in texts
@@ -422,7 +422,7 @@ def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x(backend
             for part in np.array_split(np.arange(len(neighbors)), rng.integers(1, len(neighbors) + 1)):
                 switch(neighbors[part], -lines[part])
             with pytest.raises(weir.errors.SolveError, match=rf"\b{bus}\b") as raised:
-                system.x  # noqa: B018
+                system.x
             assert raised.value.reason == "singular"
             switch(neighbors, lines)
             np.testing.assert_allclose(system.x, before, atol=1e-6)

@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import json
 import os
 import signal
 import subprocess
@@ -69,7 +68,7 @@ def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
 
 def test_outputs_are_readable_beside_an_unbalanced_island(grid: weir.Live) -> None:
     grid.set_edge("spur", weight=0)
-    with pytest.raises(weir.errors.SolveError, match="east|far") as caught:
+    with pytest.raises(weir.errors.SolveError, match=r"east|far") as caught:
         grid.x
     assert caught.value.hint.startswith("reconnect the island")
     assert_allclose(values(grid.outputs[:]), GRID.changed("weight", 4, 0).flows(), atol=1e-9)

@@ -56,7 +56,7 @@ def test_ctrl_c_cancels_a_solve_on_the_server(server: weir.server.Server) -> Non
 def test_ctrl_c_interrupts_a_read_and_closes_the_live_system(server: weir.server.Server) -> None:
     interrupter = when_running(server, lambda: os.kill(os.getpid(), signal.SIGINT))
     with pytest.raises(KeyboardInterrupt), server.live(**SLOW_SOLVE) as system:
-        system.x  # noqa: B018
+        system.x
     interrupter.join()
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
 

@@ -146,7 +146,7 @@ def test_rolling_restart_fails_no_call(cluster: tuple[str, list[SharedServer]]) 
             # The client's retries would hide that nginx has no node left. One of these goes to the stopped node first.
             assert all(is_ready(url, "/livez") for _ in nodes)
             node.start()
-            wait_until(lambda: is_ready(node.url))
+            wait_until(lambda node=node: is_ready(node.url))
         workload.await_progress()
     for system, b in zip(systems, expected):
         np.testing.assert_array_equal(server.open(system.session_id).read_system()[1], b)

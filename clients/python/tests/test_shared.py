@@ -251,7 +251,7 @@ def test_any_end_reason_hides_the_last_solution(remote: weir.server.Server, monk
     monkeypatch.setattr(remote, "request", with_end_reason)
     monkeypatch.setattr(remote, "request_json", lambda *args: request_json(*args) | {"end_reason": "corrupted"})
     with pytest.raises(weir.errors.SessionEnded) as raised:
-        system.x  # noqa: B018
+        system.x
     assert raised.value.reason == "corrupted"
 
 
@@ -362,7 +362,7 @@ def test_closing_a_named_system_ends_its_states(remote: weir.server.Server) -> N
     assert all(state.converged for state in states)
     closer.join()
     with pytest.raises(weir.errors.Closed):
-        system.x  # noqa: B018
+        system.x
 
 
 def test_async_clients_share_a_named_system(remote: weir.server.Server) -> None:

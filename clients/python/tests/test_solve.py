@@ -113,7 +113,7 @@ def test_spsolve_matches_scipy_or_reports_singularity_on_random_systems(seed: in
     assert solved > 50 and singular > 10, (solved, singular)
 
 
-I = np.eye(2)
+IDENTITY = np.eye(2)
 INVALID_SYSTEMS = {
     "not square": (np.ones((2, 3)), [1, 2], "square matrix"),
     "not a matrix": ([1, 2], [1, 2], "2 dimensions"),
@@ -122,11 +122,11 @@ INVALID_SYSTEMS = {
     "strings": ([["a", "b"], ["c", "d"]], [1, 2], "array of numbers"),
     "nan": ([[1, np.nan], [0, 1]], [1, 2], r"A\[0, 1\] is nan"),
     "nan, sparse": (sparse.coo_array(([np.inf, 1.0], ([1, 0], [0, 1]))), [1, 2], r"A\[1, 0\] is inf"),
-    "nan in b": (I, [1, np.nan], r"b\[1\] is nan"),
-    "b is None": (I, None, "b is None"),
-    "b too long": (I, [1, 2, 3], "A has 2 rows"),
-    "b is a number": (I, 1, "A has 2 rows"),
-    "b is empty": (I, [], "A has 2 rows"),
+    "nan in b": (IDENTITY, [1, np.nan], r"b\[1\] is nan"),
+    "b is None": (IDENTITY, None, "b is None"),
+    "b too long": (IDENTITY, [1, 2, 3], "A has 2 rows"),
+    "b is a number": (IDENTITY, 1, "A has 2 rows"),
+    "b is empty": (IDENTITY, [], "A has 2 rows"),
 }
 
 
@@ -184,7 +184,7 @@ def test_failed_solve_reports_the_reason_and_its_best_iterate(backend: Backend) 
 )
 def test_invalid_option_value_is_rejected_by_name(backend: Backend, options: dict[str, Any]) -> None:
     with pytest.raises(weir.errors.InvalidOption, match=next(iter(options))):
-        backend.solve(I, [1, 2], **options)
+        backend.solve(IDENTITY, [1, 2], **options)
 
 
 @pytest.mark.parametrize("function", ["solve", "live"])
@@ -192,7 +192,7 @@ def test_unknown_option_gets_a_suggestion(backend: Backend, function: str) -> No
     names = {"tol": "tolerance", "rtol": "tolerance", "iterations_max": "max_iterations", "guess": "x0"}
     for name, suggestion in names.items():
         with pytest.raises(TypeError, match=f"option {name} .*{suggestion}"):
-            getattr(backend, function)(I, [1, 2], **{name: 1})
+            getattr(backend, function)(IDENTITY, [1, 2], **{name: 1})
 
 
 def test_inverse_of_a_diagonal_matrix_stays_sparse() -> None:
@@ -223,7 +223,7 @@ def test_time_budget_ends_a_solve_with_its_best_iterate(backend: Backend) -> Non
     with pytest.raises(weir.errors.SolveError) as raised:
         backend.solve(**SLOW_SOLVE, time_budget=0.05)
     assert raised.value.reason == "time_budget" and raised.value.x.any()
-    assert backend.solve(I, [1, 2], time_budget=60).x.tolist() == [1, 2]
+    assert backend.solve(IDENTITY, [1, 2], time_budget=60).x.tolist() == [1, 2]
 
 
 def test_initial_guess_saves_iterations(backend: Backend) -> None:

@@ -63,7 +63,7 @@ def solve_batch(data: Any, indices: Any, indptr: Any, b: Any, *, max_memory: int
 def check_shapes(data: tuple[int, ...], indices: Any, indptr: Any) -> int:
     """Check the shape of `data` against the index arrays, whose values are not read. Return n."""
     for name, array in ("indices", indices), ("indptr", indptr):
-        if array.ndim != 1 or array.size and array.dtype.kind not in "iu":
+        if array.ndim != 1 or (array.size and array.dtype.kind not in "iu"):
             detail = f"expected {name} to be a vector of integers, found {array.dtype} with shape {array.shape}"
             raise InvalidSystem(detail, "invalid_system")
     if data[-1:] != indices.shape or not len(indptr):

@@ -97,7 +97,7 @@ class Cholesky(Invertible):
         matrix, self._dtype = as_matrix(A)
         if self._dtype.kind == "c":
             raise InvalidSystem("A is complex, but cholesky needs a real matrix", "invalid_system", "use weir.splu(A)")
-        if not (triangle is None or isinstance(triangle, str) and triangle in ("lower", "upper")):
+        if not (triangle is None or (isinstance(triangle, str) and triangle in ("lower", "upper"))):
             raise InvalidOption(f'triangle: expected "lower", "upper" or None, found {triangle!r}', "invalid_request")
         lower = None if triangle is None else triangle == "lower"
         try:
@@ -197,7 +197,7 @@ def _as_ordering(ordering: Any) -> str | Array:
         indices = np.asarray(ordering)
     except (TypeError, ValueError):
         indices = np.asarray(None)
-    if indices.ndim != 1 or len(indices) and indices.dtype.kind not in "iu":
+    if indices.ndim != 1 or (len(indices) and indices.dtype.kind not in "iu"):
         found = f"an array of {indices.dtype} with shape {indices.shape}" if indices.ndim else f"{ordering!r:.40}"
         detail = f'ordering: expected "auto", "natural" or a vector of row indices, found {found}'
         raise InvalidOption(detail, "invalid_request")
