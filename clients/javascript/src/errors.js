@@ -1,12 +1,19 @@
 // The error classes, and which error code has which.
 
+/** @import * as api from './index.js' */
+
 // The names are spelled out, because a minifier renames the classes.
 export class WeirError extends Error {
   name = 'WeirError';
 
+  /**
+   * @param {string} code
+   * @param {string} message
+   */
   constructor(code, message, details = {}) {
     super(message);
-    Object.assign(this, { code }, details);
+    this.code = code;
+    Object.assign(this, details);
   }
 }
 
@@ -47,7 +54,10 @@ export class SessionEnded extends WeirError {
   name = 'SessionEnded';
 }
 
-/** The codes that both the local solver and a server report. */
+/**
+ * The codes that both the local solver and a server report.
+ * @type {[typeof WeirError, string[]][]}
+ */
 const SOLVER_CODES = [
   [InvalidSystem, ['invalid-system', 'invalid-costs', 'unknown-index', 'unknown-name']],
   [InvalidOption, ['invalid-request']],
@@ -68,7 +78,13 @@ const SOLVER_CODES = [
   ],
 ];
 
-/** Returns the error for a code of the HTTP API. A code that is not the solver's gets the class `Other`. */
+/**
+ * Returns the error for a code of the HTTP API. A code that is not the solver's gets the class `Other`.
+ * @param {string} code
+ * @param {string} message
+ * @param {object} [details]
+ * @returns {api.WeirError}
+ */
 export function errorFor(code, message, details, Other = WeirError) {
   const [Class] = SOLVER_CODES.find(([, codes]) => codes.includes(code)) ?? [Other];
   return new Class(code, message, details);

@@ -46,6 +46,12 @@ export function describe(value) {
   return typeof value === 'function' ? 'a function' : String(value);
 }
 
+/**
+ * @param {string} code
+ * @param {string} name
+ * @param {string} expected
+ * @param {string | number} found
+ */
 export function invalid(code, name, expected, found) {
   return errorFor(code, `${name}: expected ${expected}, found ${found}`);
 }
@@ -83,6 +89,7 @@ export function toSystem(A, b) {
 }
 
 function fromDense(rows) {
+  /** @type {{ size: number, rowPointers: number[], colIndices: number[], values: number[] }} */
   const A = { size: rows.length, rowPointers: [0], colIndices: [], values: [] };
   for (let i = 0; i < A.size; i++) {
     const row = floats(rows[i], `A[${i}]`, 'invalid-system');
@@ -134,7 +141,10 @@ export function checkIndices(followed, size) {
   if (unknown !== undefined) throw invalid('unknown-index', 'indices', `less than ${size}`, unknown);
 }
 
-/** Returns `{ options, x0, signal }`. `options` has the names of the HTTP API, which may include `moreNames`. */
+/**
+ * Checks and splits the options. In the result, `options` has the names of the HTTP API, which may include `moreNames`.
+ * @returns {{ options: Record<string, any>, x0: Float64Array | undefined, signal?: AbortSignal }}
+ */
 export function toOptions(given, moreNames = []) {
   const code = 'invalid-request',
     known = [...SOLVE_OPTIONS, ...moreNames];

@@ -3,13 +3,18 @@
 /**
  * Yields what `produce(publish, stop)` publishes, until it returns or throws. A value is passed as a function, which is
  * called only if the consumer takes it. `stop` is aborted when the consumer leaves or `signal` is aborted.
+ * @param {(publish: (getValue: () => any) => void, stop: AbortSignal) => Promise<unknown>} produce
+ * @param {AbortSignal} [signal]
  */
 export async function* latest(produce, signal) {
   signal?.throwIfAborted();
   const controller = new AbortController();
-  let pending,
-    outcome,
-    wake = () => {};
+  /** @type {(() => any) | undefined} */
+  let pending;
+  /** @type {{ error?: unknown } | undefined} */
+  let outcome;
+  /** @type {(value?: unknown) => void} */
+  let wake = () => {};
   const abort = () => {
     controller.abort();
     wake();

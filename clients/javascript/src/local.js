@@ -24,6 +24,8 @@ import {
 import { abortable } from './signals.js';
 import { instance, toError } from './wasm.js';
 
+/** @import * as api from './index.js' */
+
 /** Time for which the solver runs before it yields to the event loop. It cannot interrupt a factorization. */
 const SLICE_MS = 8;
 
@@ -42,11 +44,11 @@ const isYieldDue = () => performance.now() - lastYield > SLICE_MS;
 /** Resolves after other tasks have run. Unlike a timer, it is not throttled. */
 const nextTask = () =>
   new Promise(resolve => {
-    if (globalThis.setImmediate) return setImmediate(resolve);
+    if (globalThis.setImmediate) return globalThis.setImmediate(resolve);
     const { port1, port2 } = new MessageChannel();
     port1.onmessage = () => {
       port1.close();
-      resolve();
+      resolve(undefined);
     };
     port2.postMessage(null);
   }).then(() => {
@@ -71,7 +73,8 @@ function toLocalSystem(A, b) {
 }
 
 /** Sends a request that has a system, after checking that there is room for it. */
-function sendSystem(module, request, { size, layout, first, second, values, b, network }, ...more) {
+function sendSystem(module, request, system, ...more) {
+  const { size, layout, first, second, values, b, network } = system;
   const entries = layout ? values.length : ENTRIES_PER_EDGE * network.edges.length;
   const bytes = neededBytes(entries, size),
     freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
@@ -84,7 +87,9 @@ function sendSystem(module, request, { size, layout, first, second, values, b, n
 
 // These functions convert to and from the JSON of the solver's Rust types.
 
+/** @type {(item: any) => object} */
 const nestLimits = ({ min, max, ...rest }) => ({ ...rest, limits: { min, max } });
+/** @type {(item: any) => object} */
 const flattenLimits = ({ limits, ...rest }) => ({ ...rest, ...limits });
 
 const encodeOutput = ({ indices, values, ...rest }) => ({
@@ -126,17 +131,22 @@ function encodeReport(report) {
 /** Frees the systems that were never closed. */
 const abandoned = new FinalizationRegistry(({ module, id }) => module.hasFailed || module.call({ type: 'close', id }));
 
+/** @implements {api.Live} */
 class LocalLive {
   /** Resolves to the `module` and the system's `id` in it. */
   #opened;
   /** Resolves when all calls so far have finished. */
   #tail = Promise.resolve();
+  /** @type {number} */
   #size;
   #labels = new Labels();
   #hasEdges;
   #hasNetwork;
   #isClosed = false;
-  /** Callbacks for the next update, or for `close`. */
+  /**
+   * Callbacks for the next update, or for `close`.
+   * @type {Set<() => void>}
+   */
   #waiting = new Set();
 
   constructor(system, { options, x0 }, isLive) {
@@ -212,6 +222,7 @@ class LocalLive {
     });
   }
 
+  /** @param {api.Abortable} [options] */
   async read({ signal } = {}) {
     const { method, iterations, ...solution } = await abortable(
       this.#inOrder(opened => this.#settle(opened, signal)),
@@ -220,6 +231,7 @@ class LocalLive {
     return solution;
   }
 
+  /** @param {api.Abortable} [options] */
   async readSystem({ signal } = {}) {
     if (this.#hasEdges) throw hasEdgesError();
     const { arrays } = await abortable(
@@ -230,6 +242,7 @@ class LocalLive {
     return { A: { size: b.length, values, rowPointers, colIndices }, b };
   }
 
+  /** @param {api.Abortable} [options] */
   async readNetwork({ signal } = {}) {
     const { edges, outputs, ...network } = await this.#query({ type: 'network' }, signal);
     return decodeNetwork({ ...network, edges: edges?.map(flattenLimits), outputs: outputs.map(decodeOutput) });
@@ -304,6 +317,7 @@ class LocalLive {
     }
   }
 
+  /** @param {api.FollowOptions} [options] */
   async *states({ indices, signal } = {}) {
     const followed = toFollowed(indices);
     const opened = await abortable(
@@ -405,9 +419,10 @@ class LocalLive {
 
   /** Solves, and then prepares for later updates and searches for a proof of the bound, until `stop` or `close`. */
   async #follow(opened, onProgress, stop) {
-    let wake = () => {},
-      isIdle,
-      until = 'settled';
+    /** @type {(value?: unknown) => void} */
+    let wake = () => {};
+    let isIdle;
+    let until = 'settled';
     const onUpdate = () => {
       [isIdle, until] = [false, 'settled'];
       wake();
@@ -455,13 +470,16 @@ class LocalLive {
   }
 }
 
+/** @type {typeof api.solve} */
 export const solve = (A, b, options) => LocalLive.solve(A, b, options);
 
+/** @type {typeof api.live} */
 export async function live(A, b, given) {
   const { network, options } = takeNetwork(given);
   return LocalLive.open({ ...toLocalSystem(A, b), network }, options, true);
 }
 
+/** @type {typeof api.network} */
 export const network = async (definition, options) => LocalLive.open(toEdgeSystem(definition), options, true);
 
 export class SublinearSolver extends LocalLive {

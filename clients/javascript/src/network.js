@@ -3,21 +3,35 @@
 import { InvalidOption, InvalidSystem } from './errors.js';
 import { describe, floats, invalid, isId, isIndex, isList, isName, listed, toEdits } from './input.js';
 
-const ID = [isId, 'an index or a name'],
-  NAME = [isName, 'a string of 1 to 256 bytes'],
-  NUMBER = [Number.isFinite, 'a finite number'];
+/** @import * as api from './index.js' */
+
+/** @typedef {[isValid: (value: any) => boolean, expected: string]} Rule */
+
+/** @type {Rule} */
+const ID = [isId, 'an index or a name'];
+/** @type {Rule} */
+const NAME = [isName, 'a string of 1 to 256 bytes'];
+/** @type {Rule} */
+const NUMBER = [Number.isFinite, 'a finite number'];
+/** @type {(rule: Rule) => Rule} */
 const optional = ([isValid, expected]) => [value => value == null || isValid(value), expected];
+/** @type {(rule: Rule) => Rule} */
 const listOf = ([isValid, expected]) => [
-  list => (Array.isArray(list) || ArrayBuffer.isView(list)) && Array.from(list).every(isValid),
+  list => (Array.isArray(list) || ArrayBuffer.isView(list)) && Array.from(/** @type {any} */ (list)).every(isValid),
   `an array in which each element is ${expected}`,
 ];
 const LABELS = optional(listOf([label => label === '' || isName(label), 'a string of at most 256 bytes']));
+/** @type {Rule} */
 const COUNT = [count => isIndex(count) && count > 0, 'a positive integer'];
-const ARRAY = [Array.isArray, 'an array'],
-  ANY = [() => true];
+/** @type {Rule} */
+const ARRAY = [Array.isArray, 'an array'];
+/** @type {Rule} */
+const ANY = [() => true, 'anything'];
+/** @type {Rule} */
 const NAMES = [list => listOf(NAME)[0](list) && list.length > 0, 'a non-empty array of strings'];
 const SIGNAL = optional([signal => Boolean(signal.throwIfAborted), 'an AbortSignal']);
 const LIMITS = { min: optional(NUMBER), max: optional(NUMBER), limit: optional(NUMBER) };
+/** @type {Rule} */
 const END = [end => end === null || isId(end), 'an index, a label, or null for the ground'];
 const EDGE = {
   name: optional(NAME),
@@ -30,7 +44,13 @@ const EDGE = {
 };
 const OUTPUT = { name: NAME, indices: listOf(ID), values: listOf(NUMBER), offset: optional(NUMBER), ...LIMITS };
 
-/** Returns `object` if it has only `fields`, and each of them is valid. */
+/**
+ * Returns `object` if it has only `fields`, and each of them is valid.
+ * @param {any} object
+ * @param {Record<string, Rule>} fields
+ * @param {string} path
+ * @param {string} code
+ */
 function checked(object, fields, path, code) {
   if (typeof object !== 'object' || !object) throw invalid(code, path, 'an object', describe(object));
   const unknown = Object.keys(object).find(name => !Object.hasOwn(fields, name));
@@ -94,10 +114,12 @@ export function toEdgeSystem(definition) {
   const code = 'invalid-system',
     fields = { edges: ARRAY, b: ANY, ground: ANY, labels: LABELS, outputs: optional(ARRAY) };
   const { edges, ground, labels, outputs } = checked(definition, fields, 'network', code);
-  const b = floats(definition.b, 'b', code),
-    { network } = takeNetwork({ labels, outputs: outputs ?? [] });
-  network.edges = Array.from(edges, (edge, k) => toEdge(edge, k, code, () => String(k)));
-  network.ground = Array.from(listed(ground ?? []), toGround);
+  const b = floats(definition.b, 'b', code);
+  const network = {
+    ...takeNetwork({ labels, outputs: outputs ?? [] }).network,
+    edges: Array.from(edges, (edge, k) => toEdge(edge, k, code, () => String(k))),
+    ground: Array.from(listed(ground ?? []), toGround),
+  };
   return { size: b.length, b, network };
 }
 
@@ -235,6 +257,7 @@ export const networkReplacementError = () =>
 /** Returns a copy of `object` without the fields that are null or undefined. */
 const compact = object => Object.fromEntries(Object.entries(object).filter(([, value]) => value != null));
 
+/** @returns {api.OutputValue} */
 export const decodeValue = ({ name, value, error_bound, error_bound_kind, state, min, max, loading, base }) => ({
   name,
   value,
@@ -244,12 +267,16 @@ export const decodeValue = ({ name, value, error_bound, error_bound_kind, state,
   ...compact({ min, max, loading, base }),
 });
 
+/** @returns {api.Outputs} */
 export const decodeOutputs = ({ system_version, outputs }) => ({
   version: system_version,
   outputs: outputs.map(decodeValue),
 });
 
-/** `started` is the first line of the response. `error` is set if the case could not be evaluated. */
+/**
+ * `started` is the first line of the response. `error` is set if the case could not be evaluated.
+ * @returns {api.CaseResult}
+ */
 export function decodeCase(line, started, report, error) {
   const { index, name, values = [], violations = 0, violation_counts, islands = [], island_count = 0 } = line;
   const isCounted = report === 'limits' && !error;
@@ -267,6 +294,7 @@ export function decodeCase(line, started, report, error) {
   };
 }
 
+/** @returns {api.Sensitivities} */
 export const decodeSensitivities = ({ system_version, output, b = [], edges = [], entries = [] }) => ({
   version: system_version,
   output: decodeValue(output),
@@ -313,8 +341,12 @@ export function recordAlerts(alerts, outputs) {
 export class Labels {
   #byPosition = new Map();
   #positions = new Map();
+  /** @type {number | undefined} */
   #size;
-  /** All labels, which states share until the next change. */
+  /**
+   * All labels, which states share until the next change.
+   * @type {readonly string[] | undefined}
+   */
   #all;
 
   /** Applies `[position, label]` pairs. An empty label marks a vacant position. */

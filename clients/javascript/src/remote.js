@@ -9,6 +9,9 @@ import { RemoteLive } from './remote/live.js';
 import { Session } from './remote/session.js';
 import { solveOnce } from './remote/solution.js';
 
+/** @import * as api from './index.js' */
+
+/** @type {typeof api.connect} */
 export const connect = (url, options) => new Server(new Http(url, options));
 
 function sessionPath(name) {
@@ -17,7 +20,9 @@ function sessionPath(name) {
   throw new SessionNotFound('unknown-session', `${JSON.stringify(name)} is not the name of a session`);
 }
 
+/** @implements {api.Server} */
 class Server {
+  /** @type {Http} */
   #http;
 
   constructor(http) {
@@ -61,6 +66,10 @@ class Server {
     }
   }
 
+  /**
+   * @param {string} name
+   * @param {api.Abortable} [options]
+   */
   async open(name, { signal } = {}) {
     const path = sessionPath(name);
     const status = await this.#http.request('GET', path, { signal }).catch(async error => {
@@ -72,6 +81,7 @@ class Server {
     return new RemoteLive(new Session(this.#http, status));
   }
 
+  /** @param {api.Abortable} [options] */
   async sessions({ signal } = {}) {
     let sessions = [],
       after;
@@ -82,6 +92,10 @@ class Server {
     return sessions;
   }
 
+  /**
+   * @param {string} name
+   * @param {api.Abortable} [options]
+   */
   async delete(name, { signal } = {}) {
     try {
       await this.#http.request('DELETE', sessionPath(name), { signal });

@@ -15,7 +15,10 @@ async function compile() {
   return WebAssembly.compile(await response.arrayBuffer());
 }
 
-/** Returns the instance that all systems share. After a panic, that is a new one. */
+/**
+ * Returns the instance that all systems share. After a panic, that is a new one.
+ * @returns {Promise<Instance>}
+ */
 export function instance() {
   compiled ??= compile().catch(cause => {
     compiled = current = undefined;
@@ -29,9 +32,12 @@ export function instance() {
 
 class Instance {
   #exports;
+  /** @type {string | undefined} */
   #panic;
+  /** @type {WeirError | undefined} */
   #failure;
 
+  /** @param {WebAssembly.Module} module */
   async start(module) {
     const weir = {
       now: () => performance.now(),
@@ -63,7 +69,7 @@ class Instance {
       // The module's memory may be inconsistent, so all its systems are lost.
       current = this.#exports = undefined;
       const hint = 'create the system again; unless it is too large, this is a bug in weir, so please report it';
-      const message = `the WebAssembly solver has failed: ${this.#panic ?? cause.message}`;
+      const message = `the WebAssembly solver has failed: ${this.#panic ?? /** @type {Error} */ (cause).message}`;
       throw (this.#failure = new WeirError('internal-error', message, { cause, hint }));
     }
     if (reply.rejected) throw toError(reply.rejected);

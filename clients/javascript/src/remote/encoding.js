@@ -2,6 +2,8 @@
 
 import { LAYOUTS, toSnakeCase } from '../input.js';
 
+/** @import * as api from '../index.js' */
+
 /** Unlike `crypto.randomUUID`, this also works on a page without HTTPS. */
 export function randomId() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, '0')).join('');
@@ -35,6 +37,7 @@ export function encodeSystem(system, x0) {
 
 /** Returns the network of a system, with an object for each edge, and with `min` and `max` in place of `limit`. */
 export function readNetworkFields({ labels, edges, vector, ground, outputs }) {
+  /** @type {(item: any) => object} */
   const expand = ({ limit, ...rest }) => (limit == null ? rest : { ...rest, min: -limit, max: limit });
   const columns = Object.entries(edges ?? {});
   const edgeAt = (_, k) => expand(Object.fromEntries(columns.map(([field, column]) => [field, column[k]])));
@@ -76,6 +79,7 @@ export const decodeAccuracy = ({ error_bound: bound, residual_norm }) => ({
   residualNorm: residual_norm ?? Infinity,
 });
 
+/** @returns {api.Solution} */
 export const decodeSolution = solution => ({
   x: Float64Array.from(solution.x),
   ...(solution.labels && { labels: solution.labels }),

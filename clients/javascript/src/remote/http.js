@@ -5,9 +5,18 @@ import { checkConnectOptions } from '../input.js';
 import { connectionError, isTransient, responseError } from './problems.js';
 import { onAbort, sleep } from '../signals.js';
 
+/** @import * as api from '../index.js' */
+
 const [MIN_BACKOFF_MS, MAX_BACKOFF_MS] = [10, 1000];
 /** `fetch` does not report the progress of an upload, so its timeout assumes this rate. */
 const MIN_UPLOAD_BYTES_PER_MS = 50;
+
+/**
+ * @typedef {object} RequestOptions
+ * @property {Record<string, string | number | undefined>} [query]
+ * @property {object} [body]
+ * @property {AbortSignal} [signal]
+ */
 
 export class Http {
   #base;
@@ -15,6 +24,10 @@ export class Http {
   #link;
   #fetch;
 
+  /**
+   * @param {string | URL} url
+   * @param {api.ConnectOptions} [options]
+   */
   constructor(url, options = {}) {
     checkConnectOptions(options);
     const { key, link, fetch, retryTimeoutMs = 30_000, idleTimeoutMs = 45_000 } = options;
@@ -24,12 +37,18 @@ export class Http {
     this.#base.pathname = this.#base.pathname.replace(/\/*$/, '/api/v1/');
     this.#headers = key ? { authorization: `Bearer ${key}` } : {};
     this.#link = link;
-    this.#fetch = (...request) => (fetch ?? globalThis.fetch)(...request);
+    this.#fetch = (href, request) => (fetch ?? globalThis.fetch)(href, request);
     this.retryTimeoutMs = retryTimeoutMs;
     this.idleTimeoutMs = idleTimeoutMs;
   }
 
-  /** Calls the idempotent `action` until it succeeds, fails permanently, or has failed for the retry timeout. */
+  /**
+   * Calls the idempotent `action` until it succeeds, fails permanently, or has failed for the retry timeout.
+   * @template T
+   * @param {() => Promise<T>} action
+   * @param {AbortSignal} [signal]
+   * @param {(error: api.WeirError) => void} [onRetry]
+   */
   async retry(action, signal, onRetry) {
     let deadline;
     for (let backoff = MIN_BACKOFF_MS; ; backoff = Math.min(2 * backoff, MAX_BACKOFF_MS)) {
@@ -47,23 +66,43 @@ export class Http {
     }
   }
 
-  /** Like `attempt`, with retries. */
+  /**
+   * Like `attempt`, with retries.
+   * @param {string} method
+   * @param {string} path
+   * @param {RequestOptions} [options]
+   */
   request(method, path, options) {
     return this.retry(() => this.attempt(method, path, options), options?.signal);
   }
 
-  /** Sends one request, and returns the JSON of its response. */
+  /**
+   * Sends one request, and returns the JSON of its response.
+   * @param {string} method
+   * @param {string} path
+   * @param {RequestOptions} [options]
+   */
   async attempt(method, path, options) {
     const exchange = await this.#send(method, path, 'application/json', options);
     return parse((await exchange.text()) || 'null');
   }
 
-  /** Opens a stream and returns its frames. The caller must iterate over them, or abort `options.signal`. */
+  /**
+   * Opens a stream and returns its frames. The caller must iterate over them, or abort `options.signal`.
+   * @param {string} path
+   * @param {RequestOptions} options
+   */
   async frames(path, options) {
     const exchange = await this.#send(options.body ? 'POST' : 'GET', path, 'application/x-ndjson', options);
     return parseLines(exchange.chunks());
   }
 
+  /**
+   * @param {string} method
+   * @param {string} path
+   * @param {string} accept
+   * @param {RequestOptions} [options]
+   */
   async #send(method, path, accept, { query, body, signal } = {}) {
     const url = new URL(path, this.#base),
       exchange = new Exchange(signal, this.idleTimeoutMs);
@@ -81,7 +120,9 @@ export class Http {
 /** One request and its response, which fails if the server is silent for too long. */
 class Exchange {
   #controller = new AbortController();
+  /** @type {AbortSignal | undefined} */
   #signal;
+  /** @type {number} */
   #idleTimeoutMs;
   #unregister;
   #response;

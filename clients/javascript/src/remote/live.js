@@ -22,16 +22,29 @@ import { awaitSolution, pollSolution } from './solution.js';
 import { Subscription } from './subscription.js';
 import { UpdateQueue } from './updates.js';
 
+/** @import * as api from '../index.js' */
+/** @import { Session } from './session.js' */
+
 /** Time for which a read delays later updates. If the solve takes longer, its result can include them. */
 const ORDERED_READ_MS = 250;
 
+/** @implements {api.RemoteLive} */
 export class RemoteLive {
+  /** @type {Session} */
   #session;
+  /** @type {UpdateQueue} */
   #queue;
+  /** @type {(() => Promise<void>) | undefined} */
   #release;
-  /** The result of `close`, once it has been called. */
+  /**
+   * The result of `close`, once it has been called.
+   * @type {Promise<void> | undefined}
+   */
   #closing;
-  /** The controllers of the reads and streams that `close` ends. */
+  /**
+   * The controllers of the reads and streams that `close` ends.
+   * @type {Set<AbortController>}
+   */
   #active = new Set();
   #isClosed = false;
 
@@ -87,11 +100,13 @@ export class RemoteLive {
     await this.#queue.replace(system);
   }
 
+  /** @param {api.Abortable} [options] */
   async read({ signal } = {}) {
     const solution = await this.#inOrder(() => pollSolution(this.#session, signal, ORDERED_READ_MS), signal);
     return solution ?? this.#untilClosed(stop => awaitSolution(this.#session, stop), signal);
   }
 
+  /** @param {api.Abortable} [options] */
   async readSystem({ signal } = {}) {
     const body = await this.#request('GET', '/system', { signal });
     if (body.edges) throw hasEdgesError();
@@ -100,6 +115,7 @@ export class RemoteLive {
     return system;
   }
 
+  /** @param {api.Abortable} [options] */
   async readNetwork({ signal } = {}) {
     return decodeNetwork(readNetworkFields(await this.#request('GET', '/system', { signal })));
   }
@@ -132,6 +148,7 @@ export class RemoteLive {
     yield* this.#follow((publish, stop) => watchOutputs(this.#session, query, publish, stop), query.signal);
   }
 
+  /** @param {api.RemoteFollowOptions} [options] */
   async *states({ indices, signal, onFrame, onConnection } = {}) {
     const options = { indices: toFollowed(indices), onFrame, onConnection };
     yield* this.#follow((publish, stop) => new Subscription(this.#session, options, publish, stop).run(), signal);

@@ -12,6 +12,8 @@ import {
   errorFor,
 } from '../errors.js';
 
+/** @import * as api from '../index.js' */
+
 const CLASS_BY_CODE = {
   'session-ended': SessionEnded,
   'session-exists': SessionExists,
@@ -29,6 +31,7 @@ const CAPACITY_CODES = ['insufficient-memory', 'tenant-over-quota'];
 /** The end reasons after which a live session continues, on the same server or another one. */
 export const isInterruption = reason => ['draining', 'evicted', 'moved'].includes(reason);
 
+/** @returns {error is api.WeirError & { retryAfterMs: number, hasTimedOut?: boolean }} */
 export const isTransient = error => error?.retryAfterMs !== undefined;
 
 export const connectionError = (message, details) =>

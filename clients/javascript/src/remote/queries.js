@@ -7,6 +7,8 @@ import { problemError } from './problems.js';
 import { maxWaitMs } from './solution.js';
 import { Subscription } from './subscription.js';
 
+/** @import { Session } from './session.js' */
+
 /** The server splits the list at commas, and then decodes each name. A plain `limits` would be the keyword. */
 const encodeNames = names =>
   names
@@ -14,7 +16,10 @@ const encodeNames = names =>
     .join()
     .replace(/^limits$/, '%6Cimits');
 
-/** Returns the outputs once the system has been solved or found to be unsolvable. */
+/**
+ * Returns the outputs once the system has been solved or found to be unsolvable.
+ * @param {Session} session
+ */
 export async function readOutputs(session, { names, signal }) {
   const query = { names: encodeNames(names), settled: 1, wait_ms: maxWaitMs(session) };
   for (;;) {
@@ -26,7 +31,10 @@ export async function readOutputs(session, { names, signal }) {
   }
 }
 
-/** Starts a what-if query, and returns its results. A broken response is not retried, as the system may have changed. */
+/**
+ * Starts a what-if query, and returns its results. A broken response is not retried, as the system may have changed.
+ * @param {Session} session
+ */
 export async function startWhatIf(session, { cases, report, signal }) {
   const body = {
     cases: Array.isArray(cases) ? cases.map(({ name, edits }) => ({ name, ...encodeEdits(edits) })) : cases,
@@ -51,7 +59,10 @@ async function* decodeWhatIf(lines, report) {
   });
 }
 
-/** Returns what ends the alerts `names`. An output that was removed, or has left its limits again since, gets no value. */
+/**
+ * Returns what ends the alerts `names`. An output that was removed, or has left its limits again since, gets no value.
+ * @param {Session} session
+ */
 async function readCleared(session, names, signal) {
   if (!names.length) return [];
   const { outputs } = await session.request('GET', '/outputs', {
@@ -62,7 +73,10 @@ async function readCleared(session, names, signal) {
   return names.map(name => within.get(name) ?? { name, value: null, error_bound_kind: 'none', state: 'within' });
 }
 
-/** Publishes the named outputs, or those whose state differs from the one that the consumer has last taken. */
+/**
+ * Publishes the named outputs, or those whose state differs from the one that the consumer has last taken.
+ * @param {Session} session
+ */
 export function watchOutputs(session, { names, deadBand }, publish, signal) {
   const received = new Map(),
     taken = new Map(),

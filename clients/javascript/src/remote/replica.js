@@ -5,6 +5,8 @@ import { Labels } from '../network.js';
 import { decodeAccuracy } from './encoding.js';
 import { solverError } from './problems.js';
 
+/** @import * as api from '../index.js' */
+
 export class Replica {
   /** Only frames that produce a new state change these two in place, because a state copies them lazily. */
   #x = new Float64Array(0);
@@ -15,6 +17,7 @@ export class Replica {
   #strategy;
   /** The solver's last `error` and its `version`. The server does not repeat it for later versions that fail alike. */
   #failure;
+  /** @type {number} */
   #settledVersion;
 
   constructor(indices, settledVersion = -1) {
@@ -97,6 +100,7 @@ export class Replica {
     return this.#state({ ...this.#progress, system_version, converged: false, error_bound: undefined });
   }
 
+  /** @returns {() => api.State} */
   #state(frame) {
     const x = this.#x,
       labels = this.#labels,

@@ -3,6 +3,9 @@
 import { SessionEnded, SessionNotFound } from '../errors.js';
 import { connectionError, endError, isTransient } from './problems.js';
 
+/** @import * as api from '../index.js' */
+/** @import { Http, RequestOptions } from './http.js' */
+
 export class Session {
   /**
    * The version of this client's last acknowledged update. Every request passes it as `at_least`, so no read misses an
@@ -10,28 +13,43 @@ export class Session {
    */
   version = 0;
 
+  /** @param {Http} http */
   constructor(http, status) {
-    Object.assign(this, {
-      http,
-      name: status.session_id,
-      id: status.internal_id,
-      size: status.unknowns,
-      hasNetwork: Boolean(status.network),
-    });
+    this.http = http;
+    /** @type {string} */
+    this.name = status.session_id;
+    /** @type {string} */
+    this.id = status.internal_id;
+    /** @type {number} */
+    this.size = status.unknowns;
+    this.hasNetwork = Boolean(status.network);
   }
 
-  /** Like `attempt`, with retries. */
+  /**
+   * Like `attempt`, with retries.
+   * @param {string} method
+   * @param {string} resource
+   * @param {RequestOptions & { check?: (result: any) => any }} options
+   */
   request(method, resource, options) {
     return this.http.retry(() => this.attempt(method, resource, options), options.signal);
   }
 
-  /** Sends one request. `check` can convert its result, or throw. */
+  /**
+   * Sends one request. `check` can convert its result, or throw.
+   * @param {string} method
+   * @param {string} resource
+   * @param {RequestOptions & { check?: (result: any) => any }} options
+   */
   attempt(method, resource, { check, ...options }) {
     const result = this.http.attempt(method, this.#path(resource), this.#pinned(options)).then(check);
     return result.catch(error => this.#explain(error, options.signal));
   }
 
-  /** Opens the stream, or another resource that has a line of JSON per item. It makes one attempt. */
+  /**
+   * Opens the stream, or another resource that has a line of JSON per item. It makes one attempt.
+   * @param {RequestOptions} options
+   */
   frames(options, resource = '/stream') {
     const opened = this.http.frames(this.#path(resource), this.#pinned(options));
     return opened.catch(error => this.#explain(error, options.signal));
@@ -45,11 +63,14 @@ export class Session {
     return { ...options, query: { at_least: this.version || undefined, ...options.query } };
   }
 
-  /** Throws `error`, or a more precise one if the session is gone. A draining server reports a session as ended. */
+  /**
+   * Throws `error`, or a more precise one if the session is gone. A draining server reports a session as ended.
+   * @returns {Promise<never>}
+   */
   async #explain(error, signal) {
     const { code, message, hint, problem } = error ?? {};
     if (error instanceof SessionNotFound) throw new SessionEnded(code, message, { hint, problem });
-    if (!(error instanceof SessionEnded) || error.reason) throw error;
+    if (!(error instanceof SessionEnded) || /** @type {api.SessionEnded} */ (error).reason) throw error;
     const status = await this.http.attempt('GET', this.#path(''), { signal }).catch(failure => {
       throw isTransient(failure) ? failure : error;
     });

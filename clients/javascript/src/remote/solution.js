@@ -4,12 +4,23 @@ import { SessionEnded, SolveError } from '../errors.js';
 import { decodeSolution } from './encoding.js';
 import { connectionError, endError, isInterruption, solverError } from './problems.js';
 
+/** @import * as api from '../index.js' */
+/** @import { Session } from './session.js' */
+
 const MAX_WAIT_MS = 10_000;
 
-/** Returns how long a request may wait without its connection timing out. */
+/**
+ * Returns how long a request may wait without its connection timing out.
+ * @param {Session} session
+ */
 export const maxWaitMs = session => Math.ceil(Math.min(MAX_WAIT_MS, session.http.idleTimeoutMs / 2));
 
-/** Returns the `Solution`, or `undefined` if the session is still solving after `waitMs`. */
+/**
+ * Returns the `Solution`, or `undefined` if the session is still solving after `waitMs`.
+ * @param {Session} session
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<api.Solution | undefined>}
+ */
 export function pollSolution(session, signal, waitMs = MAX_WAIT_MS) {
   const query = { settled: 1, wait_ms: Math.min(waitMs, maxWaitMs(session)) };
   const check = async solution => {
@@ -22,6 +33,10 @@ export function pollSolution(session, signal, waitMs = MAX_WAIT_MS) {
   return session.request('GET', '/solution', { query, signal, check });
 }
 
+/**
+ * @param {Session} session
+ * @param {AbortSignal} [signal]
+ */
 export async function awaitSolution(session, signal) {
   for (;;) {
     const solution = await pollSolution(session, signal);
@@ -29,20 +44,31 @@ export async function awaitSolution(session, signal) {
   }
 }
 
-/** Returns the `SolveResult` of a session that is not live. Such a session ends with its node, which is transient. */
+/**
+ * Returns the `SolveResult` of a session that is not live. Such a session ends with its node, which is transient.
+ * @param {Session} session
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<api.SolveResult>}
+ */
 export async function solveOnce(session, signal) {
   try {
     const solution = await awaitSolution(session, signal);
     const { method, iteration } = await session.request('GET', '', { signal });
     return { ...solution, method, iterations: iteration };
   } catch (error) {
-    const isLost = error instanceof SessionEnded && (error.code === 'unknown-session' || error.reason === 'lost');
+    const isLost =
+      error instanceof SessionEnded &&
+      (error.code === 'unknown-session' || /** @type {api.SessionEnded} */ (error).reason === 'lost');
     throw isLost ? connectionError('the server has lost the solve', { cause: error }) : error;
   }
 }
 
-/** Returns the error for a solution that has failed. Only the stream has its code and hint. */
+/**
+ * Returns the error for a solution that has failed. Only the stream has its code and hint.
+ * @param {Session} session
+ */
 async function failure(session, { system_version: version, end_reason, unsolvable_reason, undetermined }, signal) {
+  /** @type {api.WeirError} */
   let error = end_reason ? endError(session.name, end_reason) : new SolveError('unsolved', unsolvable_reason);
   if (!(error instanceof SolveError)) return error;
   for await (const frame of await session.frames({ query: { follow: 'progress' }, signal })) {

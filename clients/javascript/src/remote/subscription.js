@@ -6,6 +6,8 @@ import { connectionError, endError, isTransient } from './problems.js';
 import { Replica } from './replica.js';
 import { sleep } from '../signals.js';
 
+/** @import { Session } from './session.js' */
+
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [20, 1000];
 const FRAMES_WITH_X = ['iteration_update', 'snapshot', 'solution'];
 
@@ -19,9 +21,11 @@ function listToFollow(indices) {
 }
 
 export class Subscription {
+  /** @type {Session} */
   #session;
   #options;
   #publish;
+  /** @type {AbortSignal} */
   #signal;
   #replica;
   /** Earlier states are history, or lack an update of this client. */
@@ -29,13 +33,23 @@ export class Subscription {
   /**
    * Follows the last frame with entries of `x`. Resuming after a later frame could skip a `snapshot` that the server
    * was about to send.
+   * @type {number | undefined}
    */
   #nextSequence;
-  /** The frames that `onFrame` has received since then, which a resumed stream repeats. */
+  /**
+   * The frames that `onFrame` has received since then, which a resumed stream repeats.
+   * @type {Set<string>}
+   */
   #reported = new Set();
-  /** The last pair of this client's version and a later epoch in which it was found. */
+  /**
+   * The last pair of this client's version and a later epoch in which it was found.
+   * @type {string | undefined}
+   */
   #confirmed;
-  /** When the streams began to end without a frame. */
+  /**
+   * When the streams began to end without a frame.
+   * @type {number | undefined}
+   */
   #emptySince;
 
   constructor(session, options, publish, signal) {

@@ -3,6 +3,8 @@
 import { encodeEdits, encodeSystem, randomId } from './encoding.js';
 import { isTransient, problemError } from './problems.js';
 
+/** @import { Session } from './session.js' */
+
 /**
  * The server splits an array of 4,096 updates or 65,536 edits into parts that can fail separately. A retry would then
  * reorder them, so a batch stays below both.
@@ -10,6 +12,7 @@ import { isTransient, problemError } from './problems.js';
 const [MAX_BATCH_UPDATES, MAX_BATCH_EDITS] = [2048, 32_768];
 
 export class UpdateQueue {
+  /** @type {Session} */
   #session;
   #source = randomId();
   #sequence = 0;
@@ -19,7 +22,10 @@ export class UpdateQueue {
   #openBatch;
   /** The last error that outlasted its retries. */
   #timeout;
-  /** The last request, if it has timed out. It may still arrive, so it is repeated before any later one. */
+  /**
+   * The last request, if it has timed out. It may still arrive, so it is repeated before any later one.
+   * @type {Parameters<Session['request']> | undefined}
+   */
   #inDoubt;
 
   constructor(session) {
@@ -96,6 +102,7 @@ export class UpdateQueue {
     return results;
   }
 
+  /** @param {Parameters<Session['request']>} request */
   async #write(...request) {
     if (this.#inDoubt)
       await this.#session.request(...this.#inDoubt).catch(error => {
