@@ -17,12 +17,16 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     # The tests need Chromium and Node.js 20 from apt. On Ubuntu, Chromium is a snap.
-    container: rust:1.95-trixie
+    # The image pins the toolchain of rustfmt and clippy. A rust-toolchain.toml would make every user download it.
+    container: rust:1.95.0-trixie
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
       - run: rustup component add clippy rustfmt
+      - uses: taiki-e/install-action@nextest
       - uses: Swatinem/rust-cache@v2
+      # The lints ask Git for the list of scripts, and the checkout belongs to another user.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
 
   sdist:
@@ -59,7 +63,7 @@ jobs:
         with: { python-version: "3.13" }
       - uses: dtolnay/rust-toolchain@1.95
       - uses: taiki-e/install-action@nextest
-      - run: cargo nextest run --locked --package weir-solver --package weir-formats
+      - run: cargo nextest run --locked --cargo-profile checked --package weir-solver --package weir-formats
       - uses: PyO3/maturin-action@v1
         with:
           args: --locked --profile dist --strip --manifest-path clients/python/Cargo.toml --out dist

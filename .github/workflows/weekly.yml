@@ -16,15 +16,29 @@ jobs:
       - uses: EmbarkStudios/cargo-deny-action@v2
         with: { command: check advisories, rust-version: "1.95" }
 
-  system:
-    # No container, because the job runs containers itself.
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: echo "jobs=$(.ci/run jobs | jq --raw-input --null-input --compact-output '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  system:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        job: ${{ fromJSON(needs.list.outputs.jobs) }}
+    # No container, because one job runs containers itself.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
     env:
       CHROMIUM: /usr/bin/google-chrome
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@1.95
+      - uses: dtolnay/rust-toolchain@1.95.0
         with: { components: "clippy, rustfmt" }
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run system
+      - run: .ci/run ${{ matrix.job }}

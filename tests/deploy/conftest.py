@@ -1,6 +1,6 @@
 """Tests of the container image, the Kubernetes manifests, the Compose file and the load test.
 
-`.ci/run system` installs their tools and runs them. TEST_SERVER names the `weir` binary.
+`.ci/run deploy` installs their tools and runs them. TEST_SERVER names the `weir` binary.
 """
 
 import os

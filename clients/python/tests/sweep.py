@@ -4,5 +4,5 @@ import os
 
 
 def sample_or_full(sample: int, full: int) -> int:
-    """Return `full` if FULL_SWEEPS is set, as it is by `.ci/run system`, and otherwise `sample`."""
+    """Return `full` if FULL_SWEEPS is set, as it is in the system jobs, and otherwise `sample`."""
     return full if "FULL_SWEEPS" in os.environ else sample

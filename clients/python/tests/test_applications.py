@@ -1,4 +1,4 @@
-"""Libraries that are built on SciPy give the same results with weir's drop-ins. `.ci/run system` installs them."""
+"""Libraries that are built on SciPy give the same results with weir's drop-ins. A system job installs them."""
 
 import re
 import subprocess

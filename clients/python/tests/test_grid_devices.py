@@ -1,4 +1,4 @@
-"""The devices of a grid, against pandapower's own power flows. `.ci/run system` installs pandapower and SimBench."""
+"""The devices of a grid, against pandapower's own power flows. A system job installs pandapower and SimBench."""
 
 import copy
 import pickle

@@ -1,4 +1,4 @@
-"""N-1 screening of standard test grids, against SciPy and pandapower. `.ci/run system` installs pandapower."""
+"""N-1 screening of standard test grids, against SciPy and pandapower. A system job installs pandapower."""
 
 from collections import Counter
 from typing import Any

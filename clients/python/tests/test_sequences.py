@@ -1,7 +1,7 @@
 """Fuzzes sequences of matrices through the drop-ins' cache, with SciPy as the oracle.
 
 Each seed builds one matrix and changes its values, its pattern, its type or its storage 30 times. The default run is a
-sample, and `.ci/run system` runs the full sweep.
+sample, and `.ci/run python-sweeps` runs the full sweep.
 """
 
 from collections.abc import Callable
