@@ -5,6 +5,8 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use rustix::process::Signal;
+
 use crate::http::process::Process;
 use crate::storage::Redis;
 
@@ -37,7 +39,7 @@ fn printed_commands_read_the_session_from_every_surviving_node() {
     let output = Command::new("sh").args(["-c", &script]).output().unwrap();
     let responses = String::from_utf8(output.stdout).unwrap();
     assert_eq!(responses.matches("\"x\":[0.0909").count(), 2, "{stdout}\n{responses}");
-    cluster.signal("-INT");
+    cluster.signal(Signal::INT);
     assert_eq!(cluster.wait().unwrap().code(), Some(0));
 }
 

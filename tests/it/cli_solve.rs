@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 use weir_formats::matrix_market::{read_b, write_matrix, write_vector};
@@ -173,7 +174,7 @@ fn interrupted_solve_writes_its_last_iterate() {
         assert_eq!(child.try_wait().unwrap(), None, "the solve must run until it is interrupted");
         std::thread::yield_now();
     }
-    assert!(Command::new("kill").args(["-INT", &pid.to_string()]).status().unwrap().success());
+    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
     let output = child.wait_with_output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((output.status.code(), &report["end_reason"]), (Some(1), &"interrupted".into()));

@@ -10,6 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use weir_policy::access::Tenant;
 use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
@@ -147,9 +148,8 @@ impl Redis {
         output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
     }
 
-    pub fn signal(&self, name: &str) {
-        let pid = self.server.as_ref().unwrap().id().to_string();
-        assert!(Command::new("kill").args([name, &pid]).status().unwrap().success());
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.server.as_ref().unwrap()), signal).unwrap();
     }
 
     fn new(with_tls: bool, settings: Vec<String>) -> Self {

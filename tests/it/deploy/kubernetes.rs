@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{WORKFLOW, edited, run_workflow, stdout, weir};
@@ -175,7 +176,7 @@ fn pods_form_a_cluster_that_certifies_and_fails_over() {
         r#"{"source_node": "a", "sequence": 1, "delta_costs": {"indices": [0], "values": [1]}}"#;
     let send_update = || send(&admin, &format!("POST {session}/costs"), update).json();
     assert_eq!(send_update()["durability"], "durable");
-    nodes[owner].signal("-KILL");
+    nodes[owner].signal(Signal::KILL);
     eventually("the update survives", || (send_update()["status"] == "duplicate").then_some(()));
     assert_ne!(certify(), owner, "five of six validators are a quorum");
 }

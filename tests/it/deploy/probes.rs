@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use super::weir;
@@ -29,7 +30,7 @@ fn health(address: SocketAddr, variables: &[(&str, &str)]) -> (i32, String) {
 
 #[test]
 fn health_command_needs_no_key_and_follows_tls() {
-    let certificate = Certificate::generate();
+    let certificate = Certificate::first();
     let flags = [&["--allow-host", "weir.example"][..], &certificate.args()].concat();
     let mut server =
         Process::start_with_shell_prelude("export WEIR_KEY=a-key-of-twenty-characters", &flags);
@@ -83,7 +84,7 @@ fn restoring_server_is_live_but_not_ready_and_holds_requests() {
     server.kill();
 
     server = start();
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
     assert_eq!(redis.command(&["EXISTS", &format!("{}:log", Redis::session_key(&session))]), "1\n");
 }

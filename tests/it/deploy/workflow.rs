@@ -6,12 +6,13 @@ use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{WORKFLOW, edited, run_workflow, stdout, weir};
 use crate::http::access::{ApiKey, access_yaml, problem_code};
-use crate::http::client::{Response, get, request};
+use crate::http::client::{Response, get, get_undocumented, request};
 use crate::http::process::{OPERATOR_KEY, Process};
 use crate::http::swarm::node::IDENTITY;
 use crate::http::systems::poisson;
@@ -172,7 +173,7 @@ fn send(server: &Process, line: &str, body: &str) -> Response {
 
 fn log_of(mut server: Process) -> String {
     let (mut stderr, mut log) = (server.stderr(), String::new());
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     stderr.read_to_string(&mut log).unwrap();
     log
 }
@@ -201,14 +202,11 @@ fn streaming_monitoring_and_rate_limits_take_effect() {
     let text = stream.text();
     assert!(text.contains("heartbeat") && text.contains(r#""reason":"expired""#));
 
-    let fetch = |path: &str, key: &str| {
-        let url = format!("{}{path}", server.origin);
-        let arguments = ["-s", "-H", &format!("authorization: {key}"), &url];
-        stdout(Command::new("curl").args(arguments).output().unwrap())
-    };
-    assert!(fetch("/internal/metrics", &user().header()).contains("weir_build_info"));
-    assert!(fetch("/internal/metrics", "").contains(r#""status":401"#));
-    assert_eq!(fetch("/healthz", ""), "{\"status\":\"ok\"}\n");
+    let fetch = |path, headers: &[_]| get_undocumented(server.address, path, headers).text();
+    let key = user().header();
+    assert!(fetch("/internal/metrics", &[("authorization", &key)]).contains("weir_build_info"));
+    assert!(fetch("/internal/metrics", &[]).contains(r#""status":401"#));
+    assert_eq!(fetch("/healthz", &[]), "{\"status\":\"ok\"}\n");
     assert_eq!(log_of(server), "");
 }
 

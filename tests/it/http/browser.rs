@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::http::client::{get, post_json};
@@ -93,7 +94,7 @@ pub fn check_restart(
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
     send_update(r#"{"b_updates": [{"index": 1, "new_value": 20}]}"#);
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
     let _server = Process::start_at(server_address, &arguments);
     send_update(r#"{"b_updates": [{"index": 0, "old_value": 4, "new_value": 12}]}"#);

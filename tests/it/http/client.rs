@@ -37,6 +37,20 @@ enum Framing {
 /// Sends a request and reads the response headers. `line` is the method and path, such as
 /// `GET /api/v1/health`.
 pub fn request(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
+    let response = Response::read_from(line, send(address, line, headers, body));
+    let is_json = headers.contains(&("content-type", "application/json"));
+    if response.status < 300 && is_json && body.len() < MAX_CHECKED_BODY_BYTES {
+        contract::check_accepted_body(line, body);
+    }
+    response
+}
+
+/// Requests a path that is not in the OpenAPI document, such as a configured alias.
+pub fn get_undocumented(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Response {
+    Response::read_head(BufReader::new(send(address, &format!("GET {path}"), headers, b"")))
+}
+
+fn send(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> TcpStream {
     let mut socket = TcpStream::connect(address).unwrap();
     socket.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     let mut head = format!("{line} HTTP/1.1\r\nhost: {address}\r\n");
@@ -49,12 +63,7 @@ pub fn request(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: 
     socket.write_all((head + "\r\n").as_bytes()).unwrap();
     // The server may respond and close the connection before it has read the whole body.
     let _ = socket.write_all(body);
-    let response = Response::read_from(line, socket);
-    let is_json = headers.contains(&("content-type", "application/json"));
-    if response.status < 300 && is_json && body.len() < MAX_CHECKED_BODY_BYTES {
-        contract::check_accepted_body(line, body);
-    }
-    response
+    socket
 }
 
 pub fn get(address: SocketAddr, path: &str) -> Response {

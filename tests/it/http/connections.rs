@@ -86,7 +86,7 @@ fn incomplete_headers_time_out_on_every_request() {
 
 #[test]
 fn incomplete_headers_and_handshakes_time_out_with_tls() {
-    let certificate = Certificate::generate();
+    let certificate = Certificate::first();
     let flags = ["--store", "none", "--header-timeout", "1s"];
     let server = Process::start(&[flags, certificate.args()].concat());
     let mut handshake = connect(server.address);

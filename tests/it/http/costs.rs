@@ -5,8 +5,6 @@ mod live;
 mod storms;
 mod verify;
 
-use std::process::Command;
-
 use serde_json::{Value, json};
 
 use crate::http::client::{post_json, request};
@@ -14,25 +12,12 @@ use crate::http::server::TestServer;
 
 const UNKNOWN_SESSION: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
 
-/// Runs curl and returns the HTTP status and the response body.
-fn curl(arguments: &[&str]) -> (u16, String) {
-    let output = Command::new("curl")
-        .args(["--silent", "--show-error", "--no-buffer", "-w", "\n%{http_code}"])
-        .args(arguments)
-        .output()
-        .expect("cannot run curl; check that it is installed");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let text = String::from_utf8(output.stdout).unwrap();
-    let (body, status) = text.rsplit_once('\n').unwrap();
-    (status.parse().unwrap(), body.to_owned())
-}
-
-/// Posts `body` with curl, asserts that it is rejected with `status` and `code`, and returns the
-/// problem document.
+/// Posts `body`, asserts that it is rejected with `status` and `code`, and returns the problem
+/// document.
 fn post_rejected(server: &TestServer, path: &str, body: &str, status: u16, code: &str) -> Value {
-    let url = server.url(path);
-    let (found, problem) = curl(&[&url, "-H", "content-type: application/json", "-d", body]);
-    let problem: Value = serde_json::from_str(&problem).unwrap();
+    let response = post_json(server.address, path, body);
+    let found = response.status;
+    let problem = response.json();
     assert_eq!(
         (found, &problem["type"]),
         (status, &json!(format!("/problems/{code}"))),
@@ -99,10 +84,11 @@ fn unknown_session_is_rejected_before_streaming_starts() {
         format!("/api/v1/sessions/{UNKNOWN_SESSION}/costs"),
     ] {
         post_rejected(&server, &path, update, 404, "unknown-session");
-        let url = server.url(&path);
-        let lines = ["-H", "content-type: application/x-ndjson", "-d", update, &url];
-        let (status, problem) = curl(&lines);
-        assert_eq!(status, 404, "{problem}");
+        let headers = [("content-type", "application/x-ndjson")];
+        let response =
+            request(server.address, &format!("POST {path}"), &headers, update.as_bytes());
+        let status = response.status;
+        assert_eq!(status, 404, "{}", response.text());
     }
     post_rejected(&server, "/api/v1/sessions/7/costs", update, 404, "unknown-session");
     post_rejected(&server, "/api/v1/swarm/costs", update, 422, "invalid-request");

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::http::client::{Response, get, post_json, try_post_json};
@@ -19,7 +20,7 @@ use crate::http::systems::{long_running, poisson};
     clippy::disallowed_methods,
     reason = "the test measures how long the process takes to exit"
 )]
-pub fn check_drain(mut process: Process, signal: &str) {
+pub fn check_drain(mut process: Process, signal: Signal) {
     let address = process.address;
     let mut streams: Vec<_> = (0..3)
         .map(|_| {
@@ -44,17 +45,17 @@ pub fn check_drain(mut process: Process, signal: &str) {
 
 #[test]
 fn sigterm_ends_every_stream_and_then_the_process() {
-    check_drain(Process::start(&["--store", "none"]), "-TERM");
+    check_drain(Process::start(&["--store", "none"]), Signal::TERM);
 }
 
 #[test]
 fn sigint_ends_every_stream_and_then_the_process() {
-    check_drain(Process::start(&["--store", "none"]), "-INT");
+    check_drain(Process::start(&["--store", "none"]), Signal::INT);
 }
 
 #[test]
 fn server_drains_when_its_log_pipe_is_closed() {
-    check_drain(Process::start_with_closed_stderr(&["--store", "none"]), "-TERM");
+    check_drain(Process::start_with_closed_stderr(&["--store", "none"]), Signal::TERM);
 }
 
 #[test]
@@ -73,7 +74,7 @@ fn draining_server_reports_it_and_rejects_new_sessions() {
     let live =
         post_json(address, "/api/v1/solve-stream", &poisson(2, "cg", json!({ "live": true })));
     let stream = format!("/api/v1/sessions/{}/stream", live.header("weir-session-id").unwrap());
-    process.signal("-TERM");
+    process.signal(Signal::TERM);
     let health = await_draining(address);
     // The stream continues after a restart, so resuming it must not report that it is complete.
     let next = live.frames().last().unwrap()["sequence"].as_u64().unwrap() + 1;
@@ -118,7 +119,7 @@ fn updates_during_shutdown_are_accepted_or_rejected_as_draining() {
             })
             .collect();
         barrier.wait();
-        process.signal("-TERM");
+        process.signal(Signal::TERM);
         senders.into_iter().flat_map(|sender| sender.join().unwrap()).collect()
     });
     assert!(process.wait().unwrap().success());

@@ -1,30 +1,22 @@
-//! Tests `POST /api/v1/entries` with curl, against dense Gaussian elimination.
+//! Tests `POST /api/v1/entries` against dense Gaussian elimination.
 
 use serde_json::{Value, json};
 use weir_protocol::request_encoder::json_request;
 use weir_solver::advanced::{LinearSystem, Rows};
 use weir_solver::gallery;
 
-use crate::http::client::post_json;
+use crate::http::client::{get, post_json};
 use crate::http::curl::curl;
 use crate::http::server::TestServer;
 use crate::support::dense_solution;
 
-const CONTENT_TYPE: [&str; 2] = ["-H", "content-type: application/json"];
-
-/// Posts the system and the additional `fields` with curl. The body goes through a file, because it
-/// may be large.
+/// Posts the system and the additional `fields`.
 fn query_entries(server: &TestServer, system: &LinearSystem, fields: Value) -> Value {
     let mut body: Value =
         serde_json::from_slice(&json_request(system, "hybrid", &Value::Null)).unwrap();
     body.as_object_mut().unwrap().remove("method");
     body.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), body.to_string()).unwrap();
-    let data = format!("@{}", file.path().display());
-    let url = server.url("/api/v1/entries");
-    serde_json::from_str(&curl(&[&CONTENT_TYPE[..], &["--data-binary", &data, &url]].concat()))
-        .unwrap()
+    post_json(server.address, "/api/v1/entries", &body.to_string()).json()
 }
 
 fn oracle(system: &LinearSystem) -> Vec<f64> {
@@ -155,16 +147,7 @@ fn invalid_requests_report_the_invalid_field() {
     let response = post_json(server.address, "/api/v1/entries", singular);
     assert_eq!(response.status, 422);
     assert_eq!(response.json()["type"], "/problems/singular");
-    let get_status = curl(&[
-        "-X",
-        "GET",
-        "-w",
-        "%{http_code}",
-        "-o",
-        "/dev/null",
-        &server.url("/api/v1/entries"),
-    ]);
-    assert_eq!(get_status, "405");
+    assert_eq!(get(server.address, "/api/v1/entries").status, 405);
 }
 
 #[test]

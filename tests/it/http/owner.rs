@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::Value;
 use weir_policy::ids::PublicKey;
 use weir_runtime::config::NodeConfig;
@@ -112,7 +113,7 @@ impl Owner {
 impl Drop for Owner {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            self.process.signal("-TERM");
+            self.process.signal(Signal::TERM);
             assert!(self.process.wait().unwrap().success(), "the owner node exits successfully");
         }
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use weir_policy::ids::SessionId;
 use weir_protocol::request_encoder::json_request;
@@ -357,7 +358,7 @@ fn sessions_and_streams_resume_after_graceful_restart() {
             break frame["sequence"].as_u64().unwrap();
         }
     };
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let last = frames.last().unwrap();
     assert_eq!((&last["type"], &last["reason"]), (&"end".into(), &"draining".into()));
     assert!(server.wait().unwrap().success());

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::http::curl::curl;
@@ -120,12 +121,9 @@ impl Process {
         Self { child, address, origin, owner: None }
     }
 
-    /// Sends a signal, such as `-TERM`.
-    pub fn signal(&self, name: &str) {
+    pub fn signal(&self, signal: Signal) {
         self.check_relay();
-        let id = self.child.id().to_string();
-        let status = Command::new("kill").args([name, &id]).status().unwrap();
-        assert!(status.success());
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// Kills the process with SIGKILL and waits for it to exit.

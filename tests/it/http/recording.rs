@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::http::browser::run_script;
@@ -57,7 +58,7 @@ fn server_recording_renders_as_a_report() {
             .contains("end")
     );
     let metrics = get(server.owner_address(), "/metrics").text();
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
 
     let log = dir.path().join("today.hlog");

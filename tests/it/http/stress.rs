@@ -5,10 +5,10 @@ mod randomized;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::sync::Barrier;
 use std::time::Duration;
 
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use serde_json::{Value, json};
 use weir_runtime::clock::Clock;
 
@@ -147,7 +147,7 @@ fn temporarily_singular_session_survives_restart() {
         &json!({"b_updates": [{"index": 0, "new_value": 1e101}]}),
     );
     assert_eq!((status, &problem["errors"][0]["pointer"]), (422, &json!("/b_updates/0/new_value")));
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
 
     let server = Process::start(&args);
@@ -180,11 +180,11 @@ fn verify_succeeds_right_after_b_becomes_zero() {
     }
 }
 
-/// Limits the size of the files that the server writes. `bytes` is a number or `"unlimited"`.
-fn limit_file_size(server: &Process, bytes: &str) {
-    let limit = format!("--fsize={bytes}:unlimited");
-    let status = Command::new("prlimit").args(["--pid", &server.id().to_string(), &limit]).status();
-    assert!(status.unwrap().success());
+/// Limits the size of the files that the server writes. `None` restores the hard limit.
+fn limit_file_size(server: &Process, bytes: Option<u64>) {
+    let pid = Pid::from_raw(server.id().cast_signed()).unwrap();
+    let maximum = getrlimit(Resource::Fsize).maximum;
+    prlimit(Some(pid), Resource::Fsize, Rlimit { current: bytes.or(maximum), maximum }).unwrap();
 }
 
 #[test]
@@ -200,20 +200,20 @@ fn durability_recovers_after_full_disk() {
     let durability =
         |response: &Value| response["durability"].as_str().unwrap_or_default().to_owned();
     // A session that is too large to persist must not affect the others.
-    limit_file_size(&server, "100000");
+    limit_file_size(&server, Some(100_000));
     let large = crate::http::systems::poisson(120, "hybrid", json!({"live": true}));
     assert_eq!(post_json(server.address, "/api/v1/sessions", &large).status, 201);
     for _ in 0..20 {
         assert_eq!(durability(&post_update(server.address, &session, &add).1), "durable");
         update_count += 1.0;
     }
-    limit_file_size(&server, "0");
+    limit_file_size(&server, Some(0));
     for _ in 0..20 {
         let (status, response) = post_update(server.address, &session, &add);
         assert_eq!((status, durability(&response).as_str()), (200, "not_durable"), "{response}");
         update_count += 1.0;
     }
-    limit_file_size(&server, "unlimited");
+    limit_file_size(&server, None);
     let clock = Clock::system();
     let start = clock.now();
     loop {
@@ -227,7 +227,7 @@ fn durability_recovers_after_full_disk() {
             "durability did not recover: {response}"
         );
     }
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
     let server = Process::start(&args);
     let found = solution(server.address, &session);
@@ -317,7 +317,7 @@ fn subscriber_reconnecting_after_restart_receives_gap() {
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
     let session = open(server.address, &system);
     let stream = get(server.address, &format!("{session}/stream"));
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let last = stream.frames().last().unwrap();
     assert_eq!(last["reason"], "draining");
     assert!(server.wait().unwrap().success());

@@ -24,6 +24,7 @@ mod session_status;
 use std::process::Command;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::json;
 use weir_runtime::clock::Clock;
 
@@ -40,11 +41,11 @@ fn update_is_not_reported_pending_while_redis_is_frozen() {
     let session = node.open(IDENTITY);
     let send = || node.add(&session, json!({})).json()["durability"].clone();
     eventually("the store keeps up", || (send() == "pending").then_some(()));
-    redis.signal("-STOP");
+    redis.signal(Signal::STOP);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             std::thread::sleep(Duration::from_secs(1));
-            redis.signal("-CONT");
+            redis.signal(Signal::CONT);
         });
         // The server cannot detect the freeze within one durability interval. After that, responses
         // wait for the write.

@@ -55,11 +55,12 @@ impl Settings {
             format!("--access {dir}/access.yaml --store {dir}/db --durability sync {flags}");
         Process::start(&Vec::from_iter(flags.split_whitespace()))
     }
+}
 
-    fn join(&self, redis: &Redis, flags: &str) -> Node {
-        let dir = self.0.path().display();
-        Node::start(redis, &format!("{LONG_LEASE} --access {dir}/access.yaml {flags}"))
-    }
+/// Starts a cluster node with the access file of `settings`.
+fn join(settings: &Settings, redis: &Redis, flags: &str) -> Node {
+    let dir = settings.0.path().display();
+    Node::start(redis, &format!("{LONG_LEASE} --access {dir}/access.yaml {flags}"))
 }
 
 fn key(tenant: &str) -> ApiKey {
@@ -311,8 +312,8 @@ fn owner_applies_quotas_to_relayed_requests_and_a_takeover_loses_no_session() {
     let settings = Settings::with_quotas(&format!("sessions: 1, stored_bytes: {limit}B"));
     // Only the owner's file has quotas.
     let unlimited = Settings::with_quotas("");
-    let relay = unlimited.join(&redis, "--max-sessions 0");
-    let mut owner = settings.join(&redis, "--evictable-after 1h");
+    let relay = join(&unlimited, &redis, "--max-sessions 0");
+    let mut owner = join(&settings, &redis, "--evictable-after 1h");
     let [greedy, polite] = clients(relay.address);
     let first = greedy.open(IDENTITY);
     expect_quota(greedy.try_open(IDENTITY), "sessions", 1);
@@ -328,7 +329,7 @@ fn owner_applies_quotas_to_relayed_requests_and_a_takeover_loses_no_session() {
     assert_eq!([&first, &second].map(|it| greedy.add_entry(it, 0, 1).status), [200; 2]);
 
     let strict = Settings::with_quotas("sessions: 1, stored_bytes: 1B");
-    let successor = strict.join(&redis, "--evictable-after 1h");
+    let successor = join(&strict, &redis, "--evictable-after 1h");
     drop(relay);
     owner.drain();
     let [greedy, _] = clients(successor.address);
@@ -381,7 +382,7 @@ fn unfinished_bodies_of_a_link_or_a_tenant_leave_room_for_others() {
 #[test]
 fn reads_of_unknown_sessions_are_rate_limited_and_other_reads_are_not() {
     let (redis, settings) = (Redis::start(), Settings::new("limits: {user: {requests: 6/1h}}"));
-    let nodes = ["", ""].map(|flags| settings.join(&redis, flags));
+    let nodes = ["", ""].map(|flags| join(&settings, &redis, flags));
     let ([at_owner, _], [greedy, polite]) = (clients(nodes[0].address), clients(nodes[1].address));
     let session = at_owner.open(IDENTITY);
     assert_eq!(greedy.read(&session).status, 200);
@@ -469,7 +470,7 @@ fn solves_of_one_tenant_do_not_purge_the_result_of_another() {
 #[test]
 fn link_holder_does_not_learn_the_address_of_an_unreachable_owner() {
     let (redis, settings) = (Redis::start(), Settings::new(UNLIMITED));
-    let owner = settings.join(&redis, "");
+    let owner = join(&settings, &redis, "");
     let flags = format!("--lease 500ms --access {}/access.yaml", settings.0.path().display());
     let isolated = Node::start(&redis, &flags);
     owner.partition_from(&isolated, PartitionMode::Disconnect);

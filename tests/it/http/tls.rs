@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use rustix::process::Signal;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -37,16 +38,41 @@ const JSON: &str = "content-type: application/json";
 
 /// A self-signed TLS certificate for 127.0.0.1, and its private key.
 pub struct Certificate {
-    dir: TempDir,
-    path: PathBuf,
-    key: PathBuf,
+    pub dir: TempDir,
+    pub path: PathBuf,
+    pub key: PathBuf,
 }
 
 impl Certificate {
-    pub fn generate() -> Self {
+    /// Returns a copy of a certificate in `tls/`, which is valid from 2020 to 2120.
+    pub fn first() -> Self {
+        Self::from_pem(include_str!("tls/first-cert.pem"), include_str!("tls/first-key.pem"))
+    }
+
+    /// Works like [`first`](Self::first), but the certificate has another key.
+    pub fn second() -> Self {
+        Self::from_pem(include_str!("tls/second-cert.pem"), include_str!("tls/second-key.pem"))
+    }
+
+    fn from_pem(certificate: &str, private_key: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let [path, key] = ["cert.pem", "key.pem"].map(|name| dir.path().join(name));
-        let certificate = Self { dir, path, key };
+        fs::write(&path, certificate).unwrap();
+        fs::write(&key, private_key).unwrap();
+        Self { dir, path, key }
+    }
+
+    /// Returns the server flags for serving this certificate.
+    pub fn args(&self) -> [&str; 4] {
+        ["--tls-cert", self.path.to_str().unwrap(), "--tls-key", self.key.to_str().unwrap()]
+    }
+}
+
+/// The methods that run OpenSSL or curl.
+impl Certificate {
+    /// Returns a new certificate that expires in two days.
+    pub fn generate() -> Self {
+        let certificate = Self::first();
         certificate.renew();
         certificate
     }
@@ -81,11 +107,6 @@ impl Certificate {
             .output()
             .expect("openssl should be installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    }
-
-    /// Returns the server flags for serving this certificate.
-    pub fn args(&self) -> [&str; 4] {
-        ["--tls-cert", self.path.to_str().unwrap(), "--tls-key", self.key.to_str().unwrap()]
     }
 
     /// Runs curl, trusting only this certificate.
@@ -299,7 +320,7 @@ fn failed_reload_keeps_old_certificate_and_warns_once() {
     fs::copy(&other.path, &certificate.path).unwrap();
     fs::copy(&other.key, &certificate.key).unwrap();
     other.curl(&[&url]);
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let stderr: Vec<String> = server.stderr().lines().map(Result::unwrap).collect();
     assert!(server.wait().unwrap().success());
     let is_warning = |line: &&String| line.contains("WARN") && line.contains("tls_reload_failed");
@@ -314,7 +335,7 @@ fn failed_reload_keeps_old_certificate_and_warns_once() {
 
 #[test]
 fn invalid_certificate_prevents_startup() {
-    let (certificate, other) = (Certificate::generate(), Certificate::generate());
+    let (certificate, other) = (Certificate::first(), Certificate::second());
     let [path, key, foreign] = [&certificate.path, &certificate.key, &other.key];
     let missing = certificate.dir.path().join("missing.pem");
     let dir = certificate.dir.path().to_owned();
@@ -359,7 +380,7 @@ fn plain_http_gets_https_required() {
 
 #[test]
 fn stalled_handshakes_time_out_without_blocking_others() {
-    let certificate = Certificate::generate();
+    let certificate = Certificate::first();
     let server = start(&certificate, |http, node| {
         (node.event_loops, http.header_timeout) = (1, Duration::from_secs(3));
     });
@@ -372,7 +393,7 @@ fn stalled_handshakes_time_out_without_blocking_others() {
             socket
         })
         .collect();
-    certificate.curl(&[&server.url("/api/v1/health")]);
+    assert_eq!(get(server.address, "/api/v1/health").status, 200);
     for mut socket in silent {
         assert_eq!(
             socket.read(&mut [0]).unwrap(),
@@ -384,7 +405,7 @@ fn stalled_handshakes_time_out_without_blocking_others() {
 
 #[test]
 fn stalled_reader_is_disconnected_and_its_session_ends() {
-    let certificate = Certificate::generate();
+    let certificate = Certificate::first();
     let server = start(&certificate, |_, node| node.stall_timeout = Duration::from_millis(500));
     let mut response = post_json(server.address, "/api/v1/solve-stream", &long_running(50));
     let session = response.header("weir-session-id").unwrap().to_owned();
@@ -435,7 +456,7 @@ fn https_nodes_relay_on_the_same_port_and_advertise_https() {
 
 #[test]
 fn unreadable_certificate_authorities_fail_only_https_requests() {
-    let certificate = Certificate::generate();
+    let certificate = Certificate::first();
     let secure = Process::start(&[&["--store", "none"], &certificate.args()[..]].concat());
     let plain = Process::start(&["--store", "none"]);
     let https = format!("https://{}", secure.address);
@@ -481,8 +502,8 @@ fn websocat_streams_a_solve() {
 
 #[test]
 fn sigterm_sends_end_frames_and_exits() {
-    let certificate = Certificate::generate();
+    let certificate = Certificate::first();
     let mut process = Process::start(&[&["--store", "none"], &certificate.args()[..]].concat());
     process.address = tunnel(process.address, &certificate);
-    drain::check_drain(process, "-TERM");
+    drain::check_drain(process, Signal::TERM);
 }

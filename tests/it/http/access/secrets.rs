@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Read;
 use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
@@ -68,7 +69,7 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
     let curl_args = ["-s", "-m", "10", "--http2-prior-knowledge", "-H", header.trim_end(), &url];
     let response = Command::new("curl").args(curl_args).output().unwrap();
     assert!(response.status.success());
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let log_text = log_reader.join().unwrap().unwrap();
     assert!(server.wait().unwrap().success());
     // The trace events come from the solve, which in relayed mode runs on another node.

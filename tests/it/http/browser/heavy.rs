@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{create_key, number, run_in_browser, run_script};
@@ -24,7 +25,7 @@ fn start_page_resumes_its_session_and_shows_other_sessions() {
         .expect("cannot run node; install it with `.ci/run setup`");
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
     let _server = Process::start_at(address, &arguments);
     let observed: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();

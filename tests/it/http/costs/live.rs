@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
-use super::{curl, pointers, post_rejected};
+use super::{pointers, post_rejected};
 use crate::http::client::{get, post_json, request};
 use crate::http::owner::without_durability;
 use crate::http::server::TestServer;
@@ -124,9 +124,9 @@ fn spec_example_update_is_applied_at_the_acknowledged_version() {
     let created = post_json(server.address, "/api/v1/sessions", &body.to_string()).json();
     let session = created["session_id"].as_str().unwrap();
     let update = SPEC_UPDATE_EXAMPLE.replace("uuid-v4", session);
-    let url = server.url("/api/v1/swarm/costs");
-    let (status, response) = curl(&[&url, "-H", "Content-Type: application/json", "-d", &update]);
-    let response: Value = serde_json::from_str(&response).unwrap();
+    let response = post_json(server.address, "/api/v1/swarm/costs", &update);
+    let status = response.status;
+    let response = response.json();
     let expected = json!({
         "type": "cost_acknowledgement", "session_id": session, "status": "accepted",
         "system_version": 1,

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{ADD_ONE, Scrape, await_metric, log_lines, open, start};
@@ -63,7 +64,7 @@ fn repeated_lines_are_limited_and_accounted_for() {
     let mut server = start("--log-format json", &[("WEIR_KEY", "weir_0123456789abcdef0123456789")]);
     let lines = log_lines(&mut server);
     (0..300).for_each(|_| assert!([401, 429].contains(&get(server.address, "/metrics").status)));
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     let lines = Vec::from_iter(lines);
     let written = lines.iter().filter(|line| line["event"] == "request_denied").count() as u64;
     let suppressed: u64 = lines.iter().filter_map(|line| line["count"].as_u64()).sum();
@@ -88,7 +89,7 @@ fn level_selects_the_lines_of_the_text_format() {
         let mut server = start(&format!("--log-level {level}"), &[]);
         let log = server.stderr();
         open(server.address, "grid");
-        server.signal("-TERM");
+        server.signal(Signal::TERM);
         let is_opening = |line: &String| {
             line.contains(" INFO session opened: 2 unknowns") && line.contains(" session=grid ")
         };
@@ -133,7 +134,7 @@ fn garbage_from_a_stranger_is_not_logged() {
     let mut socket = TcpStream::connect(server.address).unwrap();
     socket.write_all(b"\x01 x\r\n\r\n").unwrap();
     assert!(BufReader::new(socket).lines().next().unwrap().unwrap().contains("400"));
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert_eq!(Vec::from_iter(log.lines().map(Result::unwrap)), [""; 0]);
 }
 

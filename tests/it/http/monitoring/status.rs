@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{ADD_ONE, WEIR, await_metric, open, start};
@@ -43,7 +44,7 @@ fn status_covers_every_node_and_reports_one_that_does_not_respond() {
     let settle = &document["latencies"][2];
     assert_eq!(json!([settle["operation"], settle["count"]]), json!(["update_settle", 6]));
 
-    second.process.signal("-STOP");
+    second.process.signal(Signal::STOP);
     let (code, text) = status(&[&url], "");
     assert!(code == 1 && text.contains(&format!("{} is unreachable", second.name())), "{text}");
     second.kill();

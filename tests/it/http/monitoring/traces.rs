@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Lines};
 use std::net::TcpListener;
 use std::process::{ChildStdout, Command, Stdio};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{ADD_ONE, Scrape, open, start};
@@ -89,7 +90,7 @@ fn updates_are_sampled_unless_the_caller_decides_and_shutdown_sends_the_rest() {
     (0..100).for_each(|_| assert_eq!(get(server.address, "/health").status, 200));
     assert_eq!(traced_post(&server, "/api/v1/sessions", IDENTITY, "00"), 201);
     assert_eq!(traced_post(&server, "/api/v1/last", "", "01"), 404);
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
 
     let spans = Vec::from_iter(collector.spans().take_while(|span| span["trace"] != TRACE));
@@ -117,6 +118,6 @@ fn unresponsive_collector_delays_no_client_and_its_queue_is_bounded() {
     eventually("all spans are dropped", || {
         (Scrape::of(server.address).sum(DROPPED) == 5_000.0).then_some(())
     });
-    server.signal("-TERM");
+    server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
 }

@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use weir_runtime::clock::Clock;
 
@@ -236,9 +237,9 @@ impl StressTest {
                 self.send_during_restart(&path, &body, fault == Fault::Kill)
             }
             Fault::FullDisk => {
-                limit_file_size(&self.server, "0");
+                limit_file_size(&self.server, Some(0));
                 let response = try_post_json(self.server.address, &path, &body);
-                limit_file_size(&self.server, "unlimited");
+                limit_file_size(&self.server, None);
                 response
             }
         };
@@ -284,7 +285,7 @@ impl StressTest {
             match is_killed {
                 true => server.kill(),
                 false => {
-                    server.signal("-TERM");
+                    server.signal(Signal::TERM);
                     assert!(server.wait().unwrap().success());
                 }
             }

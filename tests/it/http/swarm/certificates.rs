@@ -8,6 +8,7 @@ use std::process::Command;
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -196,7 +197,7 @@ fn certification_waits_for_a_quorum() {
     let listed = owner.get("/api/v1/swarm").json()["validators"].clone();
     assert_eq!(json!([listed[2]["address"], listed[3]["address"]]), json!([null, third.name()]));
 
-    third.process.signal("-STOP");
+    third.process.signal(Signal::STOP);
     let response = request_certificate(&owner, &session, json!({ "wait_ms": 300 }));
     assert_eq!(
         json!([response["certified"], validator_fields(&response, "outcome")[3]]),
@@ -271,7 +272,7 @@ fn vote_that_times_out_is_signaled_and_delays_no_read() {
     let mut frames = owner.get(&format!("{session}/stream")).frames();
     assert_eq!(next_signal(&mut frames), json!([0, 0.95, 1.0, true]));
 
-    paused.process.signal("-STOP");
+    paused.process.signal(Signal::STOP);
     owner.add(&session, json!({}));
     // The quorum certifies version 1, while the vote still waits for the fourth validator.
     let certified = frames.find(|it| it["swarm_consensus"]["certified_version"] == 1).unwrap();

@@ -1,5 +1,6 @@
 //! Tests of session placement and failover, and of what subscribers receive when a session moves.
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::http::client::{get, post_json, request};
@@ -47,7 +48,7 @@ fn refused_connection_triggers_takeover_before_lease_expires() {
     let frames = subscribe(&other, &session);
     add(&other, &session, 1);
     // Extend the owner's lease, so that it cannot expire during the test.
-    owner.process.signal("-STOP");
+    owner.process.signal(Signal::STOP);
     let (nodes, address) = ("weir:{nodes}", owner.advertised.to_string());
     let lease = format!("9{}", redis.command(&["HGET", nodes, &address]).trim());
     assert_eq!(redis.command(&["HSET", nodes, &address, &lease]).trim(), "0");
@@ -115,12 +116,12 @@ fn unfrozen_node_relays_to_new_owner() {
             let is_durable = || first.get(session).json()["durability"] == "durable";
             eventually("the session is durable", || is_durable().then_some(()));
         }
-        first.process.signal("-STOP");
+        first.process.signal(Signal::STOP);
         for session in [&subscribed, &deleted] {
             let has_moved = || second.get(session).json()["owner"] == second.name();
             eventually("the session fails over", || has_moved().then_some(()));
         }
-        first.process.signal("-CONT");
+        first.process.signal(Signal::CONT);
         // The old owner must delete the session at the new owner, not just its own stale copy.
         let response =
             first.retry_on_503(|| request(first.address, &format!("DELETE {deleted}"), &[], b""));
@@ -136,7 +137,7 @@ fn stream_ends_with_lost_when_session_no_longer_exists() {
     let [mut owner, other] = [LONG_LEASE, SHORT_LEASE].map(|flags| Node::start(&redis, flags));
     let session = owner.open(IDENTITY);
     let frames = subscribe(&other, &session);
-    owner.process.signal("-STOP");
+    owner.process.signal(Signal::STOP);
     let key = Redis::session_key(&session);
     assert_eq!(redis.command(&["DEL", &key]).trim(), "1");
     owner.kill();
@@ -212,7 +213,7 @@ fn orphaned_session_is_not_reloaded_per_request_when_cluster_is_full() {
 fn session_tied_to_subscriber_survives_loss_of_relay() {
     let redis = Redis::start();
     let owner = Node::start(&redis, &format!("{LONG_LEASE} --linger 1h"));
-    for signal in ["-TERM", "-KILL"] {
+    for signal in [Signal::TERM, Signal::KILL] {
         let relay = node_with_capacity(&redis, LONG_LEASE, 0);
         let stream = post_json(relay.address, "/api/v1/solve-stream", IDENTITY);
         let session = format!("/api/v1/sessions/{}", stream.header("weir-session-id").unwrap());

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
@@ -135,9 +136,9 @@ impl Cluster {
                 self.nodes[owner].restart();
             }),
             Fault::Freeze => {
-                self.nodes[owner].process.signal("-STOP");
+                self.nodes[owner].process.signal(Signal::STOP);
                 std::thread::sleep(2 * LEASE);
-                self.nodes[owner].process.signal("-CONT");
+                self.nodes[owner].process.signal(Signal::CONT);
             }
             Fault::Partition => {
                 let other = &self.nodes[(owner + 1 + self.rng.below(NODES - 1)) % NODES];

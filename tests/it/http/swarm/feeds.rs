@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::http::access::problem_code;
@@ -236,10 +237,10 @@ fn missed_feed_updates_are_reported_until_the_system_is_replaced() {
     assert_marker(&other, false);
 
     // The update is discarded before the session can read it.
-    owner.process.signal("-STOP");
+    owner.process.signal(Signal::STOP);
     send(&other, &increment("prices", 2, None));
     assert_eq!(delete_feed(other.address, "prices"), 204);
-    owner.process.signal("-CONT");
+    owner.process.signal(Signal::CONT);
     assert_marker(&other, true);
     assert_eq!(other.additions(&session), 1);
     drop(other);

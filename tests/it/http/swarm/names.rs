@@ -2,6 +2,7 @@
 
 use std::sync::Barrier;
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::http::names::{add, create, delete, first_entry, list_names, persistent};
@@ -116,10 +117,10 @@ fn paused_node_learns_that_its_name_has_been_taken() {
     let [paused, other] = cluster(&redis, "");
     assert_eq!(create(paused.address, "grid", 5, json!({})).status, 201);
     assert_eq!(first_entry(paused.address, "grid"), 5.0);
-    paused.process.signal("-STOP");
+    paused.process.signal(Signal::STOP);
     other.await_nodes(1);
     assert_eq!(other.retry_on_503(|| create(other.address, "grid", 7, json!({}))).status, 201);
-    paused.process.signal("-CONT");
+    paused.process.signal(Signal::CONT);
     other.await_nodes(2);
     assert_eq!(paused.solution("/api/v1/sessions/grid")[0], 7.0);
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
@@ -59,7 +60,7 @@ impl Node {
 
     /// Sends SIGTERM, waits for the node to exit and returns its exit code.
     pub fn drain(&mut self) -> Option<i32> {
-        self.process.signal("-TERM");
+        self.process.signal(Signal::TERM);
         let code = self.process.wait().unwrap().code();
         self.proxy = None;
         code

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
@@ -152,14 +153,14 @@ fn restarted_node_leaves_a_session_to_the_owner_whose_takeover_was_lost() {
         assert_eq!(response.json()["durability"], "durable");
     }
     // The pause lets the restarted node reach the new primary first.
-    second.process.signal("-STOP");
+    second.process.signal(Signal::STOP);
     primary.kill();
     replica.command(&["REPLICAOF", "NO", "ONE"]);
     std::thread::scope(|scope| {
         scope.spawn(|| first.restart());
         let has_listed = || replica.command(&["INFO", "commandstats"]).contains("smembers");
         eventually("the node restores its sessions", || has_listed().then_some(()));
-        second.process.signal("-CONT");
+        second.process.signal(Signal::CONT);
     });
     assert_eq!([&first, &second].map(|node| node.additions(&session)), [10; 2]);
 }
@@ -320,7 +321,7 @@ mod heavy {
     fn writes_resume_after_the_only_seed_of_a_redis_cluster_hangs() {
         let servers = Redis::start_cluster(true);
         check_under_updates(start_nodes(&servers[0].address()), |_, _| {
-            servers[0].signal("-STOP");
+            servers[0].signal(Signal::STOP);
             await_role(&servers[3], "master");
         });
     }
