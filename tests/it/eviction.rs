@@ -26,6 +26,7 @@ use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::support::SharedStorage;
+use crate::system::TestSystem;
 
 fn system(order: usize, seed: u64) -> LinearSystem {
     gallery::diagonally_dominant(order, 5 * order, seed).unwrap()
@@ -142,7 +143,7 @@ async fn assert_solved(node: &Node, session: SessionId, system: &LinearSystem, b
     assert!(norm(&residual) <= 1e-8 * norm(b) * (1.0 + 1e-6), "{}", norm(&residual));
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());
@@ -193,7 +194,7 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     assert_solved(&node, session, &large, &b).await;
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn subscriber_resumes_evicted_session_without_gap() {
     let (_directory, _, node) = node_with_two_slots();
     let session = open_and_wait(&node, live_session(system(300, 3))).await;
@@ -225,7 +226,7 @@ async fn subscriber_resumes_evicted_session_without_gap() {
     kinds_until(&mut frames, "gap").await;
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn waiting_read_restores_session_and_prevents_eviction() {
     let (_directory, _, node) = node_with_two_slots();
     let session = open_and_wait(&node, live_session(system(300, 3))).await;
@@ -251,7 +252,7 @@ async fn waiting_read_restores_session_and_prevents_eviction() {
     assert!(result.unwrap().solves(Some(next_version)));
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn evicted_session_can_be_deleted() {
     let (_directory, storage, node) = node_with_two_slots();
     let session = open_and_wait(&node, live_session(system(300, 3))).await;
@@ -263,7 +264,7 @@ async fn evicted_session_can_be_deleted() {
     assert!(!storage.clone().sessions().unwrap().contains(&session));
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn session_that_expires_while_evicted_is_not_restored() {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());
@@ -284,7 +285,7 @@ async fn session_that_expires_while_evicted_is_not_restored() {
     assert!(!storage.clone().sessions().unwrap().contains(&session));
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn startup_leaves_sessions_evicted_beyond_capacity() {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());
@@ -314,7 +315,7 @@ async fn startup_leaves_sessions_evicted_beyond_capacity() {
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn session_is_restored_once_store_recovers() {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());
@@ -333,7 +334,7 @@ async fn session_is_restored_once_store_recovers() {
     assert_eq!(after.solution(session).await.unwrap().x.len(), 60);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn sessions_are_not_evicted_without_a_store() {
     let config = NodeConfig { max_running_sessions: 1, ..config() };
     let node = Node::launch(&config, NodeId::default());
@@ -348,7 +349,7 @@ async fn sessions_are_not_evicted_without_a_store() {
         .await;
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn idle_timeout_ends_session_and_deletes_it_from_store() {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());
@@ -374,7 +375,7 @@ async fn idle_timeout_ends_session_and_deletes_it_from_store() {
     assert_eq!(storage.clone().sessions().unwrap(), []);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn stream_limit_covers_opens_and_subscriptions() {
     let config = NodeConfig { max_streams: 2, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());

@@ -18,6 +18,7 @@ use weir_solver::{BoundKind, Change, MethodName, Options, Solver, Update, galler
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::support::{dense_solution, to_dense};
+use crate::system::TestSystem;
 
 const TOLERANCE: f64 = 1e-10;
 
@@ -135,7 +136,7 @@ fn launch_node() -> Node {
     Node::launch(&NodeConfig::for_cores(2), NodeId::default())
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn session_tracks_cost_and_matrix_updates() {
     let node = launch_node();
     let system = gallery::diagonally_dominant(60, 300, 3).unwrap();
@@ -174,7 +175,7 @@ async fn session_tracks_cost_and_matrix_updates() {
     assert_eq!(*solution.x, subscriber.x);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn updates_are_atomic_and_idempotent() {
     let node = launch_node();
     let system = gallery::diagonally_dominant(40, 200, 5).unwrap();
@@ -205,7 +206,7 @@ async fn updates_are_atomic_and_idempotent() {
     subscriber.assert_matches(&oracle);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn concurrent_updates_during_first_solve_are_all_applied() {
     let node = launch_node();
     let system = gallery::poisson_2d(12, 3).unwrap();
@@ -231,7 +232,7 @@ async fn concurrent_updates_during_first_solve_are_all_applied() {
     subscriber.assert_matches(&oracle);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn singular_system_is_reported_and_recovers_after_a_fix() {
     let node = launch_node();
     let system = gallery::diagonally_dominant(30, 120, 8).unwrap();
@@ -252,7 +253,7 @@ async fn singular_system_is_reported_and_recovers_after_a_fix() {
     subscriber.assert_matches(&oracle);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn only_running_live_sessions_accept_updates() {
     let node = launch_node();
     let system = gallery::poisson_2d(5, 3).unwrap();
@@ -284,7 +285,7 @@ async fn only_running_live_sessions_accept_updates() {
     assert_eq!(result, Err(NodeError::UnknownSession(unknown)));
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn lagging_subscriber_is_disconnected_if_its_conflated_frames_exceed_the_budget() {
     const SIDE: usize = 100;
     for (max_request_memory_bytes, is_disconnected) in [(1 << 20, false), (0, true)] {

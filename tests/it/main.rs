@@ -9,8 +9,10 @@ mod cli_solve;
 mod deploy;
 mod eviction;
 mod files;
+mod folder;
 mod fuzz;
 mod http;
+mod isolation;
 mod layers;
 mod links;
 mod live_sessions;
@@ -24,9 +26,10 @@ mod simulation;
 mod storage;
 mod support;
 mod sweep;
+mod system;
 mod terminal;
 mod wire;
 
-/// The allocator of the `weir` binary, because tests measure the memory of in-process servers.
+/// The allocator of the `weir` binary, so that in-process servers behave like it.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

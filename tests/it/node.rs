@@ -17,6 +17,8 @@ use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, PartialXLimit, Sol
 use weir_solver::{MethodName, Options, Solver, gallery};
 use weir_stream::frame_channel::ClientSocket;
 
+use crate::system::TestSystem;
+
 fn solver(side: usize, options: Options) -> Box<Solver> {
     let system = gallery::poisson_2d(side, 3).unwrap();
     Box::new(Solver::open(system, None, None, options, Mode::Once).unwrap())
@@ -61,7 +63,7 @@ fn assert_gapless(frames: &[Frame]) {
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn thousand_concurrent_sessions_all_converge() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let clients = (0..1_000).map(|_| {
@@ -77,7 +79,7 @@ async fn thousand_concurrent_sessions_all_converge() {
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn lossless_subscriber_rebuilds_x_from_updates() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let stream = StreamOptions {
@@ -106,7 +108,7 @@ async fn lossless_subscriber_rebuilds_x_from_updates() {
     assert_eq!(client_x, *solution.unwrap());
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn session_ends_on_subscriber_disconnect_and_stays_readable() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let opened =
@@ -125,7 +127,7 @@ async fn session_ends_on_subscriber_disconnect_and_stays_readable() {
     assert_eq!(node.solution(session).await.unwrap().x.len(), 90_000);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn full_node_rejects_sessions_until_one_is_deleted() {
     let config = NodeConfig { max_running_sessions: 1, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
@@ -139,7 +141,7 @@ async fn full_node_rejects_sessions_until_one_is_deleted() {
     assert!(node.open(endless()).await.is_ok());
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn draining_node_ends_streams_and_rejects_sessions() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let endless = || subscribed_session(300, MethodName::Jacobi, StreamOptions::default());
@@ -153,7 +155,7 @@ async fn draining_node_ends_streams_and_rejects_sessions() {
     assert!(matches!(node.open(endless()).await, Err(NodeError::Draining)));
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn late_subscriber_receives_catch_up_frames() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let request = NewSession {
@@ -185,7 +187,7 @@ async fn late_subscriber_receives_catch_up_frames() {
     assert_eq!(error, NodeError::UnknownSession(unknown));
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn ended_sessions_are_purged_under_memory_pressure() {
     let config = NodeConfig { max_memory_bytes: 2_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
@@ -261,7 +263,7 @@ fn assert_residual(dense: &[Vec<f64>], b: &[f64], x: &[f64], reported: f64, opti
     );
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn reported_residual_matches_x_for_every_end_reason() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let diverging = vec![vec![1.0, 2.0], vec![3.0, 1.0]];
@@ -300,7 +302,7 @@ async fn reported_residual_matches_x_for_every_end_reason() {
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn gmres_restart_shrinks_to_fit_node_memory_limit() {
     let config = NodeConfig { max_memory_bytes: 3_000_000, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
@@ -326,7 +328,7 @@ async fn gmres_restart_shrinks_to_fit_node_memory_limit() {
     assert!(shortened, "a basis of 1,000 vectors would take 65 MB");
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn deleted_session_releases_memory_when_its_quantum_completes() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let opened =
@@ -345,7 +347,7 @@ async fn deleted_session_releases_memory_when_its_quantum_completes() {
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn memory_of_a_deleted_session_is_available_to_the_next_request() {
     let requests =
         [300; 5].map(|side| subscribed_session(side, MethodName::Jacobi, StreamOptions::default()));
@@ -358,7 +360,7 @@ async fn memory_of_a_deleted_session_is_available_to_the_next_request() {
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn elapsed_time_stops_when_session_ends() {
     let node = Node::launch(&NodeConfig::for_cores(2), NodeId::default());
     let opened =
@@ -370,7 +372,7 @@ async fn elapsed_time_stops_when_session_ends() {
     assert_eq!(first, second);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn deleting_session_cancels_its_factorization() {
     let config = NodeConfig { heavy_workers: 1, ..NodeConfig::for_cores(1) };
     let clock = Clock::system();

@@ -19,6 +19,7 @@ use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::support::SharedStorage;
+use crate::system::TestSystem;
 
 /// Waits for the next `durability` frame, asserts that `durable` equals `expected`, and returns the
 /// frame's detail.
@@ -33,7 +34,7 @@ async fn wait_for_durability(frames: &mut FrameReceiver, expected: bool) -> Opti
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn session_survives_store_outage_and_is_fully_persisted_again() {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());

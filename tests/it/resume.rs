@@ -15,6 +15,8 @@ use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
+use crate::system::TestSystem;
+
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;
 
@@ -154,7 +156,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
     client.gaps.len()
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn resumed_subscriber_matches_session_state() {
     for seed in 0..20 {
         assert_eq!(
@@ -165,7 +167,7 @@ async fn resumed_subscriber_matches_session_state() {
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn resume_beyond_history_reports_gap_and_catches_up() {
     let mut gaps = 0;
     for seed in 0..20 {
@@ -174,7 +176,7 @@ async fn resume_beyond_history_reports_gap_and_catches_up() {
     assert!(gaps > 20, "{gaps} gaps");
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn resume_after_end_replays_remaining_frames() {
     for (history, expected) in [
         (64 << 20, vec!["convergence_signal", "solution", "end"]),
@@ -192,7 +194,7 @@ async fn resume_after_end_replays_remaining_frames() {
     }
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn resume_from_future_sequence_restarts_stream() {
     let node = launch_node(64 << 20);
     let session = open(&node, lossless()).await;
@@ -216,7 +218,7 @@ async fn resume_from_future_sequence_restarts_stream() {
     assert_eq!(client.x, *node.solution(session).await.unwrap().x);
 }
 
-#[actix_rt::test]
+#[actix_rt::test(system = "TestSystem")]
 async fn resumed_stream_has_x_only_with_include_solution() {
     let node = launch_node(0);
     let stream = StreamOptions { live: true, ..StreamOptions::default() };

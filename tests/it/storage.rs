@@ -26,6 +26,7 @@ use weir_runtime::storage::{
 };
 use weir_solver::{Change, Update};
 
+use crate::folder::{await_unlocked, reopen};
 use crate::http::swarm::node::eventually;
 use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::support::TestRng;
@@ -329,7 +330,7 @@ fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>
 #[test]
 fn folder_satisfies_storage_contract() {
     let directory = tempfile::tempdir().unwrap();
-    check_contract(1 << 20, || Box::new(FolderStorage::open(directory.path()).unwrap()));
+    check_contract(1 << 20, || Box::new(reopen(directory.path())));
 }
 
 /// Encodes an update record for `session` that adds `version` to 40 entries of `b`.
@@ -350,8 +351,13 @@ fn record(session: SessionId, version: u64) -> Vec<u8> {
 /// or `None` if the store or a record's checksum detects corruption.
 ///
 /// Asserts that the recovered records equal the written ones.
-fn recovered_updates(storage: &mut FolderStorage, session: SessionId) -> Option<(usize, bool)> {
+fn recovered_updates(
+    storage: &mut FolderStorage,
+    folder: &Path,
+    session: SessionId,
+) -> Option<(usize, bool)> {
     storage.close();
+    await_unlocked(folder);
     let stored =
         storage.acquire(session, false).ok()?.acquired().expect("the session is in the store");
     let records = || [&stored.checkpoint].into_iter().chain(&stored.updates);
@@ -367,7 +373,8 @@ fn corruption_is_detected_and_affects_only_one_session() {
     const UPDATES: usize = 5;
     let directory = tempfile::tempdir().unwrap();
     let [damaged, other] = [1, 2].map(SessionId::from_random_bits);
-    let mut storage = FolderStorage::open(directory.path()).unwrap();
+    let folder = directory.path();
+    let mut storage = FolderStorage::open(folder).unwrap();
     let sessions = [damaged, other].map(|session| StorageWrite::Checkpoint {
         session,
         epoch: 0,
@@ -380,7 +387,7 @@ fn corruption_is_detected_and_affects_only_one_session() {
             |session| StorageWrite::Updates { session, number, record: record(session, number) };
         storage.commit(&[damaged, other].map(update)).unwrap();
     }
-    let path = directory.path().join(damaged.to_string());
+    let path = folder.join(damaged.to_string());
     let file = std::fs::read(&path).unwrap();
     let mut rng = TestRng::seeded(3);
     for _ in 0..1_000 {
@@ -388,21 +395,26 @@ fn corruption_is_detected_and_affects_only_one_session() {
         let offset = rng.below(file.len());
         file[offset] ^= 1 << rng.below(8);
         std::fs::write(&path, &file).unwrap();
-        assert_eq!(recovered_updates(&mut storage, damaged), None, "byte {offset}");
+        assert_eq!(recovered_updates(&mut storage, folder, damaged), None, "byte {offset}");
         assert_eq!(
             std::fs::read(&path).unwrap()[24..],
             file[24..],
             "a corrupted file must be left unchanged"
         );
     }
-    assert_eq!(recovered_updates(&mut storage, other), Some((UPDATES, false)));
+    assert_eq!(recovered_updates(&mut storage, folder, other), Some((UPDATES, false)));
 
     // Losing acknowledged data is corruption, even if the file is cut at a record boundary.
     let update_bytes = record(damaged, 1).len() + 25;
     let boundaries = (0..=UPDATES).map(|records| 24 + records * update_bytes);
     for length in boundaries.chain((0..100).map(|_| rng.below(file.len()))) {
         std::fs::write(&path, &file[..length]).unwrap();
-        assert_eq!(recovered_updates(&mut storage, damaged), None, "{length} of {}", file.len());
+        assert_eq!(
+            recovered_updates(&mut storage, folder, damaged),
+            None,
+            "{length} of {}",
+            file.len()
+        );
     }
 
     // A power loss can leave a partial record, possibly followed by zeros.
@@ -413,7 +425,7 @@ fn corruption_is_detected_and_affects_only_one_session() {
     };
     for _ in 0..100 {
         std::fs::write(&path, &file).unwrap();
-        assert_eq!(recovered_updates(&mut storage, damaged), Some((UPDATES, false)));
+        assert_eq!(recovered_updates(&mut storage, folder, damaged), Some((UPDATES, false)));
         let before = std::fs::read(&path).unwrap();
         storage.commit(&next()).unwrap();
         let after = std::fs::read(&path).unwrap();
@@ -423,14 +435,14 @@ fn corruption_is_detected_and_affects_only_one_session() {
         std::fs::write(&path, &truncated).unwrap();
         let is_truncated = truncated.len() > before.len();
         assert_eq!(
-            recovered_updates(&mut storage, damaged),
+            recovered_updates(&mut storage, folder, damaged),
             Some((UPDATES, is_truncated)),
             "{length}"
         );
         // The next commit must be readable despite the torn write.
         storage.commit(&next()).unwrap();
         assert_eq!(
-            recovered_updates(&mut storage, damaged),
+            recovered_updates(&mut storage, folder, damaged),
             Some((UPDATES + 1, false)),
             "{length}"
         );
@@ -916,7 +928,7 @@ fn redis_cluster_satisfies_storage_contract() {
         sessions.map(|session| checkpoint_write(session, 0)).collect();
     storage.commit(&checkpoints).unwrap();
     assert_eq!(storage.sessions().unwrap().len(), 49);
-    feeds::check_contract(&storage);
+    feeds::check_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
 }
 
 #[test]
@@ -948,7 +960,8 @@ fn the_manuals_acl_suffices() {
         RedisStorage::open(&url, HOUR, identity(1, run)).unwrap()
     };
     check_contract(1 << 20, || Box::new(open()));
-    feeds::check_contract(&open());
+    let storage = open();
+    feeds::check_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
 }
 
 #[test]

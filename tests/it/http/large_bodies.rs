@@ -6,12 +6,9 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rustix::thread::disable_transparent_huge_pages;
-
 use crate::http::client::{Response, get, post_json};
 use crate::http::owner::is_relayed;
-use crate::http::process::peak_bytes;
-use crate::http::server::TestServer;
+use crate::http::process::{Process, peak_bytes};
 
 const ROWS: usize = 740_000;
 
@@ -69,10 +66,11 @@ fn send_large(socket: &mut TcpStream) -> usize {
 ///
 /// Transparent huge pages are disabled where the system has them, because they round memory regions
 /// up to 2 MB, by an amount that varies between runs. A warm-up solve keeps one-time allocations in
-/// the server and the client out of the measurement.
-fn measured_server() -> TestServer {
-    let _ = disable_transparent_huge_pages(true);
-    let server = TestServer::with_config(|_, node| node.event_loops = 1);
+/// the server out of the measurement.
+fn measured_server() -> Process {
+    let prelude = "export MIMALLOC_ALLOW_THP=0 WEIR_LOG_LEVEL=error";
+    let flags = "--store none --memory-limit 16GiB --workers 2 --http-threads 1";
+    let server = Process::start_with_shell_prelude(prelude, &Vec::from_iter(flags.split(' ')));
     assert!(post_json(server.address, "/api/v1/solve-stream", &dense_ones(2)).frames().count() > 0);
     server
 }
@@ -83,7 +81,7 @@ fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
     let server = measured_server();
     let address = server.address;
     assert_eq!(get(address, "/api/v1/health").status, 200);
-    let before = peak_bytes(std::process::id());
+    let before = peak_bytes(server.id());
     let done = AtomicBool::new(false);
     let (sent, max_latency, health_checks) = std::thread::scope(|scope| {
         let poller = scope.spawn(|| {
@@ -113,7 +111,7 @@ fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
         health_checks > 20 && max_latency < Duration::from_secs(1),
         "health checks: {health_checks}, maximum latency: {max_latency:?}"
     );
-    let growth = peak_bytes(std::process::id()) - before;
+    let growth = peak_bytes(server.id()) - before;
     eprintln!(
         "sent {sent} bytes, peak memory grew by {growth} bytes, health checks: {health_checks}, \
          maximum latency: {max_latency:?}"
@@ -138,10 +136,10 @@ fn dense_ones(rows: usize) -> String {
 fn densest_json_body_stays_within_the_memory_bound() {
     let server = measured_server();
     let body = dense_ones(2_000);
-    let before = peak_bytes(std::process::id());
+    let before = peak_bytes(server.id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], 4_000_000);
-    let (growth, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
+    let (growth, sent) = (peak_bytes(server.id()) - before, body.len() as u64);
     eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
     // Each entry takes 2 bytes of text and 12 bytes in CSR form. Both are in memory at once, which
     // is 7 times the body size. Analyzing a symmetric matrix allocates nothing proportional to its
@@ -173,10 +171,10 @@ fn zeros_in_dense_rows_use_no_memory() {
         matrix.join(","),
         vec!["1"; rows].join(",")
     );
-    let before = peak_bytes(std::process::id());
+    let before = peak_bytes(server.id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], rows);
-    let (growth, sent) = (peak_bytes(std::process::id()) - before, body.len() as u64);
+    let (growth, sent) = (peak_bytes(server.id()) - before, body.len() as u64);
     eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
     // Storing the zeros would take 7 times the body size.
     assert!(growth < 4 * sent, "peak memory grew by {growth} bytes for a body of {sent} bytes");

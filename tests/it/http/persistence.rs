@@ -18,6 +18,7 @@ use weir_runtime::storage::{Storage, StorageWrite};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
+use crate::folder::await_unlocked;
 use crate::http::client::{get, post_json, request, try_post_json};
 use crate::http::process::Process;
 use crate::storage::Redis;
@@ -453,6 +454,7 @@ fn corrupt_records_are_reported_and_never_served() {
     }
     storage.commit(&writes).unwrap();
     drop(storage);
+    await_unlocked(&file);
 
     let mut server = Process::start(&args);
     let lines = server.stderr().lines().map(Result::unwrap);

@@ -171,8 +171,7 @@ fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a
     }
 }
 
-/// Returns the peak resident memory of a process, in bytes. Each test runs in its own process, so
-/// other tests do not affect the result.
+/// Returns the peak resident memory of a process, in bytes.
 pub fn peak_bytes(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();

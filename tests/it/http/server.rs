@@ -2,41 +2,34 @@
 //! node of an [`Owner`].
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, Once, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use weir_http::server::{HttpConfig, bind, serve_on_socket};
 use weir_node::{Node, NodeParts};
 use weir_runtime::config::NodeConfig;
 use weir_runtime::links::tls::TlsLinks;
 
 use crate::http::owner::{Owner, is_relayed};
+use crate::system::TestSystem;
 
-/// Panic messages from all threads. The server survives most panics, so tests would otherwise miss
-/// them.
-static PANICS: Mutex<Vec<String>> = Mutex::new(vec![]);
-
-fn install_panic_hook() {
-    static INSTALL_HOOK: Once = Once::new();
-    INSTALL_HOOK.call_once(|| {
-        let hook = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |panic| {
-            PANICS.lock().unwrap().push(panic.to_string());
-            hook(panic);
-        }));
-    });
-}
-
-/// A running in-process server. Dropping it drains the server, joins its thread and checks that no
-/// thread has panicked.
+/// A running in-process server. Dropping it drains the server, stops its threads and checks that
+/// none of them has panicked.
 pub struct TestServer {
     pub address: SocketAddr,
     /// Base URL, including the scheme.
     origin: String,
-    stop: Option<tokio::sync::oneshot::Sender<()>>,
-    /// Server thread, which returns the number of sessions that the node opened.
-    thread: Option<JoinHandle<u64>>,
+    /// A message starts the drain. Closing the channel also stops the server's threads.
+    stop: Option<UnboundedSender<()>>,
+    thread: Option<JoinHandle<Outcome>>,
     owner: Option<Owner>,
+}
+
+/// What the server thread returns.
+struct Outcome {
+    opened_sessions: u64,
+    panics: Vec<String>,
 }
 
 impl TestServer {
@@ -47,7 +40,6 @@ impl TestServer {
     /// Starts a server after `configure` has modified the default configuration.
     #[allow(clippy::disallowed_methods, reason = "the test server needs its own thread")]
     pub fn with_config(configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
-        install_panic_hook();
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);
         http.extra_routes = weir_mcp::register;
         let mut node = NodeConfig { event_loops: 2, ..NodeConfig::for_cores(2) };
@@ -61,19 +53,23 @@ impl TestServer {
             owner.storage(address, http.tls.is_some(), links.key())
         });
         let (started_tx, started_rx) = mpsc::channel();
-        let (stop, stopped) = tokio::sync::oneshot::channel();
+        let (stop, mut stopped) = unbounded_channel();
         let scheme = if http.tls.is_some() { "https" } else { "http" };
         let thread = std::thread::spawn(move || {
-            actix::System::new().block_on(async move {
+            let system = TestSystem::new();
+            let panics = system.watch_panics();
+            system.block_on(async move {
                 let links = http.links.clone().map(|links| links as _);
                 let node =
                     Node::launch_with(&node, NodeParts { storage, links, ..NodeParts::default() });
                 node.restore().await.unwrap();
                 let running = serve_on_socket(socket, &http, node.clone()).unwrap();
                 started_tx.send(()).unwrap();
-                let _ = stopped.await;
+                stopped.recv().await;
                 running.drain().await.unwrap();
-                node.health().await.unwrap().opened_sessions_total
+                let opened_sessions = node.health().await.unwrap().opened_sessions_total;
+                while stopped.recv().await.is_some() {}
+                Outcome { opened_sessions, panics: panics.messages() }
             })
         });
         started_rx.recv().expect("the server failed to start");
@@ -88,22 +84,23 @@ impl TestServer {
 
     /// Starts a graceful shutdown without waiting for it to finish.
     pub fn begin_drain(&mut self) {
-        let _ = self.stop.take().map(|stop| stop.send(()));
+        let _ = self.stop.as_ref().map(|stop| stop.send(()));
     }
 }
 
 impl Drop for TestServer {
     fn drop(&mut self) {
-        self.begin_drain();
+        self.stop = None;
         if let Some(thread) = self.thread.take() {
             let result = thread.join();
             if !std::thread::panicking() {
-                let opened = result.expect("the server thread panicked");
+                let Outcome { opened_sessions, panics } =
+                    result.expect("the server thread panicked");
                 assert!(
-                    self.owner.is_none() || opened == 0,
-                    "the relay node must open no sessions, but opened {opened}"
+                    self.owner.is_none() || opened_sessions == 0,
+                    "the relay node must open no sessions, but opened {opened_sessions}"
                 );
-                assert_eq!(*PANICS.lock().unwrap(), Vec::<String>::new());
+                assert_eq!(panics, Vec::<String>::new());
             }
         }
     }

@@ -1,11 +1,13 @@
 //! Tests subscribers that disconnect, read slowly, stall or resume.
 
 use std::io::Read;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use crate::http::client::{get, post_json, request};
+use crate::http::process::Process;
 use crate::http::server::TestServer;
 use crate::http::streaming::SPEC_EXAMPLE;
 use crate::http::systems::long_running;
@@ -17,14 +19,14 @@ use crate::http::systems::long_running;
     reason = "a test against a real server needs a wall-clock deadline"
 )]
 pub fn await_status(
-    server: &TestServer,
+    server: SocketAddr,
     session: &str,
     timeout: Duration,
     predicate: impl Fn(&Value) -> bool,
 ) -> Value {
     let start = Instant::now();
     loop {
-        let status = get(server.address, &format!("/api/v1/status/{session}")).json();
+        let status = get(server, &format!("/api/v1/status/{session}")).json();
         if predicate(&status) {
             return status;
         }
@@ -32,8 +34,8 @@ pub fn await_status(
     }
 }
 
-fn resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+fn resident_bytes(process: &Process) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS")).unwrap();
     1_024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
 }
@@ -47,7 +49,7 @@ fn client_disconnect_cancels_its_solve() {
     assert_eq!(frames.next().unwrap()["type"], "session_opened");
     assert_eq!(frames.next().unwrap()["type"], "iteration_update");
     drop(frames);
-    let ended = await_status(&server, &session, Duration::from_secs(3), |status| {
+    let ended = await_status(server.address, &session, Duration::from_secs(3), |status| {
         status["state"] == "ended"
     });
     assert_eq!(ended["end_reason"], "subscriber_disconnected");
@@ -66,7 +68,7 @@ fn lingering_session_ends_unless_its_subscriber_reconnects() {
         drop(frames);
         let timeout = Duration::from_secs(5);
         if reconnects {
-            await_status(&server, &session, timeout, |status| status["subscribers"] == 0);
+            await_status(server.address, &session, timeout, |status| status["subscribers"] == 0);
             let from = solution["sequence"].as_u64().unwrap() + 1;
             let path = format!("/api/v1/sessions/{session}/stream?from_sequence={from}");
             let mut frames = get(server.address, &path).frames();
@@ -75,8 +77,9 @@ fn lingering_session_ends_unless_its_subscriber_reconnects() {
             assert_eq!(post_json(server.address, &costs, update).status, 200);
             assert!(frames.any(|frame| frame["settled_version"] == 1));
         } else {
-            let ended =
-                await_status(&server, &session, timeout, |status| status["state"] == "ended");
+            let ended = await_status(server.address, &session, timeout, |status| {
+                status["state"] == "ended"
+            });
             assert_eq!(ended["end_reason"], "subscriber_disconnected");
         }
     }
@@ -86,7 +89,8 @@ fn lingering_session_ends_unless_its_subscriber_reconnects() {
 fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
     // The stall timeout must exceed the pause, whose length depends on the speed of the machine.
     let timeout = Duration::from_secs(100);
-    let server = TestServer::with_config(|_, node| node.stall_timeout = 2 * timeout);
+    let flags = "--store none --stall-timeout 200s --workers 2 --http-threads 2";
+    let server = Process::start(&Vec::from_iter(flags.split(' ')));
     let response = post_json(server.address, "/api/v1/solve-stream", &long_running(50));
     let session = response.header("weir-session-id").unwrap().to_owned();
     let mut frames = response.frames();
@@ -94,13 +98,17 @@ fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
 
     // With 2,500 unknowns an iteration update is about 60 kB, so 1,000 of them fill all buffers
     // between the session and the client.
-    await_status(&server, &session, timeout, |status| status["iteration"].as_u64() >= Some(1_000));
-    let before = resident_bytes();
+    await_status(server.address, &session, timeout, |status| {
+        status["iteration"].as_u64() >= Some(1_000)
+    });
+    let before = resident_bytes(&server);
     let other: Vec<Value> =
         post_json(server.address, "/api/v1/solve-stream", SPEC_EXAMPLE).frames().collect();
     assert_eq!(other.last().unwrap()["reason"], "converged");
-    await_status(&server, &session, timeout, |status| status["iteration"].as_u64() >= Some(7_000));
-    let growth = resident_bytes().saturating_sub(before);
+    await_status(server.address, &session, timeout, |status| {
+        status["iteration"].as_u64() >= Some(7_000)
+    });
+    let growth = resident_bytes(&server).saturating_sub(before);
     // 6,000 updates take 300 MB in binary and 360 MB as text. The queue may hold 3 MB and two
     // quanta 15 MB, and the allocator retains some memory that one thread allocated and another
     // freed.
@@ -125,7 +133,7 @@ fn stalled_subscriber_is_disconnected_and_its_session_ends() {
     let server = TestServer::with_config(|_, node| node.stall_timeout = Duration::from_millis(500));
     let response = post_json(server.address, "/api/v1/solve-stream", &long_running(50));
     let session = response.header("weir-session-id").unwrap().to_owned();
-    let ended = await_status(&server, &session, Duration::from_secs(60), |status| {
+    let ended = await_status(server.address, &session, Duration::from_secs(60), |status| {
         status["state"] == "ended"
     });
     assert_eq!(ended["end_reason"], "subscriber_disconnected");
@@ -200,7 +208,7 @@ fn resumed_stream_replays_history_or_reports_a_gap() {
         let last_received = solved["sequence"].as_u64().unwrap();
         drop(frames);
         (1..=20).for_each(|value| send_update(&server, &session, value));
-        let status = await_status(&server, &session, Duration::from_secs(20), |status| {
+        let status = await_status(server.address, &session, Duration::from_secs(20), |status| {
             status["state"] == "live" && status["system_version"] == 20
         });
         let last = status["sequence"].as_u64().unwrap();

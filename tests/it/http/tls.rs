@@ -133,7 +133,7 @@ fn start(
 
 /// Starts a tunnel that forwards plain connections to `server` over TLS, and returns its address.
 /// Each connection trusts only the certificate that is in the file at that time.
-#[allow(clippy::disallowed_methods, reason = "the tunnel thread ends with the test")]
+#[allow(clippy::disallowed_methods, reason = "the idle thread ends with the process")]
 pub fn tunnel(server: SocketAddr, certificate: &Certificate) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -410,7 +410,7 @@ fn stalled_reader_is_disconnected_and_its_session_ends() {
     let mut response = post_json(server.address, "/api/v1/solve-stream", &long_running(50));
     let session = response.header("weir-session-id").unwrap().to_owned();
     let has_ended = |status: &Value| status["state"] == "ended";
-    let ended = await_status(&server, &session, Duration::from_secs(60), has_ended);
+    let ended = await_status(server.address, &session, Duration::from_secs(60), has_ended);
     assert_eq!(ended["end_reason"], "subscriber_disconnected");
     assert!(response.read_to_end(&mut vec![]).is_err(), "the stream should end abruptly");
 }

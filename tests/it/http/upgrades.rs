@@ -13,6 +13,7 @@ use weir_runtime::ledger::Ledger;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 
+use crate::folder::{await_unlocked, reopen};
 use crate::http::client::{get, post_json, request};
 use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::storage::Redis;
@@ -118,10 +119,11 @@ fn session_of_another_format_keeps_its_name_and_records() {
 #[test]
 fn feed_journal_of_another_format_is_not_deleted() {
     let folder = tempfile::tempdir().unwrap();
-    let journal = || FolderStorage::open(&folder.path().join("feeds")).unwrap();
+    let journal = || reopen(&folder.path().join("feeds"));
     let (session, record) = (SessionId::from_bits(1), future_record());
     let write = StorageWrite::Checkpoint { session, epoch: 0, is_persistent: false, record };
     journal().commit(&[write]).unwrap();
+    await_unlocked(&folder.path().join("feeds"));
     let feeds = FolderStorage::open(folder.path())
         .unwrap()
         .feeds(&Clock::system(), Duration::from_secs(60));

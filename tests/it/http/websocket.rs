@@ -285,7 +285,7 @@ fn session_ends_when_its_socket_closes() {
     let session = socket.json()["session_id"].as_str().unwrap().to_owned();
     socket.next_of_type("iteration_update");
     drop(socket);
-    let ended = await_status(&server, &session, Duration::from_secs(10), |status| {
+    let ended = await_status(server.address, &session, Duration::from_secs(10), |status| {
         status["state"] == "ended"
     });
     assert_eq!(ended["end_reason"], "subscriber_disconnected");

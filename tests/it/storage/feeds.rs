@@ -1,5 +1,6 @@
 //! Contract tests of every `FeedLog` backend.
 
+use std::path::Path;
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
@@ -14,6 +15,7 @@ use weir_runtime::storage::Storage;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::local_feeds::LocalFeeds;
 
+use crate::folder::{await_unlocked, reopen};
 use crate::storage::{HOUR, Redis, open_storage};
 
 const NO_LIMIT: u64 = u64::MAX;
@@ -37,8 +39,8 @@ fn read_all_after(log: &mut dyn FeedLog, feed: &FeedId, start: FeedPosition) -> 
     }
 }
 
-pub fn check_contract(storage: &dyn Storage) {
-    let open = || storage.feeds(&Clock::system(), HOUR).unwrap();
+/// Checks the `FeedLog` contract. Every call to `open` must reopen the same log.
+pub fn check_contract(open: impl Fn() -> Box<dyn FeedLog>) {
     let (mut log, prices) = (open(), feed("a", "prices"));
     let start = log.append(&prices, vec![], NO_LIMIT).unwrap().head;
     let entries = vec![entry(1, 5), entry(2, 5), entry(1, 5), entry(2, 6)];
@@ -152,7 +154,7 @@ fn check_limits(open: impl Fn(Duration) -> Box<dyn FeedLog>) {
 fn redis_satisfies_feed_log_contract() {
     let redis = Redis::start();
     let storage = open_storage(&redis, 1, 1);
-    check_contract(&storage);
+    check_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
     check_limits(|time_to_live| storage.feeds(&Clock::system(), time_to_live).unwrap());
 }
 
@@ -193,16 +195,21 @@ fn in_memory_feeds_enforce_the_same_limits() {
     check_limits(|time_to_live| Box::new(LocalFeeds::new(Clock::system(), time_to_live, None)));
 }
 
+fn reopen_feeds(folder: &Path) -> Box<dyn FeedLog> {
+    await_unlocked(&folder.join("feeds"));
+    reopen(folder).feeds(&Clock::system(), HOUR).unwrap()
+}
+
 #[test]
 fn folder_satisfies_feed_log_contract() {
-    check_contract(&FolderStorage::open(tempfile::tempdir().unwrap().path()).unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    check_contract(|| reopen_feeds(directory.path()));
 }
 
 #[test]
 fn corrupted_feed_reads_as_a_gap() {
     let (directory, prices) = (tempfile::tempdir().unwrap(), feed("a", "prices"));
-    let storage = FolderStorage::open(directory.path()).unwrap();
-    let open = || storage.feeds(&Clock::system(), HOUR).unwrap();
+    let open = || reopen_feeds(directory.path());
     let start = open().append(&prices, vec![], NO_LIMIT).unwrap().head;
     open().append(&prices, vec![entry(1, 1_000)], NO_LIMIT).unwrap();
     let files = std::fs::read_dir(directory.path().join("feeds")).unwrap();

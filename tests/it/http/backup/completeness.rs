@@ -268,7 +268,7 @@ fn only_an_administrator_deletes_an_unreadable_session_file() {
 }
 
 /// Forwards requests without a body to `server`, and calls `interfere` before each export.
-#[allow(clippy::disallowed_methods, reason = "the thread ends with the test's process")]
+#[allow(clippy::disallowed_methods, reason = "the idle thread ends with the process")]
 fn proxy(server: SocketAddr, mut interfere: impl FnMut() + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
