@@ -11,6 +11,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::http::browser::run_script;
 use crate::http::process::Process;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -76,10 +77,27 @@ fn blocks(document: &str) -> Vec<Block> {
     blocks
 }
 
-/// Runs a document's commands in one shell and checks their output. The working directory is a
-/// temporary one that contains only `scenarios/`.
+/// Returns a document's commands that run websocat, with their output, and all its other blocks.
+fn partition_by_websocat(path: &str) -> (Vec<Block>, Vec<Block>) {
+    let document = fs::read_to_string(Path::new(ROOT).join(path)).unwrap();
+    let mut runs_websocat = false;
+    blocks(&document).into_iter().partition(|block| {
+        if block.language != "text" {
+            runs_websocat = block.language == "sh" && block.text.contains("websocat");
+        }
+        runs_websocat
+    })
+}
+
+/// Checks a document's commands, except those that run websocat.
 fn check_commands(path: &str, server: &Process) {
-    let blocks = blocks(&fs::read_to_string(Path::new(ROOT).join(path)).unwrap());
+    let (_, blocks) = partition_by_websocat(path);
+    check_blocks(path, &blocks, server);
+}
+
+/// Runs blocks of the document at `path` in one shell and checks their output. The working directory
+/// is a temporary one that contains only `scenarios/`.
+fn check_blocks(path: &str, blocks: &[Block], server: &Process) {
     let dir = tempfile::tempdir().unwrap();
     symlink(Path::new(ROOT).join("scenarios"), dir.path().join("scenarios")).unwrap();
     let mut script = SHELL_PRELUDE.to_owned();
@@ -190,8 +208,19 @@ fn manual_commands_run_in_order() {
 }
 
 mod heavy {
-    use super::{HEAVY_PAGES, Process, check_commands};
-    use crate::http::browser::run_script;
+    use super::*;
+
+    #[test]
+    fn websocat_commands_run() {
+        let server = Process::start(&[]);
+        let mut checked_blocks = 0;
+        for page in pages(MANUAL_DIR).into_iter().chain(["README.md".to_owned()]) {
+            let (blocks, _) = partition_by_websocat(&page);
+            check_blocks(&page, &blocks, &server);
+            checked_blocks += blocks.len();
+        }
+        assert!(checked_blocks > 0);
+    }
 
     #[test]
     fn pages_with_heavy_packages_run_and_the_dashboard_shows_the_worst_outage() {

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::http::client::{get, post_json};
 use crate::http::server::TestServer;
 use crate::http::swarm::node::Node;
+use crate::http::websocket::client::Socket;
 use crate::storage::Redis;
 
 const ORDER: usize = 10_000;
@@ -43,27 +44,27 @@ fn solve_request(session_id: &str) -> String {
     request.to_string()
 }
 
-/// Sends the message of section 9.5 with websocat, and returns the first frame that has all of `x`.
-fn subscribe_with_websocat(address: SocketAddr, session_id: &str) -> Value {
-    let mut websocat = Command::new("websocat")
-        .args(["--buffer-size", "1000000", &format!("ws://{address}/ws/solver")])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("websocat is installed; see `.ci/run`");
-    let message =
-        format!("{{\n  \"type\": \"subscribe\",\n  \"session_id\": \"{session_id}\"\n}}\n");
-    websocat.stdin.take().unwrap().write_all(message.as_bytes()).unwrap();
-    let lines = BufReader::new(websocat.stdout.take().unwrap()).lines();
-    let mut frames = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
-    let snapshot = frames.find(|frame| frame["x"].is_array());
-    websocat.kill().unwrap();
-    websocat.wait().unwrap();
-    snapshot.expect("a late subscriber receives `x`")
+/// The message of section 9.5.
+fn subscription(session_id: &str) -> String {
+    format!("{{\n  \"type\": \"subscribe\",\n  \"session_id\": \"{session_id}\"\n}}\n")
 }
 
+/// Sends the [`subscription`], and returns the first frame that has all of `x`.
+fn subscribe(address: SocketAddr, session_id: &str) -> Value {
+    let mut socket = Socket::open(address);
+    socket.send(&subscription(session_id));
+    loop {
+        let frame = socket.json();
+        if frame["x"].is_array() {
+            return frame;
+        }
+    }
+}
+
+type Subscribe = fn(SocketAddr, &str) -> Value;
+
 /// Runs the sections in sequence, sending each request to the next of `addresses`.
-fn run_sections(addresses: &[SocketAddr], session_id: &str) {
+fn run_sections(addresses: &[SocketAddr], session_id: &str, subscribe: Subscribe) {
     let mut addresses = addresses.iter().copied().cycle();
     let mut next = || addresses.next().unwrap();
 
@@ -99,7 +100,7 @@ fn run_sections(addresses: &[SocketAddr], session_id: &str) {
     let status = get(next(), &format!("/api/v1/status/{session_id}")).json();
     assert_eq!((&status["session_id"], &status["settled"]), (&session_id.into(), &true.into()));
 
-    let snapshot = subscribe_with_websocat(next(), session_id);
+    let snapshot = subscribe(next(), session_id);
     assert_eq!(snapshot["session_id"], session_id);
     let expected = (1.02 - 1.51 * 0.994 / 4.0) / 4.0;
     assert!(
@@ -111,17 +112,57 @@ fn run_sections(addresses: &[SocketAddr], session_id: &str) {
 
 const SESSION_IDS: [&str; 2] = ["uuid-session-123", "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11"];
 
-#[test]
-fn examples_run_in_sequence_on_one_node() {
+fn run_on_one_node(subscribe: Subscribe) {
     let server = TestServer::start();
-    SESSION_IDS.iter().for_each(|session_id| run_sections(&[server.address], session_id));
+    for session_id in SESSION_IDS {
+        run_sections(&[server.address], session_id, subscribe);
+    }
 }
 
-#[test]
-fn examples_run_in_sequence_on_a_cluster() {
+fn run_on_a_cluster(subscribe: Subscribe) {
     let redis = Redis::start();
     let nodes = [""; 3].map(|flags| Node::start(&redis, flags));
     nodes.iter().for_each(|node| drop(node.await_nodes(3)));
     let addresses = nodes.each_ref().map(|node| node.address);
-    SESSION_IDS.iter().for_each(|session_id| run_sections(&addresses, session_id));
+    for session_id in SESSION_IDS {
+        run_sections(&addresses, session_id, subscribe);
+    }
+}
+
+#[test]
+fn examples_run_in_sequence_on_one_node() {
+    run_on_one_node(subscribe);
+}
+
+#[test]
+fn examples_run_in_sequence_on_a_cluster() {
+    run_on_a_cluster(subscribe);
+}
+
+mod heavy {
+    use super::*;
+
+    /// Works like [`subscribe`], but with websocat, as in the specification.
+    fn subscribe_with_websocat(address: SocketAddr, session_id: &str) -> Value {
+        let mut websocat = Command::new("websocat")
+            .args(["--buffer-size", "1000000", &format!("ws://{address}/ws/solver")])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("websocat is installed; see `.ci/run`");
+        let message = subscription(session_id);
+        websocat.stdin.take().unwrap().write_all(message.as_bytes()).unwrap();
+        let lines = BufReader::new(websocat.stdout.take().unwrap()).lines();
+        let mut frames = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+        let snapshot = frames.find(|frame| frame["x"].is_array());
+        websocat.kill().unwrap();
+        websocat.wait().unwrap();
+        snapshot.expect("a late subscriber receives `x`")
+    }
+
+    #[test]
+    fn examples_run_in_sequence_with_websocat() {
+        run_on_one_node(subscribe_with_websocat);
+        run_on_a_cluster(subscribe_with_websocat);
+    }
 }

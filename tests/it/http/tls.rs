@@ -481,29 +481,33 @@ fn unreadable_certificate_authorities_fail_only_https_requests() {
 }
 
 #[test]
-fn websocat_streams_a_solve() {
-    let certificate = Certificate::generate();
-    let server = start(&certificate, |_, _| {});
-    let mut child = Command::new("websocat")
-        .args(["--no-close", "--max-messages-rev", "3"])
-        .arg(server.url("/ws/solver").replace("https", "wss"))
-        .env("SSL_CERT_FILE", &certificate.path)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("websocat should be installed; run `.ci/run setup`");
-    let mut request: Value = serde_json::from_str(&poisson(8, "cg", json!({}))).unwrap();
-    request["type"] = json!("solve_request");
-    writeln!(child.stdin.as_mut().unwrap(), "{request}").unwrap();
-    let output = child.wait_with_output().unwrap();
-    let text = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success() && text.contains("session_opened"), "{text}");
-}
-
-#[test]
 fn sigterm_sends_end_frames_and_exits() {
     let certificate = Certificate::first();
     let mut process = Process::start(&[&["--store", "none"], &certificate.args()[..]].concat());
     process.address = tunnel(process.address, &certificate);
     drain::check_drain(process, Signal::TERM);
+}
+
+mod heavy {
+    use super::*;
+
+    #[test]
+    fn websocat_streams_a_solve() {
+        let certificate = Certificate::generate();
+        let server = start(&certificate, |_, _| {});
+        let mut child = Command::new("websocat")
+            .args(["--no-close", "--max-messages-rev", "3"])
+            .arg(server.url("/ws/solver").replace("https", "wss"))
+            .env("SSL_CERT_FILE", &certificate.path)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("websocat should be installed; run `.ci/run setup`");
+        let mut request: Value = serde_json::from_str(&poisson(8, "cg", json!({}))).unwrap();
+        request["type"] = json!("solve_request");
+        writeln!(child.stdin.as_mut().unwrap(), "{request}").unwrap();
+        let output = child.wait_with_output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert!(output.status.success() && text.contains("session_opened"), "{text}");
+    }
 }
